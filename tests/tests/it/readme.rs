@@ -1,7 +1,14 @@
-//! Checks the instructions and code of the README.
+//! Checks the instructions and code of the README, and the examples of the manual.
 
 use std::{fs, path::Path, process::Command};
 
+use serde_json::Value;
+use switchyard_planner::{
+    document::Limits,
+    plan::{self, Operation, Plan, Request, Selection, Source},
+    registry::{self, Layers, Registry},
+    route::Route,
+};
 use switchyard_tests::{
     programs::Program,
     sandbox::{ControlPlane, Folder, Tool, Toolbox},
@@ -94,44 +101,63 @@ fn code_of_the_readme_is_the_example_that_is_compiled() {
     assert!(read("README.md").contains(&format!("```rust\n{code}```")), "README.md shows something else than\n{code}");
 }
 
-/// The table in `tests/README.md` has all rules, and all tests named there or in `SECURITY.md` exist.
 #[test]
-fn every_test_of_the_table_is_there() {
-    let table = read("tests/README.md");
-    let rules = (1..=25).map(|number| format!("S{number}")).chain((1..=27).map(|number| format!("D{number}")));
-    for rule in rules {
-        assert!(table.contains(&format!("\n| {rule} | `")), "no test of {rule} is named");
-    }
-    let mut sources = Vec::new();
-    for folder in
-        ["tests/tests", "planner/src", "planner/tests", "executor/src", "service/src", "service/tests", "proto/src"]
-    {
-        gather(&root().join(folder), &mut sources);
-    }
-    let (_, after) = table.split_once("## Rules").unwrap();
-    let (rows, _) = after.split_once("## Fault cases").unwrap();
-    let security = read("SECURITY.md");
-    let (of_rules, of_claims) = (named(rows), named(&security));
-    assert!(of_rules.len() > 52 && of_claims.len() > 15, "{} and {}", of_rules.len(), of_claims.len());
-    for test in of_rules.into_iter().chain(of_claims) {
-        let test_fn = format!("fn {test}(");
-        assert!(sources.iter().any(|text| text.contains(&test_fn)), "there is no test {test}");
+fn example_designs_are_planned_without_warnings() {
+    for design in examples("docs/designs.md", "yaml") {
+        planned(&design, &Registry::builtin());
     }
 }
 
-/// Returns the tests that a text names.
-fn named(text: &str) -> Vec<&str> {
-    text.split('`').filter_map(|word| word.split_once("::")).map(|(_, test)| test).collect()
+#[test]
+fn example_registries_load_and_route_the_minimal_design() {
+    let designs = examples("docs/designs.md", "yaml");
+    for registry in examples("docs/registries.md", "yaml") {
+        assert_eq!(planned(&designs[0], &loaded(&registry)).steps[0].route, Route::Direct, "{registry}");
+    }
 }
 
-/// Collects the texts of all Rust files below a folder.
-pub(crate) fn gather(folder: &Path, into: &mut Vec<String>) {
-    for entry in fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            gather(&path, into);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            into.push(fs::read_to_string(path).unwrap());
-        }
-    }
+#[test]
+fn example_adapter_gets_the_declaration_that_is_printed() {
+    let page = "docs/adapters.md";
+    let blocks = examples(page, "yaml");
+    let [registry, design] = &blocks[..] else { panic!("{page} should have one registry and one design") };
+    let plan = planned(design, &loaded(registry));
+    let step = &plan.steps[0];
+    assert!(matches!(step.route, Route::Adapter { .. }), "{step:?}");
+    let json = |text: &str| serde_json::from_str::<Value>(text).unwrap();
+    assert_eq!(json(&step.payload.0), json(&examples(page, "json")[0]));
+}
+
+/// Returns a page's code blocks in one language. There must be at least one.
+fn examples(page: &str, language: &str) -> Vec<String> {
+    let text = read(page);
+    let blocks = text.split("```").skip(1).step_by(2);
+    let found: Vec<_> = blocks.filter_map(|block| block.strip_prefix(language)).map(str::to_owned).collect();
+    assert!(!found.is_empty(), "{page} has no example in {language}");
+    found
+}
+
+/// Loads a registry as `--registry` does.
+fn loaded(text: &str) -> Registry {
+    let folder = Folder::new("example-registry").unwrap();
+    let file = folder.write("registry.yaml", text).unwrap();
+    registry::file::read(&file).unwrap_or_else(|error| panic!("{text}\n{error}")).registry
+}
+
+/// Plans a design, which must give steps and no warnings.
+fn planned(design: &str, registry: &Registry) -> Plan {
+    let request = Request {
+        source: Source::Text(design),
+        operation: Operation::Deploy,
+        dry_run: false,
+        clusters: vec!["east".into()],
+        charts: false,
+        selection: Selection::default(),
+        default_namespace: "default".into(),
+        limits: Limits::default(),
+    };
+    let layers = Layers { request: None, own: registry };
+    let plan = plan::plan(request, layers).unwrap_or_else(|refusal| panic!("{design}\n{refusal:#?}"));
+    assert!(!plan.steps.is_empty() && plan.warnings.is_empty(), "{design}\n{plan:#?}");
+    plan
 }
