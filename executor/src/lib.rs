@@ -1,7 +1,7 @@
 //! The executor: receives a plan, applies it to the selected clusters, and streams each component's result as it happens,
 //! followed by a summary.
 //!
-//! `ARCHITECTURE.md` lists what each module holds and which other modules it may use; a test checks the code against it.
+//! `ARCHITECTURE.md` lists what each module holds.
 
 mod adapter;
 mod addresses;

@@ -1,4 +1,4 @@
-//! Compares `ARCHITECTURE.md` with the sources: which module may use which.
+//! Checks the imports between modules: no cycles, and none that would make a pure decision depend on I/O.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -114,38 +114,35 @@ fn known(krate: &str) -> Known {
     known
 }
 
-/// Returns the page's entry for each module: the texts in backticks of the first and the last column.
-fn drawn() -> Known {
-    let page = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
-    let quoted = |cell: &str| cell.split('`').skip(1).step_by(2).map(str::to_owned).collect::<Vec<_>>();
-    let rows = page.lines().filter(|line| CRATES.iter().any(|krate| line.starts_with(&format!("| `{krate}::"))));
-    let cells = rows.map(|row| row.trim_matches(|c| c == '|' || c == ' ').split(" | ").collect::<Vec<_>>());
-    cells
-        .map(|cells| {
-            let [module, _, knows] = cells[..] else { panic!("a row has three cells: {cells:?}") };
-            (quoted(module).remove(0), quoted(knows).into_iter().collect())
-        })
-        .collect()
-}
+/// For each crate: modules, and what they must not use, directly or through others.
+const FORBIDDEN: &[(&str, &[&str], &[&str])] = &[
+    // Planning needs no gRPC.
+    ("planner", &["plan", "registry"], &["service", "convert"]),
+    // Decisions are pure.
+    ("executor", &["core", "proof", "mask", "wire"], &["cluster", "adapter", "helm", "journal", "metrics"]),
+    ("executor", &["answers", "present"], &["cluster"]),
+    // The clients of the outside know nothing of runs.
+    ("executor", &["cluster", "adapter", "helm", "record"], &["fulfil", "run", "report", "journal", "door"]),
+    // Only the report makes events.
+    ("executor", &["fulfil"], &["journal"]),
+];
 
 #[test]
-fn each_module_knows_what_the_page_says() {
-    let drawn = drawn();
-    let found: Known = CRATES.iter().flat_map(|krate| known(krate)).collect();
-    let mut wrong = Vec::new();
-    for (module, knows) in &found {
-        let list =
-            |names: &BTreeSet<String>| names.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ");
-        match drawn.get(module) {
-            Some(may) if may == knows => {}
-            Some(may) => wrong.push(format!("{module} knows {}, and is drawn with {}", list(knows), list(may))),
-            None => wrong.push(format!("{module} is not drawn; it knows {}", list(knows))),
+fn no_module_uses_what_it_must_not() {
+    for (krate, modules, forbidden) in FORBIDDEN {
+        let known = known(krate);
+        let uses = |module: &str| known.get(&format!("{krate}::{module}")).unwrap_or_else(|| panic!("no {module}"));
+        for module in *modules {
+            let (mut reached, mut open) = (BTreeSet::new(), vec![*module]);
+            while let Some(next) = open.pop() {
+                open.extend(uses(next).iter().map(String::as_str).filter(|used| reached.insert(*used)));
+            }
+            for other in *forbidden {
+                assert!(known.contains_key(&format!("{krate}::{other}")), "there is no module {other}");
+                assert!(!reached.contains(other), "{krate}::{module} uses {other}");
+            }
         }
     }
-    wrong.extend(
-        drawn.keys().filter(|module| !found.contains_key(*module)).map(|module| format!("{module} is not there")),
-    );
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[test]

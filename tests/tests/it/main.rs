@@ -4,7 +4,6 @@
 
 mod adapter;
 mod architecture;
-mod calling;
 mod carrier;
 mod clients;
 mod compare;
@@ -15,7 +14,6 @@ mod deploy;
 mod design;
 mod dice;
 mod dry_run;
-mod failures;
 mod faults;
 mod grpcurl;
 mod instructions;
@@ -28,7 +26,7 @@ mod partial;
 mod proof;
 mod readiness;
 mod readme;
-mod rules;
+mod reasons;
 mod sandbox;
 mod secrets;
 mod story;

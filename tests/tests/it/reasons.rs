@@ -1,0 +1,68 @@
+//! Generates the tables of reasons from the comments in `codes.proto`. With `SWITCHYARD_UPDATE=1` the tests write them.
+
+use std::{env, fs, mem};
+
+use switchyard_service::status::Reason;
+
+use crate::readme::{read, root};
+
+/// Returns name and comment of each value of an enum, without UNSPECIFIED.
+fn values(name: &str, prefix: &str) -> Vec<(String, String)> {
+    let codes = read("proto/switchyard/v1/codes.proto");
+    let (_, values) = codes.split_once(&format!("enum {name} {{")).unwrap();
+    let (values, _) = values.split_once("\n}").unwrap();
+    let (mut found, mut comment) = (Vec::new(), Vec::new());
+    for line in values.lines().map(str::trim) {
+        if let Some(text) = line.strip_prefix("// ") {
+            comment.push(text);
+        } else if let Some((name, _)) = line.strip_prefix(prefix).and_then(|rest| rest.split_once(' ')) {
+            found.push((name.to_owned(), mem::take(&mut comment).join(" ")));
+        }
+    }
+    found.split_off(1)
+}
+
+/// Splits `meaning Word: advice` at one of the words.
+fn split<'a>(comment: &'a str, words: &[&'a str]) -> (&'a str, &'a str, &'a str) {
+    let at = |word: &&'a str| comment.split_once(&format!(" {word}: ")).map(|(meaning, how)| (meaning, *word, how));
+    words.iter().find_map(at).unwrap_or_else(|| panic!("the comment has none of {words:?}: {comment}"))
+}
+
+/// Checks, or writes, the lines of a file between `start` and `end`.
+fn generate(path: &str, start: &str, end: &str, rows: &[String]) {
+    let text = read(path);
+    let (before, rest) = text.split_once(start).unwrap_or_else(|| panic!("{path} lacks {start:?}"));
+    let (found, after) = rest.split_once(end).unwrap();
+    let rows = rows.join("\n");
+    if found != rows {
+        assert!(env::var_os("SWITCHYARD_UPDATE").is_some(), "{path} is out of date: run with SWITCHYARD_UPDATE=1");
+        fs::write(root().join(path), [before, start, &rows, end, after].concat()).unwrap();
+    }
+}
+
+#[test]
+fn tables_of_failures_follow_the_contract() {
+    let (mut page, mut code) = (Vec::new(), Vec::new());
+    for (name, comment) in values("FailureReason", "FAILURE_REASON_") {
+        let (meaning, word, how) = split(&comment, &["Retryable", "Final"]);
+        let retry = if word == "Final" { "no" } else { "yes" };
+        page.push(format!("| `{name}` | {meaning} | {retry} | {how} |"));
+        let variant: String = name.split('_').map(|part| part[..1].to_owned() + &part[1..].to_lowercase()).collect();
+        code.push(format!("    {variant} \"{name}\" {};", word.to_uppercase()));
+    }
+    generate("docs/failures.md", "| retry | what to do |\n|---|---|---|---|\n", "\n\n", &page);
+    generate("executor/src/answers/failure.rs", "\nreasons! {\n", "\n}", &code);
+}
+
+#[test]
+fn table_of_refusals_follows_the_contract() {
+    let mut page = Vec::new();
+    for (name, comment) in values("ErrorReason", "ERROR_REASON_") {
+        let (status, rest) = comment.split_once(": ").unwrap();
+        let code = format!("{:?}", name.parse::<Reason>().unwrap().code()).to_uppercase();
+        assert_eq!(status.split(',').next().unwrap().replace('_', ""), code, "{name}: {comment}");
+        let (meaning, word, how) = split(rest, &["Retry", "Report", "Give up"]);
+        page.push(format!("| `{name}` | {status} | {meaning} | *{}*: {how} |", word.to_lowercase()));
+    }
+    generate("docs/calling.md", "| what it means | what to do |\n|---|---|---|---|\n", "\n\n", &page);
+}
