@@ -1,6 +1,6 @@
 //! Compares the answers to all designs of the corpus, plans or lists of problems, with `corpus.tsv`.
 //!
-//! The corpus is not part of the repository (`../shared/corpus`), so these tests are ignored by default. The gate runs
+//! The corpus is not part of the repository (`SWITCHYARD_CORPUS`), so these tests are ignored by default. The gate runs
 //! them where the corpus is available (`cargo test --test corpus -- --ignored`). The designs in `tests/designs` cover
 //! the same cases (`designs.rs`).
 #![allow(clippy::unwrap_used, reason = "a panic in a test is its report")]
@@ -20,17 +20,18 @@ const TABLE: &str = include_str!("corpus.tsv");
 
 /// Returns the folder of the corpus.
 fn corpus() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/corpus/designs")
+    Path::new(&std::env::var("SWITCHYARD_CORPUS").expect("SWITCHYARD_CORPUS names the folder of the corpus"))
+        .join("designs")
 }
 
 #[test]
-#[ignore = "needs ../shared/corpus, which is no part of the repository"]
+#[ignore = "needs the public corpus, in the folder that SWITCHYARD_CORPUS names"]
 fn every_design_gives_what_the_table_says() {
     designs::assert_answers(&corpus(), TABLE);
 }
 
 #[test]
-#[ignore = "needs ../shared/corpus, which is no part of the repository"]
+#[ignore = "needs the public corpus, in the folder that SWITCHYARD_CORPUS names"]
 fn the_same_design_gives_the_same_answer_again() {
     let corpus = corpus();
     for file in files(&corpus) {
@@ -41,7 +42,7 @@ fn the_same_design_gives_the_same_answer_again() {
 }
 
 #[test]
-#[ignore = "needs ../shared/corpus, which is no part of the repository"]
+#[ignore = "needs the public corpus, in the folder that SWITCHYARD_CORPUS names"]
 fn an_undeploy_has_the_same_steps_and_the_edges_turned_round() {
     let corpus = corpus();
     for file in files(&corpus) {
@@ -68,7 +69,7 @@ fn an_undeploy_has_the_same_steps_and_the_edges_turned_round() {
 }
 
 #[test]
-#[ignore = "needs ../shared/corpus, which is no part of the repository"]
+#[ignore = "needs the public corpus, in the folder that SWITCHYARD_CORPUS names"]
 fn no_plan_and_no_problem_holds_what_registrants_carry() {
     let corpus = corpus();
     let mut with_kubeconfigs = 0;
@@ -100,7 +101,7 @@ fn no_plan_and_no_problem_holds_what_registrants_carry() {
 /// documents; in one of them the registrant of a model advertises a host and a port, and that model's components alone take
 /// the other path.
 #[test]
-#[ignore = "needs ../shared/corpus, which is no part of the repository"]
+#[ignore = "needs the public corpus, in the folder that SWITCHYARD_CORPUS names"]
 fn the_installations_registry_decides_and_the_design_stays() {
     let designs = corpus();
     let documents = designs.parent().unwrap().join("registry/models-from-designs");

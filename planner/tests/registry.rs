@@ -190,9 +190,11 @@ fn a_watched_registry_follows_its_file() {
 }
 
 #[test]
-#[ignore = "needs ../shared/corpus, which is no part of the repository"]
+#[ignore = "needs the public corpus, in the folder that SWITCHYARD_CORPUS names"]
 fn the_samples_of_the_corpus_are_read() {
-    let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/corpus/registry");
+    let corpus =
+        Path::new(&std::env::var("SWITCHYARD_CORPUS").expect("SWITCHYARD_CORPUS names the folder of the corpus"))
+            .join("registry");
     // Several registrants in the samples have the same model. None of them has an adapter, so the first one counts.
     let registry = file::read(&corpus).unwrap().registry;
     assert_eq!(

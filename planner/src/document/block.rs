@@ -562,9 +562,10 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "needs ../shared/corpus, which is not part of the repository"]
+    #[ignore = "needs the public corpus, in the folder that SWITCHYARD_CORPUS names"]
     fn both_readers_agree_on_every_design_of_the_corpus() {
-        agree_on_designs("../../shared/corpus/designs");
+        let corpus = std::env::var("SWITCHYARD_CORPUS").expect("SWITCHYARD_CORPUS names the folder of the corpus");
+        agree_on_designs(&format!("{corpus}/designs"));
     }
 
     proptest! {

@@ -162,9 +162,11 @@ fn every_decision_stands_in_the_documentation() {
 
 /// Real designs. They contain secrets, so only file names and paths of fields are printed.
 #[tokio::test]
-#[ignore = "needs ../shared/corpus, which is no part of the repository"]
+#[ignore = "needs the public corpus, in the folder that SWITCHYARD_CORPUS names"]
 async fn designs_from_the_field_mean_the_same_to_go() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/corpus/designs");
+    let folder =
+        Path::new(&std::env::var("SWITCHYARD_CORPUS").expect("SWITCHYARD_CORPUS names the folder of the corpus"))
+            .join("designs");
     let entries = fs::read_dir(folder).unwrap();
     let paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
     let (paths, documents): (Vec<_>, Vec<_>) =
