@@ -171,11 +171,31 @@ fn images_are_built_with_the_pinned_toolchain_and_named_as_the_base_names_them()
         );
         assert!(file(&format!("k8s/base/{name}.yaml")).contains(&format!("image: switchyard-{name}:dev\n")));
     }
-    // All files that the image copies from here are in its context.
-    let ignored = file(".dockerignore");
-    for member in
-        ["proto", "service", "planner", "executor", "tests", "Cargo.toml", "Cargo.lock", "rust-toolchain.toml"]
-    {
-        assert!(ignored.lines().any(|line| line == format!("!{member}")), "{member}");
+}
+
+#[test]
+fn every_source_of_a_copy_is_in_the_context_of_the_images() {
+    let ignore = file(".dockerignore");
+    let patterns: Vec<_> = ignore.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
+    assert!(patterns.iter().all(|it| *it == "*" || !it.contains(['*', '?', '['])), "only `*` is understood here");
+    // The last pattern that matches a path, or a folder above it, decides.
+    let survives = |path: &str| {
+        let last = patterns.iter().rfind(|it| **it == "*" || Path::new(path).starts_with(it.trim_start_matches('!')));
+        last.is_none_or(|pattern| pattern.starts_with('!'))
+    };
+    assert!(!survives("target") && !survives(".git"));
+
+    let (dockerfile, workspace) = (file("k8s/Dockerfile"), file("Cargo.toml"));
+    let members = workspace.lines().find_map(|line| line.strip_prefix("members = ")).unwrap();
+    // `COPY . .` has to bring the whole workspace.
+    let mut sources: Vec<&str> = serde_json::from_str(members).unwrap();
+    sources.extend(["Cargo.toml", "Cargo.lock"]);
+    for copy in dockerfile.lines().filter(|line| line.starts_with("COPY ") && !line.contains("--from=")) {
+        let words: Vec<_> = copy.split_whitespace().collect();
+        sources.extend(words[1..words.len() - 1].iter().filter(|word| **word != "." && !word.starts_with("--")));
+    }
+    for source in sources {
+        assert!(crate::readme::root().join(source).exists(), "{source} does not exist");
+        assert!(survives(source), ".dockerignore excludes {source}");
     }
 }
