@@ -18,10 +18,13 @@ jobs:
       - uses: actions/setup-go@v5
         with:
           go-version: "1.26"
+          cache: false
+      - uses: Swatinem/rust-cache@v2
+        with:
+          cache-on-failure: true
       - uses: actions/cache@v4
         with:
-          path: |
-            ~/.cargo/registry
-            target/sandbox/bin
-          key: ${{ runner.os }}-${{ hashFiles('Cargo.lock', 'tests/sandbox/go/**/go.sum', 'k8s/helm/go.sum') }}
+          path: ~/.cache/switchyard
+          key: programs-${{ runner.os }}-${{ hashFiles('.ci/run', 'tests/sandbox/**', 'tests/src/sandbox/**', 'tests/clients/**', 'k8s/helm/**') }}
+          restore-keys: programs-${{ runner.os }}-
       - run: bash .ci/run
