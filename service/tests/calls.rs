@@ -4,8 +4,6 @@
 
 mod support;
 
-use std::time::Duration;
-
 use support::{ask, health_of, start};
 use switchyard_proto::v1::{
     Design, GetRunRequest, ListRunsRequest, PlanRequest, PlanResponse, design::Source,
@@ -160,7 +158,7 @@ async fn a_port_open_to_others_is_not_served_without_permission() {
     let shutdown = Shutdown::new();
     let served = tokio::spawn(Server::new(&support::args(&["--insecure-listen"]), shutdown.clone()).serve(listener));
     shutdown.drain();
-    assert!(tokio::time::timeout(Duration::from_secs(2), served).await.unwrap().unwrap().is_ok());
+    assert!(tokio::time::timeout(support::LIMIT, served).await.unwrap().unwrap().is_ok());
 }
 
 /// Case 334.

@@ -16,12 +16,10 @@ use std::{
 use http_body_util::Empty;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use support::{Running, ask, start};
+use support::{LIMIT, Running, ask, start};
 use switchyard_proto::v1::planner_service_client::PlannerServiceClient;
 use tokio::{net::TcpStream, time::timeout};
 use tonic::transport::{Channel, Endpoint};
-
-const LIMIT: Duration = Duration::from_secs(30);
 
 /// Returns a channel and the number of times that it has connected.
 fn counted(running: &Running) -> (Channel, Arc<AtomicUsize>) {
@@ -38,7 +36,7 @@ fn counted(running: &Running) -> (Channel, Arc<AtomicUsize>) {
 
 #[tokio::test]
 async fn an_idle_or_old_connection_is_told_to_go_and_finishes_its_calls() {
-    let running = start(&["--max-connection-age", "300ms"]).await;
+    let running = start(&["--max-connection-age", "3s"]).await;
     let (channel, dials) = counted(&running);
     let mut client = PlannerServiceClient::new(channel);
     let mut open = client.plan(ask("a part, and the last at the drain")).await.unwrap().into_inner();
@@ -62,16 +60,15 @@ async fn an_idle_or_old_connection_is_told_to_go_and_finishes_its_calls() {
 
 #[tokio::test]
 async fn a_connection_with_a_call_is_not_idle() {
-    let idle = Duration::from_millis(500);
-    let running = start(&["--max-connection-idle", "500ms"]).await;
+    let idle = Duration::from_secs(3);
+    let running = start(&["--max-connection-idle", "3s"]).await;
     let (channel, dials) = counted(&running);
     let mut client = PlannerServiceClient::new(channel);
     let mut open = client.plan(ask("a part, and the last at the drain")).await.unwrap().into_inner();
     assert!(open.message().await.unwrap().is_some());
-    let began = Instant::now();
-    while began.elapsed() < idle * 3 {
-        client.plan(ask("one part")).await.unwrap();
-    }
+    // Only the open call keeps the connection from being idle meanwhile.
+    tokio::time::sleep(idle * 2).await;
+    client.plan(ask("one part")).await.unwrap();
     assert_eq!(dials.load(Ordering::Relaxed), 1);
     running.shutdown.drain();
     assert!(open.message().await.unwrap().is_some());

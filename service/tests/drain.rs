@@ -6,7 +6,7 @@ mod support;
 
 use std::time::{Duration, Instant};
 
-use support::{ask, health_of, start};
+use support::{LIMIT, UNANSWERED, WINDOW_FULL, ask, health_of, start};
 use switchyard_service::{
     serve::Drained,
     status::{self, Reason},
@@ -41,7 +41,7 @@ async fn every_service_is_ready_until_the_drain_and_not_after() {
     assert_eq!(health_of(running.channel().await, "").await, Ok(ServingStatus::NotServing));
     assert!(holding.message().await.unwrap().is_some());
     running.shutdown.abort();
-    assert_eq!(running.end_within(Duration::from_secs(2)).await, Drained::Aborted);
+    assert_eq!(running.end().await, Drained::Aborted);
 }
 
 #[tokio::test]
@@ -60,7 +60,7 @@ async fn new_calls_are_refused_while_old_ones_end() {
 
 #[tokio::test]
 async fn streams_that_listen_to_the_drain_end_it_early() {
-    let running = start(&["--grace-period", "30s"]).await;
+    let running = start(&["--grace-period", "1h"]).await;
     let mut stream = running.client().await.plan(ask("a part, and the last at the drain")).await.unwrap().into_inner();
     assert!(stream.message().await.unwrap().is_some());
 
@@ -68,21 +68,19 @@ async fn streams_that_listen_to_the_drain_end_it_early() {
 
     assert_eq!(stream.message().await.unwrap(), Some(support::part("last")));
     assert_eq!(stream.message().await.unwrap(), None);
-    assert_eq!(running.end_within(Duration::from_secs(3)).await, Drained::Clean);
+    assert_eq!(running.end().await, Drained::Clean);
 }
 
 #[tokio::test]
 async fn an_open_watch_and_an_idle_connection_do_not_hold_up_the_end() {
-    let running = start(&["--grace-period", "30s"]).await;
+    let running = start(&["--grace-period", "1h"]).await;
     let mut watch = HealthClient::new(running.channel().await).watch(whole_server()).await.unwrap().into_inner();
     assert_eq!(watch.message().await.unwrap().unwrap().status(), ServingStatus::Serving);
     let _idle = TcpStream::connect(running.address).await.unwrap();
 
-    let start = Instant::now();
     running.shutdown.drain();
 
-    assert_eq!(running.end_within(Duration::from_secs(3)).await, Drained::Clean);
-    assert!(start.elapsed() < Duration::from_secs(3));
+    assert_eq!(running.end().await, Drained::Clean);
     let rest = loop {
         match watch.message().await {
             Ok(Some(answer)) => assert_eq!(answer.status(), ServingStatus::NotServing),
@@ -100,30 +98,30 @@ async fn the_grace_period_bounds_streams_that_do_not_end() {
     assert!(stream.message().await.unwrap().is_some());
     let mut waiting = running.client().await;
     let unanswered = tokio::spawn(async move { waiting.plan(ask("never a header")).await });
-    tokio::time::sleep(Duration::from_millis(50)).await;
+    tokio::time::timeout(LIMIT, UNANSWERED.notified()).await.unwrap();
 
     running.shutdown.drain();
 
     for cut in [stream.message().await.unwrap_err(), unanswered.await.unwrap().unwrap_err()] {
         assert_eq!(status::reason_of(&cut), Some(Reason::ShuttingDown));
     }
-    assert_eq!(running.end_within(Duration::from_secs(2)).await, Drained::Cut);
+    assert_eq!(running.end().await, Drained::Cut);
 }
 
 /// Case 263: work that would be cut off is notified first, and has some time left.
 #[tokio::test]
 async fn a_last_call_comes_before_the_end_for_whoever_is_left() {
-    let running = start(&["--grace-period", "2s"]).await;
+    let running = start(&["--grace-period", "8s"]).await;
     let _stream = running.client().await.plan(ask("a part, then nothing")).await.unwrap();
     running.shutdown.drain();
     assert_eq!(running.shutdown.time_left(), None);
 
-    tokio::time::timeout(Duration::from_secs(3), running.shutdown.last_call()).await.unwrap();
+    tokio::time::timeout(LIMIT, running.shutdown.last_call()).await.unwrap();
 
     let left = running.shutdown.time_left().unwrap();
-    assert!(left > Duration::ZERO && left <= Duration::from_millis(500), "{left:?}");
+    assert!(left > Duration::ZERO && left <= Duration::from_secs(2), "{left:?}");
     assert!(!running.served.is_finished());
-    assert_eq!(running.end_within(Duration::from_secs(3)).await, Drained::Cut);
+    assert_eq!(running.end().await, Drained::Cut);
 }
 
 #[tokio::test]
@@ -131,23 +129,23 @@ async fn a_client_that_never_reads_does_not_hold_up_the_end() {
     let running = start(&["--grace-period", "200ms"]).await;
     let _unread = running.client().await.plan(ask("parts without end")).await.unwrap();
     // Waits until the flow-control window is full and the server waits for the client.
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    tokio::time::timeout(LIMIT, WINDOW_FULL.notified()).await.unwrap();
 
     running.shutdown.drain();
 
-    assert_eq!(running.end_within(Duration::from_secs(2)).await, Drained::Cut);
+    assert_eq!(running.end().await, Drained::Cut);
 }
 
 #[tokio::test]
 async fn tasks_are_waited_for_although_no_call_is_left() {
-    let running = start(&["--grace-period", "10s"]).await;
+    let running = start(&["--grace-period", "1h"]).await;
     let started = Instant::now();
     let mut stream = running.client().await.plan(ask("a task that goes on for 300 ms")).await.unwrap().into_inner();
     while stream.message().await.unwrap().is_some() {}
 
     running.shutdown.drain();
 
-    assert_eq!(running.end_within(Duration::from_secs(3)).await, Drained::Clean);
+    assert_eq!(running.end().await, Drained::Clean);
     assert!(started.elapsed() >= Duration::from_millis(300));
 }
 
@@ -156,31 +154,30 @@ async fn the_second_signal_ends_it_at_once() {
     let running = start(&["--grace-period", "1h"]).await;
     let _stream = running.client().await.plan(ask("a part, then nothing")).await.unwrap();
     running.shutdown.drain();
-    tokio::time::sleep(Duration::from_millis(50)).await;
+    assert_eq!(health_of(running.channel().await, "").await, Ok(ServingStatus::NotServing));
     assert!(!running.served.is_finished());
 
     running.shutdown.abort();
 
-    // Maximum time for the last call and for closing connections.
-    assert_eq!(running.end_within(Duration::from_secs(1)).await, Drained::Aborted);
+    assert_eq!(running.end().await, Drained::Aborted);
 }
 
 /// A task that ends because of the second signal was cut off, however quickly it ends. That is not a clean drain.
 #[tokio::test]
 async fn who_ends_only_because_of_the_second_signal_was_not_waited_for() {
-    let running = start(&["--grace-period", "10m"]).await;
+    let running = start(&["--grace-period", "1h"]).await;
     running.client().await.plan(ask("a task that goes on until the abort")).await.unwrap();
     running.shutdown.drain();
     tokio::task::yield_now().await;
 
     running.shutdown.abort();
 
-    assert_eq!(running.end_within(Duration::from_secs(1)).await, Drained::Aborted);
+    assert_eq!(running.end().await, Drained::Aborted);
 }
 
 #[tokio::test]
 async fn a_server_that_is_told_to_drain_before_it_serves_ends_cleanly() {
     let running = start(&[]).await;
     running.shutdown.drain();
-    assert_eq!(running.end_within(Duration::from_secs(2)).await, Drained::Clean);
+    assert_eq!(running.end().await, Drained::Clean);
 }

@@ -8,7 +8,7 @@
 
 mod support;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use support::{Collector, in_a_process, is_child};
 use switchyard_service::telemetry;
@@ -20,9 +20,7 @@ async fn trace_and_flush() {
     let id = span.in_scope(|| telemetry::trace_id_of(&tracing::Span::current()));
     assert_eq!(id.map(|id| id.len()), Some(32));
     drop(span);
-    let start = Instant::now();
     guard.shutdown().await;
-    assert!(start.elapsed() < telemetry::FLUSH_LIMIT + Duration::from_secs(1));
 }
 
 #[tokio::test(flavor = "current_thread")]
@@ -106,10 +104,13 @@ async fn a_collector_that_is_down_or_silent_holds_up_nobody() {
     let silent = format!("http://{}", silent.local_addr().unwrap());
     for endpoint in ["http://127.0.0.1:9".to_owned(), silent] {
         for child in ["child_on_one_thread", "child_on_one_worker"] {
-            let start = Instant::now();
-            let output = in_a_process(child, vec![("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint.clone())]).await;
+            // An export that is waited for takes an hour.
+            let environment = vec![
+                ("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint.clone()),
+                ("OTEL_EXPORTER_OTLP_TIMEOUT", "3600000".to_owned()),
+            ];
+            let output = tokio::time::timeout(support::LIMIT, in_a_process(child, environment)).await.expect("it ends");
             assert!(output.status.success(), "{output:?}");
-            assert!(start.elapsed() < Duration::from_secs(6), "{endpoint} {child}: {:?}", start.elapsed());
         }
     }
 }

@@ -12,7 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use support::{Collector, PROGRAM, ask, command, is_child};
+use support::{Collector, LIMIT, PROGRAM, ask, command, is_child};
 use switchyard_proto::v1::planner_service_client::PlannerServiceClient;
 use switchyard_service::{
     config::ServeArgs,
@@ -83,7 +83,7 @@ async fn start(mut environment: Vec<(&'static str, String)>) -> Running {
         if let Ok(text) = std::fs::read_to_string(&port_file) {
             break text.trim_end().to_owned();
         }
-        assert!(start.elapsed() < Duration::from_secs(10), "no port file");
+        assert!(start.elapsed() < LIMIT, "no port file");
         tokio::time::sleep(Duration::from_millis(10)).await;
     };
     Running { process, address, _folder: folder }
@@ -100,10 +100,10 @@ impl Running {
         endpoint.connect().await.unwrap()
     }
 
-    async fn end_within(mut self, limit: Duration) -> Output {
+    async fn end(mut self) -> Output {
         let start = Instant::now();
         while self.process.try_wait().unwrap().is_none() {
-            if start.elapsed() > limit {
+            if start.elapsed() > LIMIT {
                 self.process.kill().unwrap();
                 panic!("still running: {:?}", self.process.wait_with_output().unwrap());
             }
@@ -117,7 +117,7 @@ async fn run(environment: Vec<(&'static str, String)>) -> Output {
     let process = command("child", environment).spawn().unwrap();
     let running = Running { process, address: String::new(), _folder: tempfile::tempdir().unwrap() };
     // With a time limit, so that the test fails if the program keeps running.
-    running.end_within(Duration::from_secs(60)).await
+    running.end().await
 }
 
 fn log(output: &Output) -> String {
@@ -137,7 +137,7 @@ async fn a_program_that_is_told_to_end_exits_with_0_and_its_spans_arrive() {
 
         running.signal("-TERM");
 
-        let output = running.end_within(Duration::from_secs(5)).await;
+        let output = running.end().await;
         assert_eq!(output.status.code(), Some(0), "{}", log(&output));
         let mut names = collector.span_names();
         names.sort();
@@ -152,12 +152,13 @@ async fn a_second_signal_ends_the_program_at_once() {
     let running = start(environment).await;
     let mut client = PlannerServiceClient::new(running.channel().await);
     let _stream = client.plan(ask("a part, then nothing")).await.unwrap();
+    let mut until_drain = client.plan(ask("a part, and the last at the drain")).await.unwrap().into_inner();
     running.signal("-TERM");
-    tokio::time::sleep(Duration::from_millis(200)).await;
+    while until_drain.message().await.unwrap().is_some() {}
 
     running.signal("-INT");
 
-    let output = running.end_within(Duration::from_secs(2)).await;
+    let output = running.end().await;
     assert_eq!(output.status.code(), Some(1), "{}", log(&output));
 }
 
@@ -171,18 +172,21 @@ async fn a_drain_that_takes_too_long_ends_at_the_grace_period_and_not_with_0() {
 
     running.signal("-TERM");
 
-    let output = running.end_within(Duration::from_millis(2_500)).await;
+    let output = running.end().await;
     assert_eq!(output.status.code(), Some(1), "{}", log(&output));
+    assert!(log(&output).contains(r#""grace":"500ms""#), "{}", log(&output));
 }
 
 #[tokio::test]
 async fn two_signals_end_a_program_that_does_not_even_serve() {
-    let running = start(environment("hang")).await;
+    let mut environment = environment("hang");
+    environment.push(("SWITCHYARD_GRACE_PERIOD", "1h".to_owned()));
+    let running = start(environment).await;
     // The port file is written after the signal handlers are installed, and before `run` is called.
     running.signal("-TERM");
-    tokio::time::sleep(Duration::from_millis(200)).await;
-    running.signal("-TERM");
-    let output = running.end_within(Duration::from_secs(4)).await;
+    // Another signal, since two of one kind may be delivered as one.
+    running.signal("-INT");
+    let output = running.end().await;
     assert_eq!(output.status.code(), Some(1), "{}", log(&output));
 }
 
@@ -233,7 +237,7 @@ async fn a_wrong_setting_in_the_environment_is_a_wrong_command_line() {
 async fn log_lines_are_json_where_there_is_no_terminal() {
     let running = start(environment("serve")).await;
     running.signal("-TERM");
-    let output = running.end_within(Duration::from_secs(5)).await;
+    let output = running.end().await;
     let log = log(&output);
     let lines: Vec<&str> = log.lines().collect();
     assert!(lines.iter().any(|line| line.contains("\"message\":\"listening\"")), "{log}");
@@ -263,15 +267,15 @@ async fn log_that_nobody_reads_holds_up_nobody() {
     let running = start(environment).await;
     let mut client = PlannerServiceClient::new(running.channel().await);
     // Each call logs several lines, and a pipe holds 64 KiB.
-    let calls = async {
-        for _ in 0..500 {
+    for _ in 0..500 {
+        let call = async {
             let mut stream = client.plan(ask("one part")).await.unwrap().into_inner();
             while stream.message().await.unwrap().is_some() {}
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), calls).await.expect("calls must not wait for the log");
+        };
+        tokio::time::timeout(LIMIT, call).await.expect("calls must not wait for the log");
+    }
     running.signal("-TERM");
-    let output = running.end_within(Duration::from_secs(10)).await;
+    let output = running.end().await;
     assert_eq!(output.status.code(), Some(0));
     assert!(output.stderr.len() > 60_000, "the pipe was full: {}", output.stderr.len());
 }

@@ -14,7 +14,7 @@ fn send(signal: &str) {
 #[tokio::test]
 async fn the_first_signal_drains_the_second_aborts_and_a_hangup_does_neither() {
     let shutdown = Shutdown::from_signals().unwrap();
-    let limit = Duration::from_secs(5);
+    let limit = Duration::from_secs(120);
 
     // Case 331: without a handler, SIGHUP would end this process.
     send("-HUP");

@@ -113,7 +113,7 @@ async fn mutual_tls_lets_in_who_shows_a_valid_certificate_of_the_authority_and_n
         assert!(call(&running, &servers, identity).await.is_err(), "{who} got in");
     }
     running.shutdown.drain();
-    running.end_within(Duration::from_secs(3)).await;
+    running.end().await;
 }
 
 #[tokio::test]
@@ -130,7 +130,7 @@ async fn files_that_change_are_used_without_a_restart_unless_they_are_broken() {
     files.write(after.issue(2100), &after);
     let start = Instant::now();
     while call(&running, &after, Some(after.issue(2100))).await.is_err() {
-        assert!(start.elapsed() < Duration::from_secs(5), "the new files are not used");
+        assert!(start.elapsed() < support::LIMIT, "the new files are not used");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     assert!(call(&running, &after, Some(before.issue(2100))).await.is_err());
@@ -145,10 +145,12 @@ async fn a_client_that_does_not_shake_hands_holds_up_nobody() {
     for _ in 0..20 {
         silent.push(tokio::net::TcpStream::connect(running.address).await.unwrap());
     }
-    let answer = tokio::time::timeout(Duration::from_secs(5), call(&running, &authority, None)).await;
+    let answer = tokio::time::timeout(support::LIMIT, call(&running, &authority, None)).await;
     assert_eq!(answer.unwrap(), Ok(()));
+    let first = silent[0].try_read(&mut [0]).map_err(|error| error.kind());
+    assert_eq!(first, Err(std::io::ErrorKind::WouldBlock), "the call is answered before a silent client is dropped");
     running.shutdown.drain();
-    running.end_within(Duration::from_secs(3)).await;
+    running.end().await;
 }
 
 #[tokio::test]

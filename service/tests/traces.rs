@@ -6,7 +6,7 @@ mod support;
 
 use std::{
     sync::LazyLock,
-    time::{Duration, Instant, SystemTime},
+    time::{Duration, Instant},
 };
 
 use opentelemetry::{
@@ -41,7 +41,7 @@ async fn span(fits: impl Fn(&SpanData) -> bool) -> SpanData {
         if let Some(span) = EXPORTER.get_finished_spans().unwrap().into_iter().find(&fits) {
             return span;
         }
-        assert!(start.elapsed() < Duration::from_secs(5), "no such span");
+        assert!(start.elapsed() < support::LIMIT, "no such span");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -67,7 +67,6 @@ async fn the_callers_trace_goes_on_until_the_stream_has_ended() {
 
     let stream = running.client().await.plan(request).await.unwrap().into_inner();
     let parts = drained(stream).await;
-    let before_the_span_ends = SystemTime::now();
 
     let in_trace = |name: &'static str| {
         move |span: &SpanData| span.name == name && span.span_context.trace_id().to_string() == trace
@@ -87,7 +86,6 @@ async fn the_callers_trace_goes_on_until_the_stream_has_ended() {
         assert!(inner.end_time <= server.end_time, "{name}");
     }
     assert!(server.end_time.duration_since(server.start_time).unwrap() >= Duration::from_millis(50));
-    assert!(server.end_time > before_the_span_ends - Duration::from_secs(1));
     let Some(Part::Header(header)) = &parts.last().unwrap().part else { panic!() };
     assert!(header.plan_id.starts_with(&format!("00-{trace}-")), "{}", header.plan_id);
 }

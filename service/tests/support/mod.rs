@@ -31,12 +31,20 @@ use switchyard_service::{
     serve::{Drained, Error, Server},
     status::{self, Reason},
 };
-use tokio::{net::TcpListener, task::JoinHandle};
+use tokio::{net::TcpListener, sync::Notify, task::JoinHandle};
 use tokio_stream::wrappers::TcpListenerStream;
 use tokio_util::task::TaskTracker;
 use tonic::{Code, Request, Response, Status, transport::Channel};
 use tonic_health::pb::{HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient};
 use tracing::Instrument;
+
+/// Limit for everything that must happen, so that a hang fails its test. What must not be waited for takes an hour.
+pub(crate) const LIMIT: Duration = Duration::from_secs(120);
+
+/// Notified when a call for "never a header" has reached the stub.
+pub(crate) static UNANSWERED: Notify = Notify::const_new();
+/// Notified when "parts without end" has made enough parts to fill a client's flow-control window of 2 MiB.
+pub(crate) static WINDOW_FULL: Notify = Notify::const_new();
 
 pub const PROGRAM: Program = Program { name: "switchyard-test", version: "1.2.3", listen: "127.0.0.1:7001" };
 
@@ -93,7 +101,12 @@ impl PlannerService for Stub {
                 shutdown.draining().await;
                 Ok(part("last"))
             }))),
-            "parts without end" => Box::pin(stream::repeat_with(|| Ok(part(&"x".repeat(64 << 10))))),
+            "parts without end" => Box::pin(stream::iter(1_u64..).map(|number| {
+                if number == 32 {
+                    WINDOW_FULL.notify_one();
+                }
+                Ok(part(&"x".repeat(64 << 10)))
+            })),
             "a part, then nothing, holding all that may be held" => {
                 let mut share = self.budget.share(0);
                 share.take_anyway(self.budget.total());
@@ -102,7 +115,10 @@ impl PlannerService for Stub {
                     part
                 })))
             }
-            "never a header" => std::future::pending().await,
+            "never a header" => {
+                UNANSWERED.notify_one();
+                std::future::pending().await
+            }
             "panic" => panic!("as asked for"),
             "panic in the stream" => Box::pin(first.chain(stream::once(async {
                 // tonic collects parts that are ready in one frame, which a panic would discard. So the first part is
@@ -176,9 +192,9 @@ impl Running {
         PlannerServiceClient::new(self.channel().await)
     }
 
-    /// Waits until the server has ended. Panics if that takes longer than `limit`.
-    pub async fn end_within(self, limit: Duration) -> Drained {
-        tokio::time::timeout(limit, self.served).await.expect("should have ended by now").unwrap().unwrap()
+    /// Waits until the server has ended. Panics if that takes longer than [`LIMIT`].
+    pub async fn end(self) -> Drained {
+        tokio::time::timeout(LIMIT, self.served).await.expect("should have ended by now").unwrap().unwrap()
     }
 }
 
