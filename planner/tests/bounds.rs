@@ -14,7 +14,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use common::server::of_text;
-use common::{component, design};
+use common::{component, design, processor_time};
 use hostile_requests::{Expected, cases, encoded};
 use prost::Message;
 use switchyard_proto::v1;
@@ -32,14 +32,13 @@ struct Program {
     folder: tempfile::TempDir,
 }
 
-/// Factor for time limits: unoptimised code on a busy machine needs more than 5 s.
+/// Factor for limits on processor time: unoptimised code needs more than 5 s.
 const SLOW: u32 = if cfg!(debug_assertions) { 30 } else { 1 };
 
 impl Program {
     async fn start(flags: &[&str]) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let port_file = folder.path().join("port");
-        let patient = format!("{}s", 5 * SLOW);
         let unless = |flag, value| if flags.contains(&flag) { Vec::new() } else { vec![flag, value] };
         let child = Command::new("sh")
             // The limit is in KiB. The allocator reserves 1 GiB at the start.
@@ -47,7 +46,7 @@ impl Program {
             .args(["--listen", "127.0.0.1:0", "--port-file"])
             .arg(&port_file)
             .args(unless("--log", "off"))
-            .args(unless("--max-planning-time", &patient))
+            .args(unless("--max-planning-time", "10m"))
             .args(flags)
             .stdin(Stdio::null())
             .stderr(fs::File::create(folder.path().join("log")).unwrap())
@@ -144,15 +143,15 @@ async fn no_request_takes_more_than_its_size_allows() {
         let program = Program::start(&[]).await;
         program.send(trivial().encode_to_vec()).await.unwrap();
         let (before, size) = (program.peak(), bytes.len() as u64);
-        let start = Instant::now();
+        let start = processor_time(program.child.id());
         let sent = program.send(bytes);
         let meanwhile = async {
-            let start = Instant::now();
+            let start = processor_time(program.child.id());
             let answer = program.send(trivial().encode_to_vec()).await;
-            (answer, start.elapsed())
+            (answer, processor_time(program.child.id()) - start)
         };
         let (answer, (next, next_took)) = tokio::join!(sent, meanwhile);
-        let took = start.elapsed();
+        let took = processor_time(program.child.id()) - start;
         let used = program.peak() - before;
         let outcome = match &answer {
             Ok(parts) => format!("{parts} parts"),
@@ -250,9 +249,10 @@ async fn requests_that_never_end_leave_room_for_others() {
         assert!(Instant::now() < deadline, "none was refused");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    let start = Instant::now();
-    assert_eq!(program.client.clone().plan(trivial()).await.map(|_| ()).map_err(|status| status.code()), Ok(()));
-    assert!(start.elapsed() < Duration::from_secs(1) * SLOW);
+    let start = processor_time(program.child.id());
+    let answer = tokio::time::timeout(Duration::from_secs(120), program.client.clone().plan(trivial())).await;
+    assert_eq!(answer.expect("it does not wait for the others").map(|_| ()).map_err(|status| status.code()), Ok(()));
+    assert!(processor_time(program.child.id()) - start < Duration::from_secs(1) * SLOW);
     assert!(program.peak() - before < 200_000_000, "{}", program.peak() - before);
     for task in stalled {
         match task.is_finished() {

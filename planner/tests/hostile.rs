@@ -6,9 +6,9 @@
 mod common;
 
 use std::fs;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use common::try_plan;
+use common::{processor_time, try_plan};
 use switchyard_planner::plan::Refusal;
 
 /// Returns the peak memory in bytes since the last call to [`forget_peak`].
@@ -122,15 +122,16 @@ fn knot(count: usize) -> String {
 
 #[test]
 fn hostile_documents_are_refused_cheaply() {
-    // The limits are for a release build; unoptimised code on a busy machine gets more time.
+    // The limits are for a release build; unoptimised code gets more processor time.
     let patience = if cfg!(debug_assertions) { Duration::from_secs(60) } else { Duration::from_secs(1) };
     let base = forget_peak();
     for Case { name, text, message, memory } in cases() {
         let text = text();
         forget_peak();
-        let start = Instant::now();
+        let start = processor_time(std::process::id());
         let answer = try_plan(&text);
-        let (took, used) = (start.elapsed(), peak().saturating_sub(base + text.len() as u64));
+        let (took, used) =
+            (processor_time(std::process::id()) - start, peak().saturating_sub(base + text.len() as u64));
         eprintln!("{name}: {took:?}, {} KiB for {} KiB", used >> 10, text.len() >> 10);
         match answer {
             Ok(_) => assert!(message.is_empty(), "{name}: planned"),

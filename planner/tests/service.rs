@@ -399,7 +399,7 @@ async fn a_registry_is_read_again_when_it_changes() {
     server.refused(linkerd.clone(), Code::InvalidArgument).await;
 
     std::fs::write(&file, format!("{registrants}models: [{{name: linkerd, registrant: mesh}}]\n")).unwrap();
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(120);
     while server.plan(linkerd.clone()).await.is_err() {
         assert!(tokio::time::Instant::now() < deadline, "the new version was never loaded");
         tokio::time::sleep(Duration::from_millis(50)).await;

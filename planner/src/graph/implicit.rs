@@ -161,8 +161,13 @@ mod tests {
         let size = 40_000;
         let declared: Vec<_> = (1..size).map(|i| (i - 1, i)).collect();
         let candidates: Vec<_> = (1..size).map(|i| (i, 0)).collect();
-        let start = std::time::Instant::now();
+        // Unlike elapsed time, the thread's processor time does not grow when the machine is busy.
+        let processor_time = || {
+            let stat = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
+            std::time::Duration::from_nanos(stat.split_whitespace().next().unwrap().parse().unwrap())
+        };
+        let start = processor_time();
         assert!(kept(size as usize, &declared, &candidates).into_iter().all(|kept| !kept));
-        assert!(start.elapsed() < std::time::Duration::from_secs(20));
+        assert!(processor_time() - start < std::time::Duration::from_secs(20));
     }
 }

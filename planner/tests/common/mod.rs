@@ -142,3 +142,11 @@ pub(crate) fn manifest(plan: &Plan) -> Value {
 pub(crate) fn warned(plan: &Plan) -> Vec<String> {
     plan.warnings.iter().map(|warning| format!("{} {}", warning.code.as_str(), warning.field)).collect()
 }
+
+/// Returns the processor time of a process. Unlike elapsed time, it does not grow when the machine is busy.
+pub(crate) fn processor_time(pid: u32) -> std::time::Duration {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
+    // User and system time, in hundredths of a second (proc(5)).
+    let ticks = stat.rsplit_once(')').unwrap().1.split_whitespace().skip(11).take(2);
+    std::time::Duration::from_millis(10 * ticks.map(|ticks| ticks.parse::<u64>().unwrap()).sum::<u64>())
+}
