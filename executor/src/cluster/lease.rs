@@ -35,6 +35,7 @@ const TERM: Duration = Duration::from_secs(30);
 /// Time for which the holder relies on the Lease after it has sent a renewal. Shorter than the term, to allow for clock skew
 /// between the API servers of a cluster and for writes in flight.
 pub(crate) const HELD_FOR: Duration = Duration::from_secs(25);
+const _: () = assert!(HELD_FOR.as_secs() < TERM.as_secs());
 /// Pause between renewals.
 pub(crate) const RENEWAL: Duration = Duration::from_secs(10);
 /// Pause before a failed renewal is retried.

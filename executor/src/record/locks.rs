@@ -10,7 +10,7 @@
 use std::{
     fmt,
     sync::{
-        Arc,
+        Arc, LazyLock,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -33,6 +33,23 @@ use crate::cluster::{
 
 /// Time limit for acquiring or releasing the Leases. A cluster that has just been checked answers sooner.
 const PATIENCE: Duration = Duration::from_secs(5);
+
+/// How long a run relies on a renewal of its Lease, and the pause between renewals.
+struct Times {
+    held_for: Duration,
+    renewal: Duration,
+}
+
+/// Tests set these by variables, in seconds, so as not to wait for the real times. They can only be shortened, so that no
+/// setting lets a run write after its Lease has expired.
+static TIMES: LazyLock<Times> = LazyLock::new(|| {
+    let at_most = |variable: &str, most: Duration| {
+        let seconds = std::env::var(variable).ok().and_then(|text| text.parse().ok()).filter(|seconds| *seconds > 0);
+        seconds.map_or(most, |seconds| Duration::from_secs(seconds).min(most))
+    };
+    let held_for = at_most("SWITCHYARD_TEST_LEASE_HELD_FOR", HELD_FOR);
+    Times { held_for, renewal: at_most("SWITCHYARD_TEST_LEASE_RENEWAL", RENEWAL.min(held_for / 2)) }
+});
 
 /// Longest text that is quoted from a Lease, in bytes.
 const MAX_QUOTED: usize = 255;
@@ -156,7 +173,7 @@ impl Locking {
             let deadline = Instant::now() + PATIENCE;
             let taken = claims.into_iter().map(async |(cluster, claim)| {
                 // Read before the request is sent, so that the server's clock starts no earlier.
-                let until = fence::now() + HELD_FOR;
+                let until = fence::now() + TIMES.held_for;
                 let taken = claim.take(&cluster, deadline).await;
                 // Recorded before the first object of a new kind is written.
                 let noted = match &taken {
@@ -383,7 +400,7 @@ impl Held {
         loop {
             let Some(left) = self.fence.left(fence::now()) else { return self.stale(&trouble) };
             // Counted from the last proven renewal, however late this future is polled again.
-            sleep(pause.take().unwrap_or(left.saturating_sub(HELD_FOR - RENEWAL)).min(left)).await;
+            sleep(pause.take().unwrap_or(left.saturating_sub(TIMES.held_for - TIMES.renewal)).min(left)).await;
             let Some(left) = self.fence.left(fence::now()) else { return self.stale(&trouble) };
             // A busy API server takes its time. What remains is enough for another attempt, if the answer was lost.
             match self.renew(left * 2 / 3).await {
@@ -402,7 +419,7 @@ impl Held {
     }
 
     fn stale(&self, trouble: &str) -> String {
-        let (cluster, seconds) = (&self.cluster.name, HELD_FOR.as_secs());
+        let (cluster, seconds) = (&self.cluster.name, TIMES.held_for.as_secs());
         let why = if trouble.is_empty() { String::new() } else { format!(" ({trouble})") };
         format!(
             "its Lease on cluster {cluster} was not renewed for {seconds} s{why}, so another run may have taken over there"
@@ -419,7 +436,7 @@ impl Held {
             Ok(renewed) => {
                 *state = State::Ours(renewed);
                 // If the fence has been shut meanwhile, the next check notices.
-                fence.extend(sent + HELD_FOR, fence::now());
+                fence.extend(sent + TIMES.held_for, fence::now());
                 Ok(())
             }
             Err(lease::Error::Held { holder, .. }) => {
