@@ -1,6 +1,6 @@
 //! Plans and credentials that need much more memory than their size.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use switchyard_proto::v1::{
     AdapterRoute, Component, DirectRoute, PlanHeader, PlanStep, execute_request::Part, plan_step::Route,
@@ -8,7 +8,7 @@ use switchyard_proto::v1::{
 use switchyard_service::status::{Reason, reason_of};
 use switchyard_tests::client::{self, Execution};
 
-use super::victim::{Victim, plan, refusal};
+use super::victim::{PATIENCE, Victim, plan, refusal};
 
 const MIB: usize = 1 << 20;
 
@@ -171,15 +171,21 @@ async fn plans_that_never_end_leave_room_for_others() {
         victim.serves_others().await;
     }
     // A busy machine may have taken longer than that to refuse.
-    let mut waiting = Vec::new();
-    for mut execution in open {
-        if is_refused(&mut execution, Duration::from_millis(100)).await {
-            refused += 1;
-        } else {
-            waiting.push(execution);
+    let began = Instant::now();
+    loop {
+        for mut execution in std::mem::take(&mut open) {
+            if is_refused(&mut execution, Duration::from_millis(100)).await {
+                refused += 1;
+            } else {
+                open.push(execution);
+            }
+        }
+        if refused >= 8 || began.elapsed() > PATIENCE {
+            break;
         }
     }
-    assert!(refused >= 8 && !waiting.is_empty(), "{refused} refused, {} open", waiting.len());
+
+    assert!(refused >= 8 && !open.is_empty(), "{refused} refused, {} open", open.len());
     // Together they sent 240 MB; the flag bounds what is kept.
     victim.took_little(2 * 64 * MIB / 30, "plans that never end, with a budget of 64 MiB");
     assert!(sent > 200 * MIB);

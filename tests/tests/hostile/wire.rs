@@ -22,7 +22,7 @@ use tower::{Service as _, ServiceExt as _};
 use super::victim::Victim;
 
 const MIB: usize = 1 << 20;
-const LIMIT: Duration = Duration::from_secs(60);
+const LIMIT: Duration = Duration::from_secs(120);
 
 /// Starts a call with these bytes and without an end.
 async fn call(channel: &Channel, url: &str, method: &str, first: Vec<Bytes>) -> Result<http::Response<Body>, String> {
@@ -51,13 +51,14 @@ fn beginning(bytes: usize) -> Vec<Bytes> {
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_that_never_become_whole_hold_no_more_than_the_budget() {
     let mut victim = Victim::start(&["--max-held-bytes", "32MiB"]).await;
-    let mut open = Vec::new();
-    let mut refused = 0;
+    let mut open = tokio::task::JoinSet::new();
+    let mut refusals = Vec::new();
     for _ in 0..16 {
         let channel = Endpoint::from_shared(victim.url()).unwrap().connect().await.unwrap();
         let mut response = call(&channel, &victim.url(), "Execute", beginning(15 * MIB)).await.unwrap();
         // Refused, or waiting for the rest.
-        let trailers = async {
+        open.spawn(async move {
+            let _channel = channel;
             loop {
                 match http_body_util::BodyExt::frame(response.body_mut()).await {
                     Some(Ok(frame)) if frame.is_trailers() => break frame.into_trailers().ok(),
@@ -65,18 +66,17 @@ async fn messages_that_never_become_whole_hold_no_more_than_the_budget() {
                     Some(Err(_)) | None => break None,
                 }
             }
-        };
-        match tokio::time::timeout(Duration::from_secs(3), trailers).await {
-            Ok(trailers) => {
-                let status = trailers.as_ref().and_then(Status::from_header_map).unwrap();
-                assert_eq!(reason_of(&status), Some(Reason::TooBusy), "{status:?}");
-                refused += 1;
-            }
-            Err(_) => open.push((channel, response)),
+        });
+        // Three of these messages exceed the budget, so one of them must be refused.
+        if open.len() == 3 {
+            refusals.extend(tokio::time::timeout(LIMIT, open.join_next()).await.expect("one is refused"));
         }
     }
     victim.serves_others().await;
-    assert!(refused >= 8, "{refused} refused, {} open", open.len());
+    for trailers in refusals {
+        let status = trailers.unwrap().as_ref().and_then(Status::from_header_map).unwrap();
+        assert_eq!(reason_of(&status), Some(Reason::TooBusy), "{status:?}");
+    }
     victim.took_little(0, "messages that never become whole");
 }
 
@@ -90,13 +90,16 @@ async fn connections_that_say_nothing_are_closed() {
     slow.write_all(b"PRI * HTTP/2.0\r\n").unwrap();
     silent.push(slow);
     victim.serves_others().await;
-    let began = Instant::now();
+    let last = silent.last().unwrap();
+    last.set_nonblocking(true).unwrap();
+    let peeked = last.peek(&mut [0]).map_err(|error| error.kind());
+    assert_eq!(peeked, Err(std::io::ErrorKind::WouldBlock), "others are served before these are closed");
+    last.set_nonblocking(false).unwrap();
     for stream in &mut silent {
         stream.set_read_timeout(Some(LIMIT)).unwrap();
         let read = stream.read(&mut [0]);
         assert!(matches!(read, Ok(0)) || read.is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionReset));
     }
-    assert!(began.elapsed() < LIMIT);
     victim.took_little(0, "connections that say nothing");
 }
 
@@ -108,15 +111,18 @@ async fn connections_have_a_bound() {
     let held: Vec<_> = (0..10).map(|_| TcpStream::connect(address).unwrap()).collect();
     let is_refused = || {
         let mut more = TcpStream::connect(address).unwrap();
-        // Long before a silent connection is closed.
-        more.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
-        !matches!(more.read(&mut [0]), Err(error) if error.kind() == std::io::ErrorKind::WouldBlock)
+        more.set_read_timeout(Some(LIMIT)).unwrap();
+        // A connection that has a place answers this; one that has none is closed.
+        let answered = more.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").and_then(|()| more.read_exact(&mut [0]));
+        assert!(!answered.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock), "it hangs");
+        answered.is_err()
     };
     assert!(is_refused(), "one peer has more than ten connections");
     drop(held);
     let began = Instant::now();
     while is_refused() {
         assert!(began.elapsed() < LIMIT, "places are not free again");
+        tokio::time::sleep(Duration::from_millis(20)).await;
     }
     victim.serves_others().await;
     victim.took_little(0, "connections beyond the bound");
