@@ -467,7 +467,7 @@ mod tests {
             kubeconfigs: &[],
             run_id: "",
             step_id: "",
-            deadline: Instant::now() + Duration::from_secs(1),
+            deadline: Instant::now() + Duration::from_secs(10),
             hindrance,
         }
     }

@@ -400,7 +400,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let mark = folder.path().join("asked");
         let script = format!("trap 'touch {}; exit 1' TERM; while :; do sleep 0.01; done", mark.display());
-        assert!(matches!(run(&script, Duration::from_secs(2), ROOM).await, Err(Error::Late(_))));
+        assert!(matches!(run(&script, Duration::from_secs(10), ROOM).await, Err(Error::Late(_))));
         assert!(mark.exists());
     }
 

@@ -6,22 +6,30 @@ use tokio::sync::watch;
 
 /// A gate that is shut until it is [opened](Self::open). Clones share its state.
 #[derive(Debug, Clone)]
-pub struct Gate(Arc<watch::Sender<bool>>);
+pub struct Gate {
+    open: Arc<watch::Sender<bool>>,
+    pub(super) holds_answers: bool,
+}
 
 impl Gate {
     /// Creates a gate that is shut.
     pub fn shut() -> Self {
-        Self(Arc::new(watch::Sender::new(false)))
+        Self { open: Arc::new(watch::Sender::new(false)), holds_answers: false }
+    }
+
+    /// Creates a gate that lets requests through and holds their answers, which then need no time of the API server.
+    pub fn shut_for_answers() -> Self {
+        Self { holds_answers: true, ..Self::shut() }
     }
 
     /// Lets all waiting and all later requests through.
     pub fn open(&self) {
-        self.0.send_replace(true);
+        self.open.send_replace(true);
     }
 
     /// Waits until the gate is open.
     pub(super) async fn passed(&self) {
-        let mut open = self.0.subscribe();
+        let mut open = self.open.subscribe();
         // Cannot fail, since `self` holds the sender.
         open.wait_for(|open| *open).await.ok();
     }

@@ -51,6 +51,7 @@ pub(super) struct State {
     pub(super) rules: Vec<Rule>,
     pub(super) seen: Vec<Seen>,
     pub(super) dials: usize,
+    pub(super) abandoned: usize,
     pub(super) in_flight: usize,
     pub(super) peak: usize,
     /// Cut all at once by [`Proxy::cut`].
@@ -161,11 +162,17 @@ impl Proxy {
         self.shared.state().dials
     }
 
+    /// Returns the number of connections that callers have closed after they were met with [silence](Self::mute).
+    pub fn abandoned(&self) -> usize {
+        self.shared.state().abandoned
+    }
+
     /// Resets the recorded requests, connections and peak, but not the rules.
     pub fn forget(&self) {
         self.shared.change(|state| {
             state.seen.clear();
             state.dials = 0;
+            state.abandoned = 0;
             state.peak = state.in_flight;
         });
     }
@@ -183,7 +190,7 @@ impl Proxy {
     /// Waits until `number` requests that match `wanted` have arrived.
     pub async fn wait_for(&self, number: usize, wanted: impl Fn(&Seen) -> bool) -> anyhow::Result<()> {
         /// Generous, for a busy machine.
-        const LIMIT: Duration = Duration::from_secs(60);
+        const LIMIT: Duration = Duration::from_secs(120);
         let mut changed = self.shared.changed.subscribe();
         let deadline = Instant::now() + LIMIT;
         while self.count(&wanted) < number {

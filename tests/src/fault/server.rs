@@ -45,7 +45,6 @@ pub(super) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
     let mut listener = Some(listener);
     // Dropped with this future, which closes the open connections.
     let mut connections = tokio::task::JoinSet::new();
-    let mut kept = Vec::new();
     loop {
         let now = *door.borrow_and_update();
         if now == Door::Closed {
@@ -76,7 +75,14 @@ pub(super) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
                 let serving = serve(shared.clone(), stream, cut.clone());
                 connections.spawn(cut.run_until_cancelled_owned(serving));
             }
-            Door::Mute => kept.push(stream),
+            Door::Mute => {
+                let (shared, mut stream) = (shared.clone(), stream);
+                connections.spawn(async move {
+                    tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.ok();
+                    shared.change(|state| state.abandoned += 1);
+                    None
+                });
+            }
             Door::Slammed | Door::Closed => drop(stream),
         }
     }
@@ -160,6 +166,11 @@ async fn answer(
         Some(Fault::Delay(delay)) => {
             tokio::time::sleep(delay).await;
             respond(forward().await, body::whole)
+        }
+        Some(Fault::Hold(gate)) if gate.holds_answers => {
+            let answer = forward().await;
+            gate.passed().await;
+            respond(answer, body::whole)
         }
         Some(Fault::Hold(gate)) => {
             gate.passed().await;

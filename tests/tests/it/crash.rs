@@ -22,7 +22,7 @@ use tonic::{Code, Status};
 use crate::{
     design::Design,
     dice::Dice,
-    world::{LIMIT, World},
+    world::{LIMIT, World, heavy},
 };
 
 /// Number of concurrent trials, each with its own design.
@@ -286,6 +286,7 @@ async fn try_seeds(number: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn plan_that_is_run_again_after_a_crash_ends_as_if_there_had_been_none() {
+    let _cores = heavy().await;
     try_seeds(6).await;
 }
 

@@ -37,7 +37,7 @@ use switchyard_tests::{
 use tokio::sync::OnceCell;
 use uuid::Uuid;
 
-use crate::{design::Design, pair::Pair};
+use crate::{design::Design, pair::Pair, world::LIMIT};
 
 const BOTH: [&str; 2] = ["east", "west"];
 
@@ -217,7 +217,7 @@ fn one(release: &str, revision: u32, status: &str) -> (String, String, String) {
 
 /// Waits until helm's records in a namespace are as expected.
 async fn wait_for_releases(cluster: &Cluster, namespace: &str, wanted: &[(String, String, String)]) {
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + LIMIT;
     loop {
         let there = releases(cluster, namespace).await;
         if there == wanted {

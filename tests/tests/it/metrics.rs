@@ -14,7 +14,7 @@ use switchyard_tests::{
     sandbox::{Folder, Sandbox},
 };
 
-use crate::design::Design;
+use crate::{design::Design, world::LIMIT};
 
 async fn start(program: Program) -> Running {
     program.prepare().arg("--metrics-listen").arg("127.0.0.1:0").start().await.unwrap()
@@ -26,7 +26,7 @@ fn address(program: &Running) -> String {
     let began = std::time::Instant::now();
     let log = loop {
         let log = program.log();
-        if log.contains("metrics are served") || began.elapsed() > Duration::from_secs(5) {
+        if log.contains("metrics are served") || began.elapsed() > LIMIT {
             break log;
         }
         std::thread::sleep(Duration::from_millis(20));
@@ -38,7 +38,7 @@ fn address(program: &Running) -> String {
 
 fn get(address: &str, path: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+    stream.set_read_timeout(Some(LIMIT)).unwrap();
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();
@@ -77,6 +77,14 @@ async fn calls_components_and_requests_are_counted_and_no_label_grows_with_names
     assert_eq!(deploy(3, true).await, Verdict::Partial);
 
     let (of_planner, of_executor) = (address(&planner), address(&executor));
+    // The end of a run or call may be counted after the client has seen it.
+    let began = std::time::Instant::now();
+    let calls = |address: &str| value(&get(address, "/metrics"), "rpc_server_call_duration_seconds_count", &[]);
+    let runs = || value(&get(&of_executor, "/metrics"), "switchyard_runs_active", &[]);
+    while calls(&of_planner) == 0.0 || calls(&of_executor) == 0.0 || runs() > 0.0 {
+        assert!(began.elapsed() < LIMIT, "the ends are not counted");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
     let text = get(&of_executor, "/metrics");
     assert_eq!(value(&text, "switchyard_steps_total", &["outcome=\"succeeded\"", "path=\"direct\""]), 3.0);
     assert_eq!(value(&text, "switchyard_steps_total", &["outcome=\"failed\""]), 1.0);
@@ -137,7 +145,7 @@ async fn lost_spans_are_reported_and_counted() {
     let began = std::time::Instant::now();
     let lost = |text: &str| value(text, "switchyard_telemetry_spans_lost_total", &["reason=\"export_failed\""]);
     while lost(&get(&address, "/metrics")) == 0.0 || !planner.log().contains("BatchSpanProcessor.ExportError") {
-        assert!(began.elapsed() < Duration::from_secs(30), "{}", planner.log());
+        assert!(began.elapsed() < LIMIT, "{}", planner.log());
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }

@@ -9,6 +9,8 @@ use switchyard_tests::{
 };
 use tokio::sync::OnceCell;
 
+use crate::world::LIMIT;
+
 /// Both programs and their environment.
 pub(crate) struct Pair {
     pub(crate) world: &'static Sandbox,
@@ -20,6 +22,19 @@ pub(crate) struct Pair {
 static PAIR: LazyLock<OnceCell<Pair>> = LazyLock::new(OnceCell::new);
 
 impl Pair {
+    /// Returns the executor's log once it has a message about a run or trace. Lines may be written after the response.
+    pub(crate) async fn log_with(&self, message: &str, id: &str) -> String {
+        let deadline = std::time::Instant::now() + LIMIT;
+        loop {
+            let log = self.executor.log();
+            if log.lines().any(|line| line.contains(message) && line.contains(id) && line.ends_with('}')) {
+                return log;
+            }
+            assert!(std::time::Instant::now() < deadline, "`{message}` is not logged for {id}");
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        }
+    }
+
     /// Returns the pair, which is started on first use and ends with the process.
     pub(crate) async fn shared() -> &'static Self {
         PAIR.get_or_init(|| async { Self::start().await.expect("the pair starts") }).await

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use switchyard_executor::proof::{DESIGN_VERSION, Stamp, Stamped, Unproven, Wanted, prove};
 use switchyard_tests::sandbox::ControlPlane;
 
-use crate::dice::Dice;
+use crate::{dice::Dice, world::heavy};
 
 /// Number of objects; `SWITCHYARD_PROOF_OBJECTS` sets another one.
 const OBJECTS: u64 = 300;
@@ -177,6 +177,7 @@ fn differences(before: &Value, after: &Value) -> Vec<String> {
 /// L4: if an object is proven unchanged, the PATCH changes nothing. `SWITCHYARD_SEED` sets another seed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_proven_the_api_server_would_not_change() {
+    let _cores = heavy().await;
     let (first, objects) = (number("SWITCHYARD_SEED", 1), number("SWITCHYARD_PROOF_OBJECTS", OBJECTS));
     let control_plane = ControlPlane::builder().start().await.unwrap();
     let server = Server { client: control_plane.first().client().await.unwrap(), namespace: "proof" };

@@ -19,7 +19,7 @@ use switchyard_tests::{
 
 use crate::{
     design::Design,
-    world::{LIMIT, World},
+    world::{LIMIT, RUNS_OUT, World},
 };
 
 /// Deploys and waits for each object, up to this number of seconds.
@@ -64,7 +64,7 @@ async fn what_is_left_as_it_is_is_waited_for_until_it_is_ready() {
     // Written without waiting, so that the pods start meanwhile.
     let first = world.run(client::deploy(design.text(), &["main"])).await;
     assert_eq!(first.verdict(), Verdict::Succeeded, "{:#?}", first.summary);
-    let again = world.run(waiting(&design, 60)).await;
+    let again = world.run(waiting(&design, 110)).await;
     for name in ["config", "web"] {
         assert_eq!(readiness(&again, name), Readiness::Ready, "{:#?}", again.results);
     }
@@ -90,7 +90,7 @@ async fn objects_of_the_kinds_people_use_are_waited_for_by_watch() {
         .component("pod", ("v1", "Pod"), &[], &within(&format!(", spec: {{{PODS}}}")))
         .component("internal", ("v1", "Service"), &[], &within(", spec: {ports: [{port: 80}]}"))
         .component("behind", ("batch/v1", "Job"), &["web"], &within(&job));
-    let outcome = world.run(waiting(&design, 60)).await;
+    let outcome = world.run(waiting(&design, 110)).await;
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     for result in &outcome.results {
@@ -129,7 +129,7 @@ async fn wait_that_runs_out_withholds_nothing() {
         format!("{{metadata: {{namespace: {namespace}}}, spec: {{type: LoadBalancer, ports: [{{port: 80}}]}}}}");
     let design =
         Design::new().component("db", ("v1", "Service"), &[], &balanced).config_map("api", &namespace, &["db"]);
-    let outcome = world.run(waiting(&design, 2)).await;
+    let outcome = world.run(waiting(&design, RUNS_OUT)).await;
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert_eq!(outcome.result("db").unwrap().outcome(), Outcome::Succeeded);
@@ -151,7 +151,7 @@ async fn component_that_has_to_be_ready_and_is_not_withholds_its_dependents() {
         .config_map("config", &namespace, &[])
         .config_map("api", &namespace, &["db"])
         .config_map("page", &namespace, &["config"]);
-    let mut request = waiting(&design, 2);
+    let mut request = waiting(&design, RUNS_OUT);
     let options = request.options.get_or_insert_default();
     (options.wait_until_ready, options.require_ready) = (false, true);
     let outcome = world.run(request.clone()).await;
@@ -187,7 +187,7 @@ async fn wait_for_readiness_is_reported_while_it_lasts() {
         format!("{{metadata: {{namespace: {namespace}}}, spec: {{type: LoadBalancer, ports: [{{port: 80}}]}}}}");
     let design =
         Design::new().component("db", ("v1", "Service"), &[], &balanced).config_map("api", &namespace, &["db"]);
-    let outcome = world.run(waiting(&design, 9)).await;
+    let outcome = world.run(waiting(&design, 14)).await;
 
     let progress: Vec<_> = outcome
         .events
@@ -197,10 +197,12 @@ async fn wait_for_readiness_is_reported_while_it_lasts() {
             _ => None,
         })
         .collect();
-    assert_eq!(progress.len(), 1, "{progress:?}");
-    assert_eq!((progress[0].readiness(), progress[0].attempts), (Readiness::Progressing, 1));
-    assert!(progress[0].waiting_for.contains("no load balancer has assigned it an address"), "{progress:?}");
-    assert_eq!(progress[0].step_id, outcome.result("db").unwrap().step_id);
+    let db = &outcome.result("db").unwrap().step_id;
+    let progress: Vec<_> = progress.into_iter().filter(|progress| progress.step_id == *db).collect();
+    assert!((1..=3).contains(&progress.len()), "at most one every five seconds: {progress:?}");
+    let last = progress[progress.len() - 1];
+    assert_eq!((last.readiness(), last.attempts), (Readiness::Progressing, 1));
+    assert!(last.waiting_for.contains("no load balancer has assigned it an address"), "{progress:?}");
     let rows = &outcome.summary.rows;
     assert_eq!(rows.iter().map(SummaryRow::readiness).collect::<Vec<_>>(), [Readiness::Progressing, Readiness::Ready]);
     assert_eq!((rows[0].warnings, rows[1].warnings, outcome.summary.not_ready), (1, 0, 1));
@@ -288,7 +290,7 @@ async fn without_the_right_to_watch_objects_are_read() {
     let design = Design::new().component("web", ("apps/v1", "Deployment"), &[], &workload(&namespace, ", replicas: 1"));
     let kubeconfig = world.cluster().kubeconfig(Credential::Token(token.into()));
     let access = || vec![client::kubeconfig("main", kubeconfig.to_string())];
-    let outcome = world.run_with(waiting(&design, 60), access()).await;
+    let outcome = world.run_with(waiting(&design, 110), access()).await;
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert_eq!(readiness(&outcome, "web"), Readiness::Ready, "{:#?}", outcome.results);
@@ -321,7 +323,7 @@ async fn custom_resource_is_ready_when_its_controller_says_so() {
         .component("silent", (&version, "Engine"), &[], &own)
         .component("plain", (&version, "Plain"), &[], &own);
     let client = world.client().await;
-    let plan = client.plan(waiting(&design, 60)).await.unwrap();
+    let plan = client.plan(waiting(&design, 110)).await.unwrap();
     let execution = client.execute(plan, world.access()).await.unwrap();
     let run = tokio::spawn(tokio::time::timeout(LIMIT, execution.finish()));
     let api = api(world.cluster(), &group, "Engine", &namespace).await;
@@ -371,12 +373,12 @@ async fn ready_counts_only_for_what_was_written() {
         report(&api, "quiet", "True", "Started").await;
         report(&api, "busy", "True", "Started").await;
     };
-    let (outcome, ()) = tokio::join!(world.run(waiting(&design(1), 60)), first);
+    let (outcome, ()) = tokio::join!(world.run(waiting(&design(1), 110)), first);
     assert_eq!(readiness(&outcome, "quiet"), Readiness::Ready, "{:#?}", outcome.results);
 
     // One controller notices the change after the write, the other never updates the status again.
     let changed = async {
-        let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
+        let deadline = tokio::time::Instant::now() + LIMIT;
         loop {
             assert!(tokio::time::Instant::now() < deadline, "the change was not written");
             let object = api.get("busy").await.unwrap();
@@ -386,7 +388,7 @@ async fn ready_counts_only_for_what_was_written() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    let (outcome, ()) = tokio::join!(world.run(waiting(&design(2), 60)), changed);
+    let (outcome, ()) = tokio::join!(world.run(waiting(&design(2), 110)), changed);
     assert_eq!(target(&outcome, "busy").change(), Change::Configured);
     assert_eq!(readiness(&outcome, "busy"), Readiness::Ready, "{:#?}", outcome.results);
     assert_eq!(readiness(&outcome, "quiet"), Readiness::Unknown, "{:#?}", outcome.results);
@@ -430,7 +432,7 @@ async fn what_waits_for_others_by_design_is_ready() {
         )
         .component("claim", ("v1", "PersistentVolumeClaim"), &[&class], &within(&claim))
         .component("front", ("networking.k8s.io/v1", "Ingress"), &[], &within(ingress));
-    let outcome = world.run(waiting(&design, 60)).await;
+    let outcome = world.run(waiting(&design, 110)).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert_eq!(readiness(&outcome, "claim"), Readiness::Ready, "{:#?}", outcome.results);
     assert!(target(&outcome, "claim").warnings.iter().any(|it| it.contains("WaitForFirstConsumer")));

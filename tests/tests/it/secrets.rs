@@ -4,7 +4,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use switchyard_proto::v1::Outcome;
 use switchyard_tests::client::{self, TraceParent};
 
-use crate::{design::Design, pair::Pair};
+use crate::{design::Design, pair::Pair, world::LIMIT};
 
 /// Values that must not appear anywhere; each one is in another place of the design.
 const MARKED: [&str; 6] = [
@@ -59,7 +59,7 @@ async fn marked_values_are_in_no_result_span_log_line_or_status() {
         .unwrap_err();
 
     let complete = |trace: &switchyard_tests::sandbox::Trace| trace.named("PATCH secrets").count() >= 6;
-    pair.world.jaeger().wait_for(parent.trace_id(), std::time::Duration::from_secs(30), complete).await.unwrap();
+    pair.world.jaeger().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let spans = pair.world.jaeger().trace_text(parent.trace_id()).await.unwrap();
     // Only our own output: the API server's spans cannot be masked by us, and have no bodies.
     let said = [

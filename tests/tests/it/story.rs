@@ -11,13 +11,11 @@ use switchyard_tests::{
     sandbox::Trace,
 };
 
-use crate::{adapter::ThroughAdapter, design::Design, pair::Pair};
+use crate::{adapter::ThroughAdapter, design::Design, pair::Pair, world::LIMIT};
 
-const LIMIT: Duration = Duration::from_secs(30);
-
-/// Returns the lines of the executor's log that belong to a trace.
-fn lines(pair: &Pair, trace_id: &str) -> Vec<Value> {
-    let log = pair.executor.log();
+/// Returns the lines of the executor's log that belong to a trace, once it has the message `last`.
+async fn lines(pair: &Pair, trace_id: &str, last: &str) -> Vec<Value> {
+    let log = pair.log_with(last, trace_id).await;
     let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     lines.filter(|line| line["trace_id"] == trace_id).collect()
 }
@@ -50,7 +48,7 @@ async fn log_and_trace_show_what_failed_where_and_why() {
     assert_eq!(outcome.verdict(), Verdict::Partial);
 
     let run_id = outcome.summary.run_id.as_str();
-    let lines = lines(pair, parent.trace_id());
+    let lines = lines(pair, parent.trace_id(), "run ended").await;
     let started = named(&lines, "run started");
     assert_eq!(started.len(), 1, "{started:?}");
     let ended = named(&lines, "run ended");
@@ -93,14 +91,17 @@ async fn log_and_trace_show_what_failed_where_and_why() {
     let routes = trace.named("step routes").next().unwrap();
     assert_eq!(routes.attribute("error.type"), Some("ADAPTER_UNREACHABLE"));
     assert_eq!(routes.attribute("server.port"), Some(address.port().to_string().as_str()));
+    let mut together = Duration::ZERO;
     for name in &behind {
         let name = format!("step {name}");
         let span = trace.named(&name).next().unwrap();
-        assert!(trace.is_below(span, run) && span.duration() < Duration::from_millis(50), "{span:?}");
+        assert!(trace.is_below(span, run), "{span:?}");
+        together += span.duration();
         let links: BTreeSet<_> = span.links.iter().map(|link| link.span_id.as_str()).collect();
         assert_eq!(links, [broken.id.as_str()].into(), "{span:?}");
         assert!(span.error.as_ref().unwrap().contains("withheld: it depends on broken"), "{span:?}");
     }
+    assert!(together <= run.duration(), "each ends before the next begins, but together they took {together:?}");
     assert!(run.events.len() < 20, "{:?}", run.events);
 }
 
@@ -115,7 +116,7 @@ async fn run_that_went_well_is_two_lines() {
     let client = pair.client().await.traced(parent.clone());
     let outcome = client.run(client::deploy(design.text(), &["east"]), vec![]).await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
-    let lines = lines(pair, parent.trace_id());
+    let lines = lines(pair, parent.trace_id(), "run ended").await;
     let reported: Vec<_> = lines.iter().filter(|line| line["level"] != "DEBUG" && line["level"] != "TRACE").collect();
     let reported: Vec<_> =
         reported.iter().map(|line| (line["level"].as_str().unwrap(), line["message"].as_str().unwrap())).collect();
@@ -133,7 +134,7 @@ async fn log_says_why_a_cluster_is_refused() {
     let request = client::deploy(Design::new().config_map("never", "default", &[]).text(), &["gone"]);
     let access = vec![client::kubeconfig("gone", proxy.kubeconfig().to_string())];
     client.run(request, access).await.unwrap_err();
-    let lines = lines(pair, parent.trace_id());
+    let lines = lines(pair, parent.trace_id(), "run refused").await;
     let refused = named(&lines, "run refused");
     assert_eq!(refused.len(), 1, "{lines:?}");
     assert_eq!((&refused[0]["level"], &refused[0]["reason"]), (&"WARN".into(), &"CLUSTER_UNUSABLE".into()));

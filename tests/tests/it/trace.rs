@@ -11,10 +11,10 @@ use switchyard_tests::{
     sandbox::{Span, Trace},
 };
 
-use crate::{adapter::ThroughAdapter, design::Design, pair::Pair};
+use crate::{adapter::ThroughAdapter, design::Design, pair::Pair, world::RUNS_OUT_MS};
 
 /// API servers and etcd export their spans in batches, every five seconds.
-const LIMIT: Duration = Duration::from_secs(30);
+const LIMIT: Duration = Duration::from_secs(120);
 
 #[tokio::test]
 async fn one_trace_holds_plan_execute_each_step_each_patch_and_the_api_servers_own_spans() {
@@ -170,8 +170,10 @@ async fn whole_trace_is_as_the_conventions_say() {
     let client = pair.client().await.traced(parent.clone());
     let mut request = client::deploy(design.text(), &["east"]);
     request.registry = Some(adapter::registry(slow.address(), AdapterProtocol::Provision));
-    request.options =
-        Some(RunOptions { step_timeout: Some(Duration::from_secs(6).try_into().unwrap()), ..RunOptions::default() });
+    request.options = Some(RunOptions {
+        step_timeout: Some(Duration::from_millis(RUNS_OUT_MS).try_into().unwrap()),
+        ..RunOptions::default()
+    });
     let access = vec![client::kubeconfig("east", proxy.kubeconfig().to_string())];
     client.run(request, access).await.unwrap();
     let complete = |trace: &Trace| {

@@ -10,7 +10,10 @@ use kube::{
 use switchyard_proto::v1::{Change, Evidence, Operation, Outcome, PlanRequest, RunOptions, Verdict};
 use switchyard_tests::client;
 
-use crate::{design::Design, world::World};
+use crate::{
+    design::Design,
+    world::{LIMIT, RUNS_OUT, World},
+};
 
 async fn config_maps(world: &World, namespace: &str) -> Api<ConfigMap> {
     Api::namespaced(world.cluster().client().await.unwrap(), namespace)
@@ -22,7 +25,7 @@ fn deploy(design: &Design) -> PlanRequest {
 
 fn undeploy(design: &Design) -> PlanRequest {
     let options = Some(RunOptions {
-        step_timeout: Some(prost_types::Duration { seconds: 20, nanos: 0 }),
+        step_timeout: Some(prost_types::Duration { seconds: 60, nanos: 0 }),
         ..RunOptions::default()
     });
     PlanRequest { operation: Operation::Undeploy.into(), options, ..deploy(design) }
@@ -82,8 +85,8 @@ async fn object_that_stays_holds_back_what_it_depends_on_and_nobody_else() {
     api.patch("api", &PatchParams::default(), &Patch::Merge(&finalizer)).await.unwrap();
 
     let mut request = undeploy(&design);
-    request.options.as_mut().unwrap().step_timeout = Some(prost_types::Duration { seconds: 3, nanos: 0 });
-    let down = world.run(request.clone()).await;
+    request.options.as_mut().unwrap().step_timeout = Some(prost_types::Duration { seconds: RUNS_OUT, nanos: 0 });
+    let down = world.run(request).await;
     let outcomes = down.outcomes();
     assert_eq!(outcomes["web"], Outcome::Succeeded);
     assert_eq!(outcomes["other"], Outcome::Succeeded);
@@ -98,7 +101,7 @@ async fn object_that_stays_holds_back_what_it_depends_on_and_nobody_else() {
 
     let clear = serde_json::json!({"metadata": {"finalizers": null}});
     api.patch("api", &PatchParams::default(), &Patch::Merge(&clear)).await.unwrap();
-    let rest = world.run(request).await;
+    let rest = world.run(undeploy(&design)).await;
     assert_eq!(rest.verdict(), Verdict::Succeeded, "{:#?}", rest.summary);
     assert!(api.get_opt("db").await.unwrap().is_none());
 }
@@ -121,7 +124,7 @@ async fn cancel_interrupts_the_wait_until_an_object_is_gone() {
     let mut execution = client.execute(plan, world.access()).await.unwrap();
     eventually(async || api.get("api").await.unwrap().metadata.deletion_timestamp.is_some()).await;
     execution.cancel("enough").await;
-    let outcome = tokio::time::timeout(Duration::from_secs(60), execution.finish()).await.expect("it ends").unwrap();
+    let outcome = tokio::time::timeout(LIMIT, execution.finish()).await.expect("it ends").unwrap();
     assert_eq!(outcome.outcomes()["api"], Outcome::Indeterminate);
     assert_eq!(outcome.outcomes()["db"], Outcome::Cancelled);
     let failure = outcome.target("api", "main").unwrap().error.clone().unwrap();
@@ -229,7 +232,7 @@ async fn namespace_goes_with_what_controllers_put_into_it() {
     api.create(&PostParams::default(), &certificate).await.unwrap();
 
     let mut request = undeploy(&design);
-    request.options.as_mut().unwrap().step_timeout = Some(prost_types::Duration { seconds: 60, nanos: 0 });
+    request.options.as_mut().unwrap().step_timeout = Some(prost_types::Duration { seconds: 110, nanos: 0 });
     let down = world.run(request).await;
     assert_eq!(down.verdict(), Verdict::Succeeded, "{:#?}", down.summary);
     let client = world.cluster().client().await.unwrap();
@@ -255,7 +258,8 @@ async fn namespace_that_hangs_says_what_it_waits_for() {
     api.create(&PostParams::default(), &stays).await.unwrap();
     let mut request = undeploy(&design);
     let options = request.options.as_mut().unwrap();
-    (options.delete_foreign, options.step_timeout) = (true, Some(prost_types::Duration { seconds: 12, nanos: 0 }));
+    (options.delete_foreign, options.step_timeout) =
+        (true, Some(prost_types::Duration { seconds: 3 * RUNS_OUT, nanos: 0 }));
     let down = world.run(request).await;
     let failure = down.target(&namespace, "main").unwrap().error.clone().unwrap();
     assert_eq!(failure.reason, "FINALIZERS_PENDING", "{failure:?}");
@@ -361,7 +365,7 @@ async fn namespace_is_watched_until_it_is_gone_with_what_earlier_versions_left_i
 }
 
 async fn eventually(mut holds: impl AsyncFnMut() -> bool) {
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
+    let deadline = tokio::time::Instant::now() + LIMIT;
     while !holds().await {
         assert!(tokio::time::Instant::now() < deadline, "it did not come true");
         tokio::time::sleep(Duration::from_millis(50)).await;

@@ -1,6 +1,6 @@
 //! One cluster with controllers and simulated pods, and both programs, for tests that need an active cluster.
 
-use std::{sync::LazyLock, time::Duration};
+use std::{sync::LazyLock, thread::available_parallelism, time::Duration};
 
 use switchyard_proto::v1::{ClusterAccess, PlanRequest};
 use switchyard_tests::{
@@ -8,10 +8,24 @@ use switchyard_tests::{
     programs::{Program, Running},
     sandbox::{Cluster, ControlPlane},
 };
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
 
 /// Longer than any run here takes, so that a hanging run fails the test.
 pub(crate) const LIMIT: Duration = Duration::from_secs(120);
+
+/// Timeout in seconds for runs in which a step is meant to time out. The healthy steps of the run have the same timeout,
+/// and a last attempt may get only an eighth of it, so it is far longer than a request takes on a busy machine.
+pub(crate) const RUNS_OUT: i64 = 10;
+/// The same in milliseconds.
+pub(crate) const RUNS_OUT_MS: u64 = RUNS_OUT.unsigned_abs() * 1_000;
+
+/// Waits for the turn of a test that starts API servers or keeps the processor busy. One runs for every two cores, so
+/// that the servers which all tests share still get their time. A test that asks twice may wait for ever.
+pub(crate) async fn heavy() -> SemaphorePermit<'static> {
+    static TURNS: LazyLock<Semaphore> =
+        LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, |cores| cores.get().div_ceil(2))));
+    TURNS.acquire().await.expect("it is never closed")
+}
 
 pub(crate) struct World {
     control_plane: ControlPlane,

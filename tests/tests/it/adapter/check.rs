@@ -12,7 +12,11 @@ use super::{
     CONFIG_MAP, MESH, POLICY, ThroughAdapter, adapter, by_adapter, config_map, deploy, failure, get, namespace, of,
     policy, run, seen, undeploy, up_and_down, within,
 };
-use crate::{design::Design, pair::Pair};
+use crate::{
+    design::Design,
+    pair::Pair,
+    world::{LIMIT, RUNS_OUT, RUNS_OUT_MS},
+};
 
 fn routes_and_front(namespace: &str) -> Design {
     Design::new()
@@ -64,17 +68,17 @@ async fn failure_without_a_word_says_what_each_cluster_holds() {
 async fn what_an_adapter_writes_after_the_deadline_is_indeterminate() {
     let pair = Pair::shared().await;
     let namespace = namespace("late").await;
-    let adapter = adapter(&["--write-late=4s"]).await;
+    let adapter = adapter(&[&format!("--write-late={}s", RUNS_OUT + 2)]).await;
     let request = deploy(&routes_and_front(&namespace), of(&adapter));
-    let outcome = run(within(request.clone(), 2)).await;
+    let outcome = run(within(request.clone(), RUNS_OUT)).await;
     assert_eq!(outcome.outcomes()["routes"], Outcome::Indeterminate);
     assert_eq!(outcome.outcomes()["front"], Outcome::Withheld);
     let (reason, message) = failure(&outcome, "routes");
     assert_eq!(reason, "ADAPTER_TIMEOUT");
     assert!(message.contains("may still act"), "{message}");
     let call = &adapter.calls()[0];
-    assert!(call.deadline.is_some_and(|left| (1_000..2_000).contains(&left)), "{call:#?}");
-    let written = adapter.wait_for(Duration::from_secs(10), |entry| entry.event == "written").await.unwrap();
+    assert!(call.deadline.is_some_and(|left| (1_000..RUNS_OUT_MS).contains(&left)), "{call:#?}");
+    let written = adapter.wait_for(LIMIT, |entry| entry.event == "written").await.unwrap();
     assert!(written.left);
     assert!(get(pair.world.west(), &namespace, "routes").await.is_some(), "as the message said");
     up_and_down(&request).await;
@@ -358,7 +362,7 @@ async fn what_an_adapter_made_is_waited_for_until_it_is_ready() {
         .mesh("front", ("v1", "Service"), &[], &balanced)
         .config_map("behind", &namespace, &["front"]);
     let plain = deploy(&design, of(&adapter));
-    let mut request = within(plain.clone(), 5);
+    let mut request = within(plain.clone(), RUNS_OUT);
     request.options.as_mut().unwrap().wait_until_ready = true;
     let outcome = run(request).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.results);
@@ -438,7 +442,7 @@ async fn ask(cluster: &Cluster, method: &str, path: &str, body: &Value) -> bool 
 }
 
 async fn until_answered(cluster: &Cluster, path: &str, answered: bool) {
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
+    let deadline = tokio::time::Instant::now() + LIMIT;
     while ask(cluster, "GET", path, &Value::Null).await != answered {
         assert!(tokio::time::Instant::now() < deadline, "{path} did not come or go");
         tokio::time::sleep(Duration::from_millis(50)).await;

@@ -16,7 +16,7 @@ use super::{
     CONFIG_MAP, ThroughAdapter, adapter, by_adapter, config_map, deploy, failure, get, namespace, of, run, seen,
     undeploy, up_and_down, within,
 };
-use crate::{design::Design, pair::Pair};
+use crate::{design::Design, pair::Pair, world::RUNS_OUT};
 
 fn routes_and_front(namespace: &str) -> Design {
     Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(namespace)).config_map("front", namespace, &["routes"])
@@ -123,7 +123,7 @@ async fn object_that_is_being_deleted_keeps_the_adapter_from_being_called() {
     let request = deploy(&design, of(&adapter));
     assert_eq!(run(request.clone()).await.verdict(), Verdict::Succeeded);
     delete(world.west(), &namespace, "routes").await;
-    let outcome = run(within(request.clone(), 3)).await;
+    let outcome = run(within(request.clone(), RUNS_OUT)).await;
     assert_eq!(outcome.outcomes()["routes"], Outcome::Failed, "{:#?}", outcome.results);
     assert_eq!(failure(&outcome, "routes").0, "BEING_DELETED");
     assert_eq!(adapter.calls().len(), 1, "the deployment's");

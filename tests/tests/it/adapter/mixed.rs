@@ -1,7 +1,5 @@
 //! Both paths in one design, deployed and undeployed.
 
-use std::time::Duration;
-
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::Api;
 use switchyard_proto::v1::{AdapterProtocol, Change, Outcome, PlanRequest, Route, Verdict};
@@ -15,7 +13,7 @@ use super::{
     CONFIG_MAP, MESH, ThroughAdapter, by_adapter, config_map, deploy, failure, foreign, get, namespace, of, run,
     undeploy, up_and_down,
 };
-use crate::{design::Design, pair::Pair};
+use crate::{design::Design, pair::Pair, world::LIMIT};
 
 const ADAPTER: &str = "reference-adapter";
 
@@ -225,7 +223,7 @@ async fn adapters_own_span_hangs_below_the_call_in_the_trace() {
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     let name = "meshes.MeshService/Provision";
     let complete = |trace: &Trace| trace.named(name).count() == 2 && trace.named("run").count() == 1;
-    let trace = pair.world.jaeger().wait_for(parent.trace_id(), Duration::from_secs(30), complete).await.unwrap();
+    let trace = pair.world.jaeger().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let ours = trace.named(name).find(|span| span.service != "adapter").unwrap();
     let theirs = trace.named(name).find(|span| span.service == "adapter").unwrap();
     assert_eq!(theirs.parent.as_ref(), Some(&ours.id), "{}", trace.tree());

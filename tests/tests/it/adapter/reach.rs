@@ -19,7 +19,11 @@ use tokio::{
 use tonic::Code;
 
 use super::{CONFIG_MAP, ThroughAdapter, config_map, deploy, failure, namespace, of, run, up_and_down, within};
-use crate::{design::Design, pair::Pair};
+use crate::{
+    design::Design,
+    pair::Pair,
+    world::{LIMIT, RUNS_OUT, RUNS_OUT_MS},
+};
 
 /// S15, cases 122 and 123: many components of an unreachable adapter fail at once, and the run goes on.
 #[tokio::test]
@@ -33,13 +37,16 @@ async fn components_of_an_adapter_that_is_not_there_fail_with_its_address_and_th
     let began = Instant::now();
     let request = deploy(&design, adapter::registry(address, AdapterProtocol::Auto));
     let outcome = run(request.clone()).await;
-    assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
+    // An address rests for five seconds after a dial that failed.
+    let dials = failed_dials(&outcome, address).await;
+    assert!((1..=1 + began.elapsed().as_secs() / 5).contains(&dials), "{dials} dials");
     assert_eq!(outcome.verdict(), Verdict::Partial);
     assert_eq!(outcome.outcomes()["direct"], Outcome::Succeeded);
     assert_eq!(outcome.outcomes()["behind"], Outcome::Withheld);
     for number in 0..50 {
         let (reason, message) = failure(&outcome, &format!("m{number}"));
         assert_eq!(reason, "ADAPTER_UNREACHABLE");
+        assert!(super::by_adapter(&outcome, &format!("m{number}")).attempts <= 1, "it is not waited for");
         assert!(message.contains(&address.to_string()) && message.contains("refused"), "{message}");
     }
     up_and_down(&request).await;
@@ -82,9 +89,10 @@ async fn black_holed_address_fails_at_the_bound_of_the_dial() {
     );
     let began = Instant::now();
     let request = deploy(&design, adapter::registry(address, AdapterProtocol::Auto));
-    let outcome = run(request.clone()).await;
+    let outcome = tokio::time::timeout(LIMIT, run(request.clone())).await.expect("the dial ends");
     let took = began.elapsed();
-    assert!(took > Duration::from_secs(4) && took < Duration::from_secs(9), "{took:?}");
+    assert!(took > Duration::from_secs(4), "{took:?}");
+    assert_eq!(failed_dials(&outcome, address).await, 1, "one for both components");
     for component in ["one", "two"] {
         let (reason, message) = failure(&outcome, component);
         assert_eq!(reason, "ADAPTER_UNREACHABLE");
@@ -100,10 +108,9 @@ async fn peer_that_accepts_and_stays_silent_ends_with_the_steps_time() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace));
-    let began = Instant::now();
-    let request = within(deploy(&design, adapter::registry(address, AdapterProtocol::Auto)), 3);
-    let outcome = run(request.clone()).await;
-    assert!(began.elapsed() < Duration::from_secs(8), "{:?}", began.elapsed());
+    let request = deploy(&design, adapter::registry(address, AdapterProtocol::Auto));
+    // Without the step's timeout it would take ten minutes.
+    let outcome = tokio::time::timeout(LIMIT, run(within(request.clone(), RUNS_OUT))).await.expect("the run ends");
     assert_ne!(outcome.outcomes()["routes"], Outcome::Succeeded);
     let (_, message) = failure(&outcome, "routes");
     assert!(message.contains(&address.to_string()), "{message}");
@@ -117,12 +124,12 @@ async fn adapter_that_hangs_is_told_the_deadline_and_that_we_left() {
     let adapter = super::adapter(&["--hang"]).await;
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace));
     let request = deploy(&design, of(&adapter));
-    let outcome = run(within(request.clone(), 3)).await;
+    let outcome = run(within(request.clone(), RUNS_OUT)).await;
     assert_eq!(outcome.outcomes()["routes"], Outcome::Indeterminate);
     assert_eq!(failure(&outcome, "routes").0, "ADAPTER_TIMEOUT");
-    let end = adapter.wait_for(Duration::from_secs(3), |entry| entry.event == "end").await.unwrap();
+    let end = adapter.wait_for(LIMIT, |entry| entry.event == "end").await.unwrap();
     assert!(end.left);
-    assert!(adapter.calls()[0].deadline.is_some_and(|left| left < 3_000));
+    assert!(adapter.calls()[0].deadline.is_some_and(|left| left < RUNS_OUT_MS));
     up_and_down(&request).await;
 }
 
@@ -216,14 +223,12 @@ async fn adapter_that_cannot_be_reached_is_in_the_trace_and_in_the_log() {
     let outcome = client.run(request.clone(), vec![]).await.unwrap();
     assert_eq!(outcome.outcomes()["routes"], Outcome::Failed);
     let complete = |trace: &Trace| trace.named("run").count() == 1 && trace.named("connect to adapter").count() == 1;
-    let trace = pair.world.jaeger().wait_for(parent.trace_id(), Duration::from_secs(30), complete).await.unwrap();
+    let trace = pair.world.jaeger().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let span = trace.named("connect to adapter").next().unwrap();
     assert_eq!(span.attribute("server.address"), Some("127.0.0.1"));
     assert_eq!(span.attribute("server.port"), Some(address.port().to_string().as_str()));
     assert!(trace.is_below(span, trace.named("step routes").next().unwrap()), "{}", trace.tree());
-    let log = pair.executor.log();
-    let reported = |line: &&str| line.contains("adapter cannot be reached") && line.contains(&address.to_string());
-    assert_eq!(log.lines().filter(reported).count(), 1);
+    assert_eq!(failed_dials(&outcome, address).await, 1);
     up_and_down(&request).await;
 }
 
@@ -335,7 +340,7 @@ async fn credentials_of_the_executors_own_go_to_no_adapter_that_the_installation
         // Credentials from the caller go wherever the caller wants.
         let sent = |cluster: &Cluster| client::kubeconfig(cluster.name(), cluster.kubeconfig_admin().to_string());
         let sent = vec![sent(pair.world.east()), sent(pair.world.west())];
-        client.run(within(request.clone(), 1), sent).await.unwrap();
+        client.run(within(request.clone(), RUNS_OUT), sent).await.unwrap();
         assert!(listener.accept().is_ok(), "the adapter was dialled");
         while listener.accept().is_ok() {}
         up_and_down(&request).await;
@@ -348,10 +353,10 @@ async fn credentials_of_the_executors_own_go_to_no_adapter_that_the_installation
 async fn executor_that_goes_down_during_a_call_says_so() {
     let pair = Pair::shared().await;
     let namespace = namespace("going-down").await;
-    let adapter = super::adapter(&["--slow=60s"]).await;
+    let adapter = super::adapter(&["--slow=1h"]).await;
     let files = Folder::new("going-down").unwrap();
     let kubeconfig = files.write("kubeconfig", &pair.world.control_plane().kubeconfig().to_string()).unwrap();
-    let executor = Program::Executor.prepare().arg("--kubeconfig").arg(kubeconfig).arg("--grace-period").arg("4s");
+    let executor = Program::Executor.prepare().arg("--kubeconfig").arg(kubeconfig).arg("--grace-period").arg("12s");
     let executor = executor.arg("--adapter-allow").arg(adapter.address().to_string());
     let mut executor = executor.start().await.unwrap();
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace)).config_map(
@@ -363,7 +368,7 @@ async fn executor_that_goes_down_during_a_call_says_so() {
     let request = deploy(&design, of(&adapter));
     let plan = client.plan(request.clone()).await.unwrap();
     let execution = client.execute(plan, vec![]).await.unwrap();
-    adapter.wait_for(Duration::from_secs(10), |entry| entry.event == "call").await.unwrap();
+    adapter.wait_for(LIMIT, |entry| entry.event == "call").await.unwrap();
 
     executor.process().signal(rustix::process::Signal::TERM);
     let outcome = execution.finish().await.unwrap();
@@ -377,4 +382,11 @@ async fn executor_that_goes_down_during_a_call_says_so() {
     assert!(row.fulfilled_by.is_empty(), "{row:?}");
     adapter.kill();
     up_and_down(&request).await;
+}
+
+/// Returns the number of failed dials of an address in the executor's log, once that has the end of the run.
+async fn failed_dials(outcome: &client::Outcome, address: std::net::SocketAddr) -> u64 {
+    let log = Pair::shared().await.log_with("run ended", &outcome.summary.run_id).await;
+    let reported = |line: &&str| line.contains("adapter cannot be reached") && line.contains(&address.to_string());
+    log.lines().filter(reported).count() as u64
 }

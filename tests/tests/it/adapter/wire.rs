@@ -1,7 +1,5 @@
 //! The requests to adapters and their concurrency (D25, D27, `meshery-facts` 5).
 
-use std::time::Duration;
-
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::Api;
 use switchyard_proto::{
@@ -18,7 +16,7 @@ use switchyard_tests::{
 use super::{
     CONFIG_MAP, POLICY, ThroughAdapter, config_map, deploy, failure, namespace, of, policy, run, undeploy, up_and_down,
 };
-use crate::{design::Design, pair::Pair};
+use crate::{design::Design, pair::Pair, world::LIMIT};
 
 /// Returns the methods of the calls that reached an adapter, including unknown ones.
 fn methods(adapter: &Adapter) -> Vec<String> {
@@ -111,22 +109,22 @@ async fn calls_to_one_address_never_overlap() {
 #[tokio::test]
 async fn call_after_one_that_timed_out_comes_later_and_says_so() {
     let namespace = namespace("rests").await;
-    let adapter = super::adapter(&["--slow=5s"]).await;
+    let adapter = super::adapter(&["--slow=8s"]).await;
     let requests = ["first", "second", "third"]
         .map(|name| deploy(&Design::new().mesh(name, CONFIG_MAP, &[], &config_map(&namespace)), of(&adapter)));
     let [first, second, third] = requests.clone();
-    let first = run(super::within(first, 2)).await;
+    let first = run(super::within(first, 7)).await;
     assert_eq!(first.outcomes()["first"], Outcome::Indeterminate, "{:#?}", first.summary);
 
     // The step's time is enough for three calls, and the address rests for a third of it.
-    let second = run(super::within(second, 18)).await;
+    let second = run(super::within(second, 45)).await;
     assert_eq!(second.outcomes()["second"], Outcome::Succeeded, "{:#?}", second.summary);
     let warnings = &super::by_adapter(&second, "second").warnings;
     let text = format!("the previous call to the adapter at {} timed out", adapter.address());
     assert!(warnings.iter().any(|warning| warning.contains(&text)), "{warnings:?}");
     assert_eq!(adapter.calls()[1].running, 1, "the first has come to its end");
 
-    let third = run(super::within(third, 18)).await;
+    let third = run(third).await;
     assert!(super::by_adapter(&third, "third").warnings.is_empty(), "{:#?}", third.results);
     for request in &requests {
         up_and_down(request).await;
@@ -157,11 +155,11 @@ async fn request_that_is_too_large_fails_and_is_not_sent() {
 #[tokio::test]
 async fn adapter_without_room_is_asked_again() {
     let namespace = namespace("busy").await;
-    let adapter = super::adapter(&["--busy=1", "--slow=4s"]).await;
+    let adapter = super::adapter(&["--busy=1", "--slow=10s"]).await;
     let channel = tonic::transport::Endpoint::from_shared(format!("http://{}", adapter.address())).unwrap();
     let mut other = MeshServiceClient::new(channel.connect().await.unwrap());
     let occupied = tokio::spawn(async move { other.provision(ProvisionRequest::default()).await });
-    adapter.wait_for(Duration::from_secs(5), |entry| entry.event == "call").await.unwrap();
+    adapter.wait_for(LIMIT, |entry| entry.event == "call").await.unwrap();
     let design =
         Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace)).config_map("direct", &namespace, &[]);
     let request = deploy(&design, of(&adapter));
@@ -206,7 +204,7 @@ async fn credentials_that_an_adapter_quotes_are_in_no_result_span_or_log_line() 
     assert_eq!(outcome.outcomes()["routes"], Outcome::Failed);
     assert!(failure(&outcome, "routes").1.contains("cannot use"), "{:#?}", outcome.summary);
     let complete = |trace: &Trace| trace.named("run").count() == 1;
-    pair.world.jaeger().wait_for(parent.trace_id(), Duration::from_secs(30), complete).await.unwrap();
+    pair.world.jaeger().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let spans = pair.world.jaeger().trace_text(parent.trace_id()).await.unwrap();
     let events = format!("{:?}", outcome.events);
     let log = pair.executor.log();

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use switchyard_proto::v1::{Outcome, Verdict};
 
 use super::{install::install_by_hand, *};
+use crate::world::heavy;
 
 /// Case 105: a failed install withholds nothing; if the component fails because of it, both are reported.
 #[tokio::test]
@@ -72,6 +73,7 @@ async fn helm_that_is_not_there_is_the_reason() {
 /// it.
 #[tokio::test]
 async fn hook_that_never_ends_is_bounded_and_does_not_block_the_next_try() {
+    let _cores = heavy().await;
     // A separate executor, so that the charts of other tests do not delay it.
     let stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
     let namespace = namespace("charts_hook").await;

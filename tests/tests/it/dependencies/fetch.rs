@@ -5,11 +5,13 @@ use switchyard_proto::v1::Verdict;
 use switchyard_tests::chart::{Archive, Serving};
 
 use super::*;
+use crate::world::heavy;
 
 /// Case 106: a host that is silent, slow, redirects in a circle or has no chart is reported within the time, and the component is
 /// applied.
 #[tokio::test]
 async fn host_that_does_not_deliver_is_reported_within_the_time() {
+    let _cores = heavy().await;
     let stand = Stand::shared().await;
     let namespace = namespace("charts_hosts").await;
     let host = stand.host().await;
@@ -26,7 +28,7 @@ async fn host_that_does_not_deliver_is_reported_within_the_time() {
         let design = design.needs(name, name, &namespace, &[]);
         design.config_map(&format!("follows-{name}"), &namespace, &[name])
     });
-    let outcome = stand.run(within(deploy(&design, &["east"], &models), 10)).await;
+    let outcome = stand.run(within(deploy(&design, &["east"], &models), 20)).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert_eq!(outcome.results.len(), 10);
     for (name, url, wanted) in &cases {

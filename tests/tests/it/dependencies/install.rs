@@ -283,7 +283,7 @@ async fn what_helm_does_is_in_the_trace() {
     stand.traced(deploy(&design, &["east"], &[("m", &url, "")]), &parent).await;
     let jaeger = stand.pair.world.jaeger();
     let complete = |trace: &switchyard_tests::sandbox::Trace| trace.named("step component").count() == 1;
-    let trace = jaeger.wait_for(parent.trace_id(), Duration::from_secs(30), complete).await.unwrap();
+    let trace = jaeger.wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let step = trace.named("step component").next().unwrap();
     let install = trace.named("helm install").next().unwrap();
     assert!(trace.is_below(install, step), "{}", trace.tree());
@@ -306,7 +306,7 @@ async fn what_helm_does_is_in_the_trace() {
 
     let parent = TraceParent::random();
     stand.traced(deploy(&design, &["east"], &[("m", &url, "")]), &parent).await;
-    let trace = jaeger.wait_for(parent.trace_id(), Duration::from_secs(30), complete).await.unwrap();
+    let trace = jaeger.wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let chart = trace.named(&span).next().unwrap();
     assert_eq!(chart.attribute("switchyard.chart.note"), Some("installed already"));
 }
@@ -330,7 +330,7 @@ pub(super) async fn install_by_hand(
 }
 
 async fn wait_for_any_release(cluster: &Cluster, namespace: &str) {
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + LIMIT;
     while releases(cluster, namespace).await.is_empty() {
         assert!(Instant::now() < deadline, "helm has not begun");
         tokio::time::sleep(Duration::from_millis(20)).await;

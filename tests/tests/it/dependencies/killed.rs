@@ -21,7 +21,7 @@ fn processes_in(folder: &std::path::Path) -> Vec<i32> {
 /// Waits until a new executor has cleaned up: it listens as soon as its address is written, and cleans up before its first
 /// answer.
 async fn wait_for_scratch(stand: &Stand, wanted: impl Fn(&[String]) -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + LIMIT;
     while !wanted(&stand.scratch()) {
         assert!(Instant::now() < deadline, "{:?} is left", stand.scratch());
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -41,7 +41,7 @@ async fn executor_that_is_killed_leaves_no_helm_no_pending_release_and_no_kubeco
     let executor = Pid::from_raw(stand.executor.process().id() as i32).unwrap();
     kill_process(executor, Signal::KILL).unwrap();
     hanging.wait_for(&stand, "failed").await;
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + LIMIT;
     while !processes_in(&scratch).is_empty() {
         assert!(Instant::now() < deadline, "helm goes on");
         tokio::time::sleep(Duration::from_millis(20)).await;

@@ -7,6 +7,7 @@ use switchyard_proto::v1::Verdict;
 use switchyard_tests::chart::Serving;
 
 use super::*;
+use crate::world::heavy;
 
 const PASSWORD: &str = "canary-P4ss:w0rd";
 /// The credentials as they are written in a URL.
@@ -31,6 +32,7 @@ async fn watched(folder: &Folder) -> PathBuf {
 /// on.
 #[tokio::test]
 async fn credentials_reach_helm_in_private_files_that_are_gone_afterwards() {
+    let _cores = heavy().await;
     let folder = Folder::new("watched").unwrap();
     let stand = Stand::with_helm(watched(&folder).await.to_str().unwrap()).await;
     let namespace = namespace("charts_secret").await;
@@ -73,7 +75,7 @@ async fn credentials_reach_helm_in_private_files_that_are_gone_afterwards() {
     let access = vec![client::kubeconfig("east", kubeconfig)];
     let parent = TraceParent::random();
     let client = stand.client().await.traced(parent.clone());
-    let outcome = client.run(within(deploy(&design, &["east"], &models), 20), access).await.unwrap();
+    let outcome = client.run(within(deploy(&design, &["east"], &models), 40), access).await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     for (component, release) in [("oci", &first), ("https", &second), ("signed", &third)] {
         let installed = need(&outcome, component, "east");
@@ -88,7 +90,7 @@ async fn credentials_reach_helm_in_private_files_that_are_gone_afterwards() {
 
     let complete = |trace: &switchyard_tests::sandbox::Trace| trace.named("run").count() == 1;
     let jaeger = stand.pair.world.jaeger();
-    jaeger.wait_for(parent.trace_id(), Duration::from_secs(30), complete).await.unwrap();
+    jaeger.wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let log = std::fs::read_to_string(folder.path().join("helm.log")).unwrap();
     for (place, text) in [
         ("what helm is started with", log.clone()),

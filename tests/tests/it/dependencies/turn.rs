@@ -3,10 +3,12 @@
 use switchyard_proto::v1::{Change, Outcome, execute_response::Event};
 
 use super::*;
+use crate::world::heavy;
 
 /// A run whose charts all hang leaves slots for others.
 #[tokio::test]
 async fn run_whose_charts_hang_does_not_hold_up_another() {
+    let _cores = heavy().await;
     let stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
     let namespaces = [namespace("charts_hang").await, namespace("charts_beside").await];
     let east = stand.pair.world.east();
@@ -18,12 +20,12 @@ async fn run_whose_charts_hang_does_not_hold_up_another() {
     let models: Vec<_> = names.iter().zip(&urls).map(|(name, url)| (name.as_str(), url.as_str(), "")).collect();
     let design = names.iter().fold(Design::new(), |design, name| design.needs(name, name, &namespaces[0], &[]));
     let client = stand.client().await;
-    let plan = client.plan(within(deploy(&design, &["east"], &models), 120)).await.unwrap();
+    let plan = client.plan(within(deploy(&design, &["east"], &models), 3_600)).await.unwrap();
     let mut hanging = client.execute(plan, vec![]).await.unwrap();
     let begun = hanging.next().await.unwrap().unwrap();
     assert!(matches!(begun.event, Some(Event::RunStarted(_))));
     // As many as the slots of one run on one cluster.
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + LIMIT;
     while releases(east, &namespaces[0]).await.len() < 4 {
         assert!(Instant::now() < deadline, "the charts do not hang");
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -31,7 +33,7 @@ async fn run_whose_charts_hang_does_not_hold_up_another() {
     let name = unique("beside");
     let url = stand.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
     let design = Design::new().needs("m", "a", &namespaces[1], &[]);
-    let outcome = stand.run(within(deploy(&design, &["east"], &[("m", &url, "")]), 30)).await;
+    let outcome = stand.run(within(deploy(&design, &["east"], &[("m", &url, "")]), 120)).await;
     let beside = need(&outcome, "a", "east");
     assert_eq!((beside.outcome(), beside.change()), (Outcome::Succeeded, Change::Created), "{beside:#?}");
     assert_eq!(releases(east, &namespaces[0]).await.len(), 4, "the others wait for their turn");
@@ -43,6 +45,7 @@ async fn run_whose_charts_hang_does_not_hold_up_another() {
 /// The timeout of a chart starts when it gets its slot; the wait before is reported.
 #[tokio::test]
 async fn time_of_a_chart_begins_with_its_turn_and_the_wait_is_reported() {
+    let _cores = heavy().await;
     let stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
     let namespace = namespace("charts_turn").await;
     let names: Vec<_> = (0..6).map(|ix| unique(&format!("turn{ix}"))).collect();

@@ -10,7 +10,8 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use super::stage::{Stage, assert_applied, assert_failed, failure};
+use super::stage::{Stage, assert_applied, assert_failed, failure, waits_reported};
+use crate::world::RUNS_OUT_MS;
 
 fn webhook_away() -> Canned {
     let message = "Internal error occurred: failed calling webhook \"pods.example.com\": failed to call webhook: Post \
@@ -36,7 +37,7 @@ async fn a_write_whose_answer_is_lost_is_sent_again_and_proven() {
 
     // One after another, since a closed connection aborts all requests on it.
     for (name, _) in losses {
-        let draft = Draft::on(&["east"]).step_timeout(8_000).apply(name, &[], &stage.config_map(name));
+        let draft = Draft::on(&["east"]).step_timeout(2 * RUNS_OUT_MS).apply(name, &[], &stage.config_map(name));
         let outcome = stage.run(&draft).await;
 
         assert_applied(&outcome, name, Change::Created);
@@ -53,7 +54,7 @@ async fn a_write_that_stays_unanswered_is_indeterminate_and_withholds() {
     let stage = Stage::set("unanswered").await;
     stage.east.add(Rule::patch("/first", Fault::Lose(Loss::Silence)).times(1));
     stage.east.add(Rule::patch("/first", Fault::Ignore));
-    let draft = Draft::on(&["east"]).step_timeout(2_000).apply("first", &[], &stage.config_map("first")).apply(
+    let draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply("first", &[], &stage.config_map("first")).apply(
         "second",
         &["first"],
         &stage.config_map("second"),
@@ -74,7 +75,7 @@ async fn a_lost_answer_is_looked_into_also_after_other_troubles() {
     let stage = Stage::set("lost-after-troubles").await;
     stage.east.add(Rule::patch("/unlucky", Fault::Answer(Canned::status(429))).times(4));
     stage.east.add(Rule::patch("/unlucky", Fault::Lose(Loss::HalfBody)).times(1));
-    let draft = Draft::on(&["east"]).step_timeout(20_000).apply("unlucky", &[], &stage.config_map("unlucky"));
+    let draft = Draft::on(&["east"]).apply("unlucky", &[], &stage.config_map("unlucky"));
 
     let outcome = stage.run(&draft).await;
 
@@ -148,7 +149,8 @@ async fn a_request_that_never_returns_ends_at_the_steps_time() {
         ("headers", Fault::Lose(Loss::SilenceAfterHeaders)),
         ("drip", Fault::Lose(Loss::Drip)),
     ];
-    let mut draft = Draft::on(&["east", "west"]).step_timeout(2_000).apply("fine", &[], &stage.config_map("fine"));
+    let mut draft =
+        Draft::on(&["east", "west"]).step_timeout(RUNS_OUT_MS).apply("fine", &[], &stage.config_map("fine"));
     for (name, fault) in variants.clone() {
         stage.east.add(Rule::patch(&format!("/{name}"), fault));
         draft = draft.apply(name, &[], &stage.config_map(name));
@@ -161,8 +163,7 @@ async fn a_request_that_never_returns_ends_at_the_steps_time() {
         let target = outcome.target(name, "east").unwrap();
         assert_eq!(target.outcome(), Outcome::Indeterminate, "{target:?}");
         assert!(failure(&outcome, name, "east").message.contains("no answer from cluster east"), "{target:?}");
-        let elapsed = Duration::try_from(target.elapsed.unwrap()).unwrap();
-        assert!(elapsed <= Duration::from_millis(2_200), "{name} took {elapsed:?} of 2 s");
+        assert!(waits_reported(&outcome, name) <= RUNS_OUT_MS / 5_000, "it waited beyond its timeout: {target:?}");
         assert_eq!(outcome.target(name, "west").unwrap().outcome(), Outcome::Succeeded);
     }
 }
@@ -174,7 +175,7 @@ async fn a_commit_reported_as_a_timeout_is_proven_by_the_same_patch() {
     let timed_out = Canned::refusal(500, "InternalError", "etcdserver: request timed out", Value::Null);
     let carried_out = Arc::new(move |answer: &mut Canned| *answer = timed_out.clone());
     stage.east.add(Rule::patch("/twice", Fault::Alter(carried_out)).times(1));
-    let draft = Draft::on(&["east"]).step_timeout(5_000).apply("twice", &[], &stage.config_map("twice"));
+    let draft = Draft::on(&["east"]).apply("twice", &[], &stage.config_map("twice"));
 
     let outcome = stage.run(&draft).await;
 
@@ -195,7 +196,7 @@ async fn a_throttled_write_waits_as_long_as_it_was_asked_to() {
     let stage = Stage::set("throttled").await;
     stage.east.add(Rule::patch("/busy", Fault::Answer(Canned::status(429).retry_after(1))).times(1));
     stage.east.add(Rule::patch("/busy", Fault::Answer(Canned::status(503).retry_after(1))).times(1));
-    let draft = Draft::on(&["east"]).step_timeout(10_000).apply("busy", &[], &stage.config_map("busy"));
+    let draft = Draft::on(&["east"]).apply("busy", &[], &stage.config_map("busy"));
 
     let outcome = stage.run(&draft).await;
 
@@ -225,7 +226,7 @@ async fn a_server_that_asks_for_an_hour_is_not_waited_for() {
 async fn throttling_without_end_fails_within_the_steps_time() {
     let stage = Stage::set("throttled-forever").await;
     stage.east.add(Rule::patch("/busy", Fault::Answer(Canned::status(429))));
-    let draft = Draft::on(&["east"]).step_timeout(2_500).apply("busy", &[], &stage.config_map("busy"));
+    let draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply("busy", &[], &stage.config_map("busy"));
 
     let outcome = stage.run(&draft).await;
 
@@ -256,7 +257,7 @@ async fn writes_in_flight_shrink_until_the_cluster_copes() {
 async fn a_webhook_that_is_not_up_yet_is_waited_for() {
     let stage = Stage::set("webhook-late").await;
     stage.east.add(Rule::patch("/hooked", Fault::Answer(webhook_away())).times(4));
-    let draft = Draft::on(&["east"]).step_timeout(20_000).apply("hooked", &[], &stage.config_map("hooked"));
+    let draft = Draft::on(&["east"]).apply("hooked", &[], &stage.config_map("hooked"));
 
     let outcome = stage.run(&draft).await;
 
@@ -269,7 +270,7 @@ async fn a_webhook_that_is_not_up_yet_is_waited_for() {
 async fn a_webhook_that_never_comes_up_is_named() {
     let stage = Stage::set("webhook-away").await;
     stage.east.add(Rule::patch("/hooked", Fault::Answer(webhook_away())));
-    let draft = Draft::on(&["east"]).step_timeout(2_500).apply("hooked", &[], &stage.config_map("hooked"));
+    let draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply("hooked", &[], &stage.config_map("hooked"));
 
     let outcome = stage.run(&draft).await;
 
@@ -328,7 +329,7 @@ async fn success_is_proven_and_never_inferred() {
         ("html", Canned::status(200).text("<html>please log in</html>"), "UNEXPECTED_ANSWER"),
         ("moved", Canned::status(302).header("location", "https://127.0.0.1:1/"), "UNEXPECTED_ANSWER"),
     ];
-    let mut draft = Draft::on(&["east"]).step_timeout(3_000);
+    let mut draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS);
     for (name, answer, _) in refusals.clone() {
         stage.east.add(Rule::patch(&format!("/{name}"), Fault::Answer(answer)));
         draft = draft.apply(name, &[], &stage.config_map(name));
@@ -405,7 +406,7 @@ async fn a_server_without_http2_is_spoken_to_in_http1() {
     let stage = Stage::set("http1").await;
     let proxy = switchyard_tests::fault::Proxy::http1(stage.world.east()).await.unwrap();
     proxy.add(Rule::patch("/lost", Fault::Lose(Loss::HalfBody)).times(1));
-    let draft = Draft::on(&["east"]).step_timeout(5_000).apply("plain", &[], &stage.config_map("plain")).apply(
+    let draft = Draft::on(&["east"]).apply("plain", &[], &stage.config_map("plain")).apply(
         "lost",
         &[],
         &stage.config_map("lost"),

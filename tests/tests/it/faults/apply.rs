@@ -8,6 +8,7 @@ use switchyard_tests::{
 };
 
 use super::stage::{Stage, assert_applied, assert_failed, config_map, failure};
+use crate::world::RUNS_OUT_MS;
 
 fn deployment(stage: &Stage, name: &str, spec: &Value) -> Value {
     let labels = json!({"app": name});
@@ -290,7 +291,7 @@ async fn a_namespace_that_stays_terminating_fails_what_needs_it() {
     // There is no controller to finalise namespaces, so it stays.
     stage.delete(stage.world.east(), &format!("/api/v1/namespaces/{stuck}")).await;
     let draft = Draft::on(&["east"])
-        .step_timeout(3_000)
+        .step_timeout(RUNS_OUT_MS)
         .apply("namespace", &[], &namespace(&stuck))
         .apply("dependent", &["namespace"], &config_map(&stuck, "dependent"))
         .apply("undeclared", &[], &config_map(&stuck, "undeclared"));
@@ -397,7 +398,7 @@ async fn an_object_that_is_on_its_way_out_is_no_success() {
     kept["metadata"]["finalizers"] = json!(["example.com/kept"]);
     stage.create(stage.world.east(), &stage.path("v1/configmaps", ""), &kept).await;
     stage.delete(stage.world.east(), &stage.path("v1/configmaps", "kept")).await;
-    let draft = Draft::on(&["east"]).step_timeout(3_000).apply("kept", &[], &stage.config_map("kept"));
+    let draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply("kept", &[], &stage.config_map("kept"));
 
     let outcome = stage.run(&draft).await;
 

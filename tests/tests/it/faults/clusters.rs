@@ -13,7 +13,8 @@ use switchyard_tests::{
 use tonic::Status;
 use tonic_types::StatusExt as _;
 
-use super::stage::{Stage, assert_applied, config_map, failure, within};
+use super::stage::{Stage, assert_applied, config_map, eventually, failure, within};
+use crate::world::{RUNS_OUT_MS, heavy};
 
 /// Returns the refusal's message for each cluster.
 pub(super) fn unusable(status: &Status) -> BTreeMap<String, String> {
@@ -144,11 +145,16 @@ async fn clusters_that_say_nothing_are_waited_for_together() {
     access.push(client::kubeconfig("b", others[0].kubeconfig().to_string()));
     access.push(client::kubeconfig("c", others[1].kubeconfig().to_string()));
 
-    let began = tokio::time::Instant::now();
-    let status = stage.try_run(&draft, access).await.unwrap_err();
+    let dialled = async {
+        let mute = [&stage.west, &others[0], &others[1]];
+        eventually("all to be dialled", async || mute.iter().all(|proxy| proxy.dials() > 0)).await;
+        mute.map(Proxy::abandoned)
+    };
 
-    // Each dial may take 10 s; in sequence they would take 30.
-    assert!(began.elapsed().as_secs() < 20, "{:?}", began.elapsed());
+    let (refused, abandoned) = tokio::join!(stage.try_run(&draft, access), dialled);
+
+    assert_eq!(abandoned, [0; 3], "all are dialled before one is given up");
+    let status = refused.unwrap_err();
     let unusable = unusable(&status);
     assert_eq!(unusable.keys().collect::<Vec<_>>(), ["b", "c", "west"]);
     assert!(unusable["west"].contains("no connection within"), "{unusable:?}");
@@ -187,7 +193,7 @@ async fn a_cluster_that_goes_away_costs_its_own_part_only() {
     let names: Vec<_> = (0..10).map(|number| format!("map-{number}")).collect();
     let names: Vec<_> = names.iter().map(String::as_str).collect();
     let draft = many(&stage, &["east", "west"], 10)
-        .step_timeout(2_000)
+        .step_timeout(RUNS_OUT_MS)
         .options(|options| options.max_in_flight = 1)
         .apply("dependent", &names, &stage.config_map("dependent"))
         .apply("alone", &[], &stage.config_map("alone"));
@@ -246,8 +252,10 @@ async fn a_dead_cluster_is_dialled_a_few_times_only() {
     let stage = Stage::set("dead").await;
     let gate = Gate::shut();
     stage.west.add(Rule::patch("/configmaps/", Fault::Hold(gate)));
-    let draft = many(&stage, &["east", "west"], 100).step_timeout(4_000).options(|options| options.max_in_flight = 10);
+    let draft =
+        many(&stage, &["east", "west"], 100).step_timeout(RUNS_OUT_MS).options(|options| options.max_in_flight = 10);
 
+    let began = std::time::Instant::now();
     let (outcome, sent) = tokio::join!(stage.run(&draft), async {
         stage.west.wait_for(10, Seen::is_write).await.unwrap();
         stage.west.slam();
@@ -263,12 +271,14 @@ async fn a_dead_cluster_is_dialled_a_few_times_only() {
     assert_eq!(west[&Outcome::Failed.into()], 100 - sent, "{west:?}");
     let unreachable = outcome.targets().filter(|target| target.outcome() == Outcome::Failed);
     assert!(unreachable.map(|target| target.error.as_ref().unwrap()).all(|failure| failure.reason == "UNREACHABLE"));
-    assert!(stage.west.dials() <= 8, "{} dials", stage.west.dials());
+    // A few at first, and then one every two seconds.
+    assert!(stage.west.dials() as u64 <= 7 + began.elapsed().as_secs() / 2, "{} dials", stage.west.dials());
 }
 
 /// Case 90: a restarting API server is waited for, and the results of requests in flight are checked.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_api_server_that_restarts_costs_nothing() {
+    let _cores = heavy().await;
     let stage = Stage::set("restarts").await;
     let control_plane = ControlPlane::builder().cluster("main").start().await.unwrap();
     let cluster = control_plane.first();
@@ -295,6 +305,7 @@ async fn an_api_server_that_restarts_costs_nothing() {
 /// Case 90: API servers that sometimes ask clients to reconnect (`--goaway-chance`), as many do, cause no failures.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_api_server_that_sends_clients_elsewhere_costs_nothing() {
+    let _cores = heavy().await;
     let stage = Stage::set("goaway").await;
     let control_plane = ControlPlane::builder().flag("--goaway-chance=0.02").audit().start().await.unwrap();
     let cluster = control_plane.first();

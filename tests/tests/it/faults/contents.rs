@@ -12,7 +12,8 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use super::stage::{Stage, assert_failed, config_map, eventually};
+use super::stage::{Stage, assert_failed, check, config_map, eventually, within};
+use crate::world::RUNS_OUT_MS;
 
 const DESIGN: &str = "a-design-with-contents";
 
@@ -176,7 +177,7 @@ async fn what_lost_its_owner_is_waited_for() {
     create_config_map(&stage, &name, &owned_by(config_map(&name, "orphan"), &gone)).await;
     let path = format!("/api/v1/namespaces/{name}/configmaps");
     // There is no garbage collector here.
-    let kept = stage.run(&down.clone().step_timeout(15_000)).await;
+    let kept = stage.run(&down).await;
     assert_kept(&stage, &kept, "namespace", &["configmaps", "/orphan"]);
 
     stage.east.forget();
@@ -184,8 +185,7 @@ async fn what_lost_its_owner_is_waited_for() {
         stage.east.wait_for(2, |seen| seen.path == path).await.unwrap();
         stage.delete(stage.world.east(), &format!("{path}/orphan")).await;
     };
-    let down = down.step_timeout(8_000);
-    tokio::join!(stage.run(&down), collected);
+    tokio::join!(run_until_delete(&stage, down), collected);
     assert_eq!(deletes(&stage), 1, "the namespace is deleted");
 }
 
@@ -194,7 +194,7 @@ async fn what_lost_its_owner_is_waited_for() {
 async fn what_cannot_be_listed_is_not_taken_for_empty() {
     let stage = Stage::set("unlisted").await;
     let (name, down) = with_namespace(&stage).await;
-    let down = down.step_timeout(6_000);
+    let down = down.step_timeout(RUNS_OUT_MS);
     let page = || Canned::status(404).text("<html>not found</html>");
     let welcome = || Canned::status(200).text("{}");
     let stale: Arc<dyn Fn(&mut Canned) + Send + Sync> = Arc::new(|answer: &mut Canned| {
@@ -226,11 +226,12 @@ async fn a_definition_that_serves_no_version_is_kept() {
     served(&stage, &group, "widgets").await;
     object["spec"]["versions"][0]["served"] = json!(false);
     stage.seize_as("somebody", &format!("{DEFINITIONS}/widgets.{group}"), &object).await;
-    let down = Draft::on(&["east"]).design(DESIGN).undeploy().step_timeout(6_000).apply("definition", &[], &object);
+    let down =
+        Draft::on(&["east"]).design(DESIGN).undeploy().step_timeout(RUNS_OUT_MS).apply("definition", &[], &object);
     let outcome = stage.run(&down).await;
     assert_failed(&outcome, "definition", "API_UNAVAILABLE", &["is kept", "serves no version"]);
     assert_eq!(deletes(&stage), 0);
-    let forced = stage.run(&down.options(|options| options.delete_foreign = true)).await;
+    let forced = stage.run(&down.step_timeout(60_000).options(|options| options.delete_foreign = true)).await;
     assert_eq!(forced.target("definition", "east").unwrap().change(), Change::Removed);
 }
 
@@ -257,6 +258,15 @@ async fn kinds_that_nobody_can_delete_are_in_nobodys_way() {
         "items": [{"metadata": {"name": "catalog"}}],
     });
     stage.east.add(Rule::get("/apis/packages.example", Fault::Answer(Canned::status(200).json(&list))));
-    stage.run(&down.step_timeout(3_000)).await;
+    run_until_delete(&stage, down).await;
     assert_eq!(deletes(&stage), 1, "the namespace is deleted");
+}
+
+/// Runs an undeploy until it sends a DELETE. No controller finalises a namespace here, so the wait after it is cancelled.
+async fn run_until_delete(stage: &Stage, down: Draft) {
+    let down = down.step_timeout(600_000);
+    let mut execution = stage.client.execute(down.seal(), stage.access_for(&down)).await.unwrap();
+    stage.east.wait_for(1, |seen| seen.method == http::Method::DELETE).await.unwrap();
+    execution.cancel("enough").await;
+    check(&within(execution.finish()).await.unwrap(), down.steps());
 }

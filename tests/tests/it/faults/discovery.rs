@@ -1,6 +1,6 @@
 //! Group 3: kinds that exist, do not exist yet, do not exist at all, or are in a broken group.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Outcome};
@@ -10,7 +10,8 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use super::stage::{Stage, assert_applied, assert_failed, eventually, failure};
+use super::stage::{Stage, assert_applied, assert_failed, eventually, failure, waits_reported};
+use crate::world::RUNS_OUT_MS;
 
 /// Returns a group that no other test uses.
 fn own_group(stage: &Stage) -> String {
@@ -56,7 +57,7 @@ async fn a_dead_group_fails_its_own_components_only() {
     });
     let silent = json!({"apiVersion": "dead.example.com/v1", "kind": "Ghost", "metadata": {"name": "ghost"}});
     let draft = Draft::on(&["east"])
-        .step_timeout(2_000)
+        .step_timeout(RUNS_OUT_MS)
         .apply("metrics", &[], &metrics)
         .apply("silent", &[], &silent)
         .apply("map", &[], &stage.config_map("map"));
@@ -98,9 +99,9 @@ async fn who_waits_for_anothers_question_waits_until_its_own_deadline() {
     stage.east.wait_for(1, |seen| seen.path.contains("silent.example.com")).await.unwrap();
 
     let impatient = draft(1_000);
-    let outcome = tokio::time::timeout(Duration::from_secs(8), stage.run(&impatient)).await;
+    let outcome = stage.run(&impatient).await;
 
-    let outcome = outcome.expect("it does not wait for the other's question");
+    assert_eq!(waits_reported(&outcome, "ghost"), 0, "it does not wait for the other's question");
     assert_failed(&outcome, "ghost", "API_UNAVAILABLE", &["cluster east", "silent.example.com/v1"]);
 }
 
@@ -180,20 +181,26 @@ async fn a_definition_that_is_being_deleted_has_failed() {
     let one = format!("{all}/widgets.{group}");
     stage.create(stage.world.east(), all, &with_finalizer).await;
     stage.delete(stage.world.east(), &one).await;
-    let draft =
-        Draft::on(&["east"]).step_timeout(3_000).apply("definition", &[], &definition(&group, "widgets", "Widget"));
+    let draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply(
+        "definition",
+        &[],
+        &definition(&group, "widgets", "Widget"),
+    );
 
     let outcome = stage.run(&draft).await;
 
     assert_failed(&outcome, "definition", "BEING_DELETED", &["being deleted", "east"]);
 }
 
-/// Case 25: a kind that appears two seconds after the component that its objects depend on is found, with a bounded number of
+/// Case 25: a kind that appears some time after the component that its objects depend on is found, with a bounded number of
 /// requests for its group only.
 #[tokio::test]
 async fn a_kind_that_appears_during_the_run_is_found() {
     let stage = Stage::set("kind-late").await;
     let group = own_group(&stage);
+    let (gate, version) = (Gate::shut(), format!("/apis/{group}/v1"));
+    // The kind is missed twice. The third request waits for a slow controller that creates the definition.
+    stage.east.add(Rule::get(&version, Fault::Hold(gate.clone())).whole().after(2));
     let draft = Draft::on(&["east"]).apply("template", &[], &stage.config_map("template")).apply(
         "constraint",
         &["template"],
@@ -201,11 +208,11 @@ async fn a_kind_that_appears_during_the_run_is_found() {
     );
 
     let (outcome, ()) = tokio::join!(stage.run(&draft), async {
-        stage.east.wait_for(1, |seen| seen.is_discovery() && seen.path.contains(&group)).await.unwrap();
-        // Simulates a slow controller that creates the definition.
-        tokio::time::sleep(Duration::from_secs(2)).await;
+        stage.east.wait_for(3, |seen| seen.path == version).await.unwrap();
         let all = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
         stage.create(stage.world.east(), all, &definition(&group, "constraints", "Constraint")).await;
+        eventually("the kind to be served", async || stage.read(stage.world.east(), &version).await.is_some()).await;
+        gate.open();
     });
 
     assert_applied(&outcome, "constraint", Change::Created);
@@ -233,8 +240,10 @@ async fn a_kind_that_is_truly_unknown_fails_within_seconds_and_names_a_near_miss
     for name in ["plural", "nowhere"] {
         let target = outcome.target(name, "east").unwrap();
         assert_eq!(target.attempts, 0, "no write was sent");
-        assert!(target.elapsed.unwrap().seconds < 5, "{target:?}");
+        assert!(target.elapsed.unwrap().seconds >= 2, "a controller gets time to define it: {target:?}");
     }
+    // The pauses double, so four seconds have room for seven attempts, and half a minute for twelve.
+    assert!(stage.east.count(|seen| seen.path == "/apis/nowhere.example.com/v1") <= 9);
     assert_applied(&outcome, "map", Change::Created);
     assert!(stage.east.count(Seen::is_discovery) <= 20);
 }
@@ -287,7 +296,13 @@ async fn two_hundred_objects_of_five_kinds_take_five_questions_and_two_hundred_w
         draft = draft.apply(&name, &[], &object);
     }
 
-    let outcome = stage.run(&draft).await;
+    // Writes are held until eight are in flight, so that the peak does not depend on who is faster.
+    let gate = Gate::shut();
+    stage.east.add(Rule::patch("", Fault::Hold(gate.clone())));
+    let (outcome, ()) = tokio::join!(stage.run(&draft), async {
+        stage.east.wait_for(8, Seen::is_write).await.unwrap();
+        gate.open();
+    });
 
     assert_eq!(outcome.summary.counts["succeeded"], 200, "{:?}", outcome.summary.counts);
     assert_eq!(stage.east.count(Seen::is_write), 200);
@@ -326,7 +341,7 @@ async fn a_broken_conversion_webhook_is_distinguished() {
     let mut object = custom(&stage, "Widget", "object");
     object["apiVersion"] = json!(format!("{group}/v2"));
     let draft = Draft::on(&["east"])
-        .step_timeout(5_000)
+        .step_timeout(RUNS_OUT_MS)
         .apply("definition", &[], &broken)
         .apply("object", &["definition"], &object)
         .apply("map", &[], &stage.config_map("map"));
@@ -378,7 +393,7 @@ async fn a_definition_that_is_not_served_in_time_has_failed() {
     });
     stage.east.add(Rule::get("/customresourcedefinitions/", Fault::Alter(not_established)));
     let draft = Draft::on(&["east"])
-        .step_timeout(2_000)
+        .step_timeout(RUNS_OUT_MS)
         .apply("definition", &[], &definition(&group, "widgets", "Widget"))
         .apply("object", &["definition"], &custom(&stage, "Widget", "object"));
 

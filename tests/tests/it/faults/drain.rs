@@ -1,7 +1,5 @@
 //! Group 10, with the real program: a client that does not read, and the shutdown.
 
-use std::time::Duration;
-
 use switchyard_proto::v1::{CancelRunRequest, CancelledBy, ListRunsRequest, Outcome, execute_request::Part};
 use switchyard_service::status::Reason;
 use switchyard_tests::{
@@ -15,10 +13,12 @@ use super::{
     stage::{Stage, check, eventually, within},
     streams::{chain, refused, run_id, watch},
 };
+use crate::world::{LIMIT, heavy};
 
 /// Case 117: a client that does not read blocks nothing, costs little memory, and misses nothing when it reads again.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_reader_holds_up_nothing_and_misses_nothing() {
+    let _cores = heavy().await;
     const STEPS: usize = 1_500;
     let stage = Stage::set("slow-reader").await;
     let mut program = Program::Executor.prepare().arg("--run-lock").arg("process").start().await.unwrap();
@@ -59,7 +59,8 @@ fn resident(program: &mut Running) -> u64 {
 #[tokio::test]
 async fn a_drain_lets_writes_end_and_tells_the_client() {
     let stage = Stage::set("drain").await;
-    let mut program = Program::Executor.prepare().arg("--run-lock").arg("process").start().await.unwrap();
+    let mut program =
+        Program::Executor.prepare().arg("--run-lock").arg("process").arg("--grace-period=1h").start().await.unwrap();
     let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
     let idle = tokio::net::TcpStream::connect(program.address()).await.unwrap();
     let gate = Gate::shut();
@@ -91,7 +92,7 @@ async fn a_drain_lets_writes_end_and_tells_the_client() {
     // Case 368: the next executor may run the same plan.
     assert!(outcome.result("map-4").unwrap().error.as_ref().unwrap().retryable);
     assert_eq!(stage.east.count(Seen::is_write), 2);
-    let status = program.process().wait(Duration::from_secs(20)).await;
+    let status = program.process().wait(LIMIT).await;
     assert_eq!(status.and_then(|status| status.code()), Some(0), "{}", program.log());
     drop(idle);
 }
@@ -114,7 +115,7 @@ async fn a_drain_ends_with_the_grace_period_or_a_second_signal() {
         let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
         stage.east.forget();
         stage.east.add(Rule::patch("/configmaps/", Fault::Ignore));
-        let draft = chain(&stage, &["east"], 2);
+        let draft = chain(&stage, &["east"], 2).step_timeout(3_600_000);
         let _never_read = client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
         stage.east.wait_for(1, Seen::is_write).await.unwrap();
 
@@ -123,7 +124,7 @@ async fn a_drain_ends_with_the_grace_period_or_a_second_signal() {
             eventually("the signal to be noticed", async || program.log().contains("received a signal")).await;
         }
 
-        let status = program.process().wait(Duration::from_secs(20)).await;
+        let status = program.process().wait(LIMIT).await;
         assert!(status.is_some_and(|status| !status.success()), "{status:?}\n{}", program.log());
     }
 }
@@ -134,12 +135,13 @@ async fn a_drain_ends_with_the_grace_period_or_a_second_signal() {
 #[tokio::test]
 async fn a_drain_that_runs_out_of_time_gives_every_run_its_account() {
     let stage = Stage::set("drain-account").await;
-    for (grace, signals) in [("4s", 1), ("10m", 2)] {
+    for (grace, signals) in [("12s", 1), ("10m", 2)] {
         let mut program = Program::Executor.prepare().arg("--grace-period").arg(grace).start().await.unwrap();
         let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
         stage.east.forget();
         stage.east.add(Rule::patch("/map-1", Fault::Ignore));
         let draft = chain(&stage, &["east", "west"], 3).design(&format!("design-{}", uuid::Uuid::new_v4()));
+        let draft = draft.step_timeout(3_600_000);
         let mut execution = client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
         stage.east.wait_for(1, |seen| seen.path.contains("/map-1")).await.unwrap();
         let mut outcome = client::Outcome::default();
@@ -165,8 +167,9 @@ async fn a_drain_that_runs_out_of_time_gives_every_run_its_account() {
         assert!(error.reason == "ANSWER_LOST" && error.message.contains("cluster east"), "{error:?}");
         assert_eq!(outcome.summary.cancelled_by(), CancelledBy::Shutdown);
         let frees = |seen: &Seen| seen.path.contains("/leases/") && seen.body.ends_with(br#""value":""}]"#);
+        stage.east.wait_for(1, frees).await.unwrap();
         assert_eq!(stage.east.count(frees), 1, "the lock is let go of");
-        let status = program.process().wait(Duration::from_secs(20)).await;
+        let status = program.process().wait(LIMIT).await;
         assert!(status.is_some_and(|status| !status.success()), "not all was waited for: {}", program.log());
     }
 }

@@ -10,7 +10,7 @@ use switchyard_tests::{
     embedded::Executor,
     fault::{Canned, Fault, Gate, Loss, Rule},
     plan::Draft,
-    programs::Program,
+    programs::{Program, Running},
     sandbox::Sandbox,
 };
 use tonic::{Code, Status};
@@ -40,6 +40,17 @@ async fn is_free(stage: &Stage, cluster: &str, design: &str) -> bool {
 
 fn design() -> String {
     format!("design-{}", uuid::Uuid::new_v4())
+}
+
+/// Starts an executor that renews its Leases every second, and relies on a renewal for this number of seconds, if given.
+async fn with_short_terms(held_for: Option<u64>) -> (Running, client::Client) {
+    let mut program = Program::Executor.prepare().env("SWITCHYARD_TEST_LEASE_RENEWAL", "1");
+    if let Some(seconds) = held_for {
+        program = program.env("SWITCHYARD_TEST_LEASE_HELD_FOR", seconds.to_string());
+    }
+    let program = program.start().await.unwrap();
+    let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
+    (program, client)
 }
 
 fn conflict_with(status: &Status) -> String {
@@ -144,8 +155,10 @@ async fn run_whose_lock_was_taken_over_stops() {
     stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())).times(1));
     let id = design();
     let draft = chain(&stage, &["east"], 2).design(&id);
-    let mut execution = stage.client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
+    let (_program, client) = with_short_terms(None).await;
+    let mut execution = client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
     run_id(&mut execution).await;
+    stage.east.wait_for(1, |seen| seen.is_apply_of("/map-0")).await.unwrap();
     let name = leases(&stage, "east", &id).await.remove(0)["metadata"]["name"].as_str().unwrap().to_owned();
     let path = format!("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{name}");
     take_over(&stage, &path, "other", 3600).await;
@@ -324,10 +337,11 @@ fn assert_lost(stage: &Stage, outcome: &client::Outcome, why: &str) {
 async fn run_that_cannot_renew_its_lock_starts_nothing_more() {
     let stage = Stage::set_with("no-renewal", &[]).await;
     stage.east.add(Rule::patch("/leases/", Fault::Answer(Canned::status(503))).after(1));
-    let locked = Locked::begin(&stage, &stage.client).await;
+    let (_program, client) = with_short_terms(Some(11)).await;
+    let locked = Locked::begin(&stage, &client).await;
     let design = locked.design.clone();
     let outcome = locked.end_after(|| stage.east.clear()).await;
-    assert_lost(&stage, &outcome, "its Lease on cluster east was not renewed for 25 s (it answered 503");
+    assert_lost(&stage, &outcome, "its Lease on cluster east was not renewed for 11 s (it answered 503");
     assert!(is_free(&stage, "east", &design).await, "it is let go of all the same");
 }
 
@@ -335,7 +349,8 @@ async fn run_that_cannot_renew_its_lock_starts_nothing_more() {
 #[tokio::test]
 async fn run_whose_lock_has_gone_stops_and_makes_none_anew() {
     let stage = Stage::set_with("lock-gone", &[]).await;
-    let locked = Locked::begin(&stage, &stage.client).await;
+    let (_program, client) = with_short_terms(None).await;
+    let locked = Locked::begin(&stage, &client).await;
     let design = locked.design.clone();
     let name = leases(&stage, "east", &design).await.remove(0)["metadata"]["name"].as_str().unwrap().to_owned();
     let path = format!("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{name}");
@@ -350,7 +365,8 @@ async fn run_whose_lock_has_gone_stops_and_makes_none_anew() {
 async fn renewal_whose_answer_is_lost_is_made_up_for() {
     let stage = Stage::set_with("renewal-lost", &[]).await;
     stage.east.add(Rule::patch("/leases/", Fault::Lose(Loss::GatewayTimeout)).after(1).times(1));
-    let locked = Locked::begin(&stage, &stage.client).await;
+    let (_program, client) = with_short_terms(None).await;
+    let locked = Locked::begin(&stage, &client).await;
     let design = locked.design.clone();
     // Two requests create it.
     within(stage.east.wait_for(3, |seen| seen.is_write() && seen.path.contains("/leases"))).await.unwrap();
@@ -364,13 +380,17 @@ async fn renewal_whose_answer_is_lost_is_made_up_for() {
 #[tokio::test]
 async fn process_that_was_paused_beyond_its_locks_term_writes_nothing() {
     let stage = Stage::set_with("paused", &[]).await;
-    let mut program = Program::Executor.prepare().start().await.unwrap();
-    let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
+    let (mut program, client) = with_short_terms(Some(10)).await;
     let locked = Locked::begin(&stage, &client).await;
 
     program.process().signal(rustix::process::Signal::STOP);
     // The answer is waiting for the process, so the next component could start as soon as it resumes.
     locked.gate.open();
+    // The term is shortened too, and still ends after the process has ceased to rely on it.
+    let lease = leases(&stage, "east", &locked.design).await.remove(0);
+    let name = lease["metadata"]["name"].as_str().unwrap();
+    let path = format!("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{name}");
+    take_over(&stage, &path, lease["spec"]["holderIdentity"].as_str().unwrap(), 12).await;
     // Another executor can start when the term has ended by the API server's clock.
     let second = chain(&stage, &["east"], 1).design(&locked.design);
     eventually("another executor to be let in", async || {

@@ -1,6 +1,6 @@
 //! Exec plugins of the executor's own kubeconfig: limited, cached, never quoted, and never blocking others (cases 231, 241).
 
-use std::{path::Path, time::Duration};
+use std::path::Path;
 
 use switchyard_proto::v1::{Change, Verdict};
 use switchyard_tests::{
@@ -87,7 +87,7 @@ async fn plugin_that_hangs_is_in_nobodys_way() {
     let stage = Stage::set("plugin-hangs").await;
     let folder = Folder::new("plugin-hangs").unwrap();
     let (hung, made) = (folder.path().join("hung"), folder.path().join("made"));
-    let hangs = format!("echo x >> {}; exec sleep 25", hung.display());
+    let hangs = format!("echo $$ >> {}; exec sleep 60", hung.display());
     let contexts = [("hangs", hangs.as_str()), ("good", &makes_tokens(&made, "2999-01-01T00:00:00Z"))];
     let executor = executor(&stage, &folder, &contexts).await;
     let client = Client::connect(&executor.url(), &executor.url()).await.unwrap();
@@ -98,14 +98,14 @@ async fn plugin_that_hangs_is_in_nobodys_way() {
     }
     eventually("the plugin to run", async || hung.exists()).await;
 
-    let began = std::time::Instant::now();
     for number in 0..3 {
         let draft =
             Draft::on(&["good"]).apply(&format!("map-{number}"), &[], &stage.config_map(&format!("map-{number}")));
         assert_eq!(run(&client, &draft).await.unwrap().verdict(), Verdict::Succeeded);
     }
 
-    assert!(began.elapsed() < Duration::from_secs(20), "{:?}", began.elapsed());
+    let plugin = Path::new("/proc").join(std::fs::read_to_string(&hung).unwrap().trim());
+    assert!(plugin.exists(), "the others are served while the plugin still hangs");
     let lines = |path: &Path| std::fs::read_to_string(path).unwrap().lines().count();
     assert_eq!((lines(&hung), lines(&made)), (1, 1));
     drop(waiting);

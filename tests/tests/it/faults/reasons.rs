@@ -8,6 +8,7 @@ use switchyard_tests::{
 };
 
 use super::stage::{Stage, assert_applied, assert_failed, failure};
+use crate::world::RUNS_OUT_MS;
 
 /// A 500 without details about the object is the server's own problem: it is retried a few times, and reported as such.
 #[tokio::test]
@@ -30,7 +31,7 @@ async fn gateway_that_gives_up_each_time_is_a_timeout() {
     stage.east.add(Rule::patch("/late", Fault::Answer(Canned::status(504))));
 
     let outcome =
-        stage.run(&Draft::on(&["east"]).step_timeout(4_000).apply("late", &[], &stage.config_map("late"))).await;
+        stage.run(&Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply("late", &[], &stage.config_map("late"))).await;
 
     assert_eq!(outcome.outcomes()["late"], Outcome::Indeterminate);
     let failure = failure(&outcome, "late", "east");
@@ -44,7 +45,7 @@ async fn connection_that_breaks_each_time_loses_the_answer() {
     stage.east.add(Rule::patch("/lost", Fault::Lose(Loss::HalfBody)));
 
     let outcome =
-        stage.run(&Draft::on(&["east"]).step_timeout(4_000).apply("lost", &[], &stage.config_map("lost"))).await;
+        stage.run(&Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply("lost", &[], &stage.config_map("lost"))).await;
 
     assert_eq!(outcome.outcomes()["lost"], Outcome::Indeterminate);
     let failure = failure(&outcome, "lost", "east");

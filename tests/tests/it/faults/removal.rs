@@ -9,6 +9,7 @@ use switchyard_tests::{
 };
 
 use super::stage::{Stage, assert_failed, check, eventually, failure, within};
+use crate::world::RUNS_OUT_MS;
 
 const DESIGN: &str = "a-design-that-goes";
 
@@ -33,7 +34,7 @@ async fn up(stage: &Stage, clusters: &[&str], names: &[&str]) -> Draft {
 #[tokio::test]
 async fn cluster_that_is_lost_is_not_taken_for_gone() {
     let stage = Stage::set("lost-cluster").await;
-    let down = up(&stage, &["east", "west"], &["a", "b"]).await.step_timeout(4_000);
+    let down = up(&stage, &["east", "west"], &["a", "b"]).await.step_timeout(RUNS_OUT_MS);
     let gate = Gate::shut();
     stage.east.add(Rule::get("/configmaps/b", Fault::Hold(gate.clone())));
     let run = async { stage.client.execute(down.seal(), stage.access_for(&down)).await.unwrap().finish().await };
@@ -64,7 +65,7 @@ async fn cluster_that_is_lost_is_not_taken_for_gone() {
 #[tokio::test]
 async fn not_found_of_somebody_else_is_no_proof() {
     let stage = Stage::set("made-up").await;
-    let down = up(&stage, &["east"], &["page", "empty"]).await.step_timeout(2_000);
+    let down = up(&stage, &["east"], &["page", "empty"]).await.step_timeout(RUNS_OUT_MS);
     let page = Canned::status(404).text("<html>not found</html>").header("content-type", "text/html");
     stage.east.add(Rule::get("/configmaps/page", Fault::Answer(page)));
     stage.east.add(Rule::get("/configmaps/empty", Fault::Answer(Canned::status(404))));
@@ -157,7 +158,7 @@ async fn kind_that_is_gone_differs_from_one_that_is_unknown() {
     let down = Draft::on(&["east"])
         .design(DESIGN)
         .undeploy()
-        .step_timeout(3_000)
+        .step_timeout(RUNS_OUT_MS)
         .apply("gone", &[], &custom("gone.example"))
         .apply("broken", &[], &custom("broken.example"));
     let outcome = stage.run(&down).await;
@@ -262,11 +263,12 @@ async fn a_page_in_place_of_a_group_is_no_proof_that_its_objects_are_gone() {
     stage
         .create(stage.world.east(), stage.path("v1/configmaps", "").trim_end_matches('/'), &marked(&stage, "map"))
         .await;
-    let down = Draft::on(&["east"]).design(DESIGN).undeploy().step_timeout(4_000).apply("cr", &[], &object).apply(
-        "map",
-        &["cr"],
-        &marked(&stage, "map"),
-    );
+    let down = Draft::on(&["east"])
+        .design(DESIGN)
+        .undeploy()
+        .step_timeout(RUNS_OUT_MS)
+        .apply("cr", &[], &object)
+        .apply("map", &["cr"], &marked(&stage, "map"));
     let page = || Canned::status(404).text("<html>not found</html>").header("content-type", "text/html");
 
     stage.east.add(Rule::any(&format!("/apis/{group}"), Fault::Answer(page())));

@@ -22,6 +22,7 @@ use super::{
     stage::{Stage, check, eventually, within},
     streams::{chain, refused, run_id, wait_for_results, watch},
 };
+use crate::world::heavy;
 
 fn start(request_id: &str, labels: &[(&str, &str)]) -> Start {
     let labels = labels.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
@@ -95,6 +96,7 @@ const PARTS: usize = 4;
 /// `SWITCHYARD_CUTS` sets the number of plans (default: 36).
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_that_are_cut_and_repeated_are_one_run() {
+    let _cores = heavy().await;
     let plans = std::env::var("SWITCHYARD_CUTS").map_or(36, |text| text.parse().unwrap());
     let stage = Stage::set_with("repeated", &[]).await;
     let executor = stage.executor.url().trim_start_matches("http://").parse().unwrap();
@@ -240,13 +242,11 @@ async fn a_call_that_is_cut_before_its_run_began_is_in_nobodys_way() {
         cluster.wait_for(1, |seen| seen.path.contains("/leases/")).await.unwrap();
     }
     drop((client, execution));
-    let again = finish(&stage, &start, &draft);
-    let opened = async {
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        gate.open();
-    };
-    let (outcome, ()) = tokio::join!(again, opened);
-    let outcome = outcome.unwrap();
+    // The response's headers show that the executor has the second call while the first one still waits for its lock.
+    let (_client, again) = call(&stage, &start, &draft).await;
+    gate.open();
+
+    let outcome = within(again.finish()).await.unwrap();
     assert_eq!((outcome.verdict(), outcome.summary.cancelled_by()), (Verdict::Succeeded, CancelledBy::Unspecified));
     assert_eq!(list(&stage, ListRunsRequest::default()).await.runs.len(), 1);
     assert_eq!(writes(&stage, "map-0"), 2, "one a cluster");

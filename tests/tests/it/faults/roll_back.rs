@@ -16,6 +16,7 @@ use super::{
     stage::{Stage, check, eventually, within},
     streams::run_id,
 };
+use crate::world::LIMIT;
 
 /// A design with several versions.
 struct Design {
@@ -287,7 +288,7 @@ async fn run_that_is_cancelled_is_not_rolled_back() {
 #[tokio::test]
 async fn rollback_goes_on_during_a_shutdown_for_as_long_as_there_is_time() {
     let design = Design::new("shutdown").await;
-    let mut program = Program::Executor.prepare().arg("--grace-period").arg("4s").start().await.unwrap();
+    let mut program = Program::Executor.prepare().arg("--grace-period").arg("12s").start().await.unwrap();
     let client = Client::connect(&program.url(), &program.url()).await.unwrap();
     let gate = Gate::shut();
     design.stage.east.add(Rule::delete("/configmaps/c", Fault::Hold(gate.clone())));
@@ -313,7 +314,7 @@ async fn rollback_goes_on_during_a_shutdown_for_as_long_as_there_is_time() {
     assert_eq!(reverted(&outcome, "b"), [(Outcome::Indeterminate, Change::Unspecified)]);
     assert_eq!(reverted(&outcome, "a"), [(Outcome::Cancelled, Change::Unspecified)]);
     assert_eq!(outcome.outcomes()["a"], Outcome::Succeeded);
-    program.process().wait(std::time::Duration::from_secs(20)).await;
+    program.process().wait(LIMIT).await;
 }
 
 /// After `kill -9` in the middle of a rollback, the former plan gives the former state.

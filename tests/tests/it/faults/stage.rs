@@ -111,7 +111,7 @@ impl Stage {
 
     /// Reads from a cluster without the proxy. Returns `None` if the object does not exist.
     pub(super) async fn read(&self, cluster: &Cluster, path: &str) -> Option<Value> {
-        let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
+        let deadline = tokio::time::Instant::now() + LIMIT;
         loop {
             let request = http::Request::get(path).body(Vec::new()).unwrap();
             match cluster.client().await.unwrap().request::<Value>(request).await {
@@ -234,4 +234,15 @@ pub(super) fn assert_applied(outcome: &Outcome, component: &str, change: v1::Cha
     let target = outcome.target(component, "east").unwrap_or_else(|| panic!("no result of {component}"));
     assert_eq!(target.outcome(), v1::Outcome::Succeeded, "{target:?}");
     assert_eq!(target.change(), change, "{target:?}");
+}
+
+/// Returns how often a run has reported that a component still waits on the cluster east. It does so at most every five
+/// seconds, by the same timers that end the wait, so a machine that delays both adds at most one report.
+pub(super) fn waits_reported(outcome: &Outcome, component: &str) -> u64 {
+    let east = Some(v1::step_progress::Target::Cluster("east".into()));
+    let reports = outcome.events.iter().filter(|event| match &event.event {
+        Some(Event::StepProgress(progress)) => progress.step_id == component && progress.target == east,
+        _ => false,
+    });
+    reports.count() as u64
 }

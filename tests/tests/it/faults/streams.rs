@@ -18,6 +18,7 @@ use tonic::{Request, Status, codec::CompressionEncoding};
 use tonic_types::StatusExt as _;
 
 use super::stage::{Stage, check, within};
+use crate::world::RUNS_OUT;
 
 /// Adds a chain of components.
 pub(super) fn chain(stage: &Stage, clusters: &[&str], number: usize) -> Draft {
@@ -206,10 +207,11 @@ async fn a_half_closed_stream_goes_on_after_the_trailer() {
 #[tokio::test]
 async fn the_callers_deadline_stops_the_run() {
     let stage = Stage::set("deadline").await;
-    let gate = Gate::shut();
+    // After the deadline a write has only a second to end, so the API server does its part before.
+    let gate = Gate::shut_for_answers();
     stage.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
     let draft = chain(&stage, &["east"], 5);
-    let mut events = with_timeout(&stage, &draft, "1500m").await;
+    let mut events = with_timeout(&stage, &draft).await;
 
     let mut outcome = client::Outcome::default();
     let status = loop {
@@ -238,7 +240,7 @@ async fn a_write_that_hangs_does_not_hold_the_caller_beyond_the_deadline() {
     let gate = Gate::shut();
     stage.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
     let draft = chain(&stage, &["east"], 5).step_timeout(600_000);
-    let mut events = with_timeout(&stage, &draft, "1S").await;
+    let mut events = with_timeout(&stage, &draft).await;
     let first = within(events.message()).await.unwrap().unwrap();
     let Some(Event::RunStarted(started)) = first.event else { panic!("{first:?}") };
 
@@ -265,7 +267,7 @@ async fn deadline_ends_only_the_reading_of_a_run_that_goes_on_without_its_client
     let gate = Gate::shut();
     stage.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
     let draft = chain(&stage, &["east"], 3).options(|options| options.set_on_disconnect(OnDisconnect::Continue));
-    let mut events = with_timeout(&stage, &draft, "1S").await;
+    let mut events = with_timeout(&stage, &draft).await;
     let first = within(events.message()).await.unwrap().unwrap();
     let Some(Event::RunStarted(started)) = first.event else { panic!("{first:?}") };
     let status = loop {
@@ -283,11 +285,11 @@ async fn deadline_ends_only_the_reading_of_a_run_that_goes_on_without_its_client
     assert_eq!((outcome.verdict(), outcome.summary.cancelled_by()), (Verdict::Succeeded, CancelledBy::Unspecified));
 }
 
-async fn with_timeout(stage: &Stage, draft: &Draft, timeout: &str) -> tonic::Streaming<v1::ExecuteResponse> {
+async fn with_timeout(stage: &Stage, draft: &Draft) -> tonic::Streaming<v1::ExecuteResponse> {
     let messages = parts(draft, stage.access_for(draft)).into_iter().map(|part| ExecuteRequest { part: Some(part) });
     let messages = futures::stream::iter(messages).chain(futures::stream::pending());
     let mut request = Request::new(messages);
-    request.metadata_mut().insert("grpc-timeout", timeout.parse().unwrap());
+    request.metadata_mut().insert("grpc-timeout", format!("{RUNS_OUT}S").parse().unwrap());
     stage.client.executor().execute(request).await.unwrap().into_inner()
 }
 

@@ -125,7 +125,7 @@ async fn next_page_is_requested_while_one_still_arrives() {
         r#"{"kind":"ConfigMapList","apiVersion":"v1","metadata":{"continue":"ahead","resourceVersion":"1"},"items":["#;
     let east = &deployed.stage.east;
     east.add(Rule::get("/configmaps", Fault::Begin(Canned::status(200).text(page))).times(1));
-    let outcome = deployed.run(deployed.draft().step_timeout(8_000)).await;
+    let outcome = deployed.run(deployed.draft().step_timeout(30_000)).await;
     // What no list shows in time is written.
     assert_eq!((outcome.verdict(), east.count(is_patch)), (Verdict::Succeeded, 1), "{:#?}", outcome.summary);
     assert_eq!(east.count(|seen| is_list(seen) && seen.query.contains("continue=ahead")), 1);

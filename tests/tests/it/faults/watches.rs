@@ -7,6 +7,7 @@ use switchyard_tests::{
 };
 
 use super::stage::Stage;
+use crate::world::RUNS_OUT_MS;
 
 /// More than are watched individually.
 const NAMESPACES: usize = 14;
@@ -23,7 +24,7 @@ fn deployment(namespace: &str) -> Value {
 
 /// Deploys to many namespaces, waits until all is ready, and returns the number of watches of one namespace and of all.
 async fn watches(stage: &Stage) -> (usize, usize) {
-    let mut draft = Draft::on(&["east"]).step_timeout(4_000).options(|options| options.wait_until_ready = true);
+    let mut draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).options(|options| options.wait_until_ready = true);
     for number in 0..NAMESPACES {
         let namespace = format!("{}-{number}", stage.namespace);
         let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});

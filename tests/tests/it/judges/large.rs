@@ -13,7 +13,7 @@ use switchyard_tests::{
 use tokio::time::Instant;
 
 use super::kinds::{self, Names};
-use crate::pair::Pair;
+use crate::{pair::Pair, world::heavy};
 
 /// Limit for several hundred objects on a busy machine.
 const LIMIT: Duration = Duration::from_secs(240);
@@ -139,6 +139,7 @@ fn assert_all(outcome: &Outcome, count: usize, change: Change) {
 /// is left.
 #[tokio::test]
 async fn every_kind_comes_out_as_kubectl_makes_it_stays_when_deployed_again_and_goes() {
+    let _cores = heavy().await;
     // There are no controllers to release claims and volumes.
     let control_plane = ControlPlane::builder().cluster("pair").cluster("peer");
     let control_plane = control_plane.flag("--disable-admission-plugins=StorageObjectInUseProtection");
@@ -178,7 +179,7 @@ async fn every_kind_comes_out_as_kubectl_makes_it_stays_when_deployed_again_and_
     let first = folder.write("definitions.json", &list(&definitions)).unwrap();
     let rest = folder.write("objects.json", &list(&all[definitions.len()..])).unwrap();
     kubectl(peer, &tools, &folder, &["apply", "--server-side", "-f", first.to_str().unwrap()]);
-    kubectl(peer, &tools, &folder, &["wait", "--for=condition=Established", "--timeout=60s", "crd", "--all"]);
+    kubectl(peer, &tools, &folder, &["wait", "--for=condition=Established", "--timeout=120s", "crd", "--all"]);
     kubectl(peer, &tools, &folder, &["apply", "--server-side", "-f", rest.to_str().unwrap()]);
 
     let (mut known, mut paths) = (BTreeMap::new(), Vec::new());

@@ -11,7 +11,11 @@ use switchyard_tests::{
 };
 use tokio::time::Instant;
 
-use crate::{design::Design, pair::Pair, world::LIMIT};
+use crate::{
+    design::Design,
+    pair::Pair,
+    world::{LIMIT, heavy},
+};
 
 const ADMISSION: &str = "/apis/admissionregistration.k8s.io/v1";
 
@@ -173,6 +177,7 @@ fn pod(namespace: &str, account: &str, more: &str) -> String {
 /// Case 288: in a new namespace, the account `default` appears shortly after the first pod.
 #[tokio::test]
 async fn pod_waits_for_the_account_that_a_controller_is_about_to_make() {
+    let _cores = heavy().await;
     let control_plane = ControlPlane::builder().service_accounts().audit().start().await.unwrap();
     let cluster = control_plane.first();
     let namespace = cluster.namespace_for("account").await.unwrap();
@@ -200,6 +205,7 @@ async fn pod_waits_for_the_account_that_a_controller_is_about_to_make() {
 /// matter.
 #[tokio::test]
 async fn pod_waits_for_the_account_and_the_priority_that_its_design_brings() {
+    let _cores = heavy().await;
     let control_plane = ControlPlane::builder().service_accounts().start().await.unwrap();
     let cluster = control_plane.first();
     let namespace = cluster.namespace_for("beside").await.unwrap();

@@ -15,7 +15,12 @@ use switchyard_tests::{
 use tokio::sync::OnceCell;
 
 use super::model::{self, Ending, Fate};
-use crate::{design::Design, dice::Dice, pair::Pair, world::LIMIT};
+use crate::{
+    design::Design,
+    dice::Dice,
+    pair::Pair,
+    world::{LIMIT, heavy},
+};
 
 const CLUSTERS: [&str; 3] = ["east", "west", "north"];
 /// Number of designs. Each one has four runs.
@@ -350,6 +355,7 @@ async fn try_one(seed: u64) {
 /// S7, S11, S12, S14, S16, S20, S21, D4, D8, D19. A failure names its seed; `SWITCHYARD_SEED` runs only that one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn designs_and_faults_at_random_come_out_as_the_rules_say() {
+    let _cores = heavy().await;
     let seeds = match std::env::var("SWITCHYARD_SEED") {
         Ok(seed) => vec![seed.parse().expect("SWITCHYARD_SEED is a number")],
         Err(_) => (1..=SEEDS).collect::<Vec<_>>(),

@@ -7,7 +7,12 @@ use switchyard_tests::{
     sandbox::{Cluster, ControlPlane, Credential, Kubeconfig},
 };
 
-use crate::{design::Design, manifests::apply, pair::Pair, world::LIMIT};
+use crate::{
+    design::Design,
+    manifests::apply,
+    pair::Pair,
+    world::{LIMIT, heavy},
+};
 
 const ACCOUNT: &str = "switchyard-executor";
 
@@ -103,6 +108,7 @@ fn ordinary(namespace: &str) -> Design {
 /// Case 327: the base grants the rights that designs need, and no way to those of others.
 #[tokio::test]
 async fn rights_of_the_base_deploy_ordinary_things_and_give_no_token_shell_or_proxy() {
+    let _cores = heavy().await;
     let control_plane = ControlPlane::builder().start().await.unwrap();
     let cluster = control_plane.first();
     apply(cluster, "base").await;
@@ -131,6 +137,7 @@ async fn rights_of_the_base_deploy_ordinary_things_and_give_no_token_shell_or_pr
 /// Case 327: the overlay for one namespace, including the Lease in that namespace.
 #[tokio::test]
 async fn rights_of_the_overlay_for_one_namespace_end_with_it() {
+    let _cores = heavy().await;
     let control_plane = ControlPlane::builder().start().await.unwrap();
     let cluster = control_plane.first();
     apply(cluster, "overlays/namespaced").await;
@@ -148,6 +155,7 @@ async fn rights_of_the_overlay_for_one_namespace_end_with_it() {
 /// whole cluster are.
 #[tokio::test]
 async fn user_of_one_namespace_deploys_into_it_and_nowhere_else() {
+    let _cores = heavy().await;
     let control_plane = ControlPlane::builder().start().await.unwrap();
     let cluster = control_plane.first();
     let namespace = cluster.namespace_for("tenant").await.unwrap();

@@ -1,6 +1,6 @@
 //! Case 313: all requests name the caller in `User-Agent`.
 
-use std::{collections::BTreeSet, convert::Infallible, time::Duration};
+use std::{collections::BTreeSet, convert::Infallible};
 
 use http_body_util::Empty;
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -8,7 +8,11 @@ use switchyard_proto::v1::{AdapterProtocol, Operation, PlanRequest, RunOptions, 
 use switchyard_tests::{adapter, client, sandbox::audit};
 use tokio::sync::mpsc;
 
-use crate::{design::Design, pair::Pair, world::World};
+use crate::{
+    design::Design,
+    pair::Pair,
+    world::{LIMIT, World},
+};
 
 /// Writes, reads, watches, discovery and the Lease: all requests of a run name program and run.
 #[tokio::test]
@@ -35,7 +39,7 @@ async fn every_request_to_an_api_server_names_the_program_and_the_run() {
     let is_release = |event: &audit::Event| {
         event.user.username == user && event.verb == "delete" && event.is_about("leases", "kube-system")
     };
-    world.cluster().audit_has(Duration::from_secs(20), is_release).await.unwrap();
+    world.cluster().audit_has(LIMIT, is_release).await.unwrap();
     let asked: Vec<_> = world.cluster().audit().unwrap().into_iter().filter(|it| it.user.username == user).collect();
     let runs = [outcome, removed].map(|outcome| format!(" run/{}", outcome.summary.run_id));
     for event in &asked {

@@ -9,7 +9,11 @@ use switchyard_tests::{
     sandbox::{Builder, Cluster, ControlPlane, Tool},
 };
 
-use crate::{design::Design, pair::Pair, world::LIMIT};
+use crate::{
+    design::Design,
+    pair::Pair,
+    world::{LIMIT, heavy},
+};
 
 /// Returns a namespace, a definition, an object that needs both, and a workload.
 fn design(group: &str, namespace: &str) -> Design {
@@ -89,6 +93,7 @@ async fn finish(cluster: &Cluster, namespace: &str) {
 
 /// Tests a dry run, a deploy, a second deploy, and an undeploy with a namespace that first has an object of somebody else.
 async fn goes_up_and_down(control_plane: Builder, version: &str) {
+    let _cores = heavy().await;
     let control_plane = control_plane.start().await.unwrap();
     let cluster = control_plane.first();
     let tag = uuid::Uuid::new_v4().simple().to_string()[..8].to_owned();

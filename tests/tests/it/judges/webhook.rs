@@ -10,7 +10,11 @@ use switchyard_tests::{
 use tonic_types::StatusExt as _;
 
 use super::policies::{deploy, eventually, post};
-use crate::{design::Design, pair::Pair, world::LIMIT};
+use crate::{
+    design::Design,
+    pair::Pair,
+    world::{LIMIT, heavy},
+};
 
 fn undeploy(design: &Design) -> PlanRequest {
     PlanRequest { operation: Operation::Undeploy.into(), ..deploy(design) }
@@ -30,6 +34,7 @@ fn webhook(name: &str) -> String {
 /// can be taken down all the same.
 #[tokio::test]
 async fn webhook_for_everything_whose_backend_is_down_does_not_keep_its_design_from_being_taken_down() {
+    let _cores = heavy().await;
     let control_plane = ControlPlane::builder().start().await.unwrap();
     let cluster = control_plane.first();
     let executor = Executor::start(&[]).await.unwrap();

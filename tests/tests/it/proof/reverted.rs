@@ -6,7 +6,7 @@ use switchyard_proto::v1::{OnFailure, Outcome, Prune, Verdict};
 use switchyard_tests::{client, embedded::Executor, plan::Draft, sandbox::ControlPlane};
 
 use super::{Server, draw, edit, number};
-use crate::dice::Dice;
+use crate::{dice::Dice, world::heavy};
 
 /// Number of objects; `SWITCHYARD_PROOF_OBJECTS` sets another one.
 const OBJECTS: u64 = 150;
@@ -39,6 +39,7 @@ fn on_main() -> Draft {
 /// `SWITCHYARD_SEED` sets another seed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn run_that_is_rolled_back_leaves_every_object_as_it_was() {
+    let _cores = heavy().await;
     let (first, objects) = (number("SWITCHYARD_SEED", 1), number("SWITCHYARD_PROOF_OBJECTS", OBJECTS));
     let control_plane = ControlPlane::builder().start().await.unwrap();
     let server = Server { client: control_plane.first().client().await.unwrap(), namespace: "reverted" };
