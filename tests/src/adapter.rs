@@ -14,10 +14,8 @@ use prost_types::{Value, value::Kind};
 use serde::Deserialize;
 use switchyard_proto::v1::{AdapterProtocol, Model, Registrant, Registry};
 
-use crate::sandbox::{Folder, Process, Tool, Toolbox};
+use crate::sandbox::{Folder, Process, START, Tool, Toolbox};
 
-/// Limit for the start. Milliseconds are usual, but the machine may be compiling.
-const START: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 
 /// Settings for starting the adapter. Without knobs it behaves correctly.

@@ -1,21 +1,20 @@
 //! Builds the client programs in `tests/clients`: generates code with buf, installs dependencies and compiles.
 //!
-//! This happens in copies below the target folder, once for each state of their files and of the protos.
+//! This happens in copies in the user's cache, once for each state of their files and of the protos.
 
 use std::{
     env,
     ffi::OsStr,
-    fs::{self, File},
+    fs,
     path::{Path, PathBuf},
     process::{Command, Output, Stdio},
 };
 
-use anyhow::{Context as _, bail};
-use sha2::{Digest as _, Sha256};
+use anyhow::Context as _;
 
 use crate::{
     programs,
-    sandbox::{Tool, Toolbox, target_folder},
+    sandbox::{Tool, Toolbox, cache::Entry, gobuild, progress, suite},
 };
 
 /// Language of a client.
@@ -53,12 +52,19 @@ impl Language {
         if self == Self::Rust {
             return Ok(Client::Ready(Command::new(programs::example().await?)));
         }
+        let build = move || {
+            suite::wait();
+            self.build()
+        };
+        tokio::task::spawn_blocking(build).await.context("building a client panicked")?
+    }
+
+    /// Builds the client of one of [`OTHERS`](Self::OTHERS).
+    pub(crate) fn build(self) -> anyhow::Result<Client> {
         if let Some(missing) = self.missing() {
             return Ok(Client::Missing(missing));
         }
-        let buf = Toolbox::get(&[Tool::Buf]).await?.path(Tool::Buf)?.to_owned();
-        let build = move || self.make(&buf).with_context(|| format!("failed to build the client in {self:?}"));
-        let folder = tokio::task::spawn_blocking(build).await.context("building a client panicked")??;
+        let folder = self.make().with_context(|| format!("failed to build the client in {self:?}"))?;
         Ok(Client::Ready(self.command(&folder)))
     }
 
@@ -89,37 +95,28 @@ impl Language {
     }
 
     /// Runs `make.sh` in a copy of the client's folder, unless that was done before. Returns the copy.
-    fn make(self, buf: &Path) -> anyhow::Result<PathBuf> {
+    fn make(self) -> anyhow::Result<PathBuf> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("the crate is a folder of the repository")?;
         let source = root.join("tests/clients").join(self.name());
         let (files, protos) = (files(&source)?, files(&root.join("proto/switchyard/v1"))?);
-        let mut hash = Sha256::new();
-        for file in files.iter().chain(&protos) {
-            hash.update(fs::read(file).with_context(|| file.display().to_string())?);
+        let mut settings = format!("{} {}", env::consts::OS, env::consts::ARCH);
+        if self == Self::Python {
+            // A virtual environment works only with the interpreter that created it.
+            settings += &String::from_utf8_lossy(&output(Command::new("python3").arg("-VV"))?.stdout);
         }
-        let key = hex::encode(&hash.finalize()[..6]);
-        let copy = target_folder().join("sandbox/clients").join(format!("{}-{key}", self.name()));
-        fs::create_dir_all(&copy).with_context(|| copy.display().to_string())?;
-        // The kernel releases the lock when its holder ends.
-        let lock = File::create(copy.join(".lock")).and_then(|file| file.lock().map(|()| file));
-        let _lock = lock.context("failed to lock the copy")?;
-        let done = copy.join(".done");
-        if !done.is_file() {
+        let entry = Entry::new(&format!("client-{}", self.name()), &[&files[..], &protos].concat(), &settings)?;
+        entry.fill(|copy| {
+            let tools = Toolbox::resolve(&[Tool::Buf])?;
+            fs::create_dir(copy).with_context(|| format!("failed to create {}", copy.display()))?;
             for file in &files {
                 let name = file.file_name().context("a file has a name")?;
                 fs::copy(file, copy.join(name)).with_context(|| file.display().to_string())?;
             }
             let mut make = Command::new("/bin/sh");
-            make.arg("make.sh").current_dir(&copy).env("BUF", buf).env("ROOT", root);
-            // The same settings as for the sandbox's other programs, so that shared packages are compiled once.
-            make.env("CGO_ENABLED", "0").env("GOFLAGS", "").env("GOWORK", "off");
-            let output = output(&mut make)?;
-            if !output.status.success() {
-                bail!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-            }
-            fs::write(&done, "")?;
-        }
-        Ok(copy)
+            make.arg("make.sh").current_dir(copy).env("BUF", tools.path(Tool::Buf)?).env("ROOT", root);
+            progress::run(&format!("building the client in {self:?}"), make.envs(gobuild::ENVIRONMENT))
+        })?;
+        Ok(entry.path().to_owned())
     }
 
     fn command(self, folder: &Path) -> Command {

@@ -14,12 +14,10 @@ use std::{
 
 use anyhow::{Context as _, anyhow, bail};
 
-use crate::sandbox::{Folder, Process};
+use crate::sandbox::{Folder, Process, START, suite, tools};
 
-/// Limit for the start. Milliseconds are usual, but the machine may be compiling.
-const START: Duration = Duration::from_secs(30);
 /// Limit for the stop, longer than the programs' default for a drain.
-const STOP: Duration = Duration::from_secs(40);
+const STOP: Duration = Duration::from_secs(120);
 
 /// One of the two programs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,9 +37,18 @@ impl Program {
         }
     }
 
-    /// Builds both programs with cargo, in the profile of this crate, and returns the program's path.
+    /// Builds both programs with cargo, in the profile of this crate, and returns the program's path. If its
+    /// [`variable`](Self::variable) is set, nothing is built.
     pub async fn path(self) -> anyhow::Result<PathBuf> {
-        built(self.name()).await
+        match tools::path_in(&self.variable()) {
+            Some(path) => Ok(path),
+            None => built(self.name(), HELPERS).await,
+        }
+    }
+
+    /// Returns the name of the variable that can hold the path of a finished build.
+    pub fn variable(self) -> String {
+        tools::variable(self.name().trim_start_matches("switchyard-"))
     }
 
     /// Prepares a start on a free port.
@@ -56,22 +63,52 @@ const FLOOR: &str = "floor";
 /// Name of the Rust client in `tests/clients`.
 const EXAMPLE: &str = "client";
 
+/// Cargo's arguments for both. They are built along with the programs, since a second build could select other features.
+const HELPERS: &[&str] = &["--bin", FLOOR, "--example", EXAMPLE];
+
+/// Paths of executables, by name for programs and by main source file for tests.
+type Executables = BTreeMap<String, PathBuf>;
+
 /// Returns the path of the Rust client, which is built with the programs.
 pub async fn example() -> anyhow::Result<PathBuf> {
-    built(EXAMPLE).await
+    built(EXAMPLE, HELPERS).await
 }
 
 /// Returns the path of the bare loop, which is built with the programs.
 pub async fn floor() -> anyhow::Result<PathBuf> {
-    built(FLOOR).await
+    built(FLOOR, HELPERS).await
 }
 
-async fn built(name: &'static str) -> anyhow::Result<PathBuf> {
-    static BUILT: OnceLock<Result<BTreeMap<String, PathBuf>, String>> = OnceLock::new();
+/// Builds planner and executor alone, for a process that calls neither [`example`] nor [`floor`].
+pub async fn build_servers_only() -> anyhow::Result<()> {
+    for program in [Program::Planner, Program::Executor] {
+        if tools::path_in(&program.variable()).is_none() {
+            built(program.name(), &[]).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the test binary whose main source file is `source`, a path in the workspace.
+pub fn test_binary(source: &str) -> anyhow::Result<&'static Path> {
+    suite::wait();
+    let found = test_binaries()?.iter().find(|(path, _)| path.ends_with(source));
+    Ok(found.with_context(|| format!("cargo built no test binary from {source}"))?.1)
+}
+
+/// Runs all cargo builds that the tests need.
+pub(crate) fn build_for_tests() -> anyhow::Result<()> {
+    // Instructions are counted only in unoptimised test binaries.
+    if cfg!(debug_assertions) {
+        test_binaries()?;
+    }
+    programs(HELPERS).map(drop)
+}
+
+async fn built(name: &'static str, helpers: &'static [&str]) -> anyhow::Result<PathBuf> {
     tokio::task::spawn_blocking(move || {
-        let built = BUILT.get_or_init(|| build().map_err(|error| format!("{error:#}")));
-        let built = built.as_ref().map_err(|error| anyhow!("{error}"))?;
-        built.get(name).cloned().with_context(|| format!("cargo did not build the program {name}"))
+        suite::wait();
+        programs(helpers)?.get(name).cloned().with_context(|| format!("cargo did not build the program {name}"))
     })
     .await?
 }
@@ -191,16 +228,30 @@ pub fn cargo(subcommand: &str) -> Command {
     command
 }
 
-/// Builds both programs, the bare loop and the Rust client with cargo, which shows its progress on standard error.
-fn build() -> anyhow::Result<BTreeMap<String, PathBuf>> {
+/// Builds both programs and `helpers` on the first call.
+fn programs(helpers: &[&str]) -> anyhow::Result<&'static Executables> {
+    static BUILT: OnceLock<anyhow::Result<Executables>> = OnceLock::new();
     let mut command = cargo("build");
-    // The bare loop is in this crate, so cargo selects the same features as for the tests and does not build half of the
-    // dependencies a second time.
-    command.args(["--message-format=json-render-diagnostics", "-p", "switchyard-tests"]);
-    command.args(["--bin", FLOOR, "--example", EXAMPLE]);
+    // With this crate, cargo selects the same features as for the caller and does not build half of the dependencies again.
+    command.args(["-p", "switchyard-tests"]).args(helpers);
     for program in [Program::Planner, Program::Executor] {
         command.args(["-p", program.name(), "--bin", program.name()]);
     }
+    BUILT.get_or_init(|| build(command)).as_ref().map_err(|error| anyhow!("{error:#}"))
+}
+
+/// Builds the test binaries on the first call.
+fn test_binaries() -> anyhow::Result<&'static Executables> {
+    static BUILT: OnceLock<anyhow::Result<Executables>> = OnceLock::new();
+    let mut command = cargo("test");
+    // The whole workspace, as in `cargo test`. With a part of it, dependencies would get other features and be built again.
+    command.args(["--no-run", "--workspace"]);
+    BUILT.get_or_init(|| build(command)).as_ref().map_err(|error| anyhow!("{error:#}"))
+}
+
+/// Runs cargo, which shows its progress on standard error.
+fn build(mut command: Command) -> anyhow::Result<Executables> {
+    command.arg("--message-format=json-render-diagnostics");
     if !cfg!(debug_assertions) {
         command.arg("--release");
     }
@@ -222,7 +273,8 @@ fn build() -> anyhow::Result<BTreeMap<String, PathBuf>> {
     // One JSON document per line; only those about programs have an `executable` that is not null.
     let artifacts = output.stdout.split(|&byte| byte == b'\n').filter_map(|line| {
         let message: serde_json::Value = serde_json::from_slice(line).ok()?;
-        let name = message["target"]["name"].as_str()?.to_owned();
+        let key = if message["profile"]["test"] == true { "src_path" } else { "name" };
+        let name = message["target"][key].as_str()?.to_owned();
         Some((name, PathBuf::from(message["executable"].as_str()?)))
     });
     Ok(artifacts.collect())

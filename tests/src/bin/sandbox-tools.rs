@@ -1,14 +1,17 @@
-//! Finds or builds tools of the sandbox and prints their paths: `sandbox-tools buf grpcurl`. `sandbox-tools clients` builds the
-//! test clients in other languages whose toolchains are installed.
+//! Gets tools of the sandbox and prints their paths: `sandbox-tools buf grpcurl`. Three arguments stand for groups:
+//!
+//! - `tests`: everything that the tests need; prints no paths.
+//! - `demo`: the programs of the clusters of `cargo demo`, from conda-forge if possible.
+//! - `clients`: the test clients in other languages whose toolchains are installed.
 
 use std::process::ExitCode;
 
 use switchyard_tests::{
     clients::{Client, Language},
-    sandbox::{Tool, Toolbox},
+    sandbox::{Tool, Toolbox, suite},
 };
 
-const CLIENTS: &str = "clients";
+const GROUPS: [&str; 3] = ["tests", "demo", "clients"];
 
 #[tokio::main]
 async fn main() -> ExitCode {
@@ -22,18 +25,29 @@ async fn main() -> ExitCode {
 }
 
 async fn run() -> anyhow::Result<()> {
-    let (clients, named): (Vec<_>, Vec<_>) = std::env::args().skip(1).partition(|name| name == CLIENTS);
+    let (groups, named): (Vec<_>, Vec<_>) = std::env::args().skip(1).partition(|name| GROUPS.contains(&name.as_str()));
+    let [tests, demo, clients] = GROUPS.map(|group| groups.iter().any(|name| name == group));
     let named = named.iter().map(|name| name.parse()).collect::<anyhow::Result<Vec<Tool>>>()?;
-    let tools = if named.is_empty() && clients.is_empty() { Tool::ALL.to_vec() } else { named };
-    let toolbox = Toolbox::get(&tools).await?;
-    for tool in tools {
-        println!("{tool}={}", toolbox.path(tool)?.display());
+    let tools = if named.is_empty() && groups.is_empty() { Tool::ALL.to_vec() } else { named };
+    print(&tools, &Toolbox::get(&tools).await?)?;
+    if tests {
+        tokio::task::spawn_blocking(suite::build).await??;
     }
-    for language in Language::OTHERS.into_iter().filter(|_| !clients.is_empty()) {
+    if demo {
+        print(&Tool::DEMO, &Toolbox::prebuilt(&Tool::DEMO).await?)?;
+    }
+    for language in Language::OTHERS.into_iter().filter(|_| clients) {
         match language.client().await? {
             Client::Ready(command) => println!("{language:?}={command:?}"),
             Client::Missing(why) => eprintln!("{why}"),
         }
+    }
+    Ok(())
+}
+
+fn print(tools: &[Tool], toolbox: &Toolbox) -> anyhow::Result<()> {
+    for &tool in tools {
+        println!("{tool}={}", toolbox.path(tool)?.display());
     }
     Ok(())
 }

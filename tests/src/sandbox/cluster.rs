@@ -14,14 +14,12 @@ use super::{
     certs::{Authority, Identity, SigningKey},
     folder::Folder,
     ports::{self, ATTEMPTS, is_clash},
-    process::{POLL, Process},
+    process::{POLL, Process, START},
 };
 
 mod access;
 mod observe;
 
-/// Limit for the start. Three seconds are usual, but the machine may be compiling.
-const START: Duration = Duration::from_secs(120);
 /// Limit for the stop. An API server ends within a second or two after its last answer.
 const STOP: Duration = Duration::from_secs(20);
 
@@ -166,7 +164,7 @@ impl Cluster {
                 process.check_running()?;
             }
             let request = http::Request::get("/readyz").body(Vec::new())?;
-            let answer = tokio::time::timeout(Duration::from_secs(5), client.request_text(request)).await;
+            let answer = tokio::time::timeout(Duration::from_secs(30), client.request_text(request)).await;
             if matches!(answer, Ok(Ok(_))) {
                 return Ok(());
             }

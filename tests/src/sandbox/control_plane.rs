@@ -1,6 +1,9 @@
 //! One etcd and the clusters on it.
 
+use std::{sync::LazyLock, thread};
+
 use futures::future::{try_join, try_join_all};
+use tokio::sync::Semaphore;
 
 use super::{
     cluster::{Cluster, Settings, TokenUser},
@@ -8,8 +11,13 @@ use super::{
     etcd::Etcd,
     folder::Folder,
     kubeconfig::Kubeconfig,
-    tools::{Tool, Toolbox},
+    tools::{Tool, Toolbox, version_of},
 };
+
+/// Limits the control planes that start at once. Each keeps about two cores busy, and an API server exits if its own startup
+/// hooks time out.
+static STARTS: LazyLock<Semaphore> =
+    LazyLock::new(|| Semaphore::new(thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2))));
 
 /// An etcd with one or more API servers. Everything ends with this value, or with the process.
 #[derive(Debug)]
@@ -66,6 +74,7 @@ pub struct Builder {
     controller_manager: bool,
     scheduler: bool,
     kwok: bool,
+    toolbox: Option<Toolbox>,
 }
 
 impl Builder {
@@ -145,9 +154,16 @@ impl Builder {
         self
     }
 
+    /// Takes all programs from this toolbox.
+    #[must_use]
+    pub fn toolbox(mut self, toolbox: Toolbox) -> Self {
+        self.toolbox = Some(toolbox);
+        self
+    }
+
     /// Starts everything and waits until it is ready.
     pub async fn start(self) -> anyhow::Result<ControlPlane> {
-        let Self { mut clusters, api_server, settings, controller_manager, scheduler, kwok } = self;
+        let Self { mut clusters, api_server, mut settings, controller_manager, scheduler, kwok, toolbox } = self;
         let api_server = api_server.unwrap_or(Tool::KubeApiserver);
         if clusters.is_empty() {
             clusters.push("main".to_owned());
@@ -156,8 +172,18 @@ impl Builder {
         wanted.extend(controller_manager.then_some(Tool::KubeControllerManager));
         wanted.extend(scheduler.then_some(Tool::KubeScheduler));
         wanted.extend(kwok.then_some(Tool::Kwok));
-        let tools = Toolbox::get(&wanted).await?;
+        let tools = match toolbox {
+            Some(toolbox) => toolbox,
+            None => Toolbox::get(&wanted).await?,
+        };
 
+        if version_of(Tool::Etcd, tools.path(Tool::Etcd)?).is_some_and(|version| version < (3, 5)) {
+            // The watch cache needs etcd's progress notifications to catch up. Without them, a watch from the most recent
+            // resource version fails with "Too large resource version".
+            settings.flags.push("--watch-cache=false".to_owned());
+        }
+
+        let _permit = STARTS.acquire().await?;
         let folder = Folder::new("etcd")?;
         let etcd = Etcd::start(&tools, &folder, settings.otlp.as_deref()).await?;
         let api_server = tools.path(api_server)?;

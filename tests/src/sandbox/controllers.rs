@@ -5,7 +5,7 @@ use std::{
     fs,
     path::PathBuf,
     process::{Command, Stdio},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use anyhow::{Context as _, bail};
@@ -19,12 +19,9 @@ use serde::Deserialize;
 use super::{
     cluster::Cluster,
     gobuild,
-    process::{POLL, Process},
+    process::{POLL, Process, START},
     tools::{Tool, Toolbox},
 };
-
-/// Limit for the start, which takes a few seconds on two cores.
-const START: Duration = Duration::from_secs(60);
 
 /// Starts a controller manager and waits until its controllers work.
 pub(crate) async fn controller_manager(cluster: &Cluster, tools: &Toolbox) -> anyhow::Result<()> {

@@ -1,10 +1,6 @@
 //! etcd, the database of all API servers of a control plane.
 
-use std::{
-    fs,
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::{fs, process::Command, time::Instant};
 
 use anyhow::{Context as _, bail};
 
@@ -12,22 +8,20 @@ use super::{
     folder::Folder,
     http,
     ports::{self, ATTEMPTS, is_clash},
-    process::{POLL, Process},
+    process::{POLL, Process, START},
     tools::{Tool, Toolbox, version_of},
 };
-
-/// Limit for the start. A second is usual; a busy machine may need a few.
-const START: Duration = Duration::from_secs(60);
 
 /// A running etcd with its data in a temporary folder.
 #[derive(Debug)]
 pub struct Etcd {
     process: Process,
     url: String,
+    traced: bool,
 }
 
 impl Etcd {
-    /// Starts etcd and waits until it answers. Spans are sent to `otlp`, given as `host:port`.
+    /// Starts etcd and waits until it answers. Spans are sent to `otlp`, given as `host:port`, from etcd 3.5 on.
     pub async fn start(tools: &Toolbox, folder: &Folder, otlp: Option<&str>) -> anyhow::Result<Self> {
         for _ in 1..ATTEMPTS {
             match Self::try_start(tools, folder, otlp).await {
@@ -56,9 +50,11 @@ impl Etcd {
             "--unsafe-no-fsync".to_owned(),
             "--log-level=warn".to_owned(),
         ]);
+        let version = otlp.and_then(|_| version_of(Tool::Etcd, path));
+        let otlp = otlp.filter(|_| version.is_none_or(|version| version >= (3, 5)));
         if let Some(otlp) = otlp {
             // Before 3.6 these flags were experimental, with a prefix.
-            let prefix = match version_of(Tool::Etcd, path) {
+            let prefix = match version {
                 Some(version) if version < (3, 6) => "--experimental-",
                 _ => "--",
             };
@@ -70,7 +66,7 @@ impl Etcd {
         }
         let log = folder.path().join("etcd.log");
         fs::write(&log, "").context("failed to clear etcd's log")?;
-        let mut etcd = Self { process: Process::start("etcd", &command, &log)?, url };
+        let mut etcd = Self { process: Process::start("etcd", &command, &log)?, url, traced: otlp.is_some() };
         etcd.ready().await?;
         Ok(etcd)
     }
@@ -88,6 +84,11 @@ impl Etcd {
             }
             tokio::time::sleep(POLL).await;
         }
+    }
+
+    /// Reports whether it sends spans.
+    pub fn is_traced(&self) -> bool {
+        self.traced
     }
 
     /// Returns the URL for clients.

@@ -1,19 +1,23 @@
 //! Builds programs from the Go modules in `sandbox/go` and `k8s/helm`, once for each state of their files.
 
 use std::{
-    env,
-    fs::{self, File},
-    io::{self, IsTerminal as _, Write as _},
+    env, fs, io,
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    thread,
-    time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, bail};
-use sha2::{Digest as _, Sha256};
 
-use super::{process::Process, report};
+use super::{
+    cache::Entry,
+    progress::{self, minutes},
+    report,
+};
+
+/// Environment of every Go build, so that shared packages are compiled once. Fewer garbage collections and no debug information
+/// make the compiler faster.
+pub(crate) const ENVIRONMENT: [(&str, &str); 4] =
+    [("CGO_ENABLED", "0"), ("GOWORK", "off"), ("GOGC", "400"), ("GOFLAGS", "-gcflags=all=-dwarf=false -trimpath")];
 
 /// Instructions for building one program.
 #[derive(Debug, Clone, Copy)]
@@ -36,16 +40,10 @@ impl Recipe {
         module_folder(self.module)
     }
 
-    /// Returns the path of the built program. The folder's name has a hash of the build's input. The package is included,
-    /// since `go.mod` names it in its line `tool`.
-    fn target(&self) -> anyhow::Result<PathBuf> {
-        let mut hash = Sha256::new();
-        for path in files(&self.source())? {
-            hash.update(fs::read(&path).with_context(|| format!("failed to read {}", path.display()))?);
-        }
-        hash.update(self.ldflags);
-        let key = hex::encode(&hash.finalize()[..6]);
-        Ok(bin_folder().join(format!("{}-{key}", self.module)).join(self.name))
+    /// Returns the program's folder in the cache.
+    pub(crate) fn entry(&self) -> anyhow::Result<Entry> {
+        let (os, arch) = (env::consts::OS, env::consts::ARCH);
+        Entry::new(self.name, &files(&self.source())?, &format!("{os} {arch} {} {}", self.package, self.ldflags))
     }
 }
 
@@ -77,43 +75,31 @@ pub fn target_folder() -> PathBuf {
     root.join(env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
 }
 
-fn bin_folder() -> PathBuf {
-    target_folder().join("sandbox/bin")
-}
-
 /// Returns a `go` command that runs in a pinned module.
 pub(crate) fn go(module: &str) -> Command {
     let mut command = Command::new("go");
-    command.current_dir(module_folder(module)).env("CGO_ENABLED", "0").env("GOWORK", "off").env("GOFLAGS", "");
+    command.current_dir(module_folder(module)).envs(ENVIRONMENT);
     command
 }
 
 /// Builds the programs that are missing, and returns the paths of all.
 pub(crate) fn build(recipes: &[Recipe]) -> anyhow::Result<Vec<PathBuf>> {
-    let targets = recipes.iter().map(Recipe::target).collect::<anyhow::Result<Vec<_>>>()?;
-    if targets.iter().all(|target| target.is_file()) {
-        return Ok(targets);
+    let entries = recipes.iter().map(Recipe::entry).collect::<anyhow::Result<Vec<_>>>()?;
+    let todo: Vec<_> = recipes.iter().zip(&entries).filter(|(_, entry)| !entry.is_complete()).collect();
+    if !todo.is_empty() {
+        let names = todo.iter().map(|(recipe, _)| recipe.name).collect::<Vec<_>>().join(", ");
+        let go = require_go(&names)?;
+        let time = minutes(todo.iter().map(|(recipe, _)| recipe.cold_seconds).sum());
+        report(&format!("sandbox: building {names} with {go}, once; about {time} on two cores with an empty Go cache"));
     }
-    let go_version = require_go(recipes, &targets)?;
-    let _lock = lock()?;
-    // Checked again, since the previous holder of the lock has probably built the same programs.
-    let todo: Vec<(&Recipe, &PathBuf)> = recipes.iter().zip(&targets).filter(|(_, target)| !target.is_file()).collect();
-    if todo.len() > 1 {
-        let names: Vec<&str> = todo.iter().map(|(recipe, _)| recipe.name).collect();
-        let seconds = todo.iter().map(|(recipe, _)| recipe.cold_seconds).sum();
-        report(&format!(
-            "sandbox: building {} with {go_version}, once; about {} on two cores with an empty Go cache",
-            names.join(", "),
-            minutes(seconds),
-        ));
+    for (index, (recipe, entry)) in todo.iter().enumerate() {
+        entry.fill(|folder| build_one(recipe, folder, &format!("[{}/{}]", index + 1, todo.len())))?;
     }
-    for (index, (recipe, target)) in todo.iter().enumerate() {
-        build_one(recipe, target, &format!("[{}/{}]", index + 1, todo.len()))?;
-    }
-    Ok(targets)
+    Ok(recipes.iter().zip(&entries).map(|(recipe, entry)| entry.path().join(recipe.name)).collect())
 }
 
-fn require_go(recipes: &[Recipe], targets: &[PathBuf]) -> anyhow::Result<String> {
+/// Returns Go's version.
+fn require_go(missing: &str) -> anyhow::Result<String> {
     let output = Command::new("go").arg("version").stdin(Stdio::null()).output();
     if let Ok(output) = output
         && output.status.success()
@@ -121,104 +107,19 @@ fn require_go(recipes: &[Recipe], targets: &[PathBuf]) -> anyhow::Result<String>
         let text = String::from_utf8_lossy(&output.stdout);
         return Ok(text.split_whitespace().nth(2).unwrap_or("go").to_owned());
     }
-    let missing: Vec<&str> =
-        recipes.iter().zip(targets).filter(|(_, t)| !t.is_file()).map(|(recipe, _)| recipe.name).collect();
     bail!(
-        "no suitable version of {} in KUBEBUILDER_ASSETS or PATH: install Go 1.26 or newer to build the missing programs, or \
-         set KUBEBUILDER_ASSETS to a folder that has them",
-        missing.join(", "),
+        "cannot build {missing} without Go: install Go 1.26 or newer, or set KUBEBUILDER_ASSETS to a folder that has the programs"
     )
 }
 
-/// Waits until no other process builds. The kernel releases the lock when its holder ends, even if it is killed.
-fn lock() -> anyhow::Result<File> {
-    let folder = bin_folder();
-    fs::create_dir_all(&folder).with_context(|| format!("failed to create {}", folder.display()))?;
-    let file = File::create(folder.join(".lock")).context("failed to create the lock file for builds")?;
-    if file.try_lock().is_err() {
-        report("sandbox: waiting for another process that is building tools");
-        file.lock().context("failed to lock the lock file for builds")?;
-    }
-    Ok(file)
-}
-
-fn build_one(recipe: &Recipe, target: &Path, place: &str) -> anyhow::Result<()> {
-    let folder = target.parent().context("the program's path has no folder")?;
-    fs::create_dir_all(folder).with_context(|| format!("failed to create {}", folder.display()))?;
-    let unfinished = target.with_extension("unfinished");
-    let log = target.with_extension("log");
-    fs::write(&log, "").with_context(|| format!("failed to write {}", log.display()))?;
-
+fn build_one(recipe: &Recipe, folder: &Path, place: &str) -> anyhow::Result<()> {
     let mut command = go(recipe.module);
     command
-        .args(["build", "-trimpath", "-buildvcs=false", "-ldflags"])
+        .args(["build", "-buildvcs=false", "-ldflags"])
         .arg(format!("-s -w {}", recipe.ldflags).trim_end())
         .arg("-o")
-        .arg(&unfinished)
+        .arg(folder.join(recipe.name))
         .arg(recipe.package);
-    let mut build = Process::start(&format!("go build {}", recipe.name), &command, &log)?;
-    let mut progress =
-        Progress::start(format!("sandbox: {place} {} (about {} if cold)", recipe.name, minutes(recipe.cold_seconds)));
-    let status = loop {
-        if let Some(status) = build.exited() {
-            break status;
-        }
-        progress.tick();
-        thread::sleep(Duration::from_millis(100));
-    };
-    progress.finish(if status.success() { "built" } else { "failed" });
-    if !status.success() {
-        bail!("failed to build {} from {}:\n{}", recipe.name, recipe.source().display(), build.log_tail());
-    }
-    // The program gets its name only when it is complete.
-    fs::rename(&unfinished, target)
-        .with_context(|| format!("failed to rename the finished program to {}", target.display()))?;
-    fs::remove_file(&log).ok();
-    Ok(())
-}
-
-/// Reports the elapsed time of a build: on one line of a terminal, or every half minute elsewhere.
-struct Progress {
-    text: String,
-    started: Instant,
-    reported: Instant,
-    terminal: bool,
-}
-
-impl Progress {
-    fn start(text: String) -> Self {
-        let now = Instant::now();
-        let progress = Self { text, started: now, reported: now, terminal: io::stderr().is_terminal() };
-        if !progress.terminal {
-            report(&progress.text);
-        }
-        progress
-    }
-
-    fn tick(&mut self) {
-        let every = Duration::from_secs(if self.terminal { 1 } else { 30 });
-        if self.reported.elapsed() < every {
-            return;
-        }
-        self.reported = Instant::now();
-        let elapsed = minutes(self.started.elapsed().as_secs());
-        if self.terminal {
-            write!(io::stderr(), "\r{}: {elapsed} \x1b[K", self.text).ok();
-        } else {
-            report(&format!("{}: {elapsed} so far", self.text));
-        }
-    }
-
-    fn finish(self, how: &str) {
-        let back = if self.terminal { "\r" } else { "" };
-        let clear = if self.terminal { "\x1b[K" } else { "" };
-        report(&format!("{back}{}: {how} in {}{clear}", self.text, minutes(self.started.elapsed().as_secs())));
-    }
-}
-
-fn minutes(seconds: u64) -> String {
-    match (seconds / 60, seconds % 60) {
-        (0, seconds) => format!("{seconds} s"),
-        (minutes, seconds) => format!("{minutes} min {seconds:02} s"),
-    }
+    progress::run(&format!("{place} {} (about {} if cold)", recipe.name, minutes(recipe.cold_seconds)), &command)
+        .with_context(|| format!("failed to build {} from {}", recipe.name, recipe.source().display()))
 }

@@ -8,7 +8,7 @@ use http_body_util::{BodyExt as _, Empty};
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 
 /// Limit for an answer, which both give from memory.
-const LIMIT: Duration = Duration::from_secs(20);
+const LIMIT: Duration = Duration::from_secs(120);
 
 /// Sends a GET request and returns the body. A status other than 2xx is an error.
 pub(crate) async fn get(url: &str) -> anyhow::Result<Bytes> {

@@ -12,13 +12,10 @@ use super::{
     folder::Folder,
     http,
     ports::{self, ATTEMPTS, is_clash},
-    process::{POLL, Process},
+    process::{POLL, Process, START},
     tools::{Tool, Toolbox},
     trace::Trace,
 };
-
-/// Limit for the start. One to two seconds are usual.
-const START: Duration = Duration::from_secs(60);
 
 /// A running Jaeger.
 #[derive(Debug)]

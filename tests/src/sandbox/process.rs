@@ -18,6 +18,9 @@ use super::guardian::Guardian;
 /// Interval for polling.
 pub(crate) const POLL: Duration = Duration::from_millis(20);
 
+/// Limit for the start of a program. Seconds are usual; only a program that hangs should reach it, even on a busy machine.
+pub(crate) const START: Duration = Duration::from_secs(300);
+
 /// Exit status and resource usage of a process. The kernel's figure for memory is left out, because it includes the parent's
 /// memory at the start.
 #[derive(Debug, Clone, Copy)]

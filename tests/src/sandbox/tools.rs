@@ -1,7 +1,7 @@
-//! The programs of the sandbox: found on this machine, or built from pinned Go modules.
+//! The programs of the sandbox: pinned, unless the user names others.
 //!
-//! They are looked up in `KUBEBUILDER_ASSETS` (as in tests of Go projects), then in `PATH`, and else built. The version of
-//! a program that is found must be recent enough: an old etcd of a distribution, for example, would reject our flags.
+//! A variable such as `SWITCHYARD_SANDBOX_KUBE_APISERVER` names one program, and `KUBEBUILDER_ASSETS` a folder of them, as in
+//! tests of Go projects. `PATH` is not searched, so that results do not depend on what happens to be installed.
 
 use std::{
     collections::BTreeMap,
@@ -12,9 +12,15 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, anyhow, ensure};
 
-use super::gobuild::{self, Recipe};
+use super::{
+    conda,
+    gobuild::{self, Recipe},
+    report, suite,
+};
+
+const ASSETS: &str = "KUBEBUILDER_ASSETS";
 
 /// A program that the sandbox can find or build.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -99,6 +105,9 @@ impl Tool {
         Self::Registry,
         Self::YamlJudge,
     ];
+
+    /// The tools of the clusters of `cargo demo`.
+    pub const DEMO: [Self; 3] = [Self::Etcd, Self::KubeApiserver, Self::KubeControllerManager];
 
     /// Returns the program's name, as typed on a command line.
     pub fn name(self) -> &'static str {
@@ -204,7 +213,7 @@ impl Toolbox {
         tokio::task::spawn_blocking(move || Self::get_blocking(&tools)).await.context("finding the tools panicked")?
     }
 
-    /// Builds the tools from their pinned modules, even if they are installed on this machine. For comparable measurements.
+    /// Builds the tools from their pinned modules, even if the user names others. For comparable measurements.
     pub async fn pinned(tools: &[Tool]) -> anyhow::Result<Self> {
         let tools = tools.to_vec();
         let build = move || {
@@ -215,8 +224,40 @@ impl Toolbox {
         tokio::task::spawn_blocking(build).await.context("building the tools panicked")?
     }
 
+    /// Like [`get`](Self::get), but installs etcd and the Kubernetes servers from conda-forge instead of building them, if it can.
+    /// These are older versions, and their etcd does not support tracing.
+    pub async fn prebuilt(tools: &[Tool]) -> anyhow::Result<Self> {
+        let tools = tools.to_vec();
+        let get = move || {
+            let (mut packaged, mut is_built) = (Vec::new(), true);
+            for &tool in &tools {
+                if conda::PROGRAMS.contains(&tool.name()) && named(tool)?.is_none() {
+                    packaged.push(tool);
+                    is_built &= tool.facts().recipe.entry()?.is_complete();
+                }
+            }
+            let mut paths = BTreeMap::new();
+            if !is_built {
+                match conda::install() {
+                    Ok(folder) => paths.extend(packaged.into_iter().map(|tool| (tool, folder.join(tool.name())))),
+                    Err(error) => report(&format!("sandbox: falling back to a build with Go, because {error:#}")),
+                }
+            }
+            let rest: Vec<Tool> = tools.into_iter().filter(|tool| !paths.contains_key(tool)).collect();
+            paths.extend(Self::get_blocking(&rest)?.0);
+            Ok(Self(paths))
+        };
+        tokio::task::spawn_blocking(get).await.context("installing the tools panicked")?
+    }
+
     /// Like [`get`](Self::get), but blocks this thread.
     pub fn get_blocking(tools: &[Tool]) -> anyhow::Result<Self> {
+        suite::wait();
+        Self::resolve(tools)
+    }
+
+    /// Gets these tools alone, without waiting for what other tests need.
+    pub(crate) fn resolve(tools: &[Tool]) -> anyhow::Result<Self> {
         static FOUND: Mutex<BTreeMap<Tool, PathBuf>> = Mutex::new(BTreeMap::new());
         // Held during a build, since the tests of one binary request the same tools at the same time. Requests for tools that have
         // been found do not wait for it.
@@ -227,8 +268,8 @@ impl Toolbox {
             let _building = BUILDING.lock().unwrap_or_else(PoisonError::into_inner);
             let known = found().clone();
             let unknown = tools.iter().copied().filter(|tool| !known.contains_key(tool));
-            let (here, missing): (Vec<_>, Vec<_>) =
-                unknown.map(|tool| (tool, find(tool))).partition(|(_, path)| path.is_some());
+            let unknown = unknown.map(|tool| Ok((tool, named(tool)?))).collect::<anyhow::Result<Vec<_>>>()?;
+            let (here, missing): (Vec<_>, Vec<_>) = unknown.into_iter().partition(|(_, path)| path.is_some());
             let recipes: Vec<Recipe> = missing.iter().map(|(tool, _)| tool.facts().recipe).collect();
             let built = missing.into_iter().map(|(tool, _)| tool).zip(gobuild::build(&recipes)?);
             let here = here.into_iter().filter_map(|(tool, path)| Some((tool, path?)));
@@ -249,22 +290,43 @@ impl Toolbox {
     }
 }
 
-fn find(tool: Tool) -> Option<PathBuf> {
+/// Returns the program that the user names for a tool. It must be recent enough to accept our flags.
+fn named(tool: Tool) -> anyhow::Result<Option<PathBuf>> {
     let ours = matches!(tool, Tool::Adapter | Tool::Registry | Tool::FluxApply | Tool::CliUtilsApply | Tool::YamlJudge);
     // A program with the same name would not be ours; and the older API servers must have exactly the pinned version.
     if ours || matches!(tool, Tool::KubeApiserver127 | Tool::KubeApiserver130) {
-        return None;
+        return Ok(None);
     }
     let facts = tool.facts();
-    let assets = env::var_os("KUBEBUILDER_ASSETS").map(PathBuf::from);
-    let path = env::var_os("PATH").unwrap_or_default();
-    assets
-        .into_iter()
-        .chain(env::split_paths(&path))
-        .filter(|dir| dir.is_absolute())
-        .map(|dir| dir.join(facts.name))
-        .filter(|path| path.is_file())
-        .find(|path| is_suitable(path, &facts))
+    let (variable, path) = if let Some(path) = path_in(&variable(facts.name)) {
+        (variable(facts.name), path)
+    } else if let Some(folder) = path_in(ASSETS) {
+        ensure!(folder.is_dir(), "{ASSETS} names {}, which is not a folder: correct or unset it", folder.display());
+        // The usual assets are only etcd, kube-apiserver and kubectl.
+        if !folder.join(facts.name).exists() {
+            return Ok(None);
+        }
+        (ASSETS.to_owned(), folder.join(facts.name))
+    } else {
+        return Ok(None);
+    };
+    let version = facts.at_least.map(|(major, minor)| format!(" {major}.{minor} or newer")).unwrap_or_default();
+    ensure!(
+        is_suitable(&path, &facts),
+        "{} does not run as {tool}{version}: correct {variable}, or unset it to use the pinned version",
+        path.display(),
+    );
+    Ok(Some(path))
+}
+
+/// Returns the name of the variable that has a program's path.
+pub(crate) fn variable(program: &str) -> String {
+    format!("SWITCHYARD_SANDBOX_{}", program.to_uppercase().replace('-', "_"))
+}
+
+/// Returns the path in a variable, unless it is empty. It is made absolute, since programs run in other folders.
+pub(crate) fn path_in(variable: &str) -> Option<PathBuf> {
+    std::path::absolute(env::var_os(variable)?).ok()
 }
 
 fn is_suitable(path: &Path, facts: &Facts) -> bool {

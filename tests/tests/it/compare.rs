@@ -95,9 +95,11 @@ async fn component_costs_the_api_server_what_a_bare_patch_does() -> anyhow::Resu
 
     let work = Work { namespace: "switchyard".to_owned(), objects: OBJECTS, shape: Shape::Flat };
     work.prepare(&admin).await?;
+    // Planned before the measurement, since an idle API server allocates too.
+    let plan = client.plan(client::deploy(work.design(), &[cluster.name()])).await?;
     let before = allocations(cluster).await?;
     let access = vec![client::kubeconfig(cluster.name(), kubeconfig.as_str())];
-    let outcome = client.run(client::deploy(work.design(), &[cluster.name()]), access).await?;
+    let outcome = client.execute(plan, access).await?.finish().await?;
     let ours = allocations(cluster).await? - before;
     assert_eq!(outcome.verdict(), v1::Verdict::Succeeded);
     work.verify(&admin).await?;

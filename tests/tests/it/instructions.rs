@@ -8,11 +8,12 @@ use std::{
     collections::BTreeMap,
     fs,
     io::{self, Write as _},
-    path::{Path, PathBuf},
+    path::Path,
     process::{Command, Stdio},
 };
 
 use anyhow::{Context as _, bail, ensure};
+use switchyard_tests::programs::test_binary;
 
 /// Allowed increase, in percent.
 const MARGIN: u64 = 5;
@@ -54,8 +55,8 @@ fn planner_and_schedule_take_no_more_instructions_than_written_down() -> anyhow:
     let known: BTreeMap<String, u64> = serde_json::from_str(&fs::read_to_string(&file)?)?;
     let mut now = BTreeMap::new();
     for counted in COUNTED {
-        let program = counted.build().with_context(|| format!("{}: failed to build", counted.name))?;
-        let instructions = counted.count(&program).with_context(|| format!("{}: failed to count", counted.name))?;
+        let program = test_binary(counted.source).with_context(|| format!("{}: failed to build", counted.name))?;
+        let instructions = counted.count(program).with_context(|| format!("{}: failed to count", counted.name))?;
         eprintln!("{}: {instructions} instructions", counted.name);
         now.insert(counted.name.to_owned(), instructions);
     }
@@ -80,23 +81,6 @@ fn skipped(why: &str) -> anyhow::Result<()> {
 }
 
 impl Counted {
-    /// Builds the test program with cargo, which reuses the build of the current run.
-    fn build(&self) -> anyhow::Result<PathBuf> {
-        // The whole workspace, as in the current run. With only a part of it, dependencies would get other features or debug
-        // information and be built again, while other tests are waiting.
-        let mut command = switchyard_tests::programs::cargo("test");
-        command.args(["--no-run", "--message-format=json-render-diagnostics", "--workspace"]);
-        let output = command.stdin(Stdio::null()).stderr(Stdio::inherit()).output().context("failed to run cargo")?;
-        ensure!(output.status.success(), "cargo ended with {}", output.status);
-        let lines = output.stdout.split(|&byte| byte == b'\n');
-        let mut programs = lines.filter_map(|line| {
-            let message: serde_json::Value = serde_json::from_slice(line).ok()?;
-            let ours = message["target"]["src_path"].as_str()?.ends_with(self.source);
-            (ours && message["profile"]["test"] == true).then(|| Some(message["executable"].as_str()?.into()))?
-        });
-        programs.next().context("cargo built no test program")
-    }
-
     fn count(&self, program: &Path) -> anyhow::Result<u64> {
         let output = Command::new("valgrind")
             .args(["--tool=callgrind", "--callgrind-out-file=/dev/null", "--collect-atstart=no"])

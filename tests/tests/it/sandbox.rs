@@ -19,10 +19,10 @@ use kube::{
     api::{DeleteParams, PostParams},
 };
 use serde_json::json;
-use switchyard_tests::sandbox::{ControlPlane, Folder, Sandbox, is_alive};
+use switchyard_tests::sandbox::{ControlPlane, Folder, Sandbox, is_alive, suite};
 
 /// Generous limit for a busy machine.
-const SOON: Duration = Duration::from_secs(60);
+const SOON: Duration = Duration::from_secs(300);
 
 fn config_map(name: &str) -> ConfigMap {
     let metadata = ObjectMeta { name: Some(name.to_owned()), ..ObjectMeta::default() };
@@ -187,6 +187,7 @@ async fn nothing_is_left_of_a_control_plane_that_was_dropped() {
 
 #[tokio::test]
 async fn nothing_is_left_of_a_process_that_was_killed() {
+    suite::wait();
     let mut victim = Command::new(env!("CARGO_BIN_EXE_sandbox-up"))
         .arg("doomed")
         .stdout(Stdio::piped())
@@ -213,20 +214,76 @@ async fn nothing_is_left_of_a_process_that_was_killed() {
     eventually("its folders to go", async || !kubeconfig.exists()).await;
 }
 
-#[tokio::test]
-async fn without_go_and_programs_one_sentence_says_what_to_install() {
-    let empty = Folder::new("empty").unwrap();
-    let output = Command::new(env!("CARGO_BIN_EXE_sandbox-tools"))
-        .args(["etcd", "kube-apiserver"])
-        .env_remove("KUBEBUILDER_ASSETS")
-        .env("PATH", empty.path())
-        .env("CARGO_TARGET_DIR", empty.path())
-        .output()
-        .unwrap();
+/// A machine with an empty cache, whose only programs are scripts of the test.
+struct Machine(Folder);
 
-    let expected = "sandbox-tools: no suitable version of etcd, kube-apiserver in KUBEBUILDER_ASSETS or PATH: install Go \
-                    1.26 or newer to build the missing programs, or set KUBEBUILDER_ASSETS to a folder that has them\n";
-    assert_eq!(String::from_utf8_lossy(&output.stderr), expected);
-    assert!(output.stdout.is_empty());
-    assert!(!output.status.success());
+impl Machine {
+    fn new() -> Self {
+        Self(Folder::new("machine").unwrap())
+    }
+
+    fn install(&self, name: &str, script: &str) -> PathBuf {
+        let source = self.0.write("script", &format!("#!/bin/sh\nset -e\nPATH=/usr/bin:/bin\n{script}\n")).unwrap();
+        let path = self.0.path().join(name);
+        // Copied by another process: a child of another test could inherit our open file, which then cannot be executed.
+        assert!(Command::new("install").arg(source).arg(&path).status().unwrap().success());
+        path
+    }
+
+    /// Runs `sandbox-tools`. Returns its standard output, or its standard error if it fails.
+    fn tools(&self, arguments: &[&str], variables: &[(&str, &Path)]) -> Result<String, String> {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_sandbox-tools"));
+        command.args(arguments).env_clear().envs(["PATH", "HOME", "TMPDIR"].map(|key| (key, self.0.path())));
+        let output = command.envs(variables.iter().copied()).output().unwrap();
+        if output.status.success() {
+            return Ok(String::from_utf8(output.stdout).unwrap());
+        }
+        assert!(output.stdout.is_empty());
+        Err(String::from_utf8(output.stderr).unwrap())
+    }
+}
+
+#[test]
+fn without_go_and_programs_one_sentence_says_what_to_install() {
+    let expected = "sandbox-tools: cannot build etcd, kube-apiserver without Go: install Go 1.26 or newer, or set \
+                    KUBEBUILDER_ASSETS to a folder that has the programs\n";
+    assert_eq!(Machine::new().tools(&["etcd", "kube-apiserver"], &[]).unwrap_err(), expected);
+}
+
+#[test]
+fn an_installed_program_is_used_only_if_it_is_named_and_recent() {
+    let machine = Machine::new();
+    let kubectl = machine.install("kubectl", "echo v1.37.0");
+    let error = machine.tools(&["kubectl"], &[]).unwrap_err();
+    assert!(error.contains("cannot build kubectl"), "{error}");
+
+    let variables = [("SWITCHYARD_SANDBOX_KUBECTL", kubectl.as_path()), ("KUBEBUILDER_ASSETS", machine.0.path())];
+    for variable in variables {
+        assert_eq!(machine.tools(&["kubectl"], &[variable]), Ok(format!("kubectl={}\n", kubectl.display())));
+    }
+    machine.install("kubectl", "echo v1.20.0");
+    for variable in variables {
+        let error = machine.tools(&["kubectl"], &[variable]).unwrap_err();
+        assert!(error.contains(&format!("kubectl 1.30 or newer: correct {}", variable.0)), "{error}");
+    }
+}
+
+#[test]
+fn an_interrupted_installation_falls_back_to_go_and_is_repeated_once() {
+    let machine = Machine::new();
+    // Like conda, it refuses a prefix that exists.
+    let create = r#"until [ "$1" = --prefix ]; do shift; done
+        mkdir "$2" "$2/bin"; cd "$2/bin"; touch etcd kube-apiserver kube-controller-manager kube-scheduler"#;
+    machine.install("mamba", &format!("{create}; kill -9 $$"));
+    let error = machine.tools(&["demo"], &[]).unwrap_err();
+    assert!(error.contains("falling back to a build with Go, because mamba failed"), "{error}");
+    assert!(error.contains("cannot build etcd"), "{error}");
+
+    machine.install("mamba", &format!(r#"{create}; echo installed >> "$HOME/log""#));
+    let [first, second] = std::thread::scope(|scope| {
+        [(); 2].map(|()| scope.spawn(|| machine.tools(&["demo"], &[]).unwrap())).map(|run| run.join().unwrap())
+    });
+    assert_eq!(first, second);
+    assert!(first.starts_with(&format!("etcd={}/.cache/switchyard/conda-", machine.0.path().display())), "{first}");
+    assert_eq!(std::fs::read_to_string(machine.0.path().join("log")).unwrap(), "installed\n");
 }

@@ -1,0 +1,38 @@
+//! Installs pinned builds of etcd and the Kubernetes servers from conda-forge.
+
+use std::{env, path::PathBuf, process::Command};
+
+use anyhow::{Context as _, ensure};
+
+use super::{cache::Entry, progress};
+
+/// Packages with their versions, and their builds for linux-64. Other platforms have other build strings.
+const PACKAGES: [(&str, &str); 2] = [("kubernetes-server=1.34.3", "h6950dcc_0"), ("etcd=3.4.16", "ha8f183a_0")];
+
+/// Names of the programs that the packages provide.
+pub(crate) const PROGRAMS: [&str; 4] = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
+
+/// Installs the packages unless they are cached, and returns the folder with their programs.
+pub(crate) fn install() -> anyhow::Result<PathBuf> {
+    let specs = PACKAGES.map(|(package, build)| match cfg!(all(target_os = "linux", target_arch = "x86_64")) {
+        true => format!("{package}={build}"),
+        false => package.to_owned(),
+    });
+    let entry = Entry::new("conda", &[], &specs.join(" "))?;
+    let bin = entry.path().join("bin");
+    entry.fill(|prefix| {
+        let path = env::var_os("PATH").unwrap_or_default();
+        let is_installed = |name: &&str| env::split_paths(&path).any(|folder| folder.join(name).is_file());
+        let installer = ["micromamba", "mamba", "conda"].into_iter().find(is_installed);
+        let installer = installer.context("none of micromamba, mamba and conda is on PATH")?;
+        let mut command = Command::new(installer);
+        command.args(["create", "--yes", "--override-channels", "--channel", "conda-forge", "--prefix"]);
+        command.arg(prefix).args(&specs);
+        progress::run(&format!("installing Kubernetes and etcd from conda-forge with {installer}"), &command)?;
+        for name in PROGRAMS {
+            ensure!(bin.join(name).is_file(), "{installer} did not install {name} in {}", bin.display());
+        }
+        Ok(())
+    })?;
+    Ok(bin)
+}
