@@ -4,6 +4,8 @@ use std::{
     fs,
     io::{BufRead as _, BufReader},
     process::{Command, ExitStatus, Output, Stdio},
+    sync::LazyLock,
+    thread,
     time::{Duration, Instant},
 };
 
@@ -12,13 +14,17 @@ use kube::Api;
 use rustix::process::{Pid, Signal, kill_process};
 use switchyard_tests::{
     programs::Program,
-    sandbox::{ControlPlane, Folder},
+    sandbox::{ControlPlane, Folder, Tool, Toolbox},
 };
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
 use uuid::Uuid;
 
 /// Generous limit for a busy machine.
-const SOON: Duration = Duration::from_secs(60);
+const SOON: Duration = Duration::from_secs(300);
+
+/// Limits the demos that run at once, since each keeps about two cores busy.
+static RUNNING: LazyLock<Semaphore> =
+    LazyLock::new(|| Semaphore::new(thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2))));
 
 /// A demo whose processes can be recognised by a variable in their environment.
 struct Demo {
@@ -35,8 +41,20 @@ impl Demo {
         Self { command, mark }
     }
 
+    /// Gets the pinned programs, so that the demo neither builds nor installs any, and waits for its turn.
+    async fn prepare(&mut self) -> SemaphorePermit<'static> {
+        let mut tools = Tool::DEMO.to_vec();
+        tools.extend(self.command.get_args().any(|argument| argument == "--jaeger").then_some(Tool::Jaeger));
+        Toolbox::get(&tools).await.unwrap();
+        for program in [Program::Planner, Program::Executor] {
+            self.command.env(program.variable(), program.path().await.unwrap());
+        }
+        RUNNING.acquire().await.unwrap()
+    }
+
     /// Runs the demo to its end.
     async fn run(mut self) -> (Self, Output, String) {
+        let _permit = self.prepare().await;
         let child = self.command.spawn().expect("the demo starts");
         let waiting = tokio::task::spawn_blocking(|| child.wait_with_output());
         let output = waiting.await.expect("no panic").expect("the demo can be waited for");
@@ -178,7 +196,7 @@ async fn demo_asks_first_shows_both_paths_and_takes_the_design_down_at_the_end()
 
 #[tokio::test]
 async fn demo_shows_what_a_failure_withholds() {
-    let (demo, output, text) = Demo::new(&["--once", "--fail", "db"]).run().await;
+    let (demo, output, text) = Demo::new(&["--once", "--fail", "db", "--jaeger"]).run().await;
 
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
     assert_holds(&text, &["failed         db", "the demo wants db to fail here"]);
@@ -186,12 +204,15 @@ async fn demo_shows_what_a_failure_withholds() {
         assert_holds(&text, &[&format!("withheld       {withheld}  ")]);
     }
     assert_holds(&text, &["web did not succeed, because of db", "verdict partial: 1 failed, 5 succeeded, 4 withheld"]);
+    // A span is drawn only after Jaeger has accepted it.
+    assert_in_order(&text, &["Execute (switchyard-executor)", "full trace: http://127.0.0.1:"]);
     demo.nothing_is_left().await;
 }
 
 #[tokio::test]
 async fn demo_says_what_could_fail_when_it_is_told_of_something_unknown() {
-    let (_, output, text) = Demo::new(&["--fail", "dv"]).run().await;
+    let output = Demo::new(&["--fail", "dv"]).command.output().unwrap();
+    let text = String::from_utf8(output.stdout).unwrap();
 
     assert_eq!((output.status.code(), text.as_str()), (Some(1), ""));
     assert_holds(
@@ -202,6 +223,7 @@ async fn demo_says_what_could_fail_when_it_is_told_of_something_unknown() {
 
 /// Runs a demo and sends SIGINT each time its output reaches the next of these places.
 async fn interrupted(mut demo: Demo, places: &'static [&'static str]) -> (Demo, ExitStatus, String) {
+    let _permit = demo.prepare().await;
     let mut child = demo.command.stderr(Stdio::inherit()).spawn().unwrap();
     let lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let reading = tokio::task::spawn_blocking(move || {
@@ -221,8 +243,6 @@ async fn interrupted(mut demo: Demo, places: &'static [&'static str]) -> (Demo, 
 
 #[tokio::test]
 async fn demo_ends_at_once_and_leaves_nothing_when_it_is_interrupted_for_the_second_time() {
-    // Built before the time limit starts.
-    Program::Planner.path().await.unwrap();
     let places = &["Everything stays up", "The undeploy: dependents first"];
     let (demo, status, text) = interrupted(Demo::new(&[]), places).await;
 
@@ -233,7 +253,6 @@ async fn demo_ends_at_once_and_leaves_nothing_when_it_is_interrupted_for_the_sec
 
 #[tokio::test]
 async fn demo_names_clusters_of_others_before_it_writes_and_takes_nothing_down_unless_told_to() {
-    Program::Planner.path().await.unwrap();
     let control_plane = ControlPlane::builder().cluster("theirs").controller_manager().start().await.unwrap();
     let cluster = control_plane.first();
     let folder = Folder::new("kubeconfig").unwrap();

@@ -48,7 +48,7 @@ pub(crate) async fn show(world: &World, client: &Client, plan: PlanParts, screen
     Ok(())
 }
 
-/// Checks that nothing was changed, by the audit logs of the clusters and the log of the adapter.
+/// Checks that nothing was changed, by the audit logs of the clusters and the adapter's count of calls.
 fn nothing_changed(before: Asked, after: Asked) -> anyhow::Result<String> {
     let (writes, calls) = (after.writes - before.writes, after.calls - before.calls);
     if writes > 0 || calls > 0 {

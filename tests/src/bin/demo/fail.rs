@@ -26,7 +26,7 @@ use switchyard_tests::client::{Outcome, PlanParts};
 /// Name of another object that the policy refuses, used to find out when the policy is in force.
 const PROBE: &str = "switchyard-demo-probe";
 /// Limit for the policy to come into force, which takes about a second.
-const IN_FORCE: Duration = Duration::from_secs(30);
+const IN_FORCE: Duration = Duration::from_secs(120);
 
 /// A component that will fail.
 #[derive(Debug)]

@@ -1,20 +1,20 @@
-//! The environment of planner and executor: clusters, an adapter and Jaeger.
+//! The environment of planner and executor: clusters and an adapter.
 
 use std::{net::SocketAddr, path::PathBuf, time::Instant};
 
 use anyhow::Context as _;
-use futures::try_join;
+use tokio::task::JoinSet;
 
 use super::{
+    adapter::Adapter,
     own::{Own, Place},
+    pods,
+    receiver::Receiver,
     registry,
     screen::{Paint, Screen},
     wait::{rounded, wait},
 };
-use switchyard_tests::{
-    adapter::Adapter,
-    sandbox::{Cluster, ControlPlane, Folder, Jaeger, Kubeconfig, Tool},
-};
+use switchyard_tests::sandbox::{Cluster, ControlPlane, Folder, Kubeconfig, Toolbox};
 
 /// User name of the executor and the adapter on the demo's clusters, by which their requests are found in the audit logs.
 const USER: &str = "switchyard";
@@ -27,49 +27,39 @@ pub(crate) enum Ground {
     /// Clusters of the demo, with controllers and simulated pods. An adapter stands behind the model `mesh`.
     Ours {
         /// The adapter.
-        adapter: Box<Adapter>,
+        adapter: Adapter,
+        /// The tasks that mark pods as ready.
+        _pods: JoinSet<()>,
         /// The clusters.
         control_plane: Box<ControlPlane>,
-        /// Jaeger.
-        jaeger: Box<Jaeger>,
+        /// Whether etcd sends spans.
+        etcd_is_traced: bool,
     },
     /// The user's own clusters. No adapter is started, because it would get their credentials.
     Own {
         /// The kubeconfig and its clusters.
         own: Own,
-        /// Jaeger.
-        jaeger: Box<Jaeger>,
     },
 }
 
 impl Ground {
-    /// Returns the tools that are needed.
-    pub(crate) fn tools(own: Option<&Own>) -> Vec<Tool> {
-        let mut tools = vec![Tool::Jaeger, Tool::Grpcurl];
-        if own.is_none() {
-            tools.extend([Tool::Etcd, Tool::KubeApiserver, Tool::KubeControllerManager, Tool::KubeScheduler]);
-            tools.extend([Tool::Kwok, Tool::Adapter]);
-        }
-        tools
-    }
-
     /// Starts everything and prints what is running.
-    pub(crate) async fn start(own: Option<Own>, screen: &mut Screen) -> anyhow::Result<Self> {
+    pub(crate) async fn start(
+        own: Option<Own>,
+        toolbox: Toolbox,
+        receiver: &Receiver,
+        screen: &mut Screen,
+    ) -> anyhow::Result<Self> {
         let since = Instant::now();
         let ground = match own {
             None => {
-                let text = "starting two Kubernetes clusters, Jaeger and an adapter; usually takes 5 to 15 seconds";
-                let ground = wait(screen, text, Self::ours()).await??;
-                let text =
-                    "two Kubernetes clusters (etcd, API servers, controllers, simulated nodes) and Jaeger are up";
+                let text = "starting two Kubernetes clusters and an adapter; usually takes 5 to 15 seconds";
+                let ground = wait(screen, text, Self::ours(toolbox, receiver)).await??;
+                let text = "two Kubernetes clusters (etcd, API servers, controllers, simulated pods) are up";
                 screen.done(format!("{text} after {}", rounded(since.elapsed())))?;
                 ground
             }
-            Some(own) => {
-                let jaeger = wait(screen, "starting Jaeger", Jaeger::start()).await??;
-                screen.done(format!("Jaeger is up after {}", rounded(since.elapsed())))?;
-                Self::Own { own, jaeger: Box::new(jaeger) }
-            }
+            Some(own) => Self::Own { own },
         };
         for Place { name, server } in ground.places() {
             let whose = match ground {
@@ -92,13 +82,15 @@ impl Ground {
         Ok(ground)
     }
 
-    async fn ours() -> anyhow::Result<Self> {
-        let jaeger = Jaeger::start().await?;
-        let clusters = ControlPlane::builder().cluster("east").cluster("west").tracing(&jaeger.otlp_endpoint()).audit();
-        let clusters = clusters.controller_manager().scheduler().kwok().start();
-        let adapter = Adapter::prepare().traced(&jaeger.otlp_url()).start();
-        let (control_plane, adapter) = try_join!(clusters, adapter)?;
-        Ok(Self::Ours { adapter: adapter.into(), control_plane: control_plane.into(), jaeger: jaeger.into() })
+    async fn ours(toolbox: Toolbox, receiver: &Receiver) -> anyhow::Result<Self> {
+        let clusters = ControlPlane::builder().toolbox(toolbox).cluster("east").cluster("west").controller_manager();
+        let mut control_plane = Box::new(clusters.tracing(&receiver.address.to_string()).audit().start().await?);
+        let mut tasks = JoinSet::new();
+        for cluster in control_plane.clusters() {
+            tasks.spawn(pods::simulate(cluster.client().await?));
+        }
+        let etcd_is_traced = control_plane.etcd().is_traced();
+        Ok(Self::Ours { adapter: Adapter::start(receiver.url())?, _pods: tasks, control_plane, etcd_is_traced })
     }
 
     /// Returns the clusters to deploy to.
@@ -106,7 +98,7 @@ impl Ground {
         let place = |cluster: &Cluster| Place { name: cluster.name().to_owned(), server: cluster.url() };
         match self {
             Self::Ours { control_plane, .. } => control_plane.clusters().iter().map(place).collect(),
-            Self::Own { own, .. } => own.places.clone(),
+            Self::Own { own } => own.places.clone(),
         }
     }
 
@@ -119,7 +111,7 @@ impl Ground {
                 let all = all.collect::<anyhow::Result<Vec<_>>>()?;
                 folder.write("kubeconfig.yaml", &all.into_iter().fold(Kubeconfig::new(), Kubeconfig::merge).to_string())
             }
-            Self::Own { own, .. } => Ok(own.path.clone()),
+            Self::Own { own } => Ok(own.path.clone()),
         }
     }
 
@@ -139,11 +131,9 @@ impl Ground {
         }
     }
 
-    /// Returns the Jaeger that the traces go to.
-    pub(crate) fn jaeger(&self) -> &Jaeger {
-        match self {
-            Self::Ours { jaeger, .. } | Self::Own { jaeger, .. } => jaeger,
-        }
+    /// Reports whether etcd adds its spans to the trace.
+    pub(crate) fn etcd_is_traced(&self) -> bool {
+        matches!(self, Self::Ours { etcd_is_traced: true, .. })
     }
 
     /// Returns the last of the demo's clusters, or `None` if the clusters are the user's own.
@@ -157,7 +147,7 @@ impl Ground {
     /// Counts the demo's requests so far in the logs of clusters and adapter. Returns `None` for the user's own clusters.
     pub(crate) fn asked(&self) -> anyhow::Result<Option<Asked>> {
         let Self::Ours { adapter, control_plane, .. } = self else { return Ok(None) };
-        let mut asked = Asked { calls: adapter.calls().len(), ..Asked::default() };
+        let mut asked = Asked { calls: adapter.calls(), ..Asked::default() };
         for cluster in control_plane.clusters() {
             let log = cluster.audit().context("failed to read an API server's audit log")?;
             let writes = log.iter().filter(|event| event.user.username == USER && event.is_write());

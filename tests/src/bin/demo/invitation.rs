@@ -16,7 +16,6 @@ const REQUEST: &str = "tests/examples/shop-request.json";
 /// Prints commands to copy. `run_id` is the run shown before; with `goes_down`, the design is undeployed at the end.
 pub(crate) fn show(world: &World, run_id: &str, goes_down: bool, screen: &mut Screen) -> anyhow::Result<()> {
     let (planner, executor) = (world.planner.address(), world.executor.address());
-    let grpcurl = typed(&world.grpcurl);
     let write = |name: &str, operation: &str, dry_run: bool| {
         let request = json!({
             "design": {"document": design::TEXT},
@@ -28,8 +27,8 @@ pub(crate) fn show(world: &World, run_id: &str, goes_down: bool, screen: &mut Sc
     };
     let pipe = |request: &Path| {
         format!(
-            "{grpcurl} -plaintext -d @ {planner} switchyard.v1.PlannerService/Plan < {} \\\n  \
-             | {grpcurl} -plaintext -d @ {executor} switchyard.v1.ExecutorService/Execute",
+            "grpcurl -plaintext -d @ {planner} switchyard.v1.PlannerService/Plan < {} \\\n  \
+             | grpcurl -plaintext -d @ {executor} switchyard.v1.ExecutorService/Execute",
             typed(request),
         )
     };
@@ -37,6 +36,8 @@ pub(crate) fn show(world: &World, run_id: &str, goes_down: bool, screen: &mut Sc
     let and_then = if goes_down { ", which undeploys the design first; a second Ctrl-C ends at once" } else { "" };
     screen.heading(&format!("Everything stays up until Ctrl-C{and_then}. Commands to try in another terminal:"))?;
     screen.line("")?;
+    comment(screen, "only if you have no grpcurl: build it with Go (the same works for kubectl)")?;
+    copy(screen, r#"alias "$(cargo run -q -p switchyard-tests --bin sandbox-tools grpcurl)""#)?;
     comment(screen, "deploy by hand: pipe the plan into Execute (edit the request and see what changes)")?;
     let request = if world.is_own() {
         write("request.json", "OPERATION_DEPLOY", false)?
@@ -47,11 +48,11 @@ pub(crate) fn show(world: &World, run_id: &str, goes_down: bool, screen: &mut Sc
     comment(screen, "dry run of the undeploy")?;
     copy(screen, &pipe(&write("dry-run.json", "OPERATION_UNDEPLOY", true)?))?;
     comment(screen, "list all runs, and replay the events of the run above")?;
-    copy(screen, &format!("{grpcurl} -plaintext {executor} switchyard.v1.ExecutorService/ListRuns"))?;
+    copy(screen, &format!("grpcurl -plaintext {executor} switchyard.v1.ExecutorService/ListRuns"))?;
     let run = json!({ "run_id": run_id });
-    copy(screen, &format!("{grpcurl} -plaintext -d '{run}' {executor} switchyard.v1.ExecutorService/WatchRun"))?;
+    copy(screen, &format!("grpcurl -plaintext -d '{run}' {executor} switchyard.v1.ExecutorService/WatchRun"))?;
     comment(screen, "describe the API; no proto file is needed")?;
-    copy(screen, &format!("{grpcurl} -plaintext {planner} describe switchyard.v1.PlanRequest"))?;
+    copy(screen, &format!("grpcurl -plaintext {planner} describe switchyard.v1.PlanRequest"))?;
     comment(screen, "list the objects on the clusters")?;
     for name in world.cluster_names() {
         let kubectl = format!("kubectl --kubeconfig {} --context {}", typed(&world.kubeconfig), quoted(name));

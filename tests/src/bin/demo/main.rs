@@ -14,6 +14,7 @@ use clap::Parser as _;
 use switchyard_proto::v1::PlanRequest;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+mod adapter;
 mod design;
 mod dry_run;
 mod fail;
@@ -21,10 +22,13 @@ mod ground;
 mod invitation;
 mod own;
 mod plan;
+mod pods;
+mod receiver;
 mod registry;
 mod run;
 mod screen;
 mod second_day;
+mod server;
 mod summary;
 mod table;
 mod trace;
@@ -53,13 +57,17 @@ const BROKEN_PIPE: u8 = 141;
 /// one trace, and undeploys the design.
 ///
 /// Everything runs on this machine, on free ports, and is removed at the end: two Kubernetes clusters without real nodes, an
-/// adapter, Jaeger, the planner and the executor. Missing programs are built once; that takes about eleven minutes on two cores.
+/// adapter, the planner and the executor. Kubernetes and etcd come from conda-forge if micromamba, mamba or conda is on PATH;
+/// otherwise Go builds them, which takes several minutes. They are cached in $XDG_CACHE_HOME/switchyard or ~/.cache/switchyard.
 #[derive(Debug, clap::Parser)]
 #[command(name = "demo", bin_name = "cargo demo", version)]
 pub(crate) struct Args {
     /// Undeploy and exit right after the run, instead of staying up until Ctrl-C.
     #[arg(long)]
     once: bool,
+    /// Also send all traces to a Jaeger. Go builds it once, which takes several minutes.
+    #[arg(long)]
+    jaeger: bool,
     /// Deploy to your own clusters: the contexts of this kubeconfig that --context names.
     #[arg(long, value_name = "F", requires = "context")]
     kubeconfig: Option<PathBuf>,
@@ -99,7 +107,7 @@ fn main() -> ExitCode {
 }
 
 async fn demo(args: Args, screen: &mut Screen) -> anyhow::Result<u8> {
-    let Args { once, kubeconfig, context, fail, undeploy } = args;
+    let Args { once, jaeger, kubeconfig, context, fail, undeploy } = args;
     let design = Design::example()?;
     // Wrong arguments are reported before anything is built or started.
     let failing = fail.map(|name| design.component(&name).cloned()).transpose()?;
@@ -108,7 +116,7 @@ async fn demo(args: Args, screen: &mut Screen) -> anyhow::Result<u8> {
 
     screen.line(screen.paint(Paint::Strong, "Switchyard deploys a design to Kubernetes clusters"))?;
     let started = tokio::select! {
-        world = World::start(own, screen) => Some(world?),
+        world = World::start(own, jaeger, screen) => Some(world?),
         () = signals.next() => None,
     };
     let Some(world) = started else { return Ok(interrupted(screen)) };
@@ -174,8 +182,8 @@ async fn show(
         Some(component) => Some(Failing::prepare(component, world, screen).await?),
         None => None,
     };
-    let parent = TraceParent::random();
-    let client = Client::connect(&world.planner.url(), &world.executor.url()).await?.traced(parent.clone());
+    let parent = world.receiver.parent.clone();
+    let client = Client::connect(&world.planner.url(), &world.executor.url()).await?.traced(parent);
     let clusters = world.cluster_names();
 
     // Readiness is not waited for on the user's own clusters, which may take any time to pull the images.
@@ -207,7 +215,7 @@ async fn show(
     if failing.is_none() && checked.is_ok() {
         second_day::show(world, design, &client, again, screen).await?;
     }
-    trace::show(world, parent.trace_id(), &planned, screen).await?;
+    trace::show(world, &planned, screen).await?;
     Ok(Shown { run_id: outcome.summary.run_id, as_expected: checked.is_ok() })
 }
 

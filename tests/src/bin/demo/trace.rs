@@ -1,4 +1,4 @@
-//! The run as one trace, read back from Jaeger.
+//! The run as one trace.
 
 use std::time::Duration;
 
@@ -14,36 +14,43 @@ use switchyard_tests::{
 };
 
 /// Limit for the spans to arrive. API servers and etcd send theirs every five seconds.
-const ARRIVAL: Duration = Duration::from_secs(20);
+const ARRIVAL: Duration = Duration::from_secs(90);
 
 /// Prints the trace.
-pub(crate) async fn show(world: &World, trace_id: &str, plan: &PlanParts, screen: &mut Screen) -> anyhow::Result<()> {
+pub(crate) async fn show(world: &World, plan: &PlanParts, screen: &mut Screen) -> anyhow::Result<()> {
     screen.heading("The trace")?;
-    let with_servers = !world.is_own();
-    let arriving =
-        world.ground.jaeger().wait_for(trace_id, ARRIVAL, |trace| is_whole(trace, plan.steps.len(), with_servers));
-    let text = "waiting for the spans; API servers and etcd send theirs every five seconds";
-    let trace = match wait(screen, text, arriving).await? {
-        Ok(trace) => trace,
-        Err(_) => {
-            screen.line(screen.paint(Paint::Wary, "  the trace is incomplete:"))?;
-            world.ground.jaeger().trace(trace_id).await?
-        }
-    };
+    let (with_servers, with_etcd) = (!world.is_own(), world.ground.etcd_is_traced());
+    let mut trace = world.receiver.trace.clone();
+    let arriving = trace.wait_for(|trace| is_whole(trace, plan.steps.len(), with_servers, with_etcd));
+    let text = "waiting for the spans; API servers send theirs every five seconds";
+    if wait(screen, text, tokio::time::timeout(ARRIVAL, arriving)).await?.is_err() {
+        screen.line(screen.paint(Paint::Wary, "  the trace is incomplete:"))?;
+    }
+    let trace = trace.borrow().clone();
     screen.block(&tree::draw(&trace, screen))?;
     let services: Vec<&str> = trace.services().into_iter().collect();
     screen.line(format!("  {} spans from {}", trace.spans.len(), services.join(", ")))?;
-    screen.line(format!("  full trace: {}/api/v3/traces/{trace_id}", world.ground.jaeger().query_url()))?;
+    if with_servers && !with_etcd {
+        screen.line(screen.paint(Paint::Faint, "  etcd has no spans here: it supports tracing from version 3.5 on"))?;
+    }
+    screen.line(match &world.receiver.jaeger {
+        Some(jaeger) => {
+            format!("  full trace: {}/api/v3/traces/{}", jaeger.query_url(), world.receiver.parent.trace_id())
+        }
+        None => {
+            screen.paint(Paint::Faint, "  with --jaeger, all traces are also stored in a Jaeger that you can query")
+        }
+    })?;
     Ok(())
 }
 
 /// Reports whether the trace is complete: it has both calls, which end last, the API server's spans below each write (down to
 /// etcd if the write created an object), and the adapter's spans below each call to it. etcd's spans arrive last of all.
-fn is_whole(trace: &Trace, steps: usize, with_servers: bool) -> bool {
+fn is_whole(trace: &Trace, steps: usize, with_servers: bool, with_etcd: bool) -> bool {
     let calls = ["Plan", "Execute"].iter().all(|call| trace.spans.iter().any(|span| span.name.ends_with(call)));
     let writes: Vec<&Span> = trace.spans.iter().filter(|span| tree::is_write(span)).collect();
     let served = |write: &&Span| {
-        let stored = || trace.of("etcd").any(|span| trace.is_below(span, write));
+        let stored = || !with_etcd || trace.of("etcd").any(|span| trace.is_below(span, write));
         trace.children(&write.id).next().is_some() && (!tree::created_object(write) || stored())
     };
     let answered = |call: &Span| trace.children(&call.id).next().is_some();

@@ -62,7 +62,8 @@ pub(crate) fn draw(trace: &Trace, screen: &Screen) -> String {
     let examples = trace.spans.iter().filter(|span| is_write(span) && created_object(span)).filter(of_step);
     let example = examples.min_by_key(|span| span.start);
     let mut tree = Tree { below, example: example.map(|span| span.id.as_str()), screen, lines: Vec::new() };
-    let roots: Vec<&Span> = trace.roots().collect();
+    // A root of an API server is a span whose parent has not arrived, such as that of a watch.
+    let roots: Vec<&Span> = trace.roots().filter(|span| is_ours(span)).collect();
     for root in roots {
         tree.span(root, "", "", false);
     }

@@ -5,12 +5,13 @@ use std::path::PathBuf;
 use super::{
     ground::Ground,
     own::{Own, Place},
+    receiver::Receiver,
     screen::Screen,
     wait::wait,
 };
 use switchyard_tests::{
-    programs::{Program, Running},
-    sandbox::{Folder, Tool, Toolbox},
+    programs::{self, Program, Running},
+    sandbox::{Folder, Jaeger, Tool, Toolbox},
 };
 
 /// Everything that has been started.
@@ -24,31 +25,35 @@ pub(crate) struct World {
     pub(crate) places: Vec<Place>,
     /// A kubeconfig with a context for each.
     pub(crate) kubeconfig: PathBuf,
-    /// Path of grpcurl.
-    pub(crate) grpcurl: PathBuf,
     /// Temporary folder for files, removed at the end.
     pub(crate) folder: Folder,
-    /// Clusters, adapter and Jaeger.
+    /// Clusters and adapter.
     pub(crate) ground: Ground,
+    /// Where all spans go.
+    pub(crate) receiver: Receiver,
 }
 
 impl World {
     /// Builds what is missing and starts everything.
-    pub(crate) async fn start(own: Option<Own>, screen: &mut Screen) -> anyhow::Result<Self> {
+    pub(crate) async fn start(own: Option<Own>, with_jaeger: bool, screen: &mut Screen) -> anyhow::Result<Self> {
         screen.heading("Getting ready")?;
-        let tools = Ground::tools(own.as_ref());
+        let mut tools = if own.is_none() { Tool::DEMO.to_vec() } else { Vec::new() };
+        tools.extend(with_jaeger.then_some(Tool::Jaeger));
         // Builds report their progress on standard error, with an estimate.
-        let toolbox = Toolbox::get(&tools).await?;
-        let names: Vec<&str> = tools.iter().map(|tool| tool.name()).collect();
-        screen.done(format!("found or built {}", names.join(", ")))?;
-        Program::Planner.path().await?;
+        let toolbox = Toolbox::prebuilt(&tools).await?;
+        for tool in tools {
+            screen.done(format!("{tool} is {}", toolbox.path(tool)?.display()))?;
+        }
+        programs::build_servers_only().await?;
         screen.done("planner and executor are built")?;
 
         let folder = Folder::new("demo")?;
-        let ground = Ground::start(own, screen).await?;
+        let jaeger = if with_jaeger { Some(wait(screen, "starting Jaeger", Jaeger::start()).await??) } else { None };
+        let receiver = Receiver::start(jaeger)?;
+        let ground = Ground::start(own, toolbox, &receiver, screen).await?;
         let kubeconfig = ground.kubeconfig(&folder)?;
         let registry = folder.write("registry.yaml", &ground.registry()?)?;
-        let otlp = ground.jaeger().otlp_url();
+        let otlp = receiver.url();
         let planner = Program::Planner.prepare().arg("--registry").arg(registry).traced(&otlp).start().await?;
         let executor = Program::Executor.prepare().arg("--kubeconfig").arg(&kubeconfig);
         let executor = match ground.adapter() {
@@ -57,13 +62,12 @@ impl World {
         };
         let executor = executor.traced(&otlp).start().await?;
         screen.done(format!("planner listens on {}, executor on {}", planner.address(), executor.address()))?;
-        let grpcurl = toolbox.path(Tool::Grpcurl)?.to_owned();
-        Ok(Self { planner, executor, places: ground.places(), kubeconfig, grpcurl, folder, ground })
+        Ok(Self { planner, executor, places: ground.places(), kubeconfig, folder, ground, receiver })
     }
 
     /// Stops everything: first planner and executor, then the clusters.
     pub(crate) async fn stop(self, screen: &mut Screen) -> anyhow::Result<()> {
-        let Self { planner, executor, places: _, kubeconfig: _, grpcurl: _, folder, ground } = self;
+        let Self { planner, executor, places: _, kubeconfig: _, folder, ground, receiver } = self;
         let (executor, planner) =
             wait(screen, "stopping", async { tokio::join!(executor.stop(), planner.stop()) }).await?;
         for (name, (status, log)) in [("executor", executor), ("planner", planner)] {
@@ -74,6 +78,7 @@ impl World {
             }
         }
         drop(ground);
+        drop(receiver);
         drop(folder);
         screen.line("")?;
         screen.done("everything has been stopped and removed")?;
