@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use switchyard_service::program::{self, Program};
 
 /// Each component takes about a hundred small allocations, which live until its answer arrives and move between threads. jemalloc
-/// needs a fifteenth less CPU time for them than the C library's allocator, and no more memory (`docs/performance.md`). It is
+/// needs a fifteenth less CPU time for them than the C library's allocator, and no more memory. It is
 /// built for the page size of the build machine, so it is used only where all machines have the same page size.
 #[cfg(target_arch = "x86_64")]
 #[global_allocator]

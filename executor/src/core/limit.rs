@@ -21,7 +21,7 @@ const START: usize = 64;
 /// Maximum of an adaptive bound: 10,000 writes per second on a server that is 100 ms away.
 const MAX: usize = 1000;
 /// Maximum for all servers together. The executor processes some 10,000 answers per second, so more would only wait in it, at about
-/// 16 KB each (`docs/performance.md`). Up to 64 servers can have [`START`] each.
+/// 16 KB each. Up to 64 servers can have [`START`] each.
 const TOGETHER: usize = 4096;
 /// Part of [`TOGETHER`] that a server always has.
 const LEAST: usize = 4;

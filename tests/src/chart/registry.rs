@@ -11,7 +11,7 @@ use super::{Chart, run};
 use crate::sandbox::{Folder, Process, Tool, Toolbox, certs::Authority};
 
 /// Limit for the start. Milliseconds are usual, but the machine may be compiling.
-const START: Duration = Duration::from_secs(30);
+const START: Duration = Duration::from_secs(300);
 const POLL: Duration = Duration::from_millis(20);
 
 /// A registry that runs until this value is dropped.

@@ -19,6 +19,9 @@ use super::{
 pub(crate) const ENVIRONMENT: [(&str, &str); 4] =
     [("CGO_ENABLED", "0"), ("GOWORK", "off"), ("GOGC", "400"), ("GOFLAGS", "-gcflags=all=-dwarf=false -trimpath")];
 
+/// Large modules whose speed nothing measures. Without optimisation they build much faster.
+const UNOPTIMISED: [&str; 6] = ["buf", "grpcurl", "jaeger", "kubernetes-1.27", "kubernetes-1.30", "kwok"];
+
 /// Instructions for building one program.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Recipe {
@@ -114,8 +117,12 @@ fn require_go(missing: &str) -> anyhow::Result<String> {
 
 fn build_one(recipe: &Recipe, folder: &Path, place: &str) -> anyhow::Result<()> {
     let mut command = go(recipe.module);
+    command.arg("build");
+    if UNOPTIMISED.contains(&recipe.module) {
+        command.args(["-gcflags=all=-dwarf=false -N -l", "-gcflags=std=-dwarf=false"]);
+    }
     command
-        .args(["build", "-buildvcs=false", "-ldflags"])
+        .args(["-buildvcs=false", "-ldflags"])
         .arg(format!("-s -w {}", recipe.ldflags).trim_end())
         .arg("-o")
         .arg(folder.join(recipe.name))

@@ -73,6 +73,7 @@ async fn component_costs_one_request_and_a_run_at_most_a_dozen_more() -> anyhow:
 async fn component_costs_the_api_server_what_a_bare_patch_does() -> anyhow::Result<()> {
     /// Enough objects to make the fixed costs of a run negligible.
     const OBJECTS: usize = 1000;
+    let _turn = crate::world::heavy().await;
     let control_plane = ControlPlane::builder().start().await?;
     let cluster = control_plane.first();
     let admin = cluster.client().await?;

@@ -94,7 +94,7 @@ impl Cluster {
         let context = || format!("failed to grant permissions to {user}");
         Api::all(client.clone()).create(&PostParams::default(), &role).await.with_context(context)?;
         Api::all(client).create(&PostParams::default(), &binding).await.with_context(context)?;
-        Ok(())
+        self.until_allowed("", user, verbs, group, resources).await
     }
 
     /// Grants a user some verbs on resources of an API group in one namespace only.
@@ -114,6 +114,26 @@ impl Cluster {
         let context = || format!("failed to grant permissions to {user} in {namespace}");
         Api::namespaced(client.clone(), namespace).create(&PostParams::default(), &role).await.with_context(context)?;
         Api::namespaced(client, namespace).create(&PostParams::default(), &binding).await.with_context(context)?;
+        self.until_allowed(namespace, user, verbs, group, resources).await
+    }
+
+    /// Waits for a grant to take effect. The authorizer learns of roles and bindings by a watch.
+    async fn until_allowed(
+        &self,
+        namespace: &str,
+        user: &str,
+        verbs: &[&str],
+        group: &str,
+        resources: &[&str],
+    ) -> anyhow::Result<()> {
+        let attributes = serde_json::json!({"namespace": namespace, "verb": verbs.last(), "group": group, "resource": resources.last()});
+        let spec = serde_json::from_value(serde_json::json!({"user": user, "resourceAttributes": attributes}))?;
+        let review = k8s_openapi::api::authorization::v1::SubjectAccessReview { spec, ..Default::default() };
+        let (api, since) = (Api::all(self.client().await?), std::time::Instant::now());
+        while !api.create(&PostParams::default(), &review).await?.status.is_some_and(|status| status.allowed) {
+            anyhow::ensure!(since.elapsed() < super::START, "the permissions of {user} did not take effect");
+            tokio::time::sleep(super::POLL).await;
+        }
         Ok(())
     }
 }

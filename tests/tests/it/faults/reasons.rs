@@ -1,4 +1,4 @@
-//! Reasons for failures that no other test here covers: `docs/failures.md` has a test for each.
+//! Reasons for failures that no other test here covers.
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Outcome};
