@@ -11,6 +11,7 @@ pub(crate) mod handover;
 mod rehearse;
 
 use std::{
+    collections::BTreeMap,
     future::{Future, ready},
     sync::Arc,
 };
@@ -25,11 +26,12 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::{carry_out::CarryOut, compare::Compare, rehearse::Rehearse};
 use crate::{
     answers::{classify::Verdict, failure::Failure},
-    cluster::{Cluster, readiness::Report},
+    cluster::{Cluster, lease::Inventory, readiness::Report},
     core::{
         schedule::{Standing, UnitOutcome},
         target::{ClusterIx, StepIx, Target},
     },
+    deletion::Kept,
     mask::Secrets,
     present::diff::FieldDiff,
 };
@@ -105,6 +107,8 @@ pub(crate) struct Attempt {
     pub(crate) checked: Vec<Checked>,
     /// Observed state, in a dry run or a comparison.
     pub(crate) observed: Option<Box<Observed>>,
+    /// Why the object was not deleted.
+    pub(crate) kept: Option<Box<Kept>>,
 }
 
 /// State found on one cluster.
@@ -115,6 +119,7 @@ pub(crate) struct Checked {
     pub(crate) failure: Option<Failure>,
     pub(crate) object: Option<ObjectId>,
     pub(crate) readiness: Option<Ready>,
+    pub(crate) kept: Option<Box<Kept>>,
 }
 
 /// State of an object that a dry run or a comparison is based on.
@@ -134,7 +139,7 @@ pub(crate) struct Observed {
 impl Attempt {
     /// Returns an attempt with this result, which sent this many writes.
     pub(crate) fn new(result: Result<Done, Verdict>, sent: u32, warnings: Vec<String>) -> Self {
-        Self { result, sent, took: None, warnings, checked: Vec::new(), observed: None }
+        Self { result, sent, took: None, warnings, checked: Vec::new(), observed: None, kept: None }
     }
 
     /// Returns an attempt with proven success.
@@ -149,7 +154,8 @@ impl Attempt {
 
     /// Reports whether the attempt may have changed something.
     pub(crate) fn may_have_changed(&self) -> bool {
-        self.sent > 0 && self.result.as_ref().map_or(true, |done| done.change != v1::Change::Unchanged)
+        self.sent > 0
+            && self.result.as_ref().map_or(true, |done| done.change != v1::Change::Unchanged || done.recorded_use)
     }
 
     /// Reports whether the object was waited for and is not ready on some cluster (L10).
@@ -182,6 +188,8 @@ pub(crate) struct Done {
     pub(crate) readiness: Option<Ready>,
     /// Design that the object belongs to, if the object was left as it is (L1).
     pub(crate) shared_with: Option<Box<str>>,
+    /// Whether the object is unchanged but for the record of who uses it.
+    pub(crate) recorded_use: bool,
     /// Evidence for the success.
     pub(crate) evidence: v1::Evidence,
 }
@@ -197,6 +205,7 @@ impl Done {
             altered: Vec::new(),
             readiness: None,
             shared_with: None,
+            recorded_use: false,
             evidence: v1::Evidence::Unspecified,
         }
     }
@@ -221,14 +230,19 @@ pub(crate) struct LeftOver {
     /// Id of its component; empty if its annotations name none.
     pub(crate) component: String,
     pub(crate) fate: Fate,
+    pub(crate) kept: Option<Kept>,
 }
 
 /// Result of the search for left-overs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Search {
     pub(crate) found: Vec<LeftOver>,
-    /// Whether nothing can have been missed.
-    pub(crate) is_complete: bool,
+    /// Whether there was a search.
+    pub(crate) is_done: bool,
+    /// What it may have missed, one sentence for each cluster.
+    pub(crate) warnings: Vec<String>,
+    /// What the Leases should record, by the names of their clusters.
+    pub(crate) inventories: BTreeMap<String, Inventory>,
 }
 
 /// Result for a left-over.
@@ -319,6 +333,11 @@ pub(crate) trait Fulfil: Send + Sync + 'static {
 
     /// Cleans up what a unit that succeeded no longer needs.
     fn clear_up(self: Arc<Self>, progress: Progress) -> impl Future<Output = Needs> + Send + 'static;
+
+    /// Prunes the left-overs that depend on objects which the steps of an undeploy are about to remove.
+    fn before_steps(self: Arc<Self>, _: CancellationToken) -> impl Future<Output = Search> + Send + 'static {
+        ready(Search::default())
+    }
 
     /// Reports or removes the objects that the plan no longer has, after every step has ended with this verdict.
     fn left_overs(

@@ -9,6 +9,7 @@ mod answers;
 mod attributes;
 mod cluster;
 mod core;
+mod deletion;
 mod door;
 mod fulfil;
 mod helm;
@@ -16,6 +17,7 @@ mod in_use;
 mod journal;
 mod mask;
 mod metrics;
+mod ownership;
 mod present;
 pub mod proof;
 mod record;
@@ -75,7 +77,7 @@ const ABOUT_RUNS: [&str; 5] = [
 ];
 
 /// Features of the contract, beyond its first version, that this executor supports.
-const FEATURES: [&str; 12] = [
+const FEATURES: [&str; 15] = [
     "encoded",
     "start",
     "existing",
@@ -88,6 +90,9 @@ const FEATURES: [&str; 12] = [
     "compare",
     "expect",
     "partial",
+    "instance",
+    "allow_prune_all",
+    "kept",
 ];
 
 /// Executes deployment plans on Kubernetes clusters and streams the results.
@@ -137,7 +142,11 @@ pub struct Args {
         env = "SWITCHYARD_IN_EVERY_NAMESPACE",
         value_name = "OBJECT",
         value_delimiter = ',',
-        default_value = "configmaps/kube-root-ca.crt,configmaps/istio-ca-root-cert,serviceaccounts/default"
+        default_value = "configmaps/kube-root-ca.crt,configmaps/istio-ca-root-cert,serviceaccounts/default,\
+                         configmaps/openshift-service-ca.crt,serviceaccounts/builder,serviceaccounts/deployer,\
+                         rolebindings.rbac.authorization.k8s.io/system:deployers,\
+                         rolebindings.rbac.authorization.k8s.io/system:image-builders,\
+                         rolebindings.rbac.authorization.k8s.io/system:image-pullers"
     )]
     pub in_every_namespace: Vec<Place>,
     /// The helm program (4.3.1 or later) that installs charts for Include Dependencies. Default: the one on PATH. Without helm,

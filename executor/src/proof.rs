@@ -30,6 +30,8 @@ pub const DESIGN_LABEL: &str = "design.meshery.io/id";
 pub const APPLIED: &str = "switchyard.dev/applied";
 /// Annotation with the ids of the components that the object's component depends on, separated by commas (L6).
 pub const DEPENDS_ON: &str = "switchyard.dev/depends-on";
+/// Annotation that names the object which was applied, and the instance which applied it.
+pub(crate) const TRACKING: &str = "switchyard.dev/tracking-id";
 /// Annotation with the version of the design that last changed
 /// the object (D11). A new version alone is no reason to write.
 pub const DESIGN_VERSION: &str = "design.meshery.io/version";
@@ -95,7 +97,12 @@ pub fn prove(wanted: &Wanted<'_>, object: &Value) -> Result<(), Unproven> {
     if applied.and_then(Value::as_str) != Some(&wanted.stamped.digest) {
         return Err(Unproven::OtherManifest);
     }
-    let fields = entry(metadata, wanted)?;
+    prove_fields(wanted, object)
+}
+
+/// Proves it without the digest. That is enough for a Namespace, whose schema is the same everywhere.
+pub(crate) fn prove_fields(wanted: &Wanted<'_>, object: &Value) -> Result<(), Unproven> {
+    let fields = entry(object["metadata"].as_object().ok_or(Unproven::Form)?, wanted)?;
     let manifest: Value = serde_json::from_slice(&wanted.stamped.manifest).map_err(|_| Unproven::Form)?;
     walk::walk(&manifest, fields, object)
 }

@@ -21,6 +21,7 @@ use crate::{
         schedule::{Ending, UnitOutcome},
         target::{StepIx, Target},
     },
+    deletion::Kept,
     fulfil::{Need, NeedDone, NeedFailed, ObjectId},
     journal::fit::{MAX_LISTED, fitting, listed, repeated},
     present::{diff::FieldDiff, owners::FieldOwner},
@@ -47,6 +48,13 @@ fn failure(failure: &Failure) -> v1::Failure {
                 message: cause.message.clone(),
             })
             .collect(),
+    }
+}
+
+fn kept_object(kept: &Kept) -> v1::KeptObject {
+    v1::KeptObject {
+        reason: kept.reason.as_str_name().trim_start_matches("KEEP_REASON_").into(),
+        message: kept.message.clone(),
     }
 }
 
@@ -79,6 +87,7 @@ pub(crate) fn header(header: &v1::PlanHeader) -> v1::PlanHeader {
         warnings: first_within(warnings, MAX_HEADER / 4),
         traceparent: header.traceparent.clone(),
         partial: header.partial,
+        instance: header.instance.clone(),
     }
 }
 

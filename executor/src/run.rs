@@ -45,6 +45,7 @@ use crate::{
         schedule::{Command, End, Event, Node, Schedule, Standing, UnitOutcome},
         target::{Clusters, StepIx, Target, Targets},
     },
+    deletion::Kept,
     fulfil::{Attempt, Checked, Done, Fulfil, Need, Needs, Observed, Order, Progress, Search, Update},
     journal::Journal,
     metrics,
@@ -78,13 +79,18 @@ pub(crate) async fn run<F: Fulfil>(
     let (updates, mut updated) = mpsc::channel(UPDATES);
     let account = Account::new(plan.clone(), identity, journal.clone());
     let mut driver = Driver::new(plan, fulfil, limits, account, updates);
-    driver.feed(Event::Begin);
+    if driver.plan.undeploys() && driver.plan.prunes() {
+        driver.search(driver.fulfil.clone().before_steps(driver.stop.clone()), &mut controls, &journal).await;
+    }
+    driver.feed(if driver.stop.is_cancelled() { Event::Cancel } else { Event::Begin });
     drive(&mut driver, &mut updated, &mut controls, &journal).await;
     if driver.begin_rollback() {
         drive(&mut driver, &mut updated, &mut controls, &journal).await;
+    } else {
+        // After a rollback the plan says nothing about what is left over.
+        let search = driver.fulfil.clone().left_overs(driver.account.verdict(), driver.stop.clone());
+        driver.search(search, &mut controls, &journal).await;
     }
-    let search = driver.left_overs(&mut controls).await;
-    driver.account.left_over(search);
     before_summary(driver.account.ending()).await;
     driver.account.run_ended()
 }
@@ -159,6 +165,7 @@ struct Unit {
     last: Option<Result<Done, Failure>>,
     /// Observed state, in a dry run or a comparison.
     observed: Option<Box<Observed>>,
+    kept: Option<Box<Kept>>,
     wait: Wait,
 }
 
@@ -172,6 +179,7 @@ impl Unit {
             checked: Vec::new(),
             last: None,
             observed: None,
+            kept: None,
             wait: Wait::new(started),
         }
     }
@@ -309,12 +317,14 @@ impl<F: Fulfil> Driver<F> {
         Some(Event::Cancel)
     }
 
-    /// Searches for objects that the plan no longer has. After a rollback the plan says nothing about that.
-    async fn left_overs(&mut self, controls: &mut mpsc::Receiver<Control>) -> Search {
-        if self.rolls_back {
-            return Search::default();
-        }
-        let search = self.fulfil.clone().left_overs(self.account.verdict(), self.stop.clone());
+    /// Waits for work on the objects that the plan no longer has, and reports its result.
+    async fn search(
+        &mut self,
+        search: impl Future<Output = Search>,
+        controls: &mut mpsc::Receiver<Control>,
+        journal: &Journal,
+    ) {
+        journal.publish();
         let mut search = pin!(search);
         let abandoned = self.abandoned.clone();
         loop {
@@ -323,8 +333,8 @@ impl<F: Fulfil> Driver<F> {
                 Some(control) = controls.recv() => {
                     self.control(control);
                 }
-                search = &mut search => return search,
-                () = abandoned.cancelled() => return Search::default(),
+                search = &mut search => return self.account.left_over(search),
+                () = abandoned.cancelled() => return,
             }
         }
     }
@@ -446,6 +456,7 @@ impl<F: Fulfil> Driver<F> {
         }
         unit.checked = attempt.checked;
         unit.observed = attempt.observed;
+        unit.kept = attempt.kept;
         let (last, end) = match attempt.result {
             Ok(done) => (Ok(done), if holds_back { End::NotReady } else { End::Succeeded }),
             Err(Verdict::Refused(failure)) => (Err(failure), End::Failed),
@@ -497,6 +508,7 @@ impl<F: Fulfil> Driver<F> {
             checked: unit.checked,
             last: unit.last,
             observed: unit.observed,
+            kept: unit.kept,
         });
         if !self.rolls_back {
             self.account.unit_ended(step, target, outcome, unit);

@@ -13,7 +13,7 @@ mod status;
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Deserializer, de::IgnoredAny};
+use serde::{Deserialize, Deserializer};
 
 pub(crate) use self::status::{Confirmation, Details, Status};
 use crate::mask::Unmasked;
@@ -144,8 +144,13 @@ pub(crate) struct Identity {
     pub(crate) uid: String,
     #[serde(default)]
     pub(crate) resource_version: String,
-    #[serde(default)]
-    pub(crate) deletion_timestamp: Option<IgnoredAny>,
+}
+
+impl Metadata {
+    /// Returns the metadata of an object; empty if it has none that can be read.
+    pub(crate) fn of(object: &serde_json::Value) -> Self {
+        Self::deserialize(&object["metadata"]).unwrap_or_default()
+    }
 }
 
 impl<T> List<T> {

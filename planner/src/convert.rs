@@ -13,15 +13,16 @@ use std::time::Duration;
 use prost::Message;
 use switchyard_proto::LONGEST_STEP;
 use switchyard_proto::digest::PlanDigest;
-use switchyard_proto::v1;
+use switchyard_proto::{derived, v1};
 
+use crate::budget::Budget;
 use crate::document::{Doubt, Limits, Node};
 use crate::manifest;
 use crate::plan::{
     self, Object, Operation, Payload, Placement, Plan, Request, Selection, SetAside, Source, Step, Warning,
 };
 use crate::problem::{Problem, quoted, shortened};
-use crate::registry::{Chart, Form, Protocol};
+use crate::registry::{Chart, Form, Layers, Protocol};
 use crate::route::Route;
 
 /// A mistake in a request outside its design.
@@ -52,6 +53,7 @@ pub enum Unfit {
 /// A request in the planner's own types.
 pub struct Intake {
     design: Design,
+    instance: String,
     operation: Operation,
     dry_run: bool,
     clusters: Vec<String>,
@@ -90,6 +92,7 @@ impl Intake {
             with_dependencies,
             with_dependents,
             placements,
+            instance,
         } = request;
         let mut mistakes = Mistakes::default();
         let operation = match v1::Operation::try_from(operation) {
@@ -104,6 +107,13 @@ impl Intake {
         let placements = self::placements(placements, &clusters, &mut mistakes);
         let selection = Selection { only, except, with_dependencies, with_dependents, placements };
         let options = self::options(options.unwrap_or_default(), &mut mistakes);
+        if !instance.is_empty() && !manifest::is_label(&instance) {
+            let name = quoted(&instance);
+            mistakes.add(
+                "instance",
+                format!("{name} is not a valid name: use at most 63 lower-case letters, digits and `-`"),
+            );
+        }
         let registry = registry.map(|registry| self::registry::form(registry, &mut mistakes));
         let design = match design.and_then(|design| design.source) {
             None => {
@@ -122,6 +132,7 @@ impl Intake {
         match design {
             Some(design) if mistakes.0.is_empty() => Ok(Self {
                 design,
+                instance,
                 operation,
                 dry_run,
                 clusters,
@@ -136,7 +147,18 @@ impl Intake {
         }
     }
 
-    /// Returns the request for [`plan::plan`]. Takes the structured design out, so it can be called only once.
+    /// Plans the request. Takes the structured design out, so it can be called only once.
+    ///
+    /// # Errors
+    ///
+    /// As [`plan::plan_within`].
+    pub fn plan(&mut self, registries: Layers<'_>, budget: &Budget) -> Result<Plan, plan::Refusal> {
+        let instance = self.instance.clone();
+        plan::plan_instance(self.request(), &instance, registries, budget)
+    }
+
+    /// Returns the request for [`plan::plan`], which has no instance: use [`plan`](Self::plan) for that. Takes the structured
+    /// design out, so it can be called only once.
     pub fn request(&mut self) -> Request<'_> {
         let source = match &mut self.design {
             Design::Text(text) => Source::Text(text),
@@ -218,6 +240,7 @@ impl Intake {
             warnings,
             traceparent: String::new(),
             partial,
+            instance: self.instance,
         };
         let mut digest = PlanDigest::new(&header);
         let mut largest = (header.encoded_len(), "the header with its clusters, drawings and warnings");
@@ -366,20 +389,15 @@ fn options(mut options: v1::RunOptions, mistakes: &mut Mistakes) -> v1::RunOptio
         Ok(_) => {}
         Err(_) => mistakes.add("options.on_disconnect", format!("unknown value {}", options.on_disconnect)),
     }
-    match v1::Existing::try_from(options.existing) {
-        Ok(v1::Existing::Unspecified) => options.set_existing(v1::Existing::Refuse),
-        Ok(_) => {}
-        Err(_) => mistakes.add("options.existing", format!("unknown value {}", options.existing)),
-    }
-    match v1::Prune::try_from(options.prune) {
-        Ok(v1::Prune::Unspecified) => options.set_prune(v1::Prune::Report),
-        Ok(_) => {}
-        Err(_) => mistakes.add("options.prune", format!("unknown value {}", options.prune)),
-    }
-    match v1::OnFailure::try_from(options.on_failure) {
-        Ok(v1::OnFailure::Unspecified) => options.set_on_failure(v1::OnFailure::Continue),
-        Ok(_) => {}
-        Err(_) => mistakes.add("options.on_failure", format!("unknown value {}", options.on_failure)),
+    derived::fill_defaults(&mut options);
+    for (field, unknown) in [
+        ("options.existing", v1::Existing::try_from(options.existing).err()),
+        ("options.prune", v1::Prune::try_from(options.prune).err()),
+        ("options.on_failure", v1::OnFailure::try_from(options.on_failure).err()),
+    ] {
+        if let Some(prost::UnknownEnumValue(value)) = unknown {
+            mistakes.add(field, format!("unknown value {value}"));
+        }
     }
     options.wait_until_ready |= options.require_ready;
     let fits = |timeout| Duration::try_from(timeout).is_ok_and(|time| !time.is_zero() && time <= LONGEST_STEP);
@@ -451,7 +469,10 @@ fn set_aside(SetAside { id, name, kind }: SetAside) -> v1::SetAside {
     v1::SetAside { component_id: id, name, kind }
 }
 
-fn warning(Warning { place, component, field, code, message, .. }: Warning) -> v1::Warning {
-    let at = place.into_iter().map(problems::position).collect();
-    v1::Warning { component_id: component, field, code: code.as_str().into(), message, at }
+fn warning(warning: Warning) -> v1::Warning {
+    let code = warning.code_in_plan().into();
+    let Warning { place, component, field, message, .. } = warning;
+    let at: Vec<_> = place.into_iter().map(problems::position).collect();
+    let message = at.first().map(|at| derived::with_position(&message, *at)).unwrap_or(message);
+    v1::Warning { component_id: component, field, code, message, at }
 }

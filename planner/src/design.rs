@@ -14,8 +14,6 @@ use std::fmt;
 use std::iter::Enumerate;
 use std::vec;
 
-use uuid::Uuid;
-
 pub use self::fields::{Field, Keys, Location};
 
 use crate::budget::Budget;
@@ -286,12 +284,9 @@ fn not_a_design(root: &Node<'_>) -> Problem {
     Problem::new(Kind::NotADesign, "", root.at, message)
 }
 
-/// UUID namespace of derived ids, which keeps them from colliding with ids of other origin.
-const IDS: Uuid = Uuid::from_u128(0x6f0b_6f3e_7c0d_5a55_9f5e_7a3b_1d0c_42e7);
-
 /// Derives an id from a design and a position in it. The same input always gives the same id.
 pub fn derived_id(design: &str, position: &str) -> String {
-    Uuid::new_v5(&IDS, format!("{design}\n{position}").as_bytes()).to_string()
+    switchyard_proto::derived::id(design, position)
 }
 
 /// Length of the longest component id in bytes. Every step that depends on the component repeats its id. This is also the
@@ -299,6 +294,6 @@ pub fn derived_id(design: &str, position: &str) -> String {
 const MOST_ID: usize = 253;
 
 /// Reports whether an id is missing. Meshery writes the nil UUID for "none".
-fn is_no_id(id: &str) -> bool {
+pub(crate) fn is_no_id(id: &str) -> bool {
     id.is_empty() || id == "00000000-0000-0000-0000-000000000000"
 }

@@ -95,8 +95,9 @@ pub fn declaration<'a>(
     let Component { position, id, kind, api_version, model, model_version, mut configuration, rest, .. } = component;
     let id = id.into_text();
     let metadata = configuration.map_mut("metadata");
-    if let Some(namespace) = namespace {
-        metadata.set("namespace", Node::string(At::START, namespace));
+    match namespace {
+        Some(namespace) => metadata.set("namespace", Node::string(At::START, namespace)),
+        None => _ = metadata.remove("namespace"),
     }
     marks.put(metadata, id.clone());
     let configuration = Node::new(At::START, Value::Map(configuration));

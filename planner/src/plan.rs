@@ -288,8 +288,28 @@ pub fn plan(request: Request<'_>, registries: Layers<'_>) -> Result<Plan, Refusa
 ///
 /// Fails if the design has problems, if an address is invalid, or if the budget is spent, which takes precedence.
 pub fn plan_within(request: Request<'_>, registries: Layers<'_>, budget: &Budget) -> Result<Plan, Refusal> {
+    plan_instance(request, "", registries, budget)
+}
+
+/// Plans an instance of a design; with an empty name, the design itself.
+pub(crate) fn plan_instance(
+    request: Request<'_>,
+    instance: &str,
+    registries: Layers<'_>,
+    budget: &Budget,
+) -> Result<Plan, Refusal> {
     let Request { source, operation, dry_run, clusters, charts, selection, default_namespace, limits } = request;
-    let wishes = Wishes { operation, dry_run, clusters, charts, selection, default_namespace, limits };
+    let mut wishes = Wishes {
+        instance: instance.to_owned(),
+        outer_id: None,
+        operation,
+        dry_run,
+        clusters,
+        charts,
+        selection,
+        default_namespace,
+        limits,
+    };
     match source {
         Source::Tree(node, doubts) => {
             let read = Read { node: Some(node), problems: Vec::new(), doubts, text: None };
@@ -298,10 +318,11 @@ pub fn plan_within(request: Request<'_>, registries: Layers<'_>, budget: &Budget
         Source::Text(source) => {
             let text = Text::new(source);
             let read = Read::of(text, &limits, budget);
-            let Some(inner) = read.node.as_ref().and_then(wrapped) else {
+            let Some((inner, outer_id)) = read.node.as_ref().and_then(wrapped) else {
                 return planned(read, wishes, registries, budget);
             };
             budget.spend(3 * inner.len())?;
+            wishes.outer_id = outer_id;
             drop(read);
             // Lines and columns refer to the design's own text, which is what its author sees.
             planned(Read::of(Text::new(&inner), &limits, budget), wishes, registries, budget)
@@ -325,6 +346,8 @@ impl<'t> Read<'t> {
 }
 
 struct Wishes {
+    instance: String,
+    outer_id: Option<String>,
     operation: Operation,
     dry_run: bool,
     clusters: Vec<String>,
@@ -334,8 +357,9 @@ struct Wishes {
     limits: Limits,
 }
 
-/// Returns the text of a design that Meshery has wrapped in a deploy request, a stored design or an upsert.
-fn wrapped(node: &Node<'_>) -> Option<String> {
+/// Returns the text of a design that Meshery has wrapped in a deploy request, a stored design or an upsert, and the id
+/// that stands beside it.
+fn wrapped(node: &Node<'_>) -> Option<(String, Option<String>)> {
     let map = node.as_map()?;
     if map.get("components").is_some() || map.get("services").is_some() {
         return None;
@@ -346,7 +370,10 @@ fn wrapped(node: &Node<'_>) -> Option<String> {
         &["patternData", "patternFile"],
         &["pattern_data", "pattern_file"],
     ];
-    keys.iter().find_map(|keys| node.get(keys)?.as_str()).filter(|text| !text.is_empty()).map(str::to_owned)
+    let (keys, text) = keys.iter().find_map(|keys| Some((keys, node.get(keys)?.as_str()?)))?;
+    let beside = node.get(&keys[..keys.len() - 1])?;
+    let mut ids = ["id", "pattern_id", "patternId"].into_iter().filter_map(|key| beside.get(&[key])?.as_str());
+    (!text.is_empty()).then(|| (text.to_owned(), ids.find(|id| !design::is_no_id(id)).map(str::to_owned)))
 }
 
 fn planned(read: Read<'_>, wishes: Wishes, registries: Layers<'_>, budget: &Budget) -> Result<Plan, Refusal> {
@@ -374,7 +401,13 @@ fn planned(read: Read<'_>, wishes: Wishes, registries: Layers<'_>, budget: &Budg
             problems.push(Problem::new(Kind::LimitExceeded, field, At::START, message));
         }
     }
-    let marks = marks(&id, &name, &version, &mut warnings);
+    let outer_id = wishes.outer_id.as_deref().filter(|_| id.is_empty());
+    let mut marks = marks(outer_id.unwrap_or(&id), &name, &version, &mut warnings);
+    if outer_id.is_some() {
+        let message = format!("the design has no id; it takes {}, the id of the response around it", marks.design);
+        warnings.add(|| Warning::of_design(INNER_ID, Code::ValueSuspicious, message));
+    }
+    marks.design = switchyard_proto::derived::instance_id(&marks.design, &wishes.instance);
     if let Some(design::Ignored { field, count }) = ignored {
         let message = format!(
             "the design has components under both `components` and `services`; the {count} under `{field}` are ignored"
@@ -451,7 +484,17 @@ fn marks(id: &str, name: &str, version: &str, warnings: &mut Warnings) -> Marks 
 /// have a few hundred bytes.
 const MOST_TEXT: usize = 1_024;
 
+/// Field of the warning that the design takes the id of the response around it.
+const INNER_ID: &str = "patternFile.id";
+/// Code of that warning in a plan. It is no variant of [`Code`], because callers may match that exhaustively.
+pub(crate) const OUTER_ID: &str = "OUTER_ID";
+
 impl Warning {
+    /// Returns the code as it appears in plans.
+    pub(crate) fn code_in_plan(&self) -> &'static str {
+        if self.field == INNER_ID && self.at == At::START { OUTER_ID } else { self.code.as_str() }
+    }
+
     fn of_design(field: &str, code: Code, message: String) -> Self {
         Self { at: At::START, place: None, component: String::new(), field: field.into(), code, message }
     }

@@ -57,7 +57,9 @@ impl Planner {
     fn capabilities(&self, max_message_bytes: usize) -> v1::PlannerServiceGetCapabilitiesResponse {
         v1::PlannerServiceGetCapabilitiesResponse {
             version: env!("CARGO_PKG_VERSION").into(),
-            features: ["encoded", "problems_as_parts", "existing", "only", "placements"].map(String::from).into(),
+            features: ["encoded", "problems_as_parts", "existing", "only", "placements", "instance", "allow_prune_all"]
+                .map(String::from)
+                .into(),
             max_message_bytes: max_message_bytes as u64,
             max_clusters: convert::MOST_CLUSTERS as u32,
             max_planning_time: self.bounds.time.try_into().ok(),
@@ -156,7 +158,8 @@ fn plan(
     let form = intake.registry.take();
     let from_request = form.map(|form| Registry::from_form(form, Some(own))).transpose().map_err(refuse::registry)?;
     let layers = Layers { request: from_request.as_ref(), own };
-    let planned = plan::plan_within(intake.request(), layers, budget)
+    let planned = intake
+        .plan(layers, budget)
         .map_err(|why| Refused { status: refuse::refusal(&why, budget).into_status(), why: Some(why) })?;
     tracing::info!(
         design.id = planned.design_id,

@@ -4,6 +4,7 @@
 
 #[cfg(test)]
 mod comments;
+pub mod derived;
 pub mod digest;
 mod kept;
 mod redact;

@@ -145,6 +145,13 @@ pub(crate) fn gone_meanwhile(conflict: Failure) -> Verdict {
     Verdict::Again { failure: conflict, after: Some(Duration::ZERO), patience: ODD, lost: false }
 }
 
+/// Returns the verdict on a conditional write to an object that somebody else has written since it was read.
+pub(crate) fn changed_meanwhile(subject: &Subject<'_>) -> Verdict {
+    let text = format!("{} keeps changing between the read and the write; run again", name(subject));
+    let failure = Failure { retryable: true, ..Failure::new(Reason::Conflict, text) };
+    Verdict::Again { failure, after: Some(Duration::ZERO), patience: CONTROLLER, lost: false }
+}
+
 /// Returns the verdict on an object of another design (L1). `differs` has the fields that differ from the manifest, if
 /// that was checked.
 pub(crate) fn owned_by_design(subject: &Subject<'_>, design: &str, differs: &[&str], conflict: Failure) -> Verdict {

@@ -13,6 +13,7 @@ macro_rules! reasons {
     ($($reason:ident $name:literal $retryable:ident;)*) => {
         /// Reason of a failure. The closed list of `Failure.reason` in the contract.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[cfg_attr(not(test), expect(dead_code, reason = "the contract keeps reasons that only older executors give"))]
         pub(crate) enum Reason {
             $($reason,)*
         }
@@ -88,6 +89,7 @@ reasons! {
     ChartFailed "CHART_FAILED" FINAL;
     NotReady "NOT_READY" RETRYABLE;
     NotAsAsked "NOT_AS_ASKED" FINAL;
+    StillNeeded "STILL_NEEDED" RETRYABLE;
 }
 
 impl Reason {

@@ -16,11 +16,11 @@ use super::{
     discovery::Resource,
     listing,
     object::{self, Found},
-    ownership::without_marks,
     warnings,
 };
 use crate::{
     answers::classify::{self, Subject, Verdict},
+    ownership::{is_of_a_design, without_marks},
     present::diff::{self, FieldDiff},
     wire::{
         List, Metadata,
@@ -55,8 +55,8 @@ pub(crate) struct Applied {
     pub(crate) resource_version: String,
     /// Whether others have written it so recently that the response does not show who changed it.
     pub(crate) unsure: bool,
-    /// Whether it was changed and another manager has written it at any time.
-    pub(crate) has_others: bool,
+    /// Whether another field manager of Switchyard has fields in it.
+    pub(crate) has_other_designs: bool,
     /// Names of the fields that only client-side kubectl owns, if there are any.
     pub(crate) of_kubectl: Option<Box<str>>,
     /// The whole object as JSON, as returned by the write; empty if there was none.
@@ -113,7 +113,7 @@ pub(crate) async fn apply(cluster: &Cluster, what: &Patch<'_>, deadline: Instant
         .map(|applied| Applied { body: reply.body.clone(), of_kubectl: left, ..applied });
     let result = match result {
         Ok(applied) if applied.unsure && Box::pin(was_the_same(cluster, what, &applied, deadline)).await => {
-            Ok(Applied { change: Change::Unchanged, has_others: false, ..applied })
+            Ok(Applied { change: Change::Unchanged, ..applied })
         }
         result => result,
     };
@@ -330,15 +330,16 @@ fn proof(cluster: &Cluster, what: &Patch<'_>, object: Object<'_>, answered: &Ans
             false => Change::Unchanged,
         }
     };
-    let is_of_others = |entry: &ManagedFields| entry.manager != what.manager && entry.subresource.is_empty();
-    let has_others = change == Change::Configured && metadata.managed_fields.iter().any(is_of_others);
+    let is_own = |entry: &ManagedFields| entry.manager == what.manager && entry.operation == "Apply";
+    let has_other_designs =
+        metadata.managed_fields.iter().any(|entry| !is_own(entry) && is_of_a_design(&entry.manager));
     Ok(Applied {
+        has_other_designs,
         change,
         namespace: metadata.namespace,
         uid: metadata.uid,
         resource_version: metadata.resource_version,
         unsure: unsure && change == Change::Configured,
-        has_others,
         of_kubectl: None,
         body: Bytes::new(),
     })
@@ -413,8 +414,14 @@ async fn revision_before<T: serde::de::DeserializeOwned>(
     path.push_str("?fieldSelector=metadata.name%3D");
     path.extend(utf8_percent_encode(subject.name, NON_ALPHANUMERIC));
     path.push_str(&format!("&resourceVersion={revision}&resourceVersionMatch=Exact"));
-    let request = Request::get(path).header(header::ACCEPT, accept).body(Body::empty()).ok()?;
-    let reply = cluster.send(request, &object::target("LIST", subject, resource, 1), deadline).await.ok()?;
+    let mut tries = 0;
+    let reply = loop {
+        let request = Request::get(&path).header(header::ACCEPT, accept).body(Body::empty()).ok()?;
+        let reply = cluster.send(request, &object::target("LIST", subject, resource, 1), deadline).await.ok()?;
+        if !reply.wait_if_throttled(&mut tries, deadline).await {
+            break reply;
+        }
+    };
     if reply.status != StatusCode::OK {
         return None;
     }

@@ -16,14 +16,14 @@ use self::weigh::{Holder, Item, Standing};
 use super::{
     Cluster,
     discovery::Resource,
-    listing::{self, Kind},
+    listing::{self, Kind, Listed, Unlisted},
     object::{self, Found},
-    ownership::{Owner, owner},
 };
 use crate::{
     answers::classify::Subject,
+    deletion::{Content, Contents, Live},
     wire::{
-        Metadata, OwnerReference,
+        OwnerReference,
         definition::{Definition, Spec},
     },
 };
@@ -41,31 +41,12 @@ const FAILED_LOOKS: u32 = 4;
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
-/// The objects that belong to the caller.
-#[derive(Clone, Copy, Debug)]
+/// Says which objects may be deleted with their Namespace or CRD.
+#[derive(Clone, Copy)]
 pub(crate) struct Own<'a> {
-    /// ID of the design whose mark they carry.
-    pub(crate) design_id: &'a str,
-    /// Helm release of the caller, if it has one.
-    pub(crate) release: Option<Release<'a>>,
-}
-
-/// A Helm release, as named in the annotations of its objects.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Release<'a> {
-    pub(crate) name: &'a str,
-    pub(crate) namespace: &'a str,
-}
-
-impl Own<'_> {
-    fn includes(&self, metadata: &Metadata) -> bool {
-        let noted = |key: &str| metadata.annotations.get(key).map(String::as_str);
-        let of_release = self.release.is_some_and(|release| {
-            noted("meta.helm.sh/release-name") == Some(release.name)
-                && noted("meta.helm.sh/release-namespace") == Some(release.namespace)
-        });
-        of_release || owner(metadata, self.design_id) == Owner::Ours
-    }
+    pub(crate) judge: &'a (dyn Fn(Live<'_>) -> Content + Sync),
+    /// Whether foreign objects may. Then it does not matter if the credentials or the cluster do not let some be listed.
+    pub(crate) deletes_foreign: bool,
 }
 
 /// Objects that do not belong to the caller.
@@ -78,6 +59,17 @@ pub(crate) struct Foreign {
     more: bool,
     /// Whether the owners of all these objects are gone, so that the garbage collector is about to remove them.
     orphaned: bool,
+    /// The objects that count and are not foreign.
+    others: Vec<(Content, String)>,
+}
+
+impl Own<'_> {
+    fn tolerate(&self, listed: Result<Listed<Item>, Unlisted>) -> Result<Listed<Item>, String> {
+        match listed {
+            Err(Unlisted::Forbidden(_)) if self.deletes_foreign => Ok(Listed { items: Vec::new(), more: false }),
+            listed => Ok(listed?),
+        }
+    }
 }
 
 impl Foreign {
@@ -88,7 +80,38 @@ impl Foreign {
         }
     }
 
+    fn note(&mut self, item: &Item) {
+        match item.standing {
+            Standing::Foreign => self.add(item.label.clone()),
+            Standing::Other(content) => self.others.push((content, item.label.clone())),
+            Standing::NoLoss | Standing::Held(_) => {}
+        }
+    }
+
+    /// Names the first objects with this meaning; `None` if there are none.
+    pub(crate) fn named(&self, content: Content) -> Option<String> {
+        let all: Vec<_> =
+            self.others.iter().filter(|(its, _)| *its == content).map(|(_, name)| name.as_str()).collect();
+        let more = if all.len() > NAMED { format!(" and {} more", all.len() - NAMED) } else { String::new() };
+        (!all.is_empty()).then(|| all[..all.len().min(NAMED)].join(", ") + &more)
+    }
+
+    /// Returns what stands against the deletion.
+    pub(crate) fn contents(&self) -> Contents {
+        let (count, names) = (self.count_text(), self.names.join(", "));
+        let foreign = format!(
+            "{count} outside the design, which would go with it: {names}; remove them, or undeploy the whole design and set \
+             delete_foreign"
+        );
+        Contents {
+            kept: self.named(Content::Kept).map(|names| format!("objects that are kept: {names}")),
+            foreign: (self.count > 0).then_some(foreign),
+            remaining: self.named(Content::Remaining).map(|names| format!("objects that were not removed: {names}")),
+        }
+    }
+
     fn merge(&mut self, other: Self) {
+        self.others.extend(other.others);
         if other.count == 0 {
             return;
         }
@@ -190,10 +213,14 @@ async fn look_into_namespace(
     everywhere: &Everywhere,
     deadline: Instant,
 ) -> Result<Foreign, String> {
-    let kinds = listing::namespaced_kinds(cluster, deadline).await?;
+    let (mut kinds, unknown) = listing::all_kinds(cluster, deadline).await;
+    if let Some(why) = unknown.into_iter().next().filter(|_| !own.deletes_foreign || kinds.is_empty()) {
+        return Err(why);
+    }
+    kinds.retain(|kind| kind.resource.namespaced);
     let lists = stream::iter(kinds.clone()).map(|kind| async move {
         let judge = |metadata| weigh::in_namespace(&kind, metadata, own, everywhere);
-        listing::list(cluster, &kind, namespace, deadline, judge, weigh::some_is_foreign).await
+        own.tolerate(listing::list(cluster, &kind, namespace, deadline, judge, weigh::some_is_foreign).await)
     });
     let lists: Vec<_> = lists.buffered(AT_ONCE).try_collect().await?;
     Ok(weigh::namespace(&kinds, lists))
@@ -238,14 +265,17 @@ async fn of_definition(cluster: &Cluster, name: &str, own: &Own<'_>, deadline: I
         return Ok(Foreign::default());
     }
     let Some(kind) = definition.kind() else {
+        if own.deletes_foreign {
+            return Ok(Foreign::default());
+        }
         return Err(format!("definition {name} serves no version, so its objects cannot be listed"));
     };
     let judge = |metadata| weigh::of_kind(&kind, metadata, own);
-    let listed = listing::list(cluster, &kind, "", deadline, judge, weigh::some_is_foreign).await?;
+    let listed = own.tolerate(listing::list(cluster, &kind, "", deadline, judge, weigh::some_is_foreign).await)?;
     let mut foreign = Foreign { more: listed.more, ..Foreign::default() };
     let (held, free): (Vec<_>, Vec<_>) =
         listed.items.into_iter().partition(|item| matches!(item.standing, Standing::Held(_)));
-    free.into_iter().filter(|item| item.standing == Standing::Foreign).for_each(|item| foreign.add(item.label));
+    free.iter().for_each(|item| foreign.note(item));
     foreign.orphaned = foreign.count == 0 && !held.is_empty() && all_orphaned(cluster, &held, deadline).await;
     held.into_iter().for_each(|item| foreign.add(item.label));
     Ok(foreign)

@@ -10,13 +10,13 @@ use super::{
     Cluster,
     discovery::Resource,
     listing::{self, Ask, Kind, METADATA_LIST, Piece, Unlisted},
-    object::DESIGN_LABEL,
 };
 use crate::wire::List;
 
 /// Objects to list.
 pub(crate) struct Wanted<'a> {
-    pub(crate) design_id: &'a str,
+    /// Key and value of the label that they have.
+    pub(crate) label: (&'a str, &'a str),
     pub(crate) api_version: &'a str,
     pub(crate) kind: &'a str,
     pub(crate) resource: Resource,
@@ -38,17 +38,17 @@ pub(crate) struct Listed<T> {
 ///
 /// # Errors
 ///
-/// Returns a message if the list is incomplete or a page does not fit into `room`.
+/// Fails if the list is incomplete or a page does not fit into `room`.
 pub(crate) async fn objects<T>(
     cluster: &Cluster,
     wanted: &Wanted<'_>,
     room: &Budget,
     deadline: Instant,
     mut keep: impl FnMut(&str) -> Option<T>,
-) -> Result<Listed<T>, String> {
-    let Wanted { design_id, api_version, kind, resource, namespaces, metadata_only } = wanted;
+) -> Result<Listed<T>, Unlisted> {
+    let Wanted { label, api_version, kind, resource, namespaces, metadata_only } = wanted;
     let kind = Kind { api_version: (*api_version).into(), kind: (*kind).into(), resource: resource.clone() };
-    let label = Some((DESIGN_LABEL, *design_id));
+    let label = Some(*label);
     let accept = if *metadata_only { METADATA_LIST } else { "application/json" };
     let mut list = async |namespace: &str| {
         let ask = Ask { accept, label, whole: true };

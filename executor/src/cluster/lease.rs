@@ -21,8 +21,8 @@ use serde_json::{Value, json};
 use switchyard_proto::v1;
 use tokio::time::{Duration, Instant, sleep};
 
-use self::record::{KINDS, LAST_RUN, RUN_BEFORE};
-pub(crate) use self::record::{Kinds, LastRun};
+pub(crate) use self::record::{Inventory, Kinds, LastRun};
+use self::record::{KINDS, KINDS_COMPLETE, LAST_RUN, RUN_BEFORE};
 use super::{Cluster, Reply, discovery::Resource, object};
 use crate::{
     answers::classify::Subject,
@@ -123,7 +123,7 @@ pub(crate) struct Taken {
     uid: String,
     resource_version: String,
     /// Kinds that the design had in the cluster before.
-    pub(crate) kinds: Kinds,
+    pub(crate) inventory: Inventory,
     /// The previous run, if there was one.
     pub(crate) before: Option<Box<LastRun>>,
 }
@@ -217,16 +217,30 @@ impl Claim {
     /// Adds the kinds of this run to the Lease, before the first object of a new kind is created (L2).
     pub(crate) async fn note_kinds(&self, cluster: &Cluster, taken: &Taken, deadline: Instant) -> Result<(), Error> {
         let Some(Record { kinds, .. }) = &self.record else { return Ok(()) };
-        if taken.kinds.holds(kinds) {
+        if taken.inventory.kinds.holds(kinds) {
             return Ok(());
         }
-        let reply = self.patch(cluster, &[self.is_ours(), set(KINDS, &taken.kinds.and(kinds))], deadline).await?;
+        let reply =
+            self.patch(cluster, &[self.is_ours(), set(KINDS, &taken.inventory.kinds.and(kinds))], deadline).await?;
+        if reply.status == StatusCode::OK { Ok(()) } else { Err(refusal(&reply)) }
+    }
+
+    /// Records the result of a search of all kinds.
+    pub(crate) async fn note_inventory(
+        &self,
+        cluster: &Cluster,
+        inventory: &Inventory,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let mut changes = vec![self.is_ours(), set(KINDS, &inventory.kinds)];
+        changes.extend(inventory.is_complete.map(|it| set(KINDS_COMPLETE, &it)));
+        let reply = self.patch(cluster, &changes, deadline).await?;
         if reply.status == StatusCode::OK { Ok(()) } else { Err(refusal(&reply)) }
     }
 
     /// Returns the kinds that the Lease records, without acquiring it; `None` if there is no Lease.
-    pub(crate) async fn kinds(&self, cluster: &Cluster, deadline: Instant) -> Result<Option<Kinds>, Error> {
-        Ok(self.holder_now(cluster, deadline).await?.map(|(lease, _)| Taken::from(lease).kinds))
+    pub(crate) async fn kinds(&self, cluster: &Cluster, deadline: Instant) -> Result<Option<Inventory>, Error> {
+        Ok(self.holder_now(cluster, deadline).await?.map(|(lease, _)| Taken::from(lease).inventory))
     }
 
     /// Renews the Lease.
@@ -433,7 +447,8 @@ impl From<Lease> for Taken {
         let Metadata { uid, resource_version, annotations, .. } = lease.metadata;
         let kinds = annotations.get(KINDS).map(|kinds| Kinds::parse(kinds)).unwrap_or_default();
         let before = annotations.get(RUN_BEFORE).and_then(|run| LastRun::parse(run)).map(Box::new);
-        Self { uid, resource_version, kinds, before }
+        let is_complete = annotations.get(KINDS_COMPLETE).map(|text| text == "true");
+        Self { uid, resource_version, inventory: Inventory { kinds, is_complete }, before }
     }
 }
 

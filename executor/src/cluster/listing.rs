@@ -31,10 +31,10 @@ const MEASUREMENTS: [&str; 3] = ["metrics.k8s.io", "custom.metrics.k8s.io", "ext
 
 /// A kind, with the version in which it is listed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Kind {
-    pub(super) api_version: String,
-    pub(super) kind: String,
-    pub(super) resource: Resource,
+pub(crate) struct Kind {
+    pub(crate) api_version: String,
+    pub(crate) kind: String,
+    pub(crate) resource: Resource,
 }
 
 impl Kind {
@@ -71,7 +71,7 @@ pub(super) enum Piece<'a> {
 
 /// Reason why a list is incomplete.
 #[derive(Debug)]
-pub(super) enum Unlisted {
+pub(crate) enum Unlisted {
     /// The credentials may not list the kind there.
     Forbidden(String),
     Failed(String),
@@ -98,7 +98,7 @@ pub(super) async fn list<T>(
     deadline: Instant,
     mut keep: impl FnMut(Metadata) -> T,
     enough: impl Fn(&[T]) -> bool,
-) -> Result<Listed<T>, String> {
+) -> Result<Listed<T>, Unlisted> {
     let mut listed = Listed { items: Vec::new(), more: false };
     let ask = Ask { accept: METADATA_LIST, label: None, whole: false };
     pages(cluster, kind, namespace, ask, deadline, |piece| {
@@ -156,6 +156,7 @@ pub(super) async fn pages(
     let mut requested = FuturesOrdered::new();
     let (_, mut next) = oneshot::channel();
     let (mut token, mut due, mut restarts) = (String::new(), Some(String::new()), 0);
+    let mut throttled = 0;
     loop {
         if let Some(token) = due.take() {
             let (page, after) = request(&token);
@@ -170,7 +171,10 @@ pub(super) async fn pages(
                 continue;
             }
         };
-        let following = if reply.status == StatusCode::GONE && !token.is_empty() && restarts < RESTARTS {
+        let following = if reply.wait_if_throttled(&mut throttled, deadline).await {
+            requested.clear();
+            token
+        } else if reply.status == StatusCode::GONE && !token.is_empty() && restarts < RESTARTS {
             restarts += 1;
             requested.clear();
             take(Piece::Restart)?;
@@ -230,22 +234,18 @@ pub(super) fn page<'a, T: Deserialize<'a>>(kind: &Kind, reply: &'a Reply) -> Res
     })
 }
 
-/// Returns all kinds whose objects are deleted with their namespace: those that can be listed and deleted, like Kubernetes' own
-/// deletion of namespaces. Each kind has the first version of its group that serves it.
-///
-/// # Errors
-///
-/// Returns a message if discovery fails, or if the server of a group does not answer, so that its objects are unknown.
-pub(super) async fn namespaced_kinds(cluster: &Cluster, deadline: Instant) -> Result<Vec<Kind>, String> {
-    let mut found = Vec::new();
+/// Returns all kinds that can be listed and deleted, each in the first version of its group that serves it, and a message for each
+/// part of the API whose kinds are unknown.
+pub(crate) async fn all_kinds(cluster: &Cluster, deadline: Instant) -> (Vec<Kind>, Vec<String>) {
+    let (mut found, mut unknown) = (Vec::new(), Vec::new());
     for path in [aggregated::CORE, aggregated::NAMED] {
-        for group in aggregated::read(cluster, path, deadline).await? {
-            if !MEASUREMENTS.contains(&group.name()) {
-                found.extend(contents_of(group)?);
-            }
+        let groups =
+            aggregated::read(cluster, path, deadline).await.map_err(|why| unknown.push(why)).unwrap_or_default();
+        for group in groups.into_iter().filter(|group| !MEASUREMENTS.contains(&group.name())) {
+            found.extend(contents_of(group).map_err(|why| unknown.push(why)).unwrap_or_default());
         }
     }
-    Ok(found)
+    (found, unknown)
 }
 
 fn contents_of(group: aggregated::Group) -> Result<Vec<Kind>, String> {
@@ -257,7 +257,7 @@ fn contents_of(group: aggregated::Group) -> Result<Vec<Kind>, String> {
         }
         for aggregated::Kind { kind, resource, can_be_listed, can_be_deleted } in version.kinds {
             let is_known = found.iter().any(|known| known.resource.plural == resource.plural);
-            if resource.namespaced && can_be_listed && can_be_deleted && !is_known {
+            if can_be_listed && can_be_deleted && !is_known {
                 found.push(Kind { api_version: api_version.clone(), kind, resource });
             }
         }
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_namespace_deletion_would_delete_is_not_looked_at() {
+    fn kinds_that_cannot_be_listed_and_deleted_are_left_out() {
         let group = group(&json!([{"version": "v1", "resources": [
             served("views", "Namespaced", &["get", "list"]),
             served("commands", "Namespaced", &["create"]),
@@ -304,7 +304,7 @@ mod tests {
             served("things", "Namespaced", ALL),
         ]}]));
         let found: Vec<_> = contents_of(group).unwrap().into_iter().map(|kind| kind.resource.plural).collect();
-        assert_eq!(found, ["things"]);
+        assert_eq!(found, ["wide", "things"]);
     }
 
     #[test]

@@ -13,12 +13,12 @@ pub(crate) mod discovery;
 pub(crate) mod fence;
 pub(crate) mod holdings;
 pub(crate) mod lease;
-mod listing;
+pub(crate) mod listing;
 pub(crate) mod look;
 pub(crate) mod look_back;
+pub(crate) mod metadata;
 pub(crate) mod object;
 mod obstacle;
-pub(crate) mod ownership;
 mod plugin;
 pub(crate) mod readiness;
 pub(crate) mod remove;
@@ -150,6 +150,18 @@ pub(crate) struct Reply {
 }
 
 impl Reply {
+    /// Waits for as long as a 429 asks, and reports whether to send the request again: three times at most, and only if there is time.
+    async fn wait_if_throttled(&self, tries: &mut u32, deadline: Instant) -> bool {
+        let pause = retry_after(&self.headers).unwrap_or(Duration::from_secs(1));
+        let has_time = pause < deadline.saturating_duration_since(Instant::now());
+        let is_repeated = self.status == StatusCode::TOO_MANY_REQUESTS && *tries < 3 && has_time;
+        if is_repeated {
+            *tries += 1;
+            tokio::time::sleep(pause).await;
+        }
+        is_repeated
+    }
+
     /// Returns the parts of the response that are used to classify it.
     fn answer(&self) -> Answer<'_> {
         Answer {

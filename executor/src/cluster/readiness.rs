@@ -155,6 +155,11 @@ async fn is_bound_later(cluster: &Cluster, what: &Awaited<'_>, deadline: Instant
     }
 }
 
+/// Reports whether an object says that it will not become ready.
+pub(crate) fn has_stalled(object: &Value) -> bool {
+    matches!(judge_as_written(object, Some(object)), State::Stalled(_))
+}
+
 /// Judges an object that was written. A status from before the write does not count (case 273).
 fn judge_as_written(object: &Value, written: Option<&Value>) -> State {
     match judge(object) {

@@ -1,6 +1,6 @@
 //! Removes one object from one cluster and waits for proof that it is gone (D18, D19).
 //!
-//! The marks are checked first, in a list or with a read. The DELETE is conditional on the UID and the resource version of the
+//! The object is judged first, as a list or a read shows it. The DELETE is conditional on the UID and the resource version of the
 //! object that was checked, so nothing else is deleted. Most answers to a DELETE prove that the object is gone. Otherwise the end
 //! of the deletion is watched, and the wait ends only when the API server itself reports that the object does not exist, or returns
 //! one with another UID. Finalizers are never changed.
@@ -19,8 +19,8 @@ use super::{
     Change, Cluster, Storing,
     contents::{self, Everywhere, Foreign, Own},
     discovery::{Absence, Resource},
+    metadata::Records,
     object::{self, Found, METADATA_ONLY},
-    ownership::{Owner, owner},
     warnings,
 };
 use crate::{
@@ -29,12 +29,10 @@ use crate::{
         failure::{Failure, Reason},
     },
     core::kind,
+    deletion::{Content, Decision, Judge, Kept, Live, Permit},
     mask::Secrets,
-    wire::{Bare, Object},
+    wire::{Bare, Metadata, Object},
 };
-
-/// Namespaces that every cluster needs and that are never deleted (D19).
-const PROTECTED: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];
 
 /// Pauses between reads of an object that is being deleted, if its deletion is not watched.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
@@ -42,23 +40,15 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// Time between reads if it is watched. They find what a watch misses that is silently interrupted.
 const BETWEEN_CHECKS: Duration = Duration::from_secs(10);
 /// Number of times that an object is checked and deleted again, if it keeps changing in between.
-const TRIES: u32 = 3;
+const TRIES: u32 = 5;
 
 /// An object to remove.
 pub(crate) struct Removal<'a> {
     pub(crate) subject: Subject<'a>,
     pub(crate) resource: &'a Resource,
-    /// The design whose mark the object must carry.
-    pub(crate) design_id: &'a str,
-    /// Leaves an object of another design in place and reports success (L1). Definitions and namespaces are always treated so.
-    pub(crate) leaves_shared: bool,
+    pub(crate) judge: Judge<'a>,
     /// The object in the design, as JSON. Its secrets are redacted.
     pub(crate) manifest: &'a [u8],
-    /// Removes definitions and namespaces even if they hold objects outside the design.
-    pub(crate) delete_foreign: bool,
-    /// Whether other components of the design stay. A definition or namespace that holds anything is then kept, also with
-    /// `delete_foreign`.
-    pub(crate) keeps_others: bool,
     /// Objects that controllers create in every namespace. They do not keep a namespace from being deleted.
     pub(crate) everywhere: &'a Everywhere,
     /// Number of the attempt, from 1.
@@ -71,13 +61,6 @@ pub(crate) struct Removal<'a> {
     pub(crate) stop: &'a CancellationToken,
 }
 
-/// An object that a list has shown with the design's mark, and that was not being deleted.
-#[derive(Clone, Copy)]
-pub(crate) struct Listed<'a> {
-    pub(crate) uid: &'a str,
-    pub(crate) resource_version: &'a str,
-}
-
 /// Result of a removal.
 pub(crate) struct Outcome {
     pub(crate) result: Result<Removed, Verdict>,
@@ -86,20 +69,26 @@ pub(crate) struct Outcome {
     pub(crate) sent: u32,
 }
 
-/// A successful removal or, in a dry run, one that would succeed.
+/// An object that is gone or kept or, in a dry run, that would be.
 pub(crate) struct Removed {
     pub(crate) change: Change,
     /// UID of the object; empty if there was none.
     pub(crate) uid: String,
     /// Whether the answer to the DELETE is the proof.
     pub(crate) by_answer: bool,
-    /// Design that the object belongs to, if it was left in place for that reason.
-    pub(crate) shared_with: Option<Box<str>>,
+    /// Why it stays, if it does.
+    pub(crate) kept: Option<Kept>,
 }
 
 impl Removed {
     fn new(change: Change, uid: impl Into<String>) -> Self {
-        Self { change, uid: uid.into(), by_answer: false, shared_with: None }
+        Self { change, uid: uid.into(), by_answer: false, kept: None }
+    }
+}
+
+impl Removal<'_> {
+    fn live<'a>(&'a self, metadata: &'a Metadata) -> Live<'a> {
+        Live { api_version: self.subject.api_version, kind: self.subject.kind, plural: &self.resource.plural, metadata }
     }
 }
 
@@ -108,21 +97,33 @@ impl Removed {
 pub(crate) async fn remove(
     cluster: &Cluster,
     what: &Removal<'_>,
-    listed: Option<Listed<'_>>,
+    listed: Option<&Metadata>,
     answer_deadline: Instant,
     deadline: Instant,
     accepted: impl FnOnce(),
 ) -> Outcome {
     let mut log = Log::default();
     let result = attempt(cluster, what, listed, answer_deadline, deadline, accepted, &mut log).await;
-    Outcome { result, warnings: log.warnings, sent: log.sent }
+    log.outcome(what, result)
 }
 
 /// Removes the object in a dry run (S22).
 pub(crate) async fn rehearse(cluster: &Cluster, what: &Removal<'_>, deadline: Instant) -> Outcome {
     let mut log = Log::default();
     let result = rehearsed(cluster, what, deadline, &mut log).await;
-    Outcome { result, warnings: log.warnings, sent: log.sent }
+    log.outcome(what, result)
+}
+
+/// Does everything but the DELETE, for an object that an adapter removes. The inner error is the result if there is nothing for
+/// the adapter to do.
+pub(crate) async fn examine(
+    cluster: &Cluster,
+    what: &Removal<'_>,
+    deadline: Instant,
+) -> Result<Result<Metadata, Removed>, Verdict> {
+    let mut log = Log::default();
+    let permit = permit(cluster, what, None, Storing::Yes, deadline, &mut log).await?;
+    Ok(permit.map(|_| log.judged))
 }
 
 async fn rehearsed(
@@ -131,63 +132,66 @@ async fn rehearsed(
     deadline: Instant,
     log: &mut Log,
 ) -> Result<Removed, Verdict> {
-    let metadata = match found(cluster, what, deadline).await? {
-        Ok(object) => object.metadata,
+    let permit = match permit(cluster, what, None, Storing::No, deadline, log).await? {
+        Ok(permit) => permit,
         Err(settled) => return Ok(settled),
     };
-    let removed = Removed::new(Change::Removed, metadata.uid.clone());
-    match delete(cluster, what, (metadata.uid.as_str(), None), Storing::No, deadline, log).await? {
-        Some(Deleted::Recreated(other)) => log.warnings.push(recreated(&other)),
-        _ if metadata.finalizers.is_empty() => {}
-        _ => log.warnings.push(format!("it has finalizers: {}", metadata.finalizers.join(", "))),
+    let finalizers = log.judged.finalizers.join(", ");
+    if let Some(since) = &log.judged.deletion_timestamp {
+        let waits = if finalizers.is_empty() { "" } else { " and waits for its finalizers " };
+        let text = format!("{} has been terminating since {since}{waits}{finalizers}", classify::name(&what.subject));
+        return Err(Verdict::Refused(Failure::new(Reason::FinalizersPending, text)));
     }
-    Ok(removed)
+    match delete(cluster, what, &permit, Storing::No, deadline, log).await? {
+        Some(Deleted::Recreated(other)) => log.warnings.push(recreated(&other)),
+        _ if finalizers.is_empty() => {}
+        _ => log.warnings.push(format!("it has finalizers: {finalizers}")),
+    }
+    Ok(Removed::new(Change::Removed, &log.judged.uid))
 }
 
 #[derive(Default)]
 struct Log {
     warnings: Vec<String>,
     sent: u32,
+    /// The object as it was last judged.
+    judged: Metadata,
+    /// Names of the left-overs that go with it.
+    left_overs: Option<String>,
+}
+
+impl Log {
+    fn outcome(mut self, what: &Removal<'_>, result: Result<Removed, Verdict>) -> Outcome {
+        if result.as_ref().is_ok_and(|it| it.change == Change::Removed) && !self.judged.uid.is_empty() {
+            what.judge.removed(what.live(&self.judged));
+            self.warnings.extend(self.left_overs.map(|names| format!("left-overs of the design go with it: {names}")));
+        }
+        Outcome { result, warnings: self.warnings, sent: self.sent }
+    }
 }
 
 async fn attempt(
     cluster: &Cluster,
     what: &Removal<'_>,
-    listed: Option<Listed<'_>>,
+    mut listed: Option<&Metadata>,
     answer_deadline: Instant,
     deadline: Instant,
     accepted: impl FnOnce(),
     log: &mut Log,
 ) -> Result<Removed, Verdict> {
     let subject = &what.subject;
-    // The contents of definitions and namespaces are checked before their deletion, and the object with them.
-    let listed = listed.filter(|_| !holds_others(subject));
-    let mut seen = listed.map(|it| (it.uid.to_owned(), Some(it.resource_version.to_owned())));
-    let mut tries = 0;
-    let (uid, deleted) = loop {
-        let (uid, version) = match seen.take() {
-            Some(listed) => listed,
-            None => match found(cluster, what, answer_deadline).await? {
-                Ok(Object { metadata, .. }) => {
-                    let is_new = metadata.deletion_timestamp.is_none();
-                    (metadata.uid, is_new.then_some(metadata.resource_version))
-                }
-                Err(settled) => return Ok(settled),
-            },
+    let deleted = loop {
+        let permit = match permit(cluster, what, listed.take(), Storing::Yes, answer_deadline, log).await? {
+            Ok(permit) => permit,
+            Err(settled) => return Ok(settled),
         };
-        let first = what.first_seen.get_or_init(|| uid.clone()).as_str();
-        if uid != first {
-            log.warnings.push(recreated(&uid));
-            return Ok(Removed::new(Change::Removed, first));
-        }
-        // The last try deletes the object whatever its version, in case it changes all the time.
-        tries += 1;
-        let version = version.as_deref().filter(|_| tries < TRIES);
-        if let Some(deleted) = delete(cluster, what, (first, version), Storing::Yes, answer_deadline, log).await? {
-            break (first, deleted);
+        match delete(cluster, what, &permit, Storing::Yes, answer_deadline, log).await? {
+            Some(deleted) => break deleted,
+            None if log.sent < TRIES => {}
+            None => return Err(classify::changed_meanwhile(subject)),
         }
     };
-    let removed = Removed::new(Change::Removed, uid);
+    let removed = Removed::new(Change::Removed, &log.judged.uid);
     let version = match deleted {
         Deleted::Gone => return Ok(Removed { by_answer: true, ..removed }),
         Deleted::Recreated(other) => {
@@ -197,7 +201,7 @@ async fn attempt(
         Deleted::Accepted { version } => version,
     };
     accepted();
-    match what.stop.run_until_cancelled(until_gone(cluster, what, uid, version, deadline)).await {
+    match what.stop.run_until_cancelled(until_gone(cluster, what, &removed.uid, version, deadline)).await {
         Some(gone) => log.warnings.extend(gone?.map(|other| recreated(&other))),
         None => {
             let text = format!("{} was deleted; the run was stopped before it was gone", classify::name(subject));
@@ -207,80 +211,61 @@ async fn attempt(
     Ok(removed)
 }
 
-/// Reads the object to delete. The inner error is the result if nothing has to be deleted.
-async fn found(cluster: &Cluster, what: &Removal<'_>, deadline: Instant) -> Result<Result<Object, Removed>, Verdict> {
-    Ok(match examine(cluster, what, deadline).await? {
-        Examined::Removable(object) => Ok(*object),
-        Examined::NotThere => {
-            let seen = what.first_seen.get().map(String::as_str);
-            let was_there = what.lost_before || seen.is_some();
-            Err(Removed::new(if was_there { Change::Removed } else { Change::Absent }, seen.unwrap_or_default()))
-        }
-        Examined::Shared { with, uid } => {
-            Err(Removed { shared_with: Some(with), ..Removed::new(Change::Unchanged, uid) })
-        }
-    })
-}
-
-/// Result of [`examine`].
-pub(crate) enum Examined {
-    Removable(Box<Object>),
-    NotThere,
-    /// The object belongs to another design and is left in place, which is no failure (L1).
-    Shared {
-        with: Box<str>,
-        uid: String,
-    },
-}
-
-/// Checks an object before its removal, also if an adapter removes it, and refuses what must stay (D19). Sends only reads.
-pub(crate) async fn examine(cluster: &Cluster, what: &Removal<'_>, deadline: Instant) -> Result<Examined, Verdict> {
-    let subject = &what.subject;
-    let refuse = |reason, message: String| Err(Verdict::Refused(Failure::new(reason, message)));
-    let is_namespace = kind::is_namespace(subject.api_version, subject.kind);
-    if is_namespace && PROTECTED.contains(&subject.name) {
-        let text = format!("namespace {} is needed by every cluster and is never deleted", subject.name);
-        return refuse(Reason::Protected, text);
+/// Has the object judged, and leaves it if others use it. The inner error is the result if there is nothing to delete.
+async fn permit(
+    cluster: &Cluster,
+    what: &Removal<'_>,
+    listed: Option<&Metadata>,
+    storing: Storing,
+    deadline: Instant,
+    log: &mut Log,
+) -> Result<Result<Permit, Removed>, Verdict> {
+    let Removal { subject, resource, judge, first_seen, .. } = what;
+    // The DELETE is conditional, so a list is recent enough for it. Every other decision needs a read.
+    if let Some(listed) = listed
+        && let Decision::Delete(permit) = judge.decide(what.live(listed), None)
+    {
+        first_seen.get_or_init(|| listed.uid.clone());
+        log.judged = listed.clone();
+        return Ok(Ok(permit));
     }
-    let object: Object = match object::read(cluster, subject, what.resource, accept(subject), deadline).await? {
-        Found::There(object) => object,
-        Found::NotThere => return Ok(Examined::NotThere),
+    let Found::There(Bare { metadata }) = object::read(cluster, subject, resource, METADATA_ONLY, deadline).await?
+    else {
+        let seen = first_seen.get().map(String::as_str);
+        let was_there = what.lost_before || seen.is_some();
+        return Ok(Err(Removed::new(
+            if was_there { Change::Removed } else { Change::Absent },
+            seen.unwrap_or_default(),
+        )));
     };
-    let metadata = &object.metadata;
-    let is_definition = kind::is_definition(subject.api_version, subject.kind);
-    let why = match owner(metadata, what.design_id) {
-        Owner::Ours => None,
-        Owner::Design(other) if is_namespace || is_definition || what.leaves_shared => {
-            return Ok(Examined::Shared { with: other.into(), uid: metadata.uid.clone() });
-        }
-        Owner::Nobody => Some("it carries no design's mark, so it was not deployed by this engine".to_owned()),
-        Owner::Design(other) => Some(format!("it carries the mark of design {other}, not of {}", what.design_id)),
-    };
-    if let Some(why) = why {
-        let text = format!("{} is left in place: {why}", classify::name(subject));
-        return refuse(Reason::NotOurs, text);
+    let first = first_seen.get_or_init(|| metadata.uid.clone());
+    if metadata.uid != *first {
+        log.warnings.push(recreated(&metadata.uid));
+        return Ok(Err(Removed::new(Change::Removed, first)));
     }
-    if !what.delete_foreign || what.keeps_others {
-        let foreign = match what.stop.run_until_cancelled(foreign(cluster, what, is_namespace, deadline)).await {
-            Some(foreign) => foreign.map_err(|why| classify::contents_unknown(subject, &why))?,
-            None => {
-                let text = format!("{} was not deleted: the run was stopped", classify::name(subject));
-                return refuse(Reason::Cancelled, text);
+    let mut contents = None;
+    let kept = loop {
+        let decision = judge.decide(what.live(&metadata), contents.as_ref());
+        judge.record(what.live(&metadata), &decision);
+        match decision {
+            Decision::Delete(permit) => {
+                log.judged = metadata;
+                return Ok(Ok(permit));
             }
-        };
-        if foreign.count > 0 {
-            let (name, count, names) = (classify::name(subject), foreign.count_text(), foreign.names.join(", "));
-            let text = match what.keeps_others {
-                true => format!("{name} is kept: it holds {count} that would go with it: {names}"),
-                false => format!(
-                    "{name} is kept: it holds {count} outside the design, which would go with it: {names}; set delete_foreign to \
-                     delete them too"
-                ),
-            };
-            return refuse(Reason::ForeignContents, text);
+            Decision::ListContents => {
+                let found = Box::pin(list_contents(cluster, what, deadline)).await?;
+                (log.left_overs, contents) = (found.named(Content::LeftOver), Some(found.contents()));
+            }
+            Decision::Leave(exit, kept) if storing == Storing::Yes => {
+                log.sent += 1;
+                let records = Records { cluster, subject, resource, instance: judge.instance(), deadline };
+                Box::pin(records.leave(&metadata, &exit)).await?;
+                break kept;
+            }
+            Decision::Leave(_, kept) | Decision::Keep(kept) => break kept,
         }
-    }
-    Ok(Examined::Removable(Box::new(object)))
+    };
+    Ok(Err(Removed { kept: Some(kept), ..Removed::new(Change::Unchanged, metadata.uid) }))
 }
 
 /// Returns the warning about a new object, with this UID, that has the name of the deleted one.
@@ -288,27 +273,21 @@ fn recreated(uid: &str) -> String {
     format!("it has been created again, with uid {uid}; the new object is left in place")
 }
 
-/// Reports whether deleting the object deletes others too.
-fn holds_others(Subject { api_version, kind, .. }: &Subject<'_>) -> bool {
-    kind::is_definition(api_version, kind) || kind::is_namespace(api_version, kind)
-}
-
-/// Lists objects outside the design that would be deleted too.
-async fn foreign(
-    cluster: &Cluster,
-    what: &Removal<'_>,
-    is_namespace: bool,
-    deadline: Instant,
-) -> Result<Foreign, String> {
-    let Subject { api_version, kind, name, .. } = what.subject;
-    let own = Own { design_id: if what.keeps_others { "" } else { what.design_id }, release: None };
-    if is_namespace {
-        contents::of_namespace(cluster, name, &own, what.everywhere, deadline).await
-    } else if kind::is_definition(api_version, kind) {
-        contents::of_definitions(cluster, &[name], &own, deadline).await
-    } else {
-        Ok(Foreign::default())
-    }
+/// Lists the objects that would be deleted with a Namespace or CRD.
+async fn list_contents(cluster: &Cluster, what: &Removal<'_>, deadline: Instant) -> Result<Foreign, Verdict> {
+    let (subject, deletes_foreign) = (&what.subject, what.judge.deletes_foreign());
+    let own = Own { judge: &|object| what.judge.content(object, deletes_foreign), deletes_foreign };
+    let listing = async {
+        match kind::is_namespace(subject.api_version, subject.kind) {
+            true => contents::of_namespace(cluster, subject.name, &own, what.everywhere, deadline).await,
+            false => contents::of_definitions(cluster, &[subject.name], &own, deadline).await,
+        }
+    };
+    let Some(found) = what.stop.run_until_cancelled(listing).await else {
+        let text = format!("{} was not deleted: the run was stopped", classify::name(subject));
+        return Err(Verdict::Refused(Failure::new(Reason::Cancelled, text)));
+    };
+    found.map_err(|why| classify::contents_unknown(subject, &why))
 }
 
 /// Returns the `Accept` header for reads of an object that is being deleted. The status of a namespace holds the reasons why it
@@ -327,17 +306,18 @@ enum Deleted {
     Recreated(String),
 }
 
-/// Deletes the object with this UID, if `version` is set only at that resource version. Returns `None` if the object has another one,
-/// so that it has to be checked again.
+/// Deletes the object in the state in which it was judged. Returns `None` if it has changed, so that it has to be judged again.
 async fn delete(
     cluster: &Cluster,
     what: &Removal<'_>,
-    (uid, version): (&str, Option<&str>),
+    permit: &Permit,
     storing: Storing,
     deadline: Instant,
     log: &mut Log,
 ) -> Result<Option<Deleted>, Verdict> {
     let subject = &what.subject;
+    let (uid, version) = permit.preconditions();
+    let version = version.filter(|_| storing == Storing::Yes);
     let mut path = object::path(subject, what.resource);
     if storing == Storing::No {
         // Only for readers of access logs: see below.

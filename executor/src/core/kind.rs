@@ -10,6 +10,16 @@ pub(crate) fn is_namespace(api_version: &str, kind: &str) -> bool {
     (api_version, kind) == ("v1", "Namespace")
 }
 
+/// Reports whether deleting an object of the kind deletes the objects in it too.
+pub(crate) fn has_contents(api_version: &str, kind: &str) -> bool {
+    is_definition(api_version, kind) || is_namespace(api_version, kind)
+}
+
+/// Reports whether the object is a Namespace that Kubernetes reserves. No design owns one.
+pub(crate) fn is_protected(api_version: &str, kind: &str, name: &str) -> bool {
+    is_namespace(api_version, kind) && (name == "default" || name.starts_with("kube-"))
+}
+
 /// Reports whether the kind is Secret, whose values are all secret.
 pub(crate) fn is_secret(api_version: &str, kind: &str) -> bool {
     (api_version, kind) == ("v1", "Secret")

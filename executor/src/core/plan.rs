@@ -23,6 +23,10 @@ pub(crate) struct Plan {
     /// Whether components of the design were left out (L8).
     pub(crate) partial: bool,
     pub(crate) design: v1::DesignRef,
+    /// Name of the instance; empty if the request named none.
+    pub(crate) instance: String,
+    /// Whether the id is that of the response around the design. Releases derived it from the design's name instead.
+    pub(crate) has_outer_id: bool,
     /// Names of the clusters.
     pub(crate) clusters: Clusters<String>,
     /// Addresses of the adapters.
@@ -55,6 +59,7 @@ pub(crate) struct Options {
     pub(crate) report_altered: bool,
     pub(crate) write_always: bool,
     pub(crate) prune: v1::Prune,
+    pub(crate) allow_prune_all: bool,
     /// `None` means no limit.
     pub(crate) prune_at_most: Option<usize>,
     pub(crate) on_failure: v1::OnFailure,
@@ -259,6 +264,19 @@ impl Plan {
                 clusters.iter().copied().map(Target::Cluster).collect()
             }
         }
+    }
+
+    pub(crate) fn undeploys(&self) -> bool {
+        self.operation == v1::Operation::Undeploy
+    }
+
+    pub(crate) fn prunes(&self) -> bool {
+        self.options.prune == v1::Prune::Delete
+    }
+
+    /// Returns the namespace that an object is in if its kind is namespaced.
+    pub(crate) fn namespace_of<'a>(&'a self, object: &'a Direct) -> &'a str {
+        object.head.metadata.namespace.as_deref().unwrap_or(&self.options.default_namespace)
     }
 
     pub(crate) fn mode(&self) -> Mode {

@@ -5,6 +5,7 @@
 //! Pure: `session` owns the stream.
 
 mod bounds;
+mod restore;
 mod start;
 
 use std::{
@@ -100,6 +101,8 @@ pub(crate) struct Intake {
     has_begun: bool,
     start: v1::Start,
     header: Option<(v1::PlanHeader, PlanDigest)>,
+    /// Digest of the plan with the fields that its client may have dropped.
+    restored: Option<PlanDigest>,
     /// Positions of the plan's clusters, by name.
     clusters: HashMap<String, ClusterIx>,
     steps: Steps<Step>,
@@ -165,6 +168,7 @@ impl Intake {
             has_begun: false,
             start: v1::Start::default(),
             header: None,
+            restored: None,
             clusters: HashMap::new(),
             steps: Steps::new(),
             positions: HashMap::new(),
@@ -186,6 +190,7 @@ impl Intake {
             Some(Part::Header(header)) => {
                 let digest = PlanDigest::new(&header);
                 self.header(header, digest)?;
+                self.restored = self.header.as_ref().and_then(|(header, _)| restore::digest(header));
             }
             Some(Part::Step(step)) => self.step(step, None)?,
             Some(Part::Encoded(part)) => return self.encoded(&part),
@@ -268,7 +273,7 @@ impl Intake {
     }
 
     /// Takes a step. `encoded` is set if the step was sent as bytes.
-    fn step(&mut self, step: v1::PlanStep, encoded: Option<&[u8]>) -> Result<(), Error> {
+    fn step(&mut self, mut step: v1::PlanStep, encoded: Option<&[u8]>) -> Result<(), Error> {
         let Some((header, digest)) = &mut self.header else {
             return invalid("step", "a step was sent before the header");
         };
@@ -280,6 +285,9 @@ impl Intake {
         match encoded {
             Some(bytes) => digest.encoded_step(bytes),
             None => _ = digest.step(&step),
+        }
+        if let Some(restored) = &mut self.restored {
+            restore::add_step(restored, &mut step);
         }
         let position = self.steps.next_key();
         if step.id.is_empty() || self.positions.insert(step.id.clone(), position).is_some() {
@@ -367,7 +375,8 @@ impl Intake {
                 trailer.step_count
             )));
         }
-        let found = digest.plan_id();
+        let restored = self.restored.take().map(PlanDigest::plan_id).filter(|id| *id == header.plan_id);
+        let found = restored.unwrap_or_else(|| digest.plan_id());
         for stated in [&header.plan_id, &trailer.plan_id] {
             if *stated != found {
                 return Err(Error::Digest { stated: stated.clone(), found });
@@ -388,6 +397,8 @@ impl Intake {
             dry_run: header.dry_run,
             compares: false,
             partial: header.partial,
+            instance: header.instance,
+            has_outer_id: header.warnings.iter().any(|warning| warning.code == "OUTER_ID"),
             design: header.design.unwrap_or_default(),
             clusters: header.clusters.into(),
             adapters: std::mem::take(&mut self.adapters.addresses),
@@ -597,6 +608,7 @@ fn options(options: v1::RunOptions) -> Result<Options, Error> {
         on_failure,
         require_ready: options.require_ready,
         prune,
+        allow_prune_all: options.allow_prune_all,
         prune_at_most: (options.prune_at_most > 0).then_some(options.prune_at_most as usize),
         existing,
         report_altered: options.report_altered,

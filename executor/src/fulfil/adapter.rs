@@ -1,8 +1,8 @@
 //! The adapter path: checks the clusters, calls the adapter, and checks the clusters again (S15, S20, D26).
 //!
 //! The first check keeps the adapter away from objects that are not the design's, and from clusters where there is
-//! nothing to remove. The second one shows the result of the call. Both read one object on each cluster and never
-//! write. The adapter's answer and the second check together make the verdict. The table for that is in `judge`, which
+//! nothing to remove. The second one shows the result of the call. Both read one object on each cluster, and write
+//! only the record of who shares it. The adapter's answer and the second check together make the verdict. The table for that is in `judge`, which
 //! is pure.
 
 mod before;
@@ -33,7 +33,9 @@ use crate::{
         schedule::UnitOutcome,
         target::{ClusterIx, Clusters},
     },
+    deletion::{Judge, Live, State},
     mask::{OfDesign, Secrets},
+    wire::Metadata,
 };
 
 /// 1/`LOOK_SHARE` of a step's time is reserved for the checks of the clusters, but at most `LONGEST_LOOK`.
@@ -49,6 +51,7 @@ pub(crate) struct ByAdapter {
     pub(crate) secrets: Arc<OfDesign>,
     /// Objects that controllers create in every namespace.
     pub(crate) everywhere: Arc<Everywhere>,
+    pub(crate) state: Arc<State>,
 }
 
 /// One attempt at a component.
@@ -110,6 +113,17 @@ impl ByAdapter {
         let mut checked: Vec<_> = looks.iter().map(|look| look.account(removes, otherwise)).collect();
         checked.extend(idle.iter().map(|(at, before)| before.account(*at, removes)));
         let mut attempt = self.attempt(task, judged, 1, checked);
+        if removes
+            && attempt.result.is_ok()
+            && let Some(plan::Direct { head, .. }) = &work.object
+        {
+            for (at, before) in &called {
+                let before::Before::There { uid, .. } = before else { continue };
+                let metadata = &Metadata { uid: uid.clone(), name: head.metadata.name.clone(), ..Metadata::default() };
+                let object = Live { api_version: &head.api_version, kind: &head.kind, plural: "", metadata };
+                Judge { state: &self.state, at: *at, step: Some(order.step) }.removed(object);
+            }
+        }
         if !removes && attempt.result.is_ok() {
             attempt.warnings.extend(looks.iter().filter_map(|look| look.taken(&before)));
             if self.plan.options.wait_until_ready {

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use switchyard_proto::v1;
 use tokio_util::sync::CancellationToken;
 
-use super::{Attempt, Fulfil, Needs, Order, Progress, Search, adapter::ByAdapter, chart::Charts, direct::Write};
+use super::{
+    Attempt, Fulfil, Needs, Order, Progress, Search, adapter::ByAdapter, chart::Charts, direct::Prune as _,
+    direct::Write,
+};
 use crate::{
     answers::{
         classify::Verdict,
@@ -36,7 +39,13 @@ impl Fulfil for CarryOut {
     async fn attempt(self: Arc<Self>, order: Order) -> Attempt {
         match (&self.plan.steps[order.step].work, order.target) {
             (Work::Direct(object), Target::Cluster(cluster)) => self.direct.carry_out(object, cluster, &order).await,
-            (Work::Adapter(adapter), _) => Box::pin(self.adapter.carry_out(adapter, &order)).await,
+            (Work::Adapter(adapter), _) => {
+                if self.plan.undeploys() {
+                    let searches = adapter.clusters.iter().map(|&at| self.direct.direct().search_for(at, &order));
+                    futures::future::join_all(searches).await;
+                }
+                Box::pin(self.adapter.carry_out(adapter, &order)).await
+            }
             (Work::Direct(_), Target::Adapter(_)) => unreachable!("direct steps have clusters as targets"),
         }
     }
@@ -53,6 +62,10 @@ impl Fulfil for CarryOut {
 
     async fn clear_up(self: Arc<Self>, progress: Progress) -> Needs {
         Box::pin(self.charts.clear_up(&progress)).await
+    }
+
+    async fn before_steps(self: Arc<Self>, stop: CancellationToken) -> Search {
+        self.direct.before_steps(&stop).await
     }
 
     async fn left_overs(self: Arc<Self>, verdict: v1::Verdict, stop: CancellationToken) -> Search {

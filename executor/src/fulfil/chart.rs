@@ -42,6 +42,7 @@ use crate::{
         schedule::{Mode, UnitOutcome},
         target::{ClusterIx, Clusters, StepIx, Target},
     },
+    deletion::State,
     helm::{Bounds, Helm, Places},
     mask::OfDesign,
     record::locks::Locking,
@@ -86,6 +87,7 @@ pub(crate) struct Charts {
     everywhere: Arc<Everywhere>,
     /// None if other executors are not excluded.
     locking: Option<Locking>,
+    state: Arc<State>,
 }
 
 /// Work on one chart on one cluster.
@@ -184,6 +186,7 @@ impl Charts {
         secrets: Arc<OfDesign>,
         everywhere: Arc<Everywhere>,
         locking: Option<Locking>,
+        state: Arc<State>,
     ) -> Self {
         let mut left = BTreeMap::<_, BTreeSet<_>>::new();
         let mut namespaces = BTreeMap::<_, BTreeSet<_>>::new();
@@ -212,6 +215,7 @@ impl Charts {
             secrets,
             everywhere,
             locking,
+            state,
         }
     }
 
@@ -253,11 +257,13 @@ impl Charts {
         .await
     }
 
-    /// Records that a step no longer needs the chart. Returns the components that still do, in any namespace.
+    /// Records that a step no longer needs the chart, unless its object is kept. Returns the components that still do, in any namespace.
     fn without(&self, key: &Key, step: StepIx) -> Vec<&str> {
         let mut left = self.left.lock().expect("nothing panics while it holds the lock");
         let left = left.entry((key.cluster, key.identity())).or_default();
-        left.remove(&step);
+        if !self.state.stays(step, key.cluster) {
+            left.remove(&step);
+        }
         left.iter().map(|step| self.plan.steps[*step].component.name.as_str()).collect()
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use switchyard_proto::v1::{self, Standing};
 use tokio_util::sync::CancellationToken;
 
-use super::{Attempt, Fulfil, Needs, Observed, Order, Progress, Search, direct};
+use super::{Attempt, Fulfil, Needs, Observed, Order, Progress, Search, direct, direct::Prune as _};
 use crate::{
     answers::{
         classify::Verdict,
@@ -49,6 +49,6 @@ impl Fulfil for Compare {
     }
 
     async fn left_overs(self: Arc<Self>, verdict: v1::Verdict, stop: CancellationToken) -> Search {
-        if verdict == v1::Verdict::Cancelled { Search::default() } else { self.direct.left_overs(&stop).await }
+        self.direct.left_overs(verdict, &stop).await
     }
 }

@@ -8,9 +8,12 @@ mod existing;
 mod expected;
 mod left_over;
 mod listed;
+mod migrate;
 mod rehearse;
 mod roll_back;
+mod search;
 mod stamped;
+mod tracked;
 mod unchanged;
 mod write;
 
@@ -21,11 +24,14 @@ use std::{
 
 use bytes::Bytes;
 use serde_json::Value;
-use switchyard_proto::v1::{self, Evidence, Operation};
+use switchyard_proto::v1::{Evidence, Operation};
 use tokio::{sync::OnceCell, time::Instant};
 
 use self::existing::{ADOPTED, Settled, taken_over};
-pub(crate) use self::{compare::Compare, expected::Changed, listed::Lists, rehearse::Rehearse, write::Write};
+pub(crate) use self::{
+    compare::Compare, expected::Changed, left_over::Prune, listed::Lists, rehearse::Rehearse, tracked::record_use,
+    write::Write,
+};
 use super::{Attempt, Done, ObjectId, Order, Site};
 use crate::{
     answers::{
@@ -37,15 +43,18 @@ use crate::{
         apply::{Applied, Patch},
         contents::Everywhere,
         discovery::{self, Absence, Resource},
-        ownership,
-        remove::{Removal, Removed},
+        metadata::Records,
+        remove::{self, Removal},
     },
     core::{
+        kind,
         plan::{self, Plan, Work},
         schedule::Standing,
         target::{ClusterIx, Clusters, StepIx, Steps},
     },
+    deletion::{Judge, State},
     mask::{OfDesign, Secrets},
+    ownership::{self, tracking::Tracking},
     present::{
         compare::{differences, to_diffs},
         diff::FieldDiff,
@@ -72,6 +81,7 @@ pub(crate) struct Direct {
     /// Objects prepared for the annotation that identifies them; none if an object cannot have it.
     stamps: Steps<OnceLock<Option<Stamp>>>,
     lists: Lists,
+    pub(crate) state: Arc<State>,
     /// Objects that must still be as the caller observed them (L7).
     expected: expected::Objects,
     /// Refines a verdict by what other components provide.
@@ -90,6 +100,24 @@ struct Task<'a> {
     manifest: OnceCell<Bytes>,
     /// Resource version before the write, if a list showed it.
     listed: Option<&'a str>,
+    /// The design's record on the object before the write, if it has one and that is known.
+    tracking: Option<Tracking>,
+}
+
+impl Task<'_> {
+    fn is_protected(&self) -> bool {
+        kind::is_protected(self.subject.api_version, self.subject.kind, self.subject.name)
+    }
+
+    /// Returns the manifest as the plan has it or, of a protected Namespace, as it is sent.
+    fn declared(&self) -> &[u8] {
+        self.manifest.get().filter(|_| self.is_protected()).unwrap_or(&self.direct.manifest)
+    }
+
+    fn address(&self) -> String {
+        let Subject { api_version, kind, namespace, name, .. } = self.subject;
+        ownership::tracking::address(api_version, kind, namespace, name)
+    }
 }
 
 impl Direct {
@@ -103,7 +131,8 @@ impl Direct {
         let (manager, definitions) = (ownership::manager(&plan.design.id), stamped::definitions(&plan));
         let (expected, in_light) = (expected::Objects::default(), classify::in_light_of);
         let stamps = plan.steps.iter().map(|_| OnceLock::new()).collect();
-        Self { manager, plan, sites, secrets, everywhere, definitions, stamps, lists, expected, in_light }
+        let state = Arc::new(State::new(plan.clone()));
+        Self { state, manager, plan, sites, secrets, everywhere, definitions, stamps, lists, expected, in_light }
     }
 
     /// Makes an attempt at an object on a cluster: discovers the object's resource, and lets `act` do the rest.
@@ -114,6 +143,7 @@ impl Direct {
         act: impl AsyncFnOnce(Task<'_>) -> Attempt,
     ) -> Attempt {
         let attempt = self.located(what, order, act).await;
+        self.note(what.1, &attempt);
         match attempt.result {
             // An attempt that sent nothing proves nothing about an earlier one whose answer was lost.
             Err(Verdict::Refused(failure)) if order.lost_since.is_some() && attempt.sent == 0 => {
@@ -173,14 +203,31 @@ impl Direct {
             Err(discovery::Error::Failed(why)) => return Attempt::ended(classify::discovery_failed(&subject, &why)),
         };
         let mut warnings = Vec::new();
-        let mut task = Task { cluster, at, direct, order, subject, resource, manifest: OnceCell::new(), listed: None };
+        let mut task = Task {
+            cluster,
+            at,
+            direct,
+            order,
+            subject,
+            resource,
+            manifest: OnceCell::new(),
+            listed: None,
+            tracking: None,
+        };
         if !task.resource.namespaced {
             if task.subject.namespace != options.default_namespace {
                 warnings.push(format!("{} is cluster-scoped, so its namespace was omitted", head.kind));
             }
             task.subject.namespace = "";
         }
-        let mut attempt = act(task).await;
+        let unchanged = match task.is_protected() && !undeploys && !self.is_of_an_adapter(order) {
+            true => Box::pin(self.prepare_protected(&mut task)).await,
+            false => None,
+        };
+        let mut attempt = match unchanged {
+            Some(attempt) => attempt,
+            None => act(task).await,
+        };
         warnings.append(&mut attempt.warnings);
         Attempt { warnings, ..attempt }
     }
@@ -214,10 +261,10 @@ impl Direct {
 
     /// Returns the object as it is sent. Objects that are left as they are need not be prepared.
     async fn manifest(&self, task: &Task<'_>) -> Bytes {
-        let Task { direct, order, cluster, .. } = task;
+        let Task { direct, order, .. } = task;
         let prepare = async || match self.is_of_an_adapter(order) {
             true => direct.manifest.clone(),
-            false => self.stamped(order.step, direct, cluster, order.answer_deadline).await,
+            false => self.stamped(task).await,
         };
         task.manifest.get_or_init(prepare).await.clone()
     }
@@ -235,15 +282,20 @@ impl Direct {
         }
     }
 
+    fn judge(&self, at: ClusterIx, step: Option<StepIx>) -> Judge<'_> {
+        Judge { state: &self.state, at, step }
+    }
+
+    fn records<'a>(&'a self, Task { cluster, subject, resource, order, .. }: &'a Task<'a>) -> Records<'a> {
+        Records { cluster, subject, resource, instance: &self.state.instance, deadline: order.answer_deadline }
+    }
+
     fn removal<'a>(&'a self, task: &'a Task<'a>, first_seen: &'a OnceLock<String>) -> Removal<'a> {
         Removal {
             subject: task.subject.clone(),
             resource: &task.resource,
-            design_id: &self.plan.design.id,
-            leaves_shared: self.plan.options.existing == v1::Existing::Share,
+            judge: self.judge(task.at, Some(task.order.step)),
             manifest: &task.direct.manifest,
-            delete_foreign: self.plan.options.delete_foreign,
-            keeps_others: self.plan.partial,
             everywhere: &self.everywhere,
             attempt: task.order.attempt,
             lost_before: task.order.lost_since.is_some(),
@@ -278,14 +330,14 @@ impl Direct {
 }
 
 /// Returns the declared fields that the API server accepted and stored with another value (case 219), masked.
-fn altered(direct: &plan::Direct, after: &Value, of_design: &OfDesign) -> Vec<FieldDiff> {
-    let Ok(declared) = serde_json::from_slice::<Value>(&direct.manifest) else { return Vec::new() };
+fn altered(manifest: &[u8], after: &Value, of_design: &OfDesign) -> Vec<FieldDiff> {
+    let Ok(declared) = serde_json::from_slice::<Value>(manifest) else { return Vec::new() };
     let mut differences = differences(&declared, after);
     if differences.is_empty() {
         return Vec::new();
     }
     differences.truncate(MOST_ALTERED);
-    let secrets = Secrets::between(&direct.manifest, after, of_design);
+    let secrets = Secrets::between(manifest, after, of_design);
     let fields = to_diffs(&differences, |text| secrets.mask(text)).into_iter();
     // `before` becomes the value sent, `after` the value stored.
     fields.map(|field| FieldDiff { before: field.after, after: field.before, ..field }).collect()
@@ -313,16 +365,23 @@ fn conflict<T>(result: &Result<T, Verdict>) -> Option<Failure> {
 }
 
 /// Returns the result of a removal. Its evidence is the answer to the DELETE, or what was read or watched after it.
-fn gone(task: &Task<'_>, removed: Removed) -> Done {
-    let applied = Applied {
-        change: removed.change,
-        namespace: task.subject.namespace.to_owned(),
-        uid: removed.uid,
-        ..Applied::default()
+fn removal_attempt(task: &Task<'_>, remove::Outcome { result, mut warnings, sent }: remove::Outcome) -> Attempt {
+    let remove::Removed { change, uid, by_answer, kept } = match result {
+        Ok(removed) => removed,
+        Err(verdict) => return Attempt::new(Err(verdict), sent, warnings),
     };
-    let evidence = if removed.by_answer { Evidence::Written } else { Evidence::Read };
-    let shared_with = removed.shared_with;
-    Done { shared_with, evidence, ..done(&task.subject, applied, Vec::new()) }
+    let applied = Applied { change, namespace: task.subject.namespace.to_owned(), uid, ..Applied::default() };
+    let evidence = if by_answer { Evidence::Written } else { Evidence::Read };
+    let shared_with = kept.as_ref().and_then(|kept| kept.shared_with.clone());
+    let mut result = Ok(Done { shared_with, evidence, ..done(&task.subject, applied, Vec::new()) });
+    if let Some(kept) = &kept {
+        match kept.as_failure(&classify::name(&task.subject)) {
+            Some(failure) => result = Err(Verdict::Refused(failure)),
+            // For clients that do not know `kept`.
+            None => warnings.push(kept.about("it")),
+        }
+    }
+    Attempt { kept: kept.map(Box::new), ..Attempt::new(result, sent, warnings) }
 }
 
 fn done(subject: &Subject<'_>, applied: Applied, diff: Vec<FieldDiff>) -> Done {

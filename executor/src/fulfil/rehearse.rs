@@ -5,7 +5,9 @@ use std::sync::Arc;
 use switchyard_proto::v1;
 use tokio_util::sync::CancellationToken;
 
-use super::{Attempt, Fulfil, Needs, Order, Progress, Search, chart::Charts, direct, handover::NotAllowed};
+use super::{
+    Attempt, Fulfil, Needs, Order, Progress, Search, chart::Charts, direct, direct::Prune as _, handover::NotAllowed,
+};
 use crate::{
     answers::{
         classify::Verdict,
@@ -67,7 +69,11 @@ impl Fulfil for Rehearse {
         self.charts.clear_up(&progress).await
     }
 
+    async fn before_steps(self: Arc<Self>, stop: CancellationToken) -> Search {
+        self.direct.before_steps(&stop).await
+    }
+
     async fn left_overs(self: Arc<Self>, verdict: v1::Verdict, stop: CancellationToken) -> Search {
-        if verdict == v1::Verdict::Cancelled { Search::default() } else { self.direct.left_overs(&stop).await }
+        self.direct.left_overs(verdict, &stop).await
     }
 }

@@ -65,6 +65,7 @@ pub(crate) fn brief(mut event: Event) -> Event {
         target.warnings.truncate(1);
         target.warnings.iter_mut().for_each(|warning| *warning = repeated(warning));
         target.altered.clear();
+        target.kept.iter_mut().for_each(|kept| kept.message = repeated(&kept.message));
         if !target.diff.is_empty() {
             target.warnings.push(format!("{} changed fields were left out", target.diff.len()));
             target.diff_left_out += target.diff.len() as u32;

@@ -35,7 +35,8 @@ const NOT_COMPARED: [&str; 10] = [
 ];
 
 /// Annotations that others maintain, or that record where an object came from rather than what it is (L4).
-const BOOKKEEPING: [&str; 6] = [
+const BOOKKEEPING: [&str; 7] = [
+    crate::proof::TRACKING,
     crate::proof::APPLIED,
     crate::proof::DEPENDS_ON,
     "kubectl.kubernetes.io/last-applied-configuration",

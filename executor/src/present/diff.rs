@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::owners::FieldOwner;
 use crate::{
     mask::Secrets,
-    proof::{APPLIED, DEPENDS_ON},
+    proof::{APPLIED, DEPENDS_ON, TRACKING},
 };
 
 /// Maximum number of fields that are listed. Nobody reads the rewrite of a whole object field by field.
@@ -98,7 +98,7 @@ fn is_of_the_server(path: &str, key: &str) -> bool {
     match path {
         "" => key == "status",
         "metadata" => OF_THE_SERVER.contains(&key),
-        "metadata.annotations" => [APPLIED, DEPENDS_ON].contains(&key),
+        "metadata.annotations" => [APPLIED, DEPENDS_ON, TRACKING].contains(&key),
         _ => false,
     }
 }

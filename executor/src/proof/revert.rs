@@ -122,7 +122,7 @@ fn below<'a>(all: &[&'a Fields], member: &str) -> Vec<&'a Fields> {
 }
 
 /// Adds the members of `more` to `fields`.
-fn unite(fields: &mut Fields, more: &Fields) {
+pub(crate) fn unite(fields: &mut Fields, more: &Fields) {
     for (member, below) in more {
         match (fields.get_mut(member).and_then(Value::as_object_mut), below.as_object()) {
             (Some(fields), Some(more)) => {

@@ -8,7 +8,7 @@ use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, value::RawValue};
 
-use super::{APPLIED, DEPENDS_ON};
+use super::{APPLIED, DEPENDS_ON, TRACKING};
 
 /// Prefix of the digest's input, so that the input can change in later versions.
 const FORM: &[u8] = b"switchyard.dev/applied 1\n";
@@ -123,18 +123,31 @@ impl Stamp {
 
     /// Returns the manifest for a cluster where the schema of the object's group version has this hash.
     pub fn put(&self, schema: &str) -> Stamped {
+        self.tracked(Some(schema), None)
+    }
+
+    /// Returns the manifest with the annotations that are known. The tracking annotation is not part of the digest: the proof
+    /// compares it like any other field.
+    pub(crate) fn tracked(&self, schema: Option<&str>, tracking: Option<&str>) -> Stamped {
+        let digest = schema.map(|schema| self.digest_under(schema));
+        let applied = digest.as_ref().map(|digest| format!("\"{APPLIED}\":\"{digest}\"")).unwrap_or_default();
+        let tracking = tracking.map(|it| format!("\"{TRACKING}\":{}", Value::from(it))).unwrap_or_default();
+        let entries = [&applied, &self.depends_on, &tracking].into_iter().filter(|entry| !entry.is_empty());
+        let parts: Vec<&str> = entries.flat_map(|entry| [",", entry]).skip(1).collect();
+        let manifest = if parts.is_empty() { self.manifest.clone() } else { self.insert(&parts) };
+        Stamped { manifest, digest: digest.unwrap_or_default() }
+    }
+
+    fn digest_under(&self, schema: &str) -> String {
         let mut digest = self.digest.clone();
         digest.update(b"\n");
         digest.update(schema.as_bytes());
-        let digest = hex::encode(&digest.finish().as_ref()[..KEPT]);
-        let comma = if self.depends_on.is_empty() { "" } else { "," };
-        let manifest = self.insert(&["\"", APPLIED, "\":\"", &digest, "\"", comma, &self.depends_on]);
-        Stamped { manifest, digest }
+        hex::encode(&digest.finish().as_ref()[..KEPT])
     }
 
     /// Returns the manifest for a cluster whose schema is unknown: without the annotation.
     pub fn unstamped(&self) -> Bytes {
-        if self.depends_on.is_empty() { self.manifest.clone() } else { self.insert(&[&self.depends_on]) }
+        self.tracked(None, None).manifest
     }
 
     /// Inserts annotations into the manifest.

@@ -8,6 +8,7 @@
 //! that nothing is written there even before the run has been stopped.
 
 use std::{
+    collections::BTreeMap,
     fmt,
     sync::{
         Arc, LazyLock,
@@ -28,7 +29,9 @@ use tracing::Instrument;
 use crate::cluster::{
     Cluster,
     fence::{self, Fence},
-    lease::{self, Claim, HELD_FOR, Kinds, LastRun, Leave, LeftBehind, RENEWAL, RENEWAL_AGAIN, Record, Taken},
+    lease::{
+        self, Claim, HELD_FOR, Inventory, Kinds, LastRun, Leave, LeftBehind, RENEWAL, RENEWAL_AGAIN, Record, Taken,
+    },
 };
 
 /// Time limit for acquiring or releasing the Leases. A cluster that has just been checked answers sooner.
@@ -107,10 +110,10 @@ pub(crate) struct ForRun<'a> {
 /// Past of a design on a cluster, as far as it is known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Past {
-    /// It was never there.
+    /// It has no Lease there: it was never there, or the Lease was lost, or format version 1 deployed it.
     Nothing,
     /// It had objects of these kinds there. The kinds of the current run are included.
-    Kinds(Kinds),
+    Kinds(Inventory),
     /// There is no record that could be read.
     Unknown,
 }
@@ -312,6 +315,17 @@ impl Locks {
         }
     }
 
+    /// Records what a search of all kinds has found, by the names of the clusters. Where that fails, the next prune searches again.
+    pub(crate) async fn note(&self, inventories: &BTreeMap<String, Inventory>, within: Duration) {
+        let deadline = Instant::now() + within.min(PATIENCE);
+        let notes = self.held.iter().filter_map(|Held { cluster, claim, .. }| {
+            Some(claim.note_inventory(cluster, inventories.get(&cluster.name)?, deadline))
+        });
+        for error in join_all(notes).await.into_iter().filter_map(Result::err) {
+            tracing::warn!(?error, "cannot record the design's kinds in its Lease");
+        }
+    }
+
     /// Releases the Leases within a time limit. A Lease that cannot be reached expires by itself.
     pub(crate) async fn release(&self, within: Duration, end: Leave) {
         release(&self.held, within, end).await;
@@ -340,7 +354,7 @@ fn name_of(design: &str) -> String {
 
 fn past_of(taken: &Taken, record: Option<&Record>) -> Past {
     match (&taken.before, record) {
-        (Some(_), Some(Record { kinds, .. })) => Past::Kinds(taken.kinds.and(kinds)),
+        (Some(_), Some(Record { kinds, .. })) => Past::Kinds(taken.inventory.and(kinds)),
         _ => Past::Nothing,
     }
 }

@@ -15,21 +15,26 @@ use tracing::Span;
 
 use self::rolled_back::RolledBack;
 use super::{
-    briefly, duration, failure, field_diff, missing, named, object, outcome_name, prerequisite, same_object,
-    standing_name,
+    briefly, duration, failure, field_diff, kept_object, missing, named, object, outcome_name, prerequisite,
+    same_object, standing_name,
     summary::{self, About, Counts, Ended, LeftOvers},
     telemetry::{self, Roots},
 };
 use crate::{
     answers::failure::{Failure, Reason},
     attributes,
+    cluster::lease::Inventory,
     core::{
         plan::Plan,
         schedule::{Ending, Hold, UnitOutcome},
         target::{ClusterIx, StepIx, Steps, Target},
     },
+    deletion::Kept,
     fulfil::{Checked, Done, Fate, LeftOver, Need, Needs, Observed, Ready, Search},
-    journal::{Journal, fit::repeated},
+    journal::{
+        Journal,
+        fit::{MAX_EVENT, repeated},
+    },
     metrics,
 };
 
@@ -54,11 +59,13 @@ pub(crate) struct Finished {
 }
 
 /// Result of a run, as known before its summary.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct RunEnding {
     pub(crate) verdict: v1::Verdict,
     /// Whether nothing of the design can be left besides the plan's own objects.
     pub(crate) none_left: bool,
+    /// What the Leases should record, by the names of their clusters.
+    pub(crate) inventories: BTreeMap<String, Inventory>,
 }
 
 /// Result of a unit that was attempted.
@@ -73,6 +80,7 @@ pub(crate) struct UnitEnd {
     pub(crate) last: Option<Result<Done, Failure>>,
     /// Observed state, in a dry run or a comparison.
     pub(crate) observed: Option<Box<Observed>>,
+    pub(crate) kept: Option<Box<Kept>>,
 }
 
 /// A wait of a unit.
@@ -113,6 +121,8 @@ struct Open {
     /// Results by cluster. The result of an adapter has no cluster, and so comes before those of the clusters it acted on.
     targets: Vec<(Option<ClusterIx>, v1::TargetResult)>,
     needs: Needs,
+    /// Size of the diffs of its targets so far, in bytes.
+    diff_bytes: usize,
 }
 
 /// The state of a run, as reported so far.
@@ -134,8 +144,9 @@ pub(crate) struct Account {
     /// Size of all `StepProgress` events so far, in bytes.
     progress_bytes: usize,
     left_overs: LeftOvers,
-    /// Whether the search for left-overs was complete.
+    /// Whether left-overs were searched for.
     is_searched: bool,
+    inventories: BTreeMap<String, Inventory>,
     /// Comparison: number of targets by standing.
     standings: BTreeMap<&'static str, u32>,
     rolled_back: RolledBack,
@@ -157,6 +168,7 @@ impl Account {
             stopped: None,
             left_overs: LeftOvers::default(),
             is_searched: false,
+            inventories: BTreeMap::new(),
             standings: BTreeMap::new(),
             progress_bytes: 0,
             rolled_back: RolledBack::default(),
@@ -172,7 +184,13 @@ impl Account {
                 step_id: step.id.clone(),
                 component: step.component.name.clone(),
             }));
-            Open { began: Instant::now(), span: telemetry::span_of(step), targets: Vec::new(), needs: Vec::new() }
+            Open {
+                began: Instant::now(),
+                span: telemetry::span_of(step),
+                targets: Vec::new(),
+                needs: Vec::new(),
+                diff_bytes: 0,
+            }
         });
         open.span.clone()
     }
@@ -240,7 +258,8 @@ impl Account {
         let mut checked = Vec::new();
         match unit {
             None => result.error = self.stopped.as_ref().map(|stopped| failure(&stopped.failure())),
-            Some(UnitEnd { sent, elapsed, warnings, checked: seen, last, observed }) => {
+            Some(UnitEnd { sent, elapsed, warnings, checked: seen, last, observed, kept }) => {
+                result.kept = kept.map(|kept| self.kept(&kept));
                 checked.extend(seen.into_iter().map(|seen| (seen.cluster, self.checked(&result.step_id, seen))));
                 result.attempts = sent;
                 result.elapsed = duration(elapsed);
@@ -289,10 +308,22 @@ impl Account {
         };
         let checked = checked.into_iter().map(|(cluster, result)| (Some(cluster), result));
         for (at, result) in std::iter::once((own, result)).chain(checked) {
-            // Changed fields are reported only once, with the target (case 249).
-            open.targets.push((at, v1::TargetResult { diff: Vec::new(), altered: Vec::new(), ..result.clone() }));
+            let mut copy = v1::TargetResult { altered: Vec::new(), ..result.clone() };
+            open.diff_bytes += copy.diff.iter().map(Message::encoded_len).sum::<usize>();
+            // What cannot fit into the step's result need not be held until then.
+            if open.diff_bytes > MAX_EVENT {
+                copy.diff_left_out += std::mem::take(&mut copy.diff).len() as u32;
+            }
+            open.targets.push((at, copy));
             journal.append(Event::TargetResult(result));
         }
+    }
+
+    /// Counts an object that is not deleted, and returns the reason.
+    fn kept(&mut self, kept: &Kept) -> v1::KeptObject {
+        self.left_overs.kept += 1;
+        self.left_overs.left += usize::from(!kept.is_of_others());
+        kept_object(kept)
     }
 
     /// Copies the observed state into the unit's result.
@@ -342,7 +373,7 @@ impl Account {
     }
 
     /// Returns the result for a cluster that was checked after an adapter had done the work (D26).
-    fn checked(&self, step_id: &str, seen: Checked) -> v1::TargetResult {
+    fn checked(&mut self, step_id: &str, seen: Checked) -> v1::TargetResult {
         let mut result = v1::TargetResult {
             step_id: step_id.to_owned(),
             target: Some(named(&self.plan, Target::Cluster(seen.cluster))),
@@ -350,6 +381,7 @@ impl Account {
             change: seen.change.unwrap_or_default().into(),
             error: seen.failure.as_ref().map(failure),
             object: seen.object.map(object),
+            kept: seen.kept.map(|kept| self.kept(&kept)),
             evidence: if seen.failure.is_none() { v1::Evidence::Read } else { v1::Evidence::Unspecified }.into(),
             ..Default::default()
         };
@@ -459,7 +491,10 @@ impl Account {
     pub(crate) fn verdict(&self) -> v1::Verdict {
         let was_stopped = self.cancelled_by() == v1::CancelledBy::Failure;
         let outcomes = self.ended.iter().flatten().map(|ended| ended.outcome);
-        summary::verdict(outcomes, was_stopped || self.left_overs.failed > 0)
+        let lacks_readiness = self.plan.options.require_ready
+            && self.ended.iter().flatten().any(|it| summary::is_not_ready(it.readiness));
+        let is_cut_short = self.plan.prunes() && self.stopped.is_some() && !self.is_searched;
+        summary::verdict(outcomes, was_stopped || is_cut_short || lacks_readiness || self.left_overs.failed > 0)
     }
 
     fn cancelled_by(&self) -> v1::CancelledBy {
@@ -468,23 +503,25 @@ impl Account {
 
     /// Reports the objects of the design that are no longer in the plan.
     pub(crate) fn left_over(&mut self, search: Search) {
-        self.is_searched = search.is_complete;
-        for LeftOver { cluster, object: left, component, fate } in search.found {
+        (self.is_searched, self.inventories) = (search.is_done, search.inventories);
+        self.left_overs.warnings = search.warnings;
+        for LeftOver { cluster, object: left, component, fate, kept } in search.found {
             let mut message = v1::LeftOver {
                 object: Some(object(left)),
                 component_id: component,
+                kept: kept.as_ref().map(|kept| self.kept(kept)),
                 cluster: self.plan.clusters[cluster].clone(),
                 ..Default::default()
             };
             self.left_overs.total += 1;
             match fate {
-                Fate::Left => self.left_overs.left += 1,
+                Fate::Left => self.left_overs.left += usize::from(kept.is_none()),
                 Fate::Gone(change) => {
                     message.outcome = v1::Outcome::Succeeded.into();
                     message.change = change.into();
                 }
                 Fate::Failed(outcome, why) => {
-                    self.left_overs.left += 1;
+                    self.left_overs.left += usize::from(kept.is_none());
                     self.left_overs.failed += 1;
                     message.outcome = outcome.into();
                     message.error = Some(failure(&why));
@@ -496,11 +533,17 @@ impl Account {
 
     /// Returns the result of the run, as known before its summary.
     pub(crate) fn ending(&self) -> RunEnding {
-        RunEnding { verdict: self.verdict(), none_left: self.is_searched && self.left_overs.left == 0 }
+        let none_left = self.is_searched && self.left_overs.warnings.is_empty() && self.left_overs.left == 0;
+        RunEnding { verdict: self.verdict(), none_left, inventories: self.inventories.clone() }
     }
 
     /// Writes the summary, which is the last event. Every step must have ended.
-    pub(crate) fn run_ended(self) -> Finished {
+    pub(crate) fn run_ended(mut self) -> Finished {
+        if !self.is_searched && self.plan.options.prune != v1::Prune::Never {
+            let text =
+                "the search for left-overs was incomplete for all kinds: the run failed or was stopped before it";
+            self.left_overs.warnings.push(text.into());
+        }
         let (verdict, cancelled_by) = (self.verdict(), self.cancelled_by());
         let ended: Steps<_> = self.ended.into_iter().map(|ended| ended.expect("every step has ended")).collect();
         let Identity { run_id, trace_id } = &self.identity;

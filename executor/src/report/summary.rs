@@ -27,6 +27,9 @@ const MAX_NEEDED: usize = 128 * 1024;
 /// Maximum size of the critical path, in bytes of step ids.
 const MAX_PATH: usize = 256 * 1024;
 
+/// Maximum number of warnings, beside the one that counts the rest.
+const MAX_WARNINGS: usize = 99;
+
 /// Result of a step, kept for the summary.
 #[derive(Clone, Debug)]
 pub(super) struct Ended {
@@ -108,14 +111,18 @@ pub(super) struct About<'a> {
 }
 
 /// Numbers of objects of the design that are no longer in the plan.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct LeftOvers {
     /// All that were reported.
     pub(super) total: u32,
-    /// Those that still exist.
+    /// Those that still exist, and the objects of the plan that an undeploy has kept.
     pub(super) left: usize,
     /// Those that should have been removed, but were not.
     pub(super) failed: usize,
+    /// Objects that were reported as kept, in the plan or not.
+    pub(super) kept: u32,
+    /// What the search may have missed.
+    pub(super) warnings: Vec<String>,
 }
 
 /// Returns the summary in as many messages as needed. The last one has `complete` set.
@@ -155,6 +162,8 @@ pub(super) fn summary(plan: &Plan, ended: &Steps<Ended>, about: &About<'_>) -> V
     let last = messages.last_mut().expect("there is always one");
     last.verdict = about.verdict.into();
     last.left_overs = about.left_overs.total;
+    last.kept = about.left_overs.kept;
+    last.warnings = listed(&about.left_overs.warnings, MAX_WARNINGS);
     last.standings = about.standings.iter().map(|(name, count)| ((*name).to_owned(), *count)).collect();
     last.counts = counts.into_iter().map(|(name, count)| (name.to_owned(), count)).collect::<HashMap<_, _>>();
     last.critical_path = critical_path(plan, ended);

@@ -115,7 +115,10 @@ fn plan(text: &str) -> Arc<Plan> {
         design: v1::DesignRef::default(),
         clusters: vec!["east".into(), "west".into()].into(),
         adapters: Vec::new().into(),
+        instance: String::new(),
+        has_outer_id: false,
         options: Options {
+            allow_prune_all: false,
             step_timeout: Some(Duration::from_secs(60)),
             max_in_flight: None,
             force_conflicts: false,

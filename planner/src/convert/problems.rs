@@ -88,7 +88,7 @@ mod tests {
         assert_eq!(sorted(kinds), sorted(of_problems.collect()));
         let of_warnings = (1..).map_while(|value| WarningCode::try_from(value).ok());
         let of_warnings = of_warnings.map(|code| code.as_str_name().trim_start_matches("WARNING_CODE_").to_owned());
-        let codes = Code::ALL.iter().map(|code| code.as_str().to_owned());
+        let codes = Code::ALL.iter().map(|code| code.as_str()).chain([crate::plan::OUTER_ID]).map(String::from);
         assert_eq!(sorted(codes.collect()), sorted(of_warnings.collect()));
     }
 

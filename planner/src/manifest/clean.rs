@@ -14,8 +14,12 @@ use crate::document::{At, Entry, Map, Node, Path, Value};
 use crate::problem::quoted;
 
 /// Annotations that record what kubectl or the executor applied (L4, L6). They would not be true of a design.
-const OF_APPLIERS: [&str; 3] =
-    ["kubectl.kubernetes.io/last-applied-configuration", "switchyard.dev/applied", "switchyard.dev/depends-on"];
+const OF_APPLIERS: [&str; 4] = [
+    "kubectl.kubernetes.io/last-applied-configuration",
+    "switchyard.dev/applied",
+    "switchyard.dev/depends-on",
+    "switchyard.dev/tracking-id",
+];
 const SERVER_OWNED: [&str; 8] = [
     "managedFields",
     "uid",

@@ -71,7 +71,7 @@ impl Outcome {
         self.results.iter().find(|result| name_of(result) == component)
     }
 
-    /// Returns the result of a component on one cluster, from its own event: only that one has the differences.
+    /// Returns the result of a component on one cluster, from its own event.
     pub fn target(&self, component: &str, cluster: &str) -> Option<&TargetResult> {
         let step_id = &self.result(component)?.step_id;
         let name = v1::target_result::Target::Cluster(cluster.to_owned());

@@ -120,7 +120,7 @@ const FORBIDDEN: &[(&str, &[&str], &[&str])] = &[
     ("planner", &["plan", "registry"], &["service", "convert"]),
     // Decisions are pure.
     ("executor", &["core", "proof", "mask", "wire"], &["cluster", "adapter", "helm", "journal", "metrics"]),
-    ("executor", &["answers", "present"], &["cluster"]),
+    ("executor", &["answers", "present", "deletion", "ownership"], &["cluster"]),
     // The clients of the outside know nothing of runs.
     ("executor", &["cluster", "adapter", "helm", "record"], &["fulfil", "run", "report", "journal", "door"]),
     // Only the report makes events.

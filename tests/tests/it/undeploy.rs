@@ -277,7 +277,8 @@ async fn namespaces_that_every_cluster_needs_are_never_deleted() {
     let mut request = undeploy(&design);
     request.options.as_mut().unwrap().delete_foreign = true;
     let down = world.run(request).await;
-    assert_eq!(down.target("default", "main").unwrap().error.clone().unwrap().reason, "PROTECTED");
+    assert_eq!(down.target("default", "main").unwrap().kept.clone().unwrap().reason, "PROTECTED");
+    assert_eq!(down.verdict(), Verdict::Succeeded);
 }
 
 /// D18, case 69: dependent objects are removed too.
@@ -342,8 +343,7 @@ async fn objects_of_the_kinds_people_use_are_gone_when_they_count_as_removed() {
         let read = client.request::<serde_json::Value>(http::Request::get(path).body(Vec::new()).unwrap()).await;
         assert!(matches!(&read, Err(kube::Error::Api(status)) if status.code == 404), "{name}: {read:?}");
         let target = down.target(name, "main").unwrap();
-        // If controllers change an object before each of two DELETEs, the third one is unconditional, and its answer proves nothing.
-        let evidence = if *by_answer && target.attempts < 3 { Evidence::Written } else { Evidence::Read };
+        let evidence = if *by_answer { Evidence::Written } else { Evidence::Read };
         assert_eq!((target.change(), target.evidence()), (Change::Removed, evidence), "{target:#?}");
     }
 }

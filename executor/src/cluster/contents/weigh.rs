@@ -8,6 +8,7 @@ use crate::{
         discovery,
         listing::{Kind, Listed},
     },
+    deletion::{Content, Live},
     wire::{Metadata, OwnerReference},
 };
 
@@ -31,7 +32,7 @@ impl Item {
     pub(super) fn holders(&self) -> &[Holder] {
         match &self.standing {
             Standing::Held(holders) => holders,
-            Standing::NoLoss | Standing::Foreign => &[],
+            Standing::NoLoss | Standing::Foreign | Standing::Other(_) => &[],
         }
     }
 }
@@ -45,6 +46,8 @@ pub(super) enum Standing {
     Foreign,
     /// The object belongs to other objects and is deleted with them.
     Held(Vec<Holder>),
+    /// The object is not foreign, but is reported.
+    Other(Content),
 }
 
 /// An object that another one belongs to.
@@ -64,11 +67,11 @@ pub(super) fn some_is_foreign(items: &[Item]) -> bool {
 /// Judges one object of a namespace.
 pub(super) fn in_namespace(kind: &Kind, metadata: Metadata, own: &Own<'_>, everywhere: &Everywhere) -> Item {
     let (plural, group) = (kind.resource.plural.as_str(), kind.group());
-    let no_loss = own.includes(&metadata)
-        // Events only describe other objects, and expire.
-        || (plural == "events" && matches!(group, "" | "events.k8s.io"))
+    // Events only describe other objects, and expire.
+    let no_loss = (plural == "events" && matches!(group, "" | "events.k8s.io"))
         || everywhere.includes(plural, group, &metadata.name);
-    let standing = if no_loss { Standing::NoLoss } else { standing(holders(plural, group, &metadata), &metadata) };
+    let if_foreign = || if no_loss { Standing::NoLoss } else { standing(holders(plural, group, &metadata), &metadata) };
+    let standing = judged(kind, &metadata, own).unwrap_or_else(if_foreign);
     let named = match (group, plural) {
         ("", "services") => Some("services"),
         ("", "serviceaccounts") => Some("serviceaccounts"),
@@ -80,8 +83,17 @@ pub(super) fn in_namespace(kind: &Kind, metadata: Metadata, own: &Own<'_>, every
 
 /// Judges one object of a definition's kind.
 pub(super) fn of_kind(kind: &Kind, metadata: Metadata, own: &Own<'_>) -> Item {
-    let standing = if own.includes(&metadata) { Standing::NoLoss } else { standing(owners(&metadata), &metadata) };
+    let standing = judged(kind, &metadata, own).unwrap_or_else(|| standing(owners(&metadata), &metadata));
     item(kind, metadata, None, standing)
+}
+
+/// Returns the standing of an object that is not foreign.
+fn judged(Kind { api_version, kind, resource }: &Kind, metadata: &Metadata, own: &Own<'_>) -> Option<Standing> {
+    match (own.judge)(Live { api_version, kind, plural: &resource.plural, metadata }) {
+        Content::Foreign => None,
+        Content::NoLoss => Some(Standing::NoLoss),
+        content => Some(Standing::Other(content)),
+    }
 }
 
 fn standing(holders: Vec<Holder>, metadata: &Metadata) -> Standing {
@@ -117,7 +129,9 @@ fn holders(plural: &str, group: &str, metadata: &Metadata) -> Vec<Holder> {
     match plural {
         "endpoints" => vec![Holder::Named("services", metadata.name.clone())],
         "secrets" => {
-            let account = metadata.annotations.get("kubernetes.io/service-account.name");
+            let account =
+                ["kubernetes.io/service-account.name", "openshift.io/internal-registry-auth-token.service-account"];
+            let account = account.into_iter().find_map(|key| metadata.annotations.get(key));
             account.map(|account| Holder::Named("serviceaccounts", account.clone())).into_iter().collect()
         }
         _ => Vec::new(),
@@ -129,7 +143,7 @@ pub(super) fn namespace(kinds: &[Kind], lists: Vec<Listed<Item>>) -> Foreign {
     let mut foreign = Foreign { more: lists.iter().any(|list| list.more), ..Foreign::default() };
     let items: Vec<_> = lists.into_iter().flat_map(|list| list.items).collect();
     let (held, free): (Vec<_>, Vec<_>) = items.into_iter().partition(|item| matches!(item.standing, Standing::Held(_)));
-    free.iter().filter(|item| item.standing == Standing::Foreign).for_each(|item| foreign.add(item.label.clone()));
+    free.iter().for_each(|item| foreign.note(item));
     if foreign.more {
         // The lists are incomplete, so owners may be missing. The objects found so far are enough to refuse the deletion.
         return foreign;
@@ -183,9 +197,17 @@ impl<'a> Seen<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::{contents::Release, discovery::Resource, object::DESIGN_LABEL};
+    use crate::cluster::{discovery::Resource, object::DESIGN_LABEL};
 
-    const OWN: Own<'static> = Own { design_id: "ours", release: None };
+    const OWN: Own<'static> = Own { judge: &by_label, deletes_foreign: false };
+
+    fn by_label(object: Live<'_>) -> Content {
+        if object.metadata.labels.get(DESIGN_LABEL).is_some_and(|id| id == "ours") {
+            Content::NoLoss
+        } else {
+            Content::Foreign
+        }
+    }
 
     fn kind(api_version: &str, kind: &str, plural: &str) -> Kind {
         let resource = Resource { plural: plural.into(), namespaced: true, has_status: false };
@@ -303,21 +325,5 @@ mod tests {
         assert_eq!(standing(marked("a", "ours")), Standing::NoLoss);
         assert_eq!(standing(object("a")), Standing::Foreign);
         assert!(matches!(standing(owned("a", &[("v1", "Service", "s")])), Standing::Held(_)));
-    }
-
-    #[test]
-    fn a_release_has_its_own_objects() {
-        let own = Own { design_id: "ours", release: Some(Release { name: "mesh", namespace: "system" }) };
-        let noted = |name: &str, namespace: &str| Metadata {
-            annotations: [("name", name), ("namespace", namespace)]
-                .map(|(key, value)| (format!("meta.helm.sh/release-{key}"), value.to_owned()))
-                .into(),
-            ..object("a")
-        };
-        assert!(own.includes(&noted("mesh", "system")));
-        assert!(!own.includes(&noted("mesh", "other")));
-        assert!(!own.includes(&noted("other", "system")));
-        assert!(!OWN.includes(&noted("mesh", "system")));
-        assert!(own.includes(&marked("a", "ours")));
     }
 }

@@ -10,6 +10,8 @@ use switchyard_proto::v1;
 
 /// Every kind that the design ever had in the cluster.
 pub(super) const KINDS: &str = "switchyard.dev/kinds";
+/// `true` once a search of all kinds has confirmed the list of kinds, `false` if the list is known to have been lost. Absent otherwise.
+pub(super) const KINDS_COMPLETE: &str = "switchyard.dev/kinds-complete";
 /// The current run, or else the last one.
 pub(super) const LAST_RUN: &str = "switchyard.dev/last-run";
 /// The run before that one.
@@ -24,6 +26,20 @@ const GOING_ON: &str = "GOING_ON";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Kinds(BTreeSet<(String, String)>);
 
+/// The kinds that a design has had in a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Inventory {
+    pub(crate) kinds: Kinds,
+    /// `None` if that was never checked. A Lease that was lost and created again looks like that of a new design.
+    pub(crate) is_complete: Option<bool>,
+}
+
+impl Inventory {
+    pub(crate) fn and(&self, kinds: &Kinds) -> Self {
+        Self { kinds: self.kinds.and(kinds), is_complete: self.is_complete }
+    }
+}
+
 impl<'a> FromIterator<(&'a str, &'a str)> for Kinds {
     fn from_iter<I: IntoIterator<Item = (&'a str, &'a str)>>(kinds: I) -> Self {
         Self(kinds.into_iter().map(|(api_version, kind)| (api_version.to_owned(), kind.to_owned())).collect())
@@ -31,7 +47,6 @@ impl<'a> FromIterator<(&'a str, &'a str)> for Kinds {
 }
 
 impl Kinds {
-    #[cfg(test)]
     pub(crate) fn insert(&mut self, api_version: &str, kind: &str) {
         self.0.insert((api_version.into(), kind.into()));
     }

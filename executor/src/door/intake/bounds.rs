@@ -91,6 +91,7 @@ pub(super) fn check_header(header: &v1::PlanHeader) -> Result<(), Error> {
     if let Some(options) = &header.options {
         check(&options.default_namespace, MAX_NAME, "header.options.default_namespace")?;
     }
+    check(&header.instance, 63, "header.instance")?;
     check(&header.plan_id, MAX_NAME, "header.plan_id")?;
     check(&header.traceparent, MAX_NAME, "header.traceparent")
 }

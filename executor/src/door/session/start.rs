@@ -206,7 +206,7 @@ fn for_run<'a>(plan: &'a Plan, run_id: &str) -> ForRun<'a> {
 }
 
 /// Returns how the run ended, for its Leases. `removes_all` states whether the plan undeploys the whole design.
-fn leave(removes_all: bool, RunEnding { verdict, none_left }: RunEnding) -> Leave {
+fn leave(removes_all: bool, &RunEnding { verdict, none_left, .. }: &RunEnding) -> Leave {
     match verdict {
         v1::Verdict::Succeeded if removes_all && none_left => Leave::AllGone,
         _ => Leave::Ended(verdict),
@@ -303,6 +303,7 @@ fn begin(
         secrets.clone(),
         shared.everywhere.clone(),
         shared.locking.clone(),
+        direct.state.clone(),
     );
     // The smaller limit of request and executor, and never more than the run's share (case 250).
     let most = [plan.options.max_in_flight, shared.max_in_flight].into_iter().flatten().min();
@@ -329,6 +330,7 @@ fn begin(
                 adapters: shared.adapters.clone(),
                 secrets,
                 everywhere: shared.everywhere.clone(),
+                state: direct.state.clone(),
             };
             let direct = direct::Write::new(direct);
             starting.with(shared, CarryOut { plan, direct, adapter, charts });
@@ -363,9 +365,13 @@ impl Starting {
                 let _active = ActiveRun::begin();
                 let _held = share;
                 // Released before the summary, so that a client can deploy again as soon as it has read that.
-                let release = async |ending| {
+                let release = async |ending: RunEnding| {
                     let within = shutdown.time_left().map_or(Duration::MAX, |left| left / 2);
-                    locks.release(within, leave(removes_all, ending)).await;
+                    let leave = leave(removes_all, &ending);
+                    if leave != Leave::AllGone {
+                        locks.note(&ending.inventories, within / 2).await;
+                    }
+                    locks.release(within, leave).await;
                 };
                 let driver = run::run(plan, Arc::new(fulfil), limits, identity, journal, controls, release);
                 let finished = tokio::select! {

@@ -15,15 +15,17 @@ use crate::{
         failure::{Failure, Reason},
     },
     cluster::{
-        Change, Cluster,
+        Change,
         discovery::Absence,
         look::{Place, Unseen},
+        metadata::Records,
         object::{Bare, DESIGN_LABEL, Found, METADATA_ONLY},
-        ownership::{self, Owner, owner},
-        remove::{self, Examined, Removal},
+        remove::{self, Removal, Removed},
     },
     core::{plan, schedule::UnitOutcome, target::ClusterIx},
-    fulfil::Checked,
+    deletion::{Judge, Kept},
+    fulfil::{Checked, direct::record_use},
+    ownership::{self, Owner},
     wire::Metadata,
 };
 
@@ -48,6 +50,8 @@ pub(super) enum Before {
     },
     /// It belongs to the design with this id and is left as it is, which is not a failure (L1).
     Shared(String),
+    /// It is not deleted. If that is a failure, the adapter must not be called.
+    Kept(Box<Kept>, Option<Verdict>),
     /// The adapter must not be called, or not now.
     Barred(Verdict),
 }
@@ -55,13 +59,14 @@ pub(super) enum Before {
 impl Before {
     /// Reports whether there is nothing to do on the cluster.
     pub(super) fn is_idle(&self, removes: bool) -> bool {
-        matches!(self, Self::Shared(_)) || (removes && matches!(self, Self::Absent))
+        matches!(self, Self::Shared(_) | Self::Kept(_, None)) || (removes && matches!(self, Self::Absent))
     }
 
     /// Returns the design that the object belongs to, if the object is left as it is.
     pub(super) fn shared_with(&self) -> Option<&str> {
         match self {
             Self::Shared(other) => Some(other),
+            Self::Kept(kept, _) => kept.shared_with.as_deref(),
             _ => None,
         }
     }
@@ -69,7 +74,8 @@ impl Before {
     /// Returns the cluster's own result, if the adapter was not called for it.
     pub(super) fn account(&self, cluster: ClusterIx, removes: bool) -> Checked {
         let (outcome, change, failure) = match self {
-            Self::Shared(_) => (UnitOutcome::Succeeded, Some(Change::Unchanged.into()), None),
+            Self::Kept(_, Some(verdict)) => (UnitOutcome::Failed, None, Some(verdict.failure().clone())),
+            Self::Shared(_) | Self::Kept(_, None) => (UnitOutcome::Succeeded, Some(Change::Unchanged.into()), None),
             Self::Absent if removes => (UnitOutcome::Succeeded, Some(Change::Absent.into()), None),
             Self::Barred(Verdict::Unknown(failure)) => (UnitOutcome::Indeterminate, None, Some(failure.clone())),
             Self::Barred(Verdict::Refused(failure) | Verdict::Again { failure, .. }) => {
@@ -80,7 +86,8 @@ impl Before {
                 (UnitOutcome::Cancelled, None, Some(Failure::new(Reason::Cancelled, text)))
             }
         };
-        Checked { cluster, outcome, change, failure, object: None, readiness: None }
+        let kept = if let Self::Kept(kept, _) = self { Some(kept.clone()) } else { None };
+        Checked { kept, cluster, outcome, change, failure, object: None, readiness: None }
     }
 
     fn there(metadata: Metadata, taken: Option<Taken>) -> Self {
@@ -93,13 +100,14 @@ impl Before {
 pub(super) fn without_call(task: Task<'_>, before: &[(ClusterIx, Before)]) -> Option<Judged> {
     let barred = before.iter().filter_map(|(_, before)| match before {
         Before::Barred(verdict) => Some(verdict),
+        Before::Kept(_, verdict) => verdict.as_ref(),
         Before::NoObject | Before::Absent | Before::There { .. } | Before::Shared(_) => None,
     });
     let is_final = |verdict: &&Verdict| matches!(verdict, Verdict::Refused(_));
     let Some(lead) = barred.clone().find(is_final).or_else(|| barred.clone().next()) else {
         let nothing_to_do = before.iter().all(|(_, before)| before.is_idle(task.removes));
-        let shared = before.iter().all(|(_, before)| before.shared_with().is_some());
-        let change = if shared { Change::Unchanged } else { Change::Absent };
+        let stays = before.iter().any(|(_, before)| before.is_idle(false));
+        let change = if stays { Change::Unchanged } else { Change::Absent };
         return nothing_to_do.then(|| Judged::done(change.into()));
     };
     let why: Vec<_> = barred.map(|verdict| verdict.failure().message.as_str()).collect();
@@ -111,18 +119,18 @@ impl ByAdapter {
     /// Checks the state of each cluster before the adapter is called.
     pub(super) async fn look_before(&self, task: Task<'_>, deadline: Instant) -> Vec<(ClusterIx, Before)> {
         let looks = task.work.clusters.iter().map(|&at| async move {
-            let cluster = self.cluster(at);
             let before = match &task.work.object {
                 None => Before::NoObject,
-                Some(object) if task.removes => self.before_removal(cluster, object, task, deadline).await,
-                Some(object) => self.before_write(cluster, object, deadline).await,
+                Some(object) if task.removes => self.before_removal(at, object, task, deadline).await,
+                Some(object) => self.before_write(at, object, task, deadline).await,
             };
             (at, before)
         });
         join_all(looks).await
     }
 
-    async fn before_write(&self, cluster: &Cluster, object: &plan::Direct, deadline: Instant) -> Before {
+    async fn before_write(&self, at: ClusterIx, object: &plan::Direct, task: Task<'_>, deadline: Instant) -> Before {
+        let cluster = self.cluster(at);
         let subject = self.subject(cluster, object);
         let existing = self.plan.options.existing;
         let metadata = match cluster.look::<Bare>(&subject, METADATA_ONLY, deadline).await {
@@ -136,21 +144,29 @@ impl ByAdapter {
         if metadata.deletion_timestamp.is_some() {
             return Before::Barred(classify::being_deleted(&subject));
         }
-        let taken = match owner(&metadata, &self.plan.design.id) {
+        let taken = match self.state.instance.owner_of_planned(&metadata) {
             Owner::Ours => None,
             Owner::Nobody if existing == Existing::RefuseUnmarked => {
                 return Before::Barred(classify::unmarked(&subject));
             }
             Owner::Nobody => Some(Taken::Unmarked),
             Owner::Design(other) if existing == Existing::TakeOver => Some(Taken::From(other.to_owned())),
-            Owner::Design(other) => return self.shared(cluster, object, other, deadline).await,
+            Owner::Design(other) => return self.shared(at, object, other, task, deadline).await,
         };
         Before::there(metadata, taken)
     }
 
     /// Decides about an object of another design. A namespace or a definition, which many designs contain, is left as
     /// it is if it matches the declaration.
-    async fn shared(&self, cluster: &Cluster, object: &plan::Direct, other: &str, deadline: Instant) -> Before {
+    async fn shared(
+        &self,
+        at: ClusterIx,
+        object: &plan::Direct,
+        other: &str,
+        task: Task<'_>,
+        deadline: Instant,
+    ) -> Before {
+        let cluster = self.cluster(at);
         let subject = self.subject(cluster, object);
         let refused = |differs: &[&str]| {
             let conflict = Failure::new(Reason::OwnedByDesign, "");
@@ -163,10 +179,19 @@ impl ByAdapter {
         }
         match cluster.look::<Value>(&subject, "application/json", deadline).await {
             Ok(Found::There(found)) => {
+                let read = Metadata::of(&found);
                 let differs = self.differs(object, &ownership::without_marks(found));
                 let differs: Vec<_> =
                     differs.iter().map(|field| field.path.as_str()).filter(|path| !is_mark(path)).collect();
-                if differs.is_empty() { Before::Shared(other.to_owned()) } else { refused(&differs) }
+                if !differs.is_empty() {
+                    return refused(&differs);
+                }
+                let Ok(Place { subject, resource }) = &cluster.locate(&subject, deadline).await else {
+                    return Before::Barred(classify::changed_meanwhile(&subject));
+                };
+                let records = Records { cluster, subject, resource, instance: &self.state.instance, deadline };
+                let recorded = record_use(&records, &read, (&self.plan, task.order.step), "").await;
+                recorded.map_or_else(Before::Barred, |_| Before::Shared(other.to_owned()))
             }
             Ok(Found::NotThere) => Before::Absent,
             Err(Unseen::NotServed) => Before::NoObject,
@@ -174,16 +199,11 @@ impl ByAdapter {
         }
     }
 
-    async fn before_removal(
-        &self,
-        cluster: &Cluster,
-        object: &plan::Direct,
-        task: Task<'_>,
-        deadline: Instant,
-    ) -> Before {
+    async fn before_removal(&self, at: ClusterIx, object: &plan::Direct, task: Task<'_>, deadline: Instant) -> Before {
+        let cluster = self.cluster(at);
         let subject = self.subject(cluster, object);
         match cluster.locate(&subject, deadline).await {
-            Ok(place) => self.examine(cluster, place, object, task, deadline).await,
+            Ok(place) => self.examine(at, place, object, task, deadline).await,
             Err(Unseen::Unreadable(verdict)) => Before::Barred(verdict),
             Err(Unseen::NotServed) => match cluster.absence(subject.api_version, subject.kind, deadline).await {
                 // If the design contains the definition of the kind and the kind is not served, there is no object
@@ -191,7 +211,7 @@ impl ByAdapter {
                 Ok(Absence::Proven) if object.kind_by.is_some() => Before::Absent,
                 Ok(Absence::Proven) => Before::NoObject,
                 Ok(Absence::Elsewhere(api_version, resource)) => {
-                    self.examine(cluster, Place::new(&subject, &api_version, resource), object, task, deadline).await
+                    self.examine(at, Place::new(&subject, &api_version, resource), object, task, deadline).await
                 }
                 Err(why) => Before::Barred(classify::discovery_failed(&subject, &why)),
             },
@@ -200,21 +220,19 @@ impl ByAdapter {
 
     async fn examine(
         &self,
-        cluster: &Cluster,
+        at: ClusterIx,
         place: Place<'_>,
         object: &plan::Direct,
         task: Task<'_>,
         deadline: Instant,
     ) -> Before {
+        let cluster = self.cluster(at);
         let first_seen = OnceLock::new();
         let removal = Removal {
             subject: place.subject,
             resource: &place.resource,
-            design_id: &self.plan.design.id,
-            leaves_shared: self.plan.options.existing == Existing::Share,
+            judge: Judge { state: &self.state, at, step: Some(task.order.step) },
             manifest: &object.manifest,
-            delete_foreign: self.plan.options.delete_foreign,
-            keeps_others: self.plan.partial,
             everywhere: &self.everywhere,
             attempt: task.order.attempt,
             lost_before: false,
@@ -222,9 +240,12 @@ impl ByAdapter {
             stop: &task.order.stop,
         };
         match remove::examine(cluster, &removal, deadline).await {
-            Ok(Examined::NotThere) => Before::Absent,
-            Ok(Examined::Removable(object)) => Before::there(object.metadata, None),
-            Ok(Examined::Shared { with, .. }) => Before::Shared(with.into()),
+            Ok(Ok(metadata)) => Before::there(metadata, None),
+            Ok(Err(Removed { kept: None, .. })) => Before::Absent,
+            Ok(Err(Removed { kept: Some(kept), .. })) => {
+                let verdict = kept.as_failure(&classify::name(&removal.subject)).map(Verdict::Refused);
+                Before::Kept(kept.into(), verdict)
+            }
             Err(verdict) => Before::Barred(verdict),
         }
     }

@@ -15,16 +15,11 @@ use crate::{
         classify::Subject,
         failure::{Failure, Reason},
     },
-    cluster::{
-        Change, Cluster,
-        look::Unseen,
-        object::Found,
-        ownership::{Owner, owner},
-        remove,
-    },
+    cluster::{Change, Cluster, look::Unseen, object::Found, remove},
     core::{plan, schedule::UnitOutcome, target::ClusterIx},
     fulfil::{Checked, ObjectId},
     mask::{Secrets, Unmasked},
+    ownership::{Owner, owner},
     present::{compare, diff::FieldDiff},
     wire::{Metadata, Object},
 };
@@ -130,7 +125,7 @@ impl Look {
             Seen::There(there) => Some(there.object.clone()),
             Seen::Absent | Seen::Unknown(_) => None,
         };
-        Checked { cluster: self.at, outcome, change, failure, object, readiness: None }
+        Checked { cluster: self.at, outcome, change, failure, object, readiness: None, kept: None }
     }
 
     /// Returns a warning if an existing object has become the design's (L1).
@@ -269,9 +264,12 @@ impl ByAdapter {
             Before::There { uid, resource_version, .. } if *uid == metadata.uid => {
                 if *resource_version == metadata.resource_version { Change::Unchanged } else { Change::Configured }
             }
-            Before::NoObject | Before::Absent | Before::There { .. } | Before::Shared(_) | Before::Barred(_) => {
-                Change::Created
-            }
+            Before::NoObject
+            | Before::Absent
+            | Before::There { .. }
+            | Before::Shared(_)
+            | Before::Kept(..)
+            | Before::Barred(_) => Change::Created,
         };
         let foreign = match owner(&metadata, &self.plan.design.id) {
             Owner::Ours => None,

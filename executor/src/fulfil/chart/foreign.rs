@@ -6,16 +6,15 @@ use std::collections::BTreeSet;
 use super::{Charts, Failed, Task, fetch::Fetched, manifest::Object, release::Listed};
 use crate::{
     answers::failure::{self, Failure, Reason},
-    cluster::contents::{self, Own, Release},
+    cluster::contents::{self, Own},
     core::kind,
+    deletion::{Content, Judge, Live},
+    wire::Metadata,
 };
 
 impl Charts {
     /// Refuses to remove a release while its definitions and namespaces hold objects of others.
     pub(super) async fn may_be_removed(&self, task: &Task<'_>, release: &Listed) -> Result<(), Failed> {
-        if self.plan.options.delete_foreign {
-            return Ok(());
-        }
         let objects = self.objects(task, release).await?;
         let what = format!("{} is kept", task.place(release));
         self.hold_nothing_of_others(task, release, objects.iter().filter(|object| !object.is_kept), &what).await
@@ -31,7 +30,7 @@ impl Charts {
     ) -> Result<(), Failed> {
         let objects = self.objects(task, release).await?;
         let holds = |object: &&Object| !object.is_kept && (object.is_definition() || object.is_namespace());
-        if self.plan.options.delete_foreign || !objects.iter().any(|object| holds(&object)) {
+        if !objects.iter().any(|object| holds(&object)) {
             return Ok(());
         }
         let named = |object: &Object| (object.kind.clone(), object.name.clone());
@@ -51,8 +50,14 @@ impl Charts {
         what: &str,
     ) -> Result<(), Failed> {
         let (cluster, deadline) = (task.cluster, task.bounds.deadline);
-        let release = Release { name: &release.name, namespace: &release.namespace };
-        let own = Own { design_id: &self.plan.design.id, release: Some(release) };
+        let (judge, deletes_foreign) =
+            (Judge { state: &self.state, at: task.key.cluster, step: None }, self.plan.options.delete_foreign);
+        let judge = |object: Live<'_>| match is_of_release(object.metadata, &release.name, &release.namespace) {
+            true if judge.is_asked_to_keep(object) => Content::Kept,
+            true => Content::NoLoss,
+            false => judge.content(object, deletes_foreign),
+        };
+        let own = Own { judge: &judge, deletes_foreign };
         let names: Vec<_> = objects.clone().filter(|o| o.is_definition()).map(|object| object.name.as_str()).collect();
         let mut looks = Vec::new();
         if !names.is_empty() {
@@ -78,6 +83,9 @@ impl Charts {
                 );
                 return Err(Failure::new(Reason::ForeignContents, text).into());
             }
+            if let Some(kept) = foreign.contents().objection() {
+                return Err(Failure::new(Reason::StillNeeded, format!("{what}: {}", kept.message)).into());
+            }
         }
         Ok(())
     }
@@ -90,5 +98,24 @@ impl Object {
 
     fn is_namespace(&self) -> bool {
         kind::is_namespace(&self.api_version, &self.kind)
+    }
+}
+
+fn is_of_release(metadata: &Metadata, name: &str, namespace: &str) -> bool {
+    let noted = |key: &str| metadata.annotations.get(key).map(String::as_str);
+    noted("meta.helm.sh/release-name") == Some(name) && noted("meta.helm.sh/release-namespace") == Some(namespace)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_release_has_its_own_objects() {
+        let annotations =
+            serde_json::json!({"meta.helm.sh/release-name": "mesh", "meta.helm.sh/release-namespace": "system"});
+        let metadata = Metadata::of(&serde_json::json!({"metadata": {"annotations": annotations}}));
+        assert!(is_of_release(&metadata, "mesh", "system"));
+        assert!(!is_of_release(&metadata, "mesh", "other") && !is_of_release(&metadata, "other", "system"));
     }
 }

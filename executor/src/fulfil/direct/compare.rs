@@ -4,8 +4,7 @@
 //! run of the apply. Where it refuses that, as without permission to patch, the object is compared field by field.
 
 use serde_json::Value;
-use switchyard_proto::v1::{Evidence, Standing};
-use tokio_util::sync::CancellationToken;
+use switchyard_proto::v1::{Evidence, Existing, Standing};
 
 use super::{Direct, Settled, Task, done, listed::Seen};
 use crate::{
@@ -14,20 +13,21 @@ use crate::{
         failure::{Failure, Reason, capped},
     },
     cluster::{
-        apply::{self, Applied, Marks, Patch},
+        Change,
+        apply::Applied,
         discovery::Absence,
         object::{self, Found},
-        ownership::{Owner, owner},
     },
     core::{plan, target::ClusterIx},
-    fulfil::{Attempt, Done, Observed, Order, Search},
+    fulfil::{Attempt, Done, Observed, Order},
     mask::Secrets,
+    ownership::{Owner, is_of_a_design},
     present::{
         compare,
-        diff::{FieldDiff, Shown},
+        diff::FieldDiff,
         owners::{self, FieldOwner},
     },
-    proof::{DESIGN_VERSION, revert},
+    proof::DESIGN_VERSION,
     wire::Metadata,
 };
 
@@ -36,7 +36,7 @@ const NAMED: usize = 3;
 
 /// Compares the direct steps of one plan, and the objects of adapter steps. Nothing here writes.
 pub(crate) struct Compare {
-    direct: Direct,
+    pub(super) direct: Direct,
 }
 
 /// Differences between an object and the plan.
@@ -56,6 +56,8 @@ impl Compare {
     pub(crate) async fn compare(&self, object: &plan::Direct, cluster: ClusterIx, order: &Order) -> Attempt {
         let act = async |task: Task<'_>| self.task(&task).await;
         let mut attempt = Box::pin(self.direct.attempt((object, cluster), order, act)).await;
+        let fails = attempt.observed.as_ref().is_some_and(|observed| self.would_fail(observed));
+        self.direct.state.predict(order.step, cluster, fails || self.direct.stays_stalled(order.step, cluster));
         match &attempt.result {
             // An object of a kind that no version serves does not exist.
             Err(verdict)
@@ -70,6 +72,21 @@ impl Compare {
                 attempt
             }
             Ok(_) | Err(_) => attempt,
+        }
+    }
+
+    /// Reports whether deploying an object in this state would fail, so that nothing would be pruned.
+    fn would_fail(&self, Observed { standing, diff, .. }: &Observed) -> bool {
+        let options = &self.direct.plan.options;
+        let conflicts = |field: &FieldDiff| {
+            !field.before.text.is_empty()
+                && !field.after.text.is_empty()
+                && field.changed_by.as_ref().is_some_and(|by| !is_of_a_design(&by.manager))
+        };
+        match standing {
+            Standing::OfAnotherDesign => options.existing != Existing::TakeOver,
+            Standing::BeingDeleted => true,
+            _ => !options.force_conflicts && diff.iter().any(conflicts),
         }
     }
 
@@ -120,9 +137,11 @@ impl Compare {
         if metadata.deletion_timestamp.is_some() {
             return differs(Standing::BeingDeleted, format!("{name} is being deleted"), Differences::default());
         }
-        if let Owner::Design(other) = owner(&metadata, &self.direct.plan.design.id) {
+        if let Owner::Design(other) = self.direct.state.instance.owner_of_planned(&metadata)
+            && !task.is_protected()
+        {
             if self.direct.shares(task)
-                && let Ok(Settled::Shared { applied, with }) =
+                && let Ok(Settled::Shared { applied, with, .. }) =
                     self.direct.share(task, other.to_owned(), Failure::new(Reason::OwnedByDesign, "")).await
             {
                 return as_asked(task, applied, Evidence::Read, token, Some(with));
@@ -151,9 +170,7 @@ impl Compare {
 
     /// Has the API server compute what applying the object would change, conflicts included.
     async fn by_the_api_server(&self, task: &Task<'_>, found: &Value) -> Result<Differences, Verdict> {
-        let patch = Patch { force: true, ..self.direct.patch(task).await };
-        let deadline = task.order.answer_deadline;
-        let outcome = apply::rehearse(task.cluster, &patch, Marks::Count, Some(found.clone()), deadline).await;
+        let outcome = self.direct.dry_run(task, true, Some(found.clone())).await;
         match outcome.result {
             Ok(rehearsed) => {
                 let version = format!("metadata.annotations[\"{DESIGN_VERSION}\"]");
@@ -179,21 +196,12 @@ impl Compare {
 
     /// Compares the declared fields with those of the object, and finds fields that the design has applied and no longer declares.
     fn by_field(&self, task: &Task<'_>, found: &Value) -> Differences {
-        let declared: Value = serde_json::from_slice(&task.direct.manifest).unwrap_or_default();
+        let declared: Value = serde_json::from_slice(task.declared()).unwrap_or_default();
         let differences = compare::differences(&declared, found);
-        let applied = revert::manifest(found, found, &self.direct.manager);
-        let mut dropped = compare::differences(&applied, &declared);
-        dropped.retain(|it| it.found.is_none());
         let secrets = Secrets::between(&task.direct.manifest, found, &self.direct.secrets);
         let mut fields = compare::to_diffs(&differences, |text| secrets.mask(text));
-        let dropped = compare::to_diffs(&dropped, |text| secrets.mask(text));
-        fields.extend(dropped.into_iter().map(|it| FieldDiff { before: it.after, after: Shown::default(), ..it }));
+        fields.extend(self.direct.dropped_fields(task, found, &self.direct.manager));
         Differences { fields, ..Differences::default() }
-    }
-
-    /// Returns the objects of the design that the plan has no step for.
-    pub(crate) async fn left_overs(&self, stop: &CancellationToken) -> Search {
-        self.direct.rehearse_left_overs(stop).await
     }
 
     /// Returns the result for an object that does not exist.
@@ -213,6 +221,7 @@ fn as_asked(task: &Task<'_>, applied: Applied, evidence: Evidence, token: String
 
 fn applied(metadata: &Metadata) -> Applied {
     Applied {
+        change: Change::Unchanged,
         namespace: metadata.namespace.clone(),
         uid: metadata.uid.clone(),
         resource_version: metadata.resource_version.clone(),

@@ -14,9 +14,9 @@ use crate::{
     cluster::{
         apply::{self, Applied, Marks, Patch},
         object::{self, Found, METADATA_ONLY},
-        ownership::{Conflict, Owner, owner},
     },
     core::kind,
+    ownership::{Conflict, Owner, is_a_mark},
     wire::{Bare, Metadata},
 };
 
@@ -31,7 +31,7 @@ pub(super) enum Settled {
         from: Option<String>,
     },
     /// The object stays as it is: it belongs to another design and matches the declaration.
-    Shared { applied: Applied, with: Box<str> },
+    Shared { applied: Applied, with: Box<str>, read: Box<Metadata> },
 }
 
 impl Direct {
@@ -41,12 +41,14 @@ impl Direct {
         let Some(conflict) = Conflict::of(&failure.causes) else { return Err(Verdict::Refused(failure)) };
         let forces = self.plan.options.force_conflicts || self.is_of_an_adapter(task.order);
         let takes_over = self.plan.options.existing == Existing::TakeOver;
-        let other = match conflict.over_the_mark || !conflict.designs.is_empty() {
+        let other = match !task.is_protected() && (conflict.over_the_mark || !conflict.designs.is_empty()) {
             true => self.other_design(task, &conflict, &failure).await?,
             false => None,
         };
+        // Our own annotations get another manager when a backup is restored.
+        let only_marks = failure.causes.iter().all(|cause| is_a_mark(&cause.field));
         match other {
-            None if forces || (takes_over && !conflict.others) => Ok(Settled::Force { from: None }),
+            None if forces || only_marks || (takes_over && !conflict.others) => Ok(Settled::Force { from: None }),
             Some(_) if takes_over && (forces || !conflict.others) => Ok(Settled::Force { from: other }),
             None => Err(Verdict::Refused(failure)),
             // It would take fields from others as well, which was not asked for.
@@ -70,10 +72,12 @@ impl Direct {
         if metadata.deletion_timestamp.is_some() {
             return Err(classify::being_deleted(&task.subject));
         }
-        Ok(match owner(&metadata, &self.plan.design.id) {
+        Ok(match self.state.instance.owner_of_planned(&metadata) {
             Owner::Ours => None,
             Owner::Design(other) => Some(other.to_owned()),
-            Owner::Nobody => conflict.designs.first().map(|&design| design.to_owned()),
+            Owner::Nobody => {
+                conflict.designs.iter().find(|design| **design != self.plan.design.id).map(|&design| design.to_owned())
+            }
         })
     }
 
@@ -97,7 +101,11 @@ impl Direct {
             Err(verdict) => return Err(verdict),
         };
         if rehearsed.diff.is_empty() {
-            return Ok(Settled::Shared { applied: rehearsed.applied, with: other.into() });
+            let Some(read) = rehearsed.before.as_ref().map(Metadata::of).filter(|it| it.deletion_timestamp.is_none())
+            else {
+                return Err(classify::gone_meanwhile(conflict));
+            };
+            return Ok(Settled::Shared { applied: rehearsed.applied, with: other.into(), read: read.into() });
         }
         let differs: Vec<_> = rehearsed.diff.iter().take(NAMED).map(|field| field.path.as_str()).collect();
         Err(classify::owned_by_design(&task.subject, &other, &differs, conflict))
@@ -106,24 +114,15 @@ impl Direct {
     /// Refuses an existing object without a design's mark, if the plan does not adopt those. The object is read before
     /// the write, unless a list by the mark has shown it (L3).
     pub(super) async fn refuse_unmarked(&self, task: &Task<'_>) -> Result<(), Verdict> {
-        if self.plan.options.existing != Existing::RefuseUnmarked || task.listed.is_some() {
+        if self.plan.options.existing != Existing::RefuseUnmarked || task.listed.is_some() || task.is_protected() {
             return Ok(());
         }
         match Box::pin(read(task)).await? {
-            Some(metadata) if owner(&metadata, &self.plan.design.id) == Owner::Nobody => {
+            Some(metadata) if self.state.instance.owner_of_planned(&metadata) == Owner::Nobody => {
                 Err(classify::unmarked(&task.subject))
             }
             _ => Ok(()),
         }
-    }
-
-    /// Reports whether the object that was just changed had existed without a design's mark. Only asked if others have
-    /// written it too. Reads the state right before the write, which API servers keep for some minutes; if that is
-    /// unknown the answer is no.
-    pub(super) async fn was_adopted(&self, task: &Task<'_>, applied: &Applied) -> bool {
-        let before =
-            apply::before(task.cluster, &task.subject, &task.resource, applied, task.order.answer_deadline).await;
-        before.is_some_and(|before| owner(&before, &self.plan.design.id) == Owner::Nobody)
     }
 }
 

@@ -1,244 +1,369 @@
-//! Reports or removes objects of the design that the clusters have and the plan no longer has (L6).
+//! Reports or prunes the objects that the search has found, dependents first. A run and its dry run differ only in how they
+//! remove one object.
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::OnceLock,
 };
 
-use futures::{StreamExt, future::join_all, stream};
-use switchyard_proto::v1::{self, Operation, Prune, Verdict as RunVerdict};
+use futures::{
+    FutureExt as _, StreamExt as _,
+    future::{BoxFuture, join_all},
+    stream,
+};
+use switchyard_proto::v1::{self, KeepReason, Verdict as RunVerdict};
 use tokio::time::{Duration, Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::{Direct, listed::Other, write::Write};
+use super::{
+    Compare, Direct, Rehearse, Write,
+    search::{Dropped, Found},
+};
 use crate::{
     answers::{
         classify::{Subject, Verdict},
-        failure::{Failure, Reason},
+        failure::Reason,
     },
-    cluster::remove::{self, Listed, Removal},
-    core::{kind, target::ClusterIx},
+    cluster::{
+        Cluster,
+        remove::{self, Outcome, Removal, Removed},
+    },
+    core::{kind::group, plan, target::ClusterIx},
+    deletion::{Decision, Kept, Live},
     fulfil::{Fate, LeftOver, ObjectId, Search},
+    wire::Metadata,
 };
 
-/// Time limit for the lists, if none were taken earlier in the run.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// Time limit for one removal, unless the plan sets one; the same as for a step on a cluster.
-const REMOVAL: Duration = Duration::from_secs(60);
 /// Number of concurrent removals on one cluster.
 const AT_ONCE: usize = 8;
 /// Number of attempts at a removal if the API server is busy.
 const TRIES: u32 = 3;
+/// Least time for the search, however short the timeout of a step is.
+const SEARCH: Duration = Duration::from_secs(30);
+
+/// Handles the left-overs of a plan.
+pub(crate) trait Prune: Sync + Sized {
+    fn direct(&self) -> &Direct;
+
+    /// Removes an object. Unless a run overrides this, only in a dry run.
+    fn remove_one<'a>(
+        cluster: &'a Cluster,
+        what: &'a Removal<'a>,
+        _: Option<&'a Metadata>,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Outcome> {
+        remove::rehearse(cluster, what, deadline).boxed()
+    }
+
+    /// Prunes the left-overs that depend on objects which the steps of an undeploy are about to remove.
+    fn before_steps<'a>(&'a self, stop: &'a CancellationToken) -> BoxFuture<'a, Search> {
+        self.direct().prune_dependents::<Self>(stop).boxed()
+    }
+
+    /// Reports the left-overs, and prunes them if the plan asks for that. The steps have ended with `verdict`.
+    fn left_overs<'a>(&'a self, verdict: RunVerdict, stop: &'a CancellationToken) -> BoxFuture<'a, Search> {
+        self.direct().left_overs::<Self>(verdict, stop).boxed()
+    }
+}
+
+impl Prune for Write {
+    fn direct(&self) -> &Direct {
+        &self.direct
+    }
+
+    fn remove_one<'a>(
+        cluster: &'a Cluster,
+        what: &'a Removal<'a>,
+        listed: Option<&'a Metadata>,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Outcome> {
+        remove::remove(cluster, what, listed, deadline, deadline, || {}).boxed()
+    }
+}
+
+impl Prune for Rehearse {
+    fn direct(&self) -> &Direct {
+        &self.direct
+    }
+}
+
+impl Prune for Compare {
+    fn direct(&self) -> &Direct {
+        &self.direct
+    }
+}
 
 impl Direct {
-    /// Returns the objects of the design that the plan has no step for, by cluster, in a stable order.
-    async fn unplanned(&self) -> Vec<(ClusterIx, Vec<&Other>)> {
-        let deadline = Instant::now() + PATIENCE;
-        let there = self.plan.clusters.keys().filter(|cluster| self.may_be_there(*cluster));
-        let listed = there.map(async |cluster| {
-            let mut others: Vec<&Other> = self.unplanned_on(cluster, deadline).await.iter().collect();
-            others.sort_by_key(|it| (&it.object.api_version, &it.object.kind, &it.object.namespace, &it.object.name));
-            (cluster, others)
-        });
-        join_all(listed).await
+    /// Searches all clusters; `None` if the run is stopped meanwhile.
+    async fn search_all(&self, stop: &CancellationToken) -> Option<Vec<(ClusterIx, &Dropped)>> {
+        let deadline = Instant::now() + self.plan.time_on_cluster().max(SEARCH);
+        let searches = self.plan.clusters.keys().map(|at| async move { (at, self.dropped(at, deadline).await) });
+        tokio::select! {
+            // A result that needs no request is reported in any case.
+            biased;
+            all = join_all(searches) => Some(all),
+            () = stop.cancelled() => None,
+        }
     }
 
-    /// Reports left-overs and what a run would do about them. Removes nothing.
-    pub(super) async fn rehearse_left_overs(&self, stop: &CancellationToken) -> Search {
-        if self.plan.options.prune == Prune::Never {
+    async fn prune_dependents<P: Prune>(&self, stop: &CancellationToken) -> Search {
+        let all = self.search_all(stop).await.unwrap_or_default();
+        self.check_limit(&all);
+        let each = all.iter().map(|&(at, dropped)| {
+            let mut needed: HashSet<_> = self.plan.steps.iter().map(|step| step.id.clone()).collect();
+            let mut dependents = Vec::new();
+            for found in self.waves(dropped.objects.iter()).into_iter().rev().flatten() {
+                let (component, depends_on) = found.live().component(&self.plan.design.id);
+                if !found.live().has_contents() && depends_on.iter().any(|id| needed.contains(id)) {
+                    needed.insert(component);
+                    dependents.push(found);
+                }
+            }
+            self.prune::<P>(at, dropped, dependents, stop).boxed()
+        });
+        let each: Vec<_> = each.collect();
+        Search { found: join_all(each).await.concat(), ..Search::default() }
+    }
+
+    async fn left_overs<P: Prune>(&self, verdict: RunVerdict, stop: &CancellationToken) -> Search {
+        let plan = &self.plan;
+        // If no step has succeeded, the clusters may not answer at all.
+        let is_known = plan.dry_run || self.lists.dropped.iter().all(|it| it.initialized());
+        if plan.options.prune == v1::Prune::Never
+            || verdict == RunVerdict::Cancelled
+            || (verdict == RunVerdict::Failed && !is_known)
+        {
             return Search::default();
         }
-        let listed = self.unplanned().await;
-        let refused = self.too_many(&listed);
-        let mut reported = Vec::new();
-        for (cluster, others) in listed {
-            let fates = others.into_iter().map(async |other| {
-                let fate = match (self.plan.options.prune, &refused) {
-                    (Prune::Delete, None) if other.is_ours => self.rehearse_removal(cluster, other, stop).await,
-                    (Prune::Delete, Some(why)) if other.is_ours => kept(why),
-                    _ => Fate::Left,
-                };
-                left_over(cluster, other, fate)
-            });
-            let fates: Vec<_> = fates.map(Box::pin).collect();
-            reported.extend(stream::iter(fates).buffered(AT_ONCE).collect::<Vec<_>>().await);
+        let Some(all) = self.search_all(stop).await else { return Search::default() };
+        let has_failed = if plan.dry_run { self.state.would_fail() } else { verdict != RunVerdict::Succeeded };
+        if plan.prunes() && has_failed {
+            let why = if plan.options.require_ready { "succeeded and is ready" } else { "succeeded" };
+            self.hold_all(KeepReason::RunIncomplete, &format!("not every component {why}"));
+        } else if plan.prunes() {
+            self.check_limit(&all);
         }
-        Search { found: reported, is_complete: false }
+        let each: Vec<_> =
+            all.iter().map(|&(at, it)| self.prune::<P>(at, it, it.objects.iter().collect(), stop).boxed()).collect();
+        let found = join_all(each).await.concat();
+        let named = || all.iter().map(|(at, dropped)| (&plan.clusters[*at], dropped));
+        Search {
+            found,
+            is_done: true,
+            warnings: named().filter_map(|(name, it)| it.warning(name)).collect(),
+            inventories: named().filter_map(|(name, it)| Some((name.clone(), it.inventory.clone()?))).collect(),
+        }
     }
 
-    /// Returns why none of the left-overs may be removed, if there are more than the plan allows.
-    fn too_many(&self, listed: &[(ClusterIx, Vec<&Other>)]) -> Option<String> {
-        let number = listed.iter().flat_map(|(_, others)| others).filter(|other| other.is_ours).count();
-        let most = self.plan.options.prune_at_most.filter(|most| number > *most)?;
-        Some(format!("{number} objects would be removed, and `prune_at_most` is {most}"))
+    fn hold_all(&self, reason: KeepReason, why: &str) {
+        self.plan.clusters.keys().for_each(|at| self.state.hold(at, Kept::not_attempted(reason, why)));
     }
 
-    async fn rehearse_removal(&self, at: ClusterIx, other: &Other, stop: &CancellationToken) -> Fate {
-        let first_seen = OnceLock::from(other.object.uid.clone());
-        let removal = self.removal_of(at, other, (1, &first_seen), stop);
-        match remove::rehearse(&self.sites[at].cluster, &removal, Instant::now() + REMOVAL).await.result {
-            Ok(removed) if removed.shared_with.is_some() => Fate::Left,
-            Ok(removed) => Fate::Gone(removed.change.into()),
-            Err(Verdict::Refused(failure)) => Fate::Failed(v1::Outcome::Failed, failure),
-            Err(Verdict::Unknown(failure) | Verdict::Again { failure, .. }) => {
-                Fate::Failed(v1::Outcome::Indeterminate, failure)
+    /// Prevents the prune if it would delete more than the plan allows.
+    fn check_limit(&self, all: &[(ClusterIx, &Dropped)]) {
+        let Some(most) = self.plan.options.prune_at_most else { return };
+        let decisions =
+            all.iter().flat_map(|(at, it)| it.objects.iter().map(|it| self.judge(*at, None).decide(it.live(), None)));
+        let number = decisions.filter(|it| matches!(it, Decision::Delete(_) | Decision::ListContents)).count();
+        if number > most {
+            self.hold_all(
+                KeepReason::PruneLimit,
+                &format!("{number} objects would be removed, and `prune_at_most` is {most}"),
+            );
+        }
+    }
+
+    /// Records what the left-overs need that are going to stay, before anything is deleted.
+    pub(super) fn note_needs(&self, at: ClusterIx, objects: &[Found]) {
+        let (judge, ordered) = (self.judge(at, None), self.waves(objects.iter()).concat());
+        let heads = self.plan.steps.iter().filter_map(plan::Step::object).map(|it| &it.head);
+        let containers: HashSet<_> =
+            heads.filter(|it| it.is_namespace() || it.is_definition()).map(|it| &it.metadata.name).collect();
+        let goes_with_another = |object: Live<'_>| {
+            // A finalizer may wait for the operator that the object depends on.
+            let may_hang =
+                !object.metadata.finalizers.is_empty() && !object.component(&self.plan.design.id).1.is_empty();
+            let crd = format!("{}.{}", object.plural, group(object.api_version));
+            !may_hang && (containers.contains(&object.metadata.namespace) || containers.contains(&crd))
+        };
+        let mut needed = None;
+        while needed.replace(self.state.needed(at)) != needed {
+            for object in ordered.iter().map(|found| found.live()) {
+                match judge.decide(object, None) {
+                    Decision::Delete(_) if self.plan.prunes() || !self.plan.undeploys() => {}
+                    Decision::Delete(_) if object.is_terminating() => judge.not_removed(object),
+                    Decision::Delete(_) if !goes_with_another(object) => judge.not_pruned(object),
+                    decision => judge.record(object, &decision),
+                }
             }
         }
     }
 
-    fn removal_of<'a>(
-        &'a self,
+    /// Handles those of the objects that have not been reported yet.
+    async fn prune<P: Prune>(
+        &self,
         at: ClusterIx,
-        other: &'a Other,
-        (attempt, first_seen): (u32, &'a OnceLock<String>),
-        stop: &'a CancellationToken,
-    ) -> Removal<'a> {
-        let object = &other.object;
-        Removal {
+        dropped: &Dropped,
+        mut objects: Vec<&Found>,
+        stop: &CancellationToken,
+    ) -> Vec<LeftOver> {
+        objects.retain(|it| {
+            dropped.reported.lock().expect("nothing panics while it holds the lock").insert(it.metadata.uid.clone())
+        });
+        // The result of their Namespace or CRD has named them.
+        objects.retain(|it| self.plan.prunes() || !self.state.went_with_another(at, it.live()));
+        let mut all = Vec::new();
+        for wave in self.waves(objects.into_iter()) {
+            let fates: Vec<_> = wave.iter().map(|found| self.fate::<P>(at, found, stop).boxed()).collect();
+            let fates: Vec<_> = stream::iter(fates).buffered(AT_ONCE).collect().await;
+            for (found, (fate, kept)) in wave.into_iter().zip(fates) {
+                let Live { api_version, kind, metadata, .. } = found.live();
+                if matches!(fate, Fate::Failed(..))
+                    && kept.as_ref().is_none_or(|it| it.reason != KeepReason::ImplausiblePlan)
+                {
+                    self.judge(at, None).not_removed(found.live());
+                    // Not every dependency is declared, so all later waves wait for it.
+                    let why = format!("{kind} {} could not be removed", metadata.name);
+                    self.state.hold(at, Kept::not_attempted(KeepReason::RunIncomplete, why));
+                }
+                let Metadata { namespace, name, uid, resource_version, .. } = metadata.clone();
+                let object = ObjectId {
+                    api_version: api_version.into(),
+                    kind: kind.into(),
+                    namespace,
+                    name,
+                    uid,
+                    resource_version,
+                };
+                all.push(LeftOver {
+                    cluster: at,
+                    object,
+                    component: found.live().component(&self.plan.design.id).0,
+                    fate,
+                    kept,
+                });
+            }
+        }
+        // Without any removal, the order of removal means nothing.
+        if all.iter().all(|it| matches!(it.fate, Fate::Left | Fate::Failed(v1::Outcome::Cancelled, _))) {
+            all.sort_by_cached_key(|LeftOver { object: it, .. }| {
+                [&it.api_version, &it.kind, &it.namespace, &it.name].map(String::clone)
+            });
+        }
+        all
+    }
+
+    async fn fate<P: Prune>(&self, at: ClusterIx, found: &Found, stop: &CancellationToken) -> (Fate, Option<Kept>) {
+        let (judge, object) = (self.judge(at, None), found.live());
+        if self.state.went_with_another(at, object) {
+            return (Fate::Gone(v1::Change::Removed), None);
+        }
+        if stop.is_cancelled() {
+            self.state.hold(at, Kept::not_attempted(KeepReason::RunIncomplete, "the run was stopped"));
+        }
+        let decision = judge.decide(object, None);
+        judge.record(object, &decision);
+        let kept = match decision {
+            Decision::Keep(kept) => kept,
+            _ if !self.plan.prunes() => return (Fate::Left, None),
+            _ => match self.remove_left_over::<P>(at, found, stop).await {
+                Ok(Removed { kept: Some(kept), .. }) => kept,
+                Ok(removed) => return (Fate::Gone(removed.change.into()), None),
+                Err(Verdict::Unknown(failure) | Verdict::Again { failure, lost: true, .. }) => {
+                    return (Fate::Failed(v1::Outcome::Indeterminate, failure), None);
+                }
+                Err(verdict) => return (Fate::Failed(v1::Outcome::Failed, verdict.failure().clone()), None),
+            },
+        };
+        let fate = match kept.as_failure(&object.label()).filter(|_| self.plan.prunes()) {
+            None => Fate::Left,
+            Some(failure) if failure.reason == Reason::Cancelled => Fate::Failed(v1::Outcome::Cancelled, failure),
+            Some(failure) => Fate::Failed(v1::Outcome::Failed, failure),
+        };
+        (fate, Some(kept))
+    }
+
+    async fn remove_left_over<P: Prune>(
+        &self,
+        at: ClusterIx,
+        found: &Found,
+        stop: &CancellationToken,
+    ) -> Result<Removed, Verdict> {
+        let cluster = &*self.sites[at].cluster;
+        let Live { api_version, kind, metadata, .. } = found.live();
+        let Metadata { namespace, name, uid, .. } = metadata;
+        let deadline = Instant::now() + self.plan.time_on_cluster();
+        let mut removal = Removal {
             subject: Subject {
-                cluster: &self.sites[at].cluster.name,
-                api_version: &object.api_version,
-                kind: &object.kind,
-                namespace: &object.namespace,
-                name: &object.name,
+                cluster: &cluster.name,
+                api_version,
+                kind,
+                namespace,
+                name,
                 kind_in_design: false,
                 namespace_in_design: false,
             },
-            resource: &other.resource,
-            design_id: &self.plan.design.id,
-            leaves_shared: true,
+            resource: &found.kind.resource,
+            judge: self.judge(at, None),
             manifest: b"{}",
-            delete_foreign: self.plan.options.delete_foreign,
-            keeps_others: self.plan.operation != Operation::Undeploy,
             everywhere: &self.everywhere,
-            attempt,
-            lost_before: attempt > 1,
-            first_seen,
+            attempt: 1,
+            lost_before: false,
+            first_seen: &OnceLock::from(uid.clone()),
             stop,
-        }
-    }
-}
-
-impl Write {
-    /// Finds left-overs, and removes them if the plan asks for that and every step has succeeded. If no step has
-    /// succeeded, little or nothing is known of the clusters, and nothing is done.
-    pub(crate) async fn left_overs(&self, verdict: RunVerdict, stop: &CancellationToken) -> Search {
-        let plan = &self.direct.plan;
-        let is_idle = matches!(verdict, RunVerdict::Cancelled | RunVerdict::Failed);
-        if plan.options.prune == Prune::Never || is_idle {
-            return Search::default();
-        }
-        let listed = self.direct.unplanned().await;
-        let refused = match verdict {
-            RunVerdict::Succeeded => self.direct.too_many(&listed),
-            _ => Some("not every component succeeded".to_owned()),
         };
-        let each = listed.into_iter().map(async |(cluster, others)| match (plan.options.prune, &refused) {
-            (Prune::Delete, None) => self.prune(cluster, others, stop).await,
-            (Prune::Delete, Some(why)) => {
-                let fate = |other: &Other| if other.is_ours { kept(why) } else { Fate::Left };
-                others.into_iter().map(|other| left_over(cluster, other, fate(other))).collect()
-            }
-            _ => others.into_iter().map(|other| left_over(cluster, other, Fate::Left)).collect::<Vec<_>>(),
-        });
-        let found = join_all(each).await.into_iter().flatten().collect();
-        Search { found, is_complete: self.direct.has_listed_all() }
-    }
-
-    /// Removes the objects that the executor applied, dependents first. What a remaining object may need stays too.
-    async fn prune(&self, cluster: ClusterIx, others: Vec<&Other>, stop: &CancellationToken) -> Vec<LeftOver> {
-        let depths = depths(&others);
-        let mut waves = BTreeMap::<_, Vec<&Other>>::new();
-        let mut done = Vec::new();
-        for other in others {
-            if other.is_ours {
-                let depth = depths.get(other.component.as_str()).copied().unwrap_or_default();
-                waves.entry((holds_others(other), Reverse(depth))).or_default().push(other);
-            } else {
-                done.push(left_over(cluster, other, Fate::Left));
-            }
-        }
-        let mut why_not = None;
-        for wave in waves.into_values() {
-            if stop.is_cancelled() {
-                why_not.get_or_insert_with(|| "the run was stopped".to_owned());
-            }
-            let removed = match &why_not {
-                Some(why) => wave.into_iter().map(|other| left_over(cluster, other, kept(why))).collect(),
-                None => {
-                    let removals = wave.into_iter().map(|other| self.remove_left_over(cluster, other, stop));
-                    let removals: Vec<_> = removals.map(Box::pin).collect();
-                    stream::iter(removals).buffered(AT_ONCE).collect::<Vec<_>>().await
-                }
-            };
-            let failed = removed.iter().find(|it| matches!(it.fate, Fate::Failed(..)));
-            why_not = why_not
-                .or_else(|| failed.map(|it| format!("{} {} could not be removed", it.object.kind, it.object.name)));
-            done.extend(removed);
-        }
-        done
-    }
-
-    async fn remove_left_over(&self, at: ClusterIx, other: &Other, stop: &CancellationToken) -> LeftOver {
-        if stop.is_cancelled() {
-            return left_over(at, other, kept("the run was stopped"));
-        }
-        let plan = &self.direct.plan;
-        let cluster = &*self.direct.sites[at].cluster;
-        let object = &other.object;
-        let deadline = Instant::now() + plan.options.step_timeout.unwrap_or(REMOVAL);
-        let first_seen = OnceLock::from(object.uid.clone());
-        let mut attempt = 0;
-        let fate = loop {
-            attempt += 1;
-            let removal = self.direct.removal_of(at, other, (attempt, &first_seen), stop);
+        loop {
             // Later attempts read the object, since an earlier one may have changed it.
-            let listed = Listed { uid: &object.uid, resource_version: &object.resource_version };
-            let listed = Some(listed).filter(|_| attempt == 1);
-            match remove::remove(cluster, &removal, listed, deadline, deadline, || {}).await.result {
-                Ok(removed) if removed.shared_with.is_some() => break Fate::Left,
-                Ok(removed) => break Fate::Gone(removed.change.into()),
-                Err(Verdict::Refused(failure)) => break Fate::Failed(v1::Outcome::Failed, failure),
-                Err(Verdict::Unknown(failure)) => break Fate::Failed(v1::Outcome::Indeterminate, failure),
-                Err(Verdict::Again { failure, after, .. }) => {
-                    let pause = after.unwrap_or(Duration::from_secs(1)) * attempt;
-                    if attempt == TRIES || Instant::now() + pause >= deadline || stop.is_cancelled() {
-                        break Fate::Failed(v1::Outcome::Failed, failure);
-                    }
-                    sleep(pause).await;
-                }
+            let result = P::remove_one(cluster, &removal, Some(metadata).filter(|_| removal.attempt == 1), deadline)
+                .await
+                .result;
+            let Err(Verdict::Again { after, .. }) = &result else { return result };
+            let pause = after.unwrap_or(Duration::from_secs(1)).saturating_mul(removal.attempt);
+            if removal.attempt == TRIES
+                || pause >= deadline.saturating_duration_since(Instant::now())
+                || stop.is_cancelled()
+            {
+                return result;
             }
-        };
-        left_over(at, other, fate)
+            sleep(pause).await;
+            (removal.attempt, removal.lost_before) = (removal.attempt + 1, true);
+        }
+    }
+
+    /// Groups objects in the order of their removal: dependents first, Namespaces and CRDs last. Among equals, an object that
+    /// waits for an operator goes before what may be that operator, and a claim after what may mount it.
+    fn waves<'a>(&self, objects: impl Iterator<Item = &'a Found>) -> Vec<Vec<&'a Found>> {
+        let (objects, components): (Vec<_>, Vec<_>) =
+            objects.map(|it| (it, it.live().component(&self.plan.design.id))).unzip();
+        let depths = depths(&components);
+        let mut waves = BTreeMap::<_, Vec<_>>::new();
+        for (found, (component, _)) in objects.into_iter().zip(&components) {
+            let has_operator = found.metadata.finalizers.iter().any(|it| !it.contains("kubernetes.io/"));
+            let is_claim = found.kind.kind.starts_with("PersistentVolume");
+            let rank = (is_claim, is_claim || !has_operator);
+            waves
+                .entry((found.live().has_contents(), Reverse(depths[component.as_str()]), rank))
+                .or_default()
+                .push(found);
+        }
+        waves.into_values().collect()
     }
 }
 
-fn left_over(cluster: ClusterIx, other: &Other, fate: Fate) -> LeftOver {
-    LeftOver { cluster, object: other.object.clone(), component: other.component.clone(), fate }
-}
-
-fn kept(why: &str) -> Fate {
-    Fate::Failed(v1::Outcome::Cancelled, Failure::new(Reason::Cancelled, format!("it was not removed: {why}")))
-}
-
-/// Reports whether deleting it deletes other objects too. That holds for definitions and namespaces, which are removed
-/// last.
-fn holds_others(other: &Other) -> bool {
-    let ObjectId { api_version, kind, .. } = &other.object;
-    kind::is_definition(api_version, kind) || kind::is_namespace(api_version, kind)
-}
-
-/// Returns for each component the length of the longest chain of dependencies among the left-overs.
-fn depths<'a>(others: &[&'a Other]) -> HashMap<&'a str, usize> {
-    let mut depths: HashMap<_, _> = others.iter().map(|other| (other.component.as_str(), 0)).collect();
-    // One round per link of the longest chain. The bound also ends a cycle, which no plan has.
-    for _ in 0..others.len() {
+/// Returns for each component the length of the longest chain of dependencies among these.
+fn depths(components: &[(String, Vec<String>)]) -> HashMap<&str, usize> {
+    let mut depths: HashMap<_, _> = components.iter().map(|(id, _)| (id.as_str(), 0)).collect();
+    // One round per link of the longest chain. The bound also ends a cycle, which objects of several versions can form.
+    for _ in 0..components.len() {
         let mut grew = false;
-        for other in others {
-            let below = other.depends_on.iter().filter_map(|id| depths.get(id.as_str())).max();
-            let depth = below.map_or(0, |depth| depth + 1).min(others.len());
-            grew |= depths.insert(other.component.as_str(), depth).is_some_and(|known| known < depth);
+        for (id, depends_on) in components {
+            let below = depends_on.iter().filter_map(|id| depths.get(id.as_str())).max();
+            let depth = below.map_or(0, |depth| depth + 1).min(components.len());
+            if depth > depths[id.as_str()] {
+                depths.insert(id, depth);
+                grew = true;
+            }
         }
         if !grew {
             break;

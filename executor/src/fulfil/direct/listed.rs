@@ -2,17 +2,15 @@
 //! undeploy removes need no read (D18).
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
-    sync::{
-        Mutex,
-        atomic::{AtomicBool, Ordering},
-    },
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    sync::{Arc, Mutex, OnceLock, atomic::AtomicBool},
 };
 
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt, stream};
 use serde::Deserialize as _;
 use serde_json::Value;
+use sha2::{Digest as _, Sha256};
 use switchyard_proto::v1::{Operation, Prune};
 use switchyard_service::budget::{Budget, Share};
 use tokio::{
@@ -20,29 +18,34 @@ use tokio::{
     time::{Duration, Instant},
 };
 
-use super::{Direct, Task};
+use super::{
+    Direct, Task,
+    search::{Dropped, Found},
+};
 use crate::{
     cluster::{
         Change, Cluster,
         apply::Applied,
         discovery::{self, Absence, Resource},
         holdings,
-        ownership::{Owner, owner},
+        listing::{Kind, Unlisted},
     },
     core::{
-        kind::group,
+        kind::{self, group},
         plan::{self, Plan, Work},
         schedule::Mode,
         target::{ClusterIx, Clusters, StepIx},
     },
-    fulfil::ObjectId,
-    proof::{DEPENDS_ON, DESIGN_VERSION, Unproven, Wanted, prove},
+    fulfil::Order,
+    ownership::{
+        managers,
+        tracking::{Tracking, address},
+    },
+    proof::{DESIGN_LABEL, DESIGN_VERSION, TRACKING, Unproven, Wanted, prove},
     record::locks::Past,
-    wire::{Bare, Identity, Item, Metadata},
+    wire::{Identity, Item},
 };
 
-/// Annotation with the id of an object's component (D11).
-const COMPONENT_ID: &str = "component.meshery.io/id";
 /// Number of kinds that are listed concurrently on one cluster.
 const AT_ONCE: usize = 8;
 /// Time limit for all lists of a cluster. Objects that they do not show are written.
@@ -51,18 +54,19 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// The lists of a run.
 pub(crate) struct Lists {
     /// Past of the design on each cluster. Empty if there is no record of it.
-    past: Clusters<Past>,
+    pub(super) past: Clusters<Past>,
     by_cluster: Clusters<OnceCell<Listed>>,
-    /// Lists taken again at the end of an undeploy.
-    afterwards: Clusters<OnceCell<Listed>>,
+    pub(super) dropped: Clusters<OnceCell<Dropped>>,
     /// Budget that pages count against while they are read.
-    room: Budget,
+    pub(super) room: Budget,
     /// Memory for the objects that are kept.
     kept: Mutex<Share>,
     /// Whether the state of each object is recorded (L7).
     observes: bool,
-    /// Whether objects of the design may exist that no list has shown.
-    is_incomplete: AtomicBool,
+    /// Whether a step has found its object to exist.
+    pub(super) has_met: Clusters<AtomicBool>,
+    /// Origin of a design that has nothing in common with what is there.
+    new_origin: OnceLock<String>,
 }
 
 /// Result of the lists of one cluster.
@@ -71,25 +75,17 @@ pub(super) struct Listed {
     /// The plan's objects.
     pub(super) seen: HashMap<StepIx, Seen>,
     /// Objects of the design that the plan has no step for.
-    pub(super) others: Vec<Other>,
-}
-
-/// Object of the design that the plan has no step for.
-pub(super) struct Other {
-    pub(super) object: ObjectId,
-    pub(super) resource: Resource,
-    /// Id of its component, from its annotations.
-    pub(super) component: String,
-    /// Ids of the components that it depends on, from its annotations.
-    pub(super) depends_on: Vec<String>,
-    /// Whether the executor has applied it itself.
-    pub(super) is_ours: bool,
+    pub(super) others: Vec<Found>,
+    /// Origins of the plan's objects, Namespaces aside, if the design's id is derived.
+    pub(super) origins: BTreeSet<String>,
+    /// By apiVersion and kind: whether all namespaces were listed, or why nothing was.
+    pub(super) kinds: BTreeMap<(String, String), Result<bool, Unlisted>>,
 }
 
 /// Part of a list item that is kept.
 enum Kept {
-    Planned(StepIx, Seen),
-    Other(Box<Other>),
+    Planned(StepIx, Box<Seen>),
+    Other(Box<Found>),
 }
 
 /// One of the plan's objects, as listed.
@@ -105,21 +101,25 @@ pub(super) struct Seen {
     /// The object as JSON, if its readiness will be checked, its differences reported, or a change to it may have to be reverted;
     /// empty otherwise, or if there was no memory.
     pub(super) body: Bytes,
+    /// The design's record on it. The proof holds whatever that is.
+    pub(super) tracking: Option<Tracking>,
+    /// Its metadata, in an undeploy.
+    pub(super) found: Option<Box<Found>>,
 }
 
 impl Lists {
     /// `past` is the past of the design on each cluster. `observes` states whether expectations have to be checked.
     pub(crate) fn new(plan: &Plan, past: Clusters<Past>, room: Budget, observes: bool) -> Self {
-        let cells = || plan.clusters.iter().map(|_| OnceCell::new()).collect();
         let kept = Mutex::new(room.share(usize::MAX));
         Self {
             past,
-            by_cluster: cells(),
-            afterwards: cells(),
+            by_cluster: plan.clusters.iter().map(|_| OnceCell::new()).collect(),
+            dropped: plan.clusters.iter().map(|_| OnceCell::new()).collect(),
             room,
             kept,
             observes: observes || plan.mode() == Mode::Rehearse,
-            is_incomplete: AtomicBool::new(plan.options.prune == Prune::Never),
+            has_met: plan.clusters.iter().map(|_| AtomicBool::new(false)).collect(),
+            new_origin: OnceLock::new(),
         }
     }
 
@@ -148,10 +148,34 @@ impl Seen {
     }
 }
 
+/// Returns the deadline for lists that an attempt waits for. It leaves at least half of the time for the write.
+pub(super) fn deadline_of(order: &Order) -> Instant {
+    let now = Instant::now();
+    now + (order.answer_deadline.saturating_duration_since(now) / 2).min(PATIENCE)
+}
+
 impl Direct {
-    /// Reports whether the lists so far have shown all objects of the design.
-    pub(super) fn has_listed_all(&self) -> bool {
-        !self.lists.is_incomplete.load(Ordering::Relaxed)
+    /// Reports whether the list of the task's kind has failed.
+    pub(super) fn is_unlisted(&self, task: &Task<'_>) -> bool {
+        let kind = (task.subject.api_version.to_owned(), task.subject.kind.to_owned());
+        self.lists.by_cluster[task.at].get().and_then(|listed| listed.kinds.get(&kind)).is_some_and(Result::is_err)
+    }
+
+    /// Returns the origin for the record of the task's object.
+    pub(super) fn origin<'a>(&'a self, task: &'a Task<'_>) -> &'a str {
+        if !self.state.instance.is_derived {
+            return "";
+        }
+        let inherited = self.lists.by_cluster[task.at].get().and_then(|listed| listed.origins.last());
+        let own = task.tracking.as_ref().filter(|_| self.is_unlisted(task)).map(|it| &it.origin);
+        let new = || {
+            let heads = self.plan.steps.iter().filter_map(plan::Step::object).map(|it| &it.head);
+            let names = heads.map(|it| {
+                address(&it.api_version, &it.kind, it.metadata.namespace.as_deref().unwrap_or(""), &it.metadata.name)
+            });
+            hex::encode(&names.fold(Sha256::new(), Sha256::chain_update).finalize()[..6])
+        };
+        inherited.or(own).unwrap_or_else(|| self.lists.new_origin.get_or_init(new))
     }
 
     /// Returns the task's object as listed.
@@ -159,11 +183,7 @@ impl Direct {
         if !self.may_be_there(task.at) {
             return None;
         }
-        let order = task.order;
-        // Leaves at least half of the time for the write.
-        let now = Instant::now();
-        let deadline = now + (order.answer_deadline.saturating_duration_since(now) / 2).min(PATIENCE);
-        self.listed(task.at, deadline).await?.seen.get(&order.step)
+        self.listed(task.at, deadline_of(task.order)).await?.seen.get(&task.order.step)
     }
 
     /// Returns an object as listed, if the lists of its cluster have been taken.
@@ -176,20 +196,29 @@ impl Direct {
         Some(self.lists.by_cluster.get(cluster)?.get_or_init(|| self.list(cluster, deadline).boxed()).await)
     }
 
-    /// Returns the objects in a cluster that the plan has no step for.
-    pub(super) async fn unplanned_on(&self, cluster: ClusterIx, deadline: Instant) -> &[Other] {
-        let mut listed = self.listed(cluster, deadline).await;
-        // An undeploy may have removed some of them with their namespace or definition.
-        let may_be_gone = self.plan.operation == Operation::Undeploy && self.plan.mode() == Mode::CarryOut;
-        if may_be_gone && listed.is_some_and(|listed| !listed.others.is_empty()) {
-            listed = Some(self.lists.afterwards[cluster].get_or_init(|| self.list(cluster, deadline).boxed()).await);
-        }
-        listed.map(|listed| &listed.others[..]).unwrap_or_default()
+    /// Reports whether a cluster is listed before anything is written there: the design was there before, or it matters whether it
+    /// was and the lack of a Lease does not prove the opposite.
+    pub(super) fn may_be_there(&self, cluster: ClusterIx) -> bool {
+        let was_there =
+            self.lists.past.get(cluster).is_some_and(|past| *past != Past::Nothing || self.plan.undeploys());
+        was_there || self.plan.prunes() || self.state.instance.is_derived
     }
 
-    /// Reports whether the design was in a cluster before, or may have been.
-    pub(super) fn may_be_there(&self, cluster: ClusterIx) -> bool {
-        self.lists.past.get(cluster).is_some_and(|past| *past != Past::Nothing)
+    /// Reports whether the run needs the objects that the plan does not have: to report them, or to keep what they need.
+    pub(super) fn wants_others(&self) -> bool {
+        self.plan.options.prune != Prune::Never || self.plan.undeploys()
+    }
+
+    /// Returns the namespaces to list one by one if the credentials may not list all at once.
+    pub(super) fn namespaces(&self) -> BTreeSet<String> {
+        let plan = &self.plan;
+        let named = plan.steps.iter().filter_map(|step| step.object()?.head.metadata.namespace.as_ref());
+        let mut namespaces: BTreeSet<_> = named.collect();
+        // The credentials of one namespace may not list `default`.
+        if namespaces.is_empty() || plan.options.default_namespace != "default" {
+            namespaces.insert(&plan.options.default_namespace);
+        }
+        namespaces.into_iter().cloned().collect()
     }
 
     /// Lists the design's objects in a cluster.
@@ -203,9 +232,9 @@ impl Direct {
                 kinds.entry(kind).or_default().push((ix, direct));
             }
         }
-        if plan.options.prune != Prune::Never {
+        if self.wants_others() {
             let known = match self.lists.past.get(at) {
-                Some(Past::Kinds(kinds)) => kinds.clone(),
+                Some(Past::Kinds(inventory)) => inventory.kinds.clone(),
                 _ => plan.kinds_on(at).collect(),
             };
             for (api_version, kind) in known.iter() {
@@ -219,43 +248,48 @@ impl Direct {
         }
         let mut lists = Vec::with_capacity(kinds.len());
         for (kind, objects) in kinds {
-            lists.push(self.list_kind(at, kind, objects, deadline).boxed());
+            lists.push(self.list_kind(at, kind.clone(), objects, deadline).map(|list| (kind, list)).boxed());
         }
-        let kept: Vec<_> = stream::iter(lists).buffer_unordered(AT_ONCE).collect().await;
+        let mut lists = stream::iter(lists).buffer_unordered(AT_ONCE);
         let mut listed = Listed::default();
-        for kept in kept.into_iter().flatten() {
-            match kept {
-                Kept::Planned(ix, object) => {
-                    // One name is one object. A list that shows it twice proves nothing.
-                    let twice = |known: &mut Seen| known.verdict = Err(Unproven::Form);
-                    listed.seen.entry(ix).and_modify(twice).or_insert(object);
+        while let Some((kind, list)) = lists.next().await {
+            let result = list.map(|(list, origins)| {
+                listed.origins.extend(origins);
+                for kept in list.kept {
+                    match kept {
+                        Kept::Planned(ix, object) => {
+                            // One name is one object. A list that shows it twice proves nothing.
+                            let twice = |known: &mut Seen| known.verdict = Err(Unproven::Form);
+                            listed.seen.entry(ix).and_modify(twice).or_insert(*object);
+                        }
+                        Kept::Other(other) => listed.others.push(*other),
+                    }
                 }
-                Kept::Other(other) => listed.others.push(*other),
-            }
+                list.of_all_namespaces
+            });
+            listed.kinds.insert(kind, result);
         }
         listed
     }
 
-    /// Lists the objects of one kind. Returns nothing if they cannot be listed.
+    /// Lists the objects of one kind, and returns the origins of those that the plan has.
     async fn list_kind(
         &self,
         at: ClusterIx,
         (api_version, kind): (String, String),
         objects: Vec<(StepIx, &plan::Direct)>,
         deadline: Instant,
-    ) -> Vec<Kept> {
-        let Direct { plan, manager, sites, .. } = self;
+    ) -> Result<(holdings::Listed<Kept>, BTreeSet<String>), Unlisted> {
+        let Direct { plan, manager, sites, state, .. } = self;
         let cluster = &*sites[at].cluster;
-        let misses_some = || self.lists.is_incomplete.store(true, Ordering::Relaxed);
-        let (api_version, resource) = match self.served(cluster, api_version, &kind, deadline).await {
-            Ok(Some(served)) => served,
-            Ok(None) => return Vec::new(),
-            Err(why) => {
-                misses_some();
-                tracing::debug!(cluster = cluster.name, kind, why, "it is unknown whether the kind is served");
-                return Vec::new();
-            }
+        let mut origins = BTreeSet::new();
+        let Some((api_version, resource)) =
+            self.served(cluster, api_version, &kind, deadline).await.map_err(Unlisted::Failed)?
+        else {
+            return Ok((holdings::Listed { kept: Vec::new(), of_all_namespaces: true }, origins));
         };
+        let served =
+            Arc::new(Kind { api_version: api_version.clone(), kind: kind.clone(), resource: resource.clone() });
         let removes = plan.operation == Operation::Undeploy;
         let schema = match objects.first() {
             Some((_, first)) if !removes => self.schema(first, cluster, deadline).await,
@@ -276,37 +310,57 @@ impl Direct {
             |object: &&plan::Direct| object.head.kind == kind && object.head.group() == group(&api_version);
         let planned = plan.steps.iter().filter_map(plan::Step::object).filter(is_here).filter(is_of_kind);
         let planned: HashSet<_> = planned.map(|it| (namespace(it), it.head.metadata.name.clone())).collect();
-        let namespaces = plan.steps.iter().filter_map(plan::Step::object).map(namespace).collect();
+        let namespaces = self.namespaces();
         let is_rehearsed = plan.mode() == Mode::Rehearse;
         let is_awaited = plan.options.wait_until_ready && resource.has_status;
-        // What may be deleted without another read must carry the mark, whatever the selector made of the design's id.
-        let marked = |object: &Value| {
-            let Bare { metadata } = Bare::deserialize(object).ok()?;
-            (owner(&metadata, &plan.design.id) == Owner::Ours).then_some(metadata)
-        };
         let keep = |text: &str| {
             // Items are parsed one at a time and dropped after the check, because they may hold secrets.
             let object: Value = serde_json::from_str(text).ok()?;
             let Item { metadata } = Item::deserialize(&object).ok()?;
-            let Identity { name, namespace, uid, resource_version, deletion_timestamp } = metadata;
+            let Identity { name, namespace, uid, resource_version, .. } = metadata;
             let place = (namespace, name);
-            if !planned.contains(&place) && deletion_timestamp.is_none() && plan.options.prune != Prune::Never {
-                let (namespace, name) = place;
-                let (api_version, kind) = (api_version.clone(), kind.clone());
-                let id = ObjectId { api_version, kind, namespace, name, uid, resource_version };
-                return other(marked(&object)?, id, &resource, manager).map(Kept::Other);
+            // Whatever the selector made of the design's id.
+            if object["metadata"]["labels"][DESIGN_LABEL] != plan.design.id {
+                return None;
+            }
+            if !planned.contains(&place) {
+                return self.wants_others().then(|| Kept::Other(Found::new(&served, &object).into()));
+            }
+            let annotation = object["metadata"]["annotations"][TRACKING].as_str();
+            let address = address(&api_version, &kind, &place.0, &place.1);
+            let tracking = annotation.map(Tracking::parse).filter(|it| it.names(&plan.design.id, &address));
+            if state.instance.is_derived
+                && annotation.is_some() == tracking.is_some()
+                && !kind::is_namespace(&api_version, &kind)
+            {
+                origins.insert(tracking.as_ref().map(|it| it.origin.clone()).unwrap_or_default());
+            }
+            if !removes && !object["metadata"]["ownerReferences"].is_null() {
+                state.deploys_owned(at, Found::new(&served, &object).live());
             }
             let (ix, direct) = (*wanted.get(&place)?)?;
             if removes {
-                let is_removable = deletion_timestamp.is_none() && marked(&object).is_some();
-                let (verdict, body) = (Err(Unproven::Form), Bytes::new());
+                let (verdict, body, found) =
+                    (Err(Unproven::Form), Bytes::new(), Some(Found::new(&served, &object).into()));
                 let (version, observed) = (None, String::new());
-                let seen = Seen { verdict, namespace: place.0, uid, resource_version, version, observed, body };
-                return is_removable.then_some(Kept::Planned(ix, seen));
+                let seen = Seen {
+                    verdict,
+                    namespace: place.0,
+                    uid,
+                    resource_version,
+                    version,
+                    observed,
+                    body,
+                    tracking,
+                    found,
+                };
+                return Some(Kept::Planned(ix, seen.into()));
             }
+            let needs_migration = managers::former(&object, manager).next().is_some()
+                || kind::is_protected(&api_version, &kind, &place.1);
             let verdict = match (self.stamp(ix, direct), schema) {
-                (Some(stamp), Some(schema)) => {
-                    let stamped = stamp.put(schema);
+                (Some(stamp), Some(_)) if !needs_migration => {
+                    let stamped = stamp.tracked(schema, annotation);
                     prove(&Wanted { manager, api_version: &api_version, stamped: &stamped }, &object)
                 }
                 _ => Err(Unproven::Form),
@@ -325,11 +379,22 @@ impl Direct {
             };
             Some(Kept::Planned(
                 ix,
-                Seen { verdict, namespace: place.0, uid, resource_version, version, observed, body },
+                Seen {
+                    verdict,
+                    namespace: place.0,
+                    uid,
+                    resource_version,
+                    version,
+                    observed,
+                    body,
+                    tracking,
+                    found: None,
+                }
+                .into(),
             ))
         };
         let asked = holdings::Wanted {
-            design_id: &plan.design.id,
+            label: (DESIGN_LABEL, &plan.design.id),
             api_version: &api_version,
             kind: &kind,
             resource: resource.clone(),
@@ -343,19 +408,8 @@ impl Direct {
                 self.stamp(*ix, direct);
             }
         };
-        match tokio::join!(biased; listing, preparing).0 {
-            Ok(holdings::Listed { kept, of_all_namespaces }) => {
-                if !of_all_namespaces {
-                    misses_some();
-                }
-                kept
-            }
-            Err(why) => {
-                misses_some();
-                tracing::debug!(cluster = cluster.name, kind, why, "the design's objects of a kind cannot be listed");
-                Vec::new()
-            }
-        }
+        let listed = tokio::join!(biased; listing, preparing).0?;
+        Ok((listed, origins))
     }
 
     /// Returns the version and the resource under which a kind is served, preferably in the given version. `None` if it is not
@@ -364,7 +418,7 @@ impl Direct {
     /// # Errors
     ///
     /// Returns a message if that cannot be determined.
-    async fn served(
+    pub(super) async fn served(
         &self,
         cluster: &Cluster,
         api_version: String,
@@ -381,25 +435,6 @@ impl Direct {
             Err(discovery::Error::Failed(why)) => Err(why),
         }
     }
-}
-
-/// Returns an item without a step. None if a controller owns it, because controllers copy the labels of the objects
-/// they work for.
-fn other(metadata: Metadata, object: ObjectId, resource: &Resource, manager: &str) -> Option<Box<Other>> {
-    let Metadata { annotations, owner_references, managed_fields, .. } = metadata;
-    let is_ours = managed_fields.iter().any(|entry| entry.manager == manager && entry.operation == "Apply");
-    if !is_ours && !owner_references.is_empty() {
-        return None;
-    }
-    let annotation = |name: &str| annotations.get(name).map(String::as_str).unwrap_or_default();
-    let depends_on = annotation(DEPENDS_ON).split(',').filter(|id| !id.is_empty()).map(String::from);
-    Some(Box::new(Other {
-        object,
-        resource: resource.clone(),
-        component: annotation(COMPONENT_ID).to_owned(),
-        depends_on: depends_on.collect(),
-        is_ours,
-    }))
 }
 
 /// Returns an item as a complete object: list items do not always name their kind.

@@ -8,11 +8,10 @@ use std::sync::{Mutex, OnceLock};
 
 use serde_json::Value;
 use switchyard_proto::v1::{Evidence, Operation};
-use tokio_util::sync::CancellationToken;
 
 use super::{
-    ADOPTED, Direct, Settled, Task, altered, conflict, defined::Schemas, done, gone, listed::Seen, rewritten,
-    taken_over,
+    ADOPTED, Direct, Settled, Task, altered, conflict, defined::Schemas, done, listed::Seen, removal_attempt,
+    rewritten, taken_over,
 };
 use crate::{
     answers::{
@@ -22,10 +21,13 @@ use crate::{
     cluster::{
         Change,
         apply::{self, Marks, Outcome, Patch, Rehearsed},
-        remove,
+        readiness, remove,
     },
-    core::{plan, target::ClusterIx},
-    fulfil::{Attempt, Done, Observed, Order, Search},
+    core::{
+        plan,
+        target::{ClusterIx, StepIx},
+    },
+    fulfil::{Attempt, Done, Observed, Order},
 };
 
 /// Namespace for such trials. Every cluster has it.
@@ -36,6 +38,15 @@ pub(crate) struct Rehearse {
     pub(super) direct: Direct,
     /// Schemas of kinds that the design defines.
     pub(super) schemas: Mutex<Schemas>,
+}
+
+impl Direct {
+    /// Reports whether an object has to be ready, has stalled, and would not be changed.
+    pub(super) fn stays_stalled(&self, step: StepIx, at: ClusterIx) -> bool {
+        let unchanged =
+            self.seen_before(step, at).filter(|seen| self.plan.options.require_ready && seen.verdict.is_ok());
+        unchanged.and_then(Seen::object).is_some_and(|object| readiness::has_stalled(&object))
+    }
 }
 
 impl Rehearse {
@@ -53,31 +64,29 @@ impl Rehearse {
             },
         };
         let attempt = Box::pin(self.direct.attempt((object, cluster), order, act)).await;
-        match attempt.result {
+        let attempt = match attempt.result {
             Err(missing @ Verdict::Unknown(_))
                 if attempt.sent == 0 && missing.failure().reason == Reason::KindUnknown =>
             {
                 Box::pin(self.by_definition(missing, (object, cluster), order)).await
             }
             _ => attempt,
-        }
-    }
-
-    /// Returns the objects of the design that the plan has no step for, and what a run would do about them.
-    pub(crate) async fn left_overs(&self, stop: &CancellationToken) -> Search {
-        self.direct.rehearse_left_overs(stop).await
+        };
+        // What a dry run cannot determine may succeed, so the deletions that would follow are shown.
+        let fails = matches!(attempt.result, Err(Verdict::Refused(_) | Verdict::Again { .. }));
+        self.direct.state.predict(order.step, cluster, fails || self.direct.stays_stalled(order.step, cluster));
+        attempt
     }
 
     async fn removal(&self, task: &Task<'_>) -> Attempt {
+        self.direct.search_for(task.at, task.order).await;
         let first_seen = OnceLock::new();
         let outcome =
             remove::rehearse(task.cluster, &self.direct.removal(task, &first_seen), task.order.answer_deadline).await;
-        let result = outcome.result.map(|removed| gone(task, removed));
-        Attempt::new(result, outcome.sent, outcome.warnings)
+        removal_attempt(task, outcome)
     }
 
     async fn apply(&self, task: &Task<'_>) -> Attempt {
-        let (cluster, deadline) = (task.cluster, task.order.answer_deadline);
         let seen = match self.direct.is_of_an_adapter(task.order) || self.direct.plan.options.write_always {
             true => None,
             false => self.direct.seen(task).await,
@@ -90,25 +99,23 @@ impl Rehearse {
             return Attempt { observed: Some(Box::new(observed)), ..Attempt::done(done, 0) };
         }
         let before = || seen.and_then(Seen::object);
-        let mut outcome =
-            apply::rehearse(cluster, &self.direct.patch(task).await, Marks::Count, before(), deadline).await;
+        let mut outcome = self.direct.dry_run(task, false, before()).await;
         let (mut sent, mut shared_with) = (1, None);
         if let Some(conflict) = conflict(&outcome.result) {
             match self.direct.settle(task, conflict).await {
                 Ok(Settled::Force { from }) => {
-                    let forced = Patch { force: true, ..self.direct.patch(task).await };
-                    outcome = apply::rehearse(cluster, &forced, Marks::Count, before(), deadline).await;
+                    outcome = self.direct.dry_run(task, true, before()).await;
                     outcome.warnings.extend(from.as_deref().map(taken_over));
                     sent += 1;
                 }
-                Ok(Settled::Shared { applied, with }) => {
+                Ok(Settled::Shared { applied, with, .. }) => {
                     outcome.result = Ok(Rehearsed { applied, ..Rehearsed::default() });
                     shared_with = Some(with);
                 }
                 Err(verdict) => outcome.result = Err(verdict),
             }
         }
-        if outcome.result.as_ref().is_ok_and(|rehearsed| rehearsed.adopts) {
+        if outcome.result.as_ref().is_ok_and(|rehearsed| rehearsed.adopts) && !task.is_protected() {
             outcome.warnings.push(ADOPTED.into());
         }
         let result = match outcome.result {
@@ -128,7 +135,7 @@ impl Rehearse {
             Ok(_) | Err(_) => String::new(),
         };
         let result = result.map(|Rehearsed { applied, diff, diff_left_out, after, .. }| {
-            let altered = after.map(|after| altered(task.direct, &after, &self.direct.secrets)).unwrap_or_default();
+            let altered = after.map(|after| altered(task.declared(), &after, &self.direct.secrets)).unwrap_or_default();
             outcome.warnings.extend(rewritten(&altered));
             let force = self.direct.plan.options.force_conflicts;
             let of_kubectl = applied.of_kubectl.as_deref();

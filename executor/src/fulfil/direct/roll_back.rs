@@ -14,7 +14,7 @@ use bytes::Bytes;
 use serde_json::{Value, value::RawValue};
 use switchyard_proto::v1;
 
-use super::{Task, done, gone, write::Write};
+use super::{Task, done, removal_attempt, write::Write};
 use crate::{
     answers::{
         classify::{self, Subject, Verdict},
@@ -24,14 +24,16 @@ use crate::{
         Change,
         apply::{self, Applied, Patch},
         object::{self, Found},
-        remove::{self, Removal},
+        remove,
     },
     core::{
         plan,
         target::{ClusterIx, StepIx},
     },
     fulfil::{Attempt, Done, Order},
+    ownership::{managers, tracking::User},
     proof::revert,
+    wire::Metadata,
 };
 
 /// Number of times that the managed fields are set, if others write the object at the same time.
@@ -54,6 +56,8 @@ struct Before {
 struct Written {
     change: v1::Change,
     uid: String,
+    /// Whether the object is of another design, and the run only recorded that it uses it.
+    is_shared: bool,
 }
 
 impl Former {
@@ -80,10 +84,14 @@ impl Write {
         };
         let attempt = self.apply(task).await;
         // After a lost answer, the object may have been created by an earlier attempt.
-        if let Ok(Done { change, object: Some(object), .. }) = &attempt.result
+        if let Ok(Done { change, object: Some(object), shared_with, .. }) = &attempt.result
             && (*change == v1::Change::Created || task.order.lost_since.is_none())
         {
-            before.written.get_or_init(|| Written { change: *change, uid: object.uid.clone() });
+            before.written.get_or_init(|| Written {
+                change: *change,
+                uid: object.uid.clone(),
+                is_shared: shared_with.is_some(),
+            });
         }
         attempt
     }
@@ -126,6 +134,9 @@ impl Write {
     async fn revert(&self, task: &Task<'_>, before: &Before) -> Attempt {
         let Some(object) = &before.object else { return self.revert_creation(task, before.written.get()).await };
         match serde_json::from_slice(object) {
+            Ok(object) if before.written.get().is_some_and(|it| it.is_shared) => {
+                self.restore_use(task, &object).await.map_or_else(Attempt::ended, |()| Attempt::nothing_to_revert())
+            }
             Ok(object) => {
                 let attempt = self.restore(task, &object).await;
                 let is_unchanged = attempt.result.as_ref().is_ok_and(|done| done.change == v1::Change::Unchanged);
@@ -136,11 +147,19 @@ impl Write {
         }
     }
 
+    /// Gives the record that the design uses an object of another design the value that it had before the run.
+    async fn restore_use(&self, task: &Task<'_>, before: &Value) -> Result<(), Verdict> {
+        let records = self.direct.records(task);
+        let user = User::all(&Metadata::of(before), &task.address()).find(|it| it.tracking.id == records.instance.id);
+        let Some(now) = records.read().await? else { return Ok(()) };
+        records.set_user(&Metadata::of(&now), user.as_ref()).await
+    }
+
     /// Deletes an object that did not exist before the run.
     async fn revert_creation(&self, task: &Task<'_>, written: Option<&Written>) -> Attempt {
         let subject = &task.subject;
         let uid = match written {
-            Some(Written { change: v1::Change::Created, uid }) => uid.clone(),
+            Some(Written { change: v1::Change::Created, uid, .. }) => uid.clone(),
             Some(_) => {
                 let text = format!("{} was created by somebody else during the run", classify::name(subject));
                 return refused(Reason::Stale, text);
@@ -157,16 +176,15 @@ impl Write {
         };
         let first_seen = OnceLock::from(uid);
         let order = task.order;
-        let removal = Removal { keeps_others: true, ..self.direct.removal(task, &first_seen) };
+        let removal = self.direct.removal(task, &first_seen);
         let outcome = remove::remove(task.cluster, &removal, None, order.answer_deadline, order.deadline, || {}).await;
-        let result = match outcome.result {
-            Ok(removed) if removed.shared_with.is_some() => {
-                let text = format!("{} belongs to another design by now", classify::name(subject));
-                Err(Verdict::Refused(Failure::new(Reason::OwnedByDesign, text)))
-            }
-            removed => removed.map(|removed| gone(task, removed)),
-        };
-        Attempt::new(result, outcome.sent, outcome.warnings)
+        let mut attempt = removal_attempt(task, outcome);
+        if let (Ok(_), Some(kept)) = (&attempt.result, &attempt.kept) {
+            let reason = if kept.shared_with.is_some() { Reason::OwnedByDesign } else { Reason::Cancelled };
+            let text = format!("not rolled back, because {}", kept.about(&classify::name(subject)));
+            attempt.result = Err(Verdict::Refused(Failure { retryable: false, ..Failure::new(reason, text) }));
+        }
+        attempt
     }
 
     /// Gives an object the values that it had before the run.
@@ -189,10 +207,17 @@ impl Write {
             return refused(Reason::Stale, format!("{} was recreated during the run", classify::name(&subject)));
         }
         let manager = &self.direct.manager;
+        // If the run has migrated the object, the fields of its former managers have to come back too.
+        let mut ours = before.clone();
+        if let Some(merged) =
+            managers::merged(before, manager).filter(|_| managers::former(&now, manager).next().is_none())
+        {
+            ours["metadata"]["managedFields"] = merged;
+        }
         let patch = Patch {
             subject: subject.clone(),
             resource,
-            manifest: Bytes::from(revert::manifest(before, &now, manager).to_string()),
+            manifest: Bytes::from(revert::manifest(&ours, &now, manager).to_string()),
             known_version: now["metadata"]["resourceVersion"].as_str(),
             manager,
             force: false,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::Direct;
+use super::{Direct, Task, tracked};
 use crate::{
     cluster::Cluster,
     core::{
@@ -27,20 +27,22 @@ pub(super) fn definitions(plan: &Plan) -> BTreeMap<StepIx, String> {
     brought.into_iter().filter_map(digest).collect()
 }
 
+/// Returns the ids of the components that a step depends on. They are the same for a part of the design as for all of it, so that
+/// neither changes the object.
+pub(super) fn depends_on(Plan { steps, .. }: &Plan, step: StepIx) -> Vec<&str> {
+    let planned = steps[step].depends_on.iter().map(|before| &steps[*before].id);
+    let mut depends_on: Vec<_> = planned.chain(&steps[step].left_out).map(String::as_str).collect();
+    depends_on.sort_unstable();
+    depends_on
+}
+
 impl Direct {
     /// Returns the object as it is sent to a cluster. It has no annotation if the schema of its kind there is unknown.
-    pub(super) async fn stamped(
-        &self,
-        step: StepIx,
-        object: &plan::Direct,
-        cluster: &Cluster,
-        deadline: Instant,
-    ) -> Bytes {
-        let Some(stamp) = self.stamp(step, object) else { return object.manifest.clone() };
-        match self.schema(object, cluster, deadline).await {
-            Some(schema) => stamp.put(schema).manifest,
-            None => stamp.unstamped(),
-        }
+    pub(super) async fn stamped(&self, task: &Task<'_>) -> Bytes {
+        let Task { direct, order, cluster, .. } = task;
+        let Some(stamp) = self.stamp(order.step, direct) else { return direct.manifest.clone() };
+        let tracking = tracked::is_labelled(direct).then(|| self.tracking(task).to_string());
+        stamp.tracked(self.schema(direct, cluster, order.answer_deadline).await, tracking.as_deref()).manifest
     }
 
     /// Returns the object of a direct step, prepared for the annotation. That is done once per step.
@@ -49,12 +51,7 @@ impl Direct {
     }
 
     fn prepare(&self, step: StepIx, object: &plan::Direct) -> Option<Stamp> {
-        let steps = &self.plan.steps;
-        // The same for a part of the design as for all of it, so that neither changes the object (L8).
-        let planned = steps[step].depends_on.iter().map(|before| &steps[*before].id);
-        let mut depends_on: Vec<_> = planned.chain(&steps[step].left_out).map(String::as_str).collect();
-        depends_on.sort_unstable();
-        Some(Stamp::new(&object.manifest)?.after(&depends_on))
+        Some(Stamp::new(&tracked::without_records(&object.manifest))?.after(&depends_on(&self.plan, step)))
     }
 
     /// Returns the name of the schema of the object's kind.

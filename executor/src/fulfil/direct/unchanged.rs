@@ -6,27 +6,38 @@ use switchyard_proto::v1::Evidence;
 
 use super::{Task, listed::Seen, write::Write};
 use crate::{
+    answers::classify::Verdict,
     cluster::Change,
     core::{
         plan::Work,
         target::{ClusterIx, StepIx},
     },
     fulfil::{Attempt, Done},
+    ownership::tracking::Tracking,
     proof::DESIGN_VERSION,
+    wire::Metadata,
 };
 
 impl Write {
-    /// Reports whether the design's objects are listed in a cluster before anything is written there. They are listed
-    /// only if the design was there before, or may have been.
-    pub(super) fn lists(&self, cluster: ClusterIx) -> bool {
-        self.direct.may_be_there(cluster) && !self.direct.plan.options.write_always
-    }
-
     /// Applies the object, or leaves it if it is already as planned.
     pub(super) async fn apply_if_needed(&self, mut task: Task<'_>) -> Attempt {
         let seen = self.direct.seen(&task).await;
+        if let Some(seen) = seen {
+            task.tracking.clone_from(&seen.tracking);
+        } else if self.direct.is_unlisted(&task) {
+            match Box::pin(self.direct.records(&task).read()).await {
+                Ok(Some(object)) => {
+                    task.tracking = Tracking::of(&self.direct.plan.design.id, &Metadata::of(&object), &task.address())
+                }
+                Err(verdict @ Verdict::Again { .. }) => return Attempt::ended(verdict),
+                Ok(None) | Err(_) => {}
+            }
+        }
+        let is_as_planned = seen.is_some_and(|seen| self.may_leave(&task, seen));
         match seen {
-            Some(seen) if self.may_leave(&task, seen) => return self.leave(&task, seen).await,
+            Some(seen) if is_as_planned && seen.tracking == Some(self.direct.tracking(&task)) => {
+                return self.leave(&task, seen).await;
+            }
             Some(seen) => {
                 task.listed = Some(&seen.resource_version);
                 if let Some(version) = &seen.version {
@@ -41,7 +52,14 @@ impl Write {
             return Attempt::ended(verdict);
         }
         self.touch(at, true);
-        let attempt = self.mark_and_apply(&task).await;
+        let mut attempt = self.mark_and_apply(&task).await;
+        // Only the tracking annotation had to be written, which a dry run does not count as a change either.
+        if is_as_planned
+            && let Ok(done) = &mut attempt.result
+            && done.change == Change::Configured.into()
+        {
+            (done.change, done.recorded_use) = (Change::Unchanged.into(), true);
+        }
         let is_unchanged = attempt.result.as_ref().is_ok_and(|done| done.change == Change::Unchanged.into());
         if is_unchanged && task.order.attempt == 1 {
             self.touch(at, false);

@@ -12,7 +12,10 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::{ADOPTED, Direct, Settled, Task, altered, conflict, done, gone, rewritten, roll_back::Former, taken_over};
+use super::{
+    ADOPTED, Direct, Settled, Task, altered, conflict, done, record_use, removal_attempt, rewritten, roll_back::Former,
+    taken_over,
+};
 use crate::{
     answers::{
         classify::{self, Subject, Verdict},
@@ -25,7 +28,7 @@ use crate::{
         discovery::Resource,
         look_back::{self, LookBack},
         readiness::{self, Awaited},
-        remove::{self, Listed},
+        remove,
     },
     core::{
         plan::{self, Plan},
@@ -33,6 +36,7 @@ use crate::{
     },
     fulfil::{Attempt, Done, Order, Ready},
     mask::Secrets,
+    ownership::Owner,
 };
 
 /// Namespaces that were created, by cluster and name.
@@ -67,7 +71,9 @@ impl Write {
     pub(crate) async fn carry_out(&self, object: &plan::Direct, cluster: ClusterIx, order: &Order) -> Attempt {
         let act = async |task: Task<'_>| match self.direct.plan.operation {
             Operation::Undeploy => Box::pin(self.remove(&task)).await,
-            Operation::Deploy | Operation::Unspecified if self.lists(cluster) || self.direct.has_expectations() => {
+            Operation::Deploy | Operation::Unspecified
+                if self.direct.may_be_there(cluster) || self.direct.has_expectations() =>
+            {
                 Box::pin(self.apply_if_needed(task)).await
             }
             Operation::Deploy | Operation::Unspecified => self.mark_and_apply(&task).await,
@@ -93,7 +99,16 @@ impl Write {
             let sent = Instant::now();
             (apply::apply(cluster, &patch, order.answer_deadline).await, Some(sent.elapsed()))
         };
-        let (mut sent, mut shared_with) = (1, None);
+        let (mut sent, mut shared_with, mut recorded_use) = (1, None, false);
+        if outcome.result.is_err()
+            && let Some(object) = Box::pin(self.direct.unmigrated(task, &outcome.result)).await
+        {
+            if let Err(verdict) = Box::pin(self.direct.records(task).migrate(object, &self.direct.manager)).await {
+                return Attempt::new(Err(verdict), sent, outcome.warnings);
+            }
+            outcome = Box::pin(apply::apply(cluster, &self.direct.patch(task).await, order.answer_deadline)).await;
+            sent += 1;
+        }
         if let Some(conflict) = conflict(&outcome.result) {
             match Box::pin(self.direct.settle(task, conflict)).await {
                 Ok(Settled::Force { from }) => {
@@ -102,19 +117,21 @@ impl Write {
                     outcome.warnings.extend(from.as_deref().map(taken_over));
                     sent += 1;
                 }
-                Ok(Settled::Shared { applied, with }) => {
-                    outcome.result = Ok(applied);
+                Ok(Settled::Shared { applied, with, read }) => {
+                    let (records, step) = (self.direct.records(task), (&*self.direct.plan, order.step));
+                    let recorded = Box::pin(record_use(&records, &read, step, self.direct.origin(task))).await;
+                    recorded_use = recorded == Ok(true);
+                    outcome.result = recorded.map(|_| applied);
                     shared_with = Some(with);
                 }
                 Err(verdict) => outcome.result = Err(verdict),
             }
         }
-        // A forced write may have left the other manager without any field that would show it.
-        if let Ok(applied) = &outcome.result
-            && (applied.has_others || sent > 1)
-            && Box::pin(self.direct.was_adopted(task, applied)).await
+        if let Ok(applied) = &mut outcome.result
+            && (applied.change == Change::Configured || applied.has_other_designs)
         {
-            outcome.warnings.push(ADOPTED.into());
+            outcome.result =
+                Box::pin(self.complete_records(task, std::mem::take(applied), &mut outcome.warnings)).await;
         }
         if let Ok(applied) = &mut outcome.result
             && applied.of_kubectl.is_some()
@@ -129,7 +146,7 @@ impl Write {
         let altered = match &outcome.result {
             Ok(applied) if self.direct.plan.options.report_altered && applied.change != Change::Unchanged => {
                 let after = serde_json::from_slice(&applied.body);
-                after.map(|after| altered(direct, &after, &self.direct.secrets)).unwrap_or_default()
+                after.map(|after| altered(task.declared(), &after, &self.direct.secrets)).unwrap_or_default()
             }
             Ok(_) | Err(_) => Vec::new(),
         };
@@ -156,9 +173,36 @@ impl Write {
         };
         let result = result.map(|done| {
             let evidence = if shared_with.is_some() { Evidence::Read } else { done.evidence };
-            Done { shared_with, altered, evidence, ..done }
+            Done { shared_with, recorded_use, altered, evidence, ..done }
         });
         Attempt { took, ..Attempt::new(result, sent, outcome.warnings) }
+    }
+
+    /// Completes a write to an object that existed. If its record was not known, this reads the state right before the write, which
+    /// API servers keep for some minutes.
+    async fn complete_records(
+        &self,
+        task: &Task<'_>,
+        mut applied: Applied,
+        warnings: &mut Vec<String>,
+    ) -> Result<Applied, Verdict> {
+        let Task { cluster, order, subject, resource, .. } = task;
+        let mut patch = self.direct.patch(task).await;
+        let is_known = task.listed.is_some() || task.tracking.is_some() || task.is_protected();
+        if applied.change == Change::Configured
+            && !is_known
+            && let Some(before) = apply::before(cluster, subject, resource, &applied, order.answer_deadline).await
+        {
+            if self.direct.state.instance.owner_of_planned(&before) == Owner::Nobody
+                && super::tracked::is_labelled(task.direct)
+            {
+                warnings.push(ADOPTED.into());
+            }
+            if let Some(again) = self.direct.restore_tracking(task, &before, &mut patch).await {
+                applied = Applied { change: Change::Configured, ..again? };
+            }
+        }
+        if applied.has_other_designs { self.direct.finish_migration(task, &patch, applied).await } else { Ok(applied) }
     }
 
     /// Waits until the object is served or ready, if that is required. `shared_with` is the other design that it
@@ -209,28 +253,24 @@ impl Write {
             removed.entry((order.step, task.at)).or_default().clone()
         };
         let removal = self.direct.removal(task, &first_seen);
+        self.direct.search_for(task.at, order).await;
         // Later attempts read the object, since an earlier one may have changed it.
-        let listed = match order.attempt == 1 {
-            true => {
-                self.direct.seen(task).await.map(|it| Listed { uid: &it.uid, resource_version: &it.resource_version })
-            }
-            false => None,
-        };
+        let listed = self.direct.seen_before(order.step, task.at).filter(|_| order.attempt == 1);
+        let listed = listed.and_then(|seen| seen.found.as_ref()).map(|found| &found.metadata);
         let accepted = || order.progress.written();
         let (answer_deadline, deadline) = (order.answer_deadline, order.deadline);
         let outcome = remove::remove(task.cluster, &removal, listed, answer_deadline, deadline, accepted).await;
-        let result = match outcome.result {
-            Ok(removed) => Ok(gone(task, removed)),
+        match outcome.result {
             Err(Verdict::Refused(failure)) if order.lost_since.is_some() => {
                 let seen = look_back::removed(task.cluster, &task.subject, &task.resource).await;
-                decide(seen, failure).map(|applied| {
+                let result = decide(seen, failure).map(|applied| {
                     let applied = Applied { namespace: task.subject.namespace.to_owned(), ..applied };
                     Done { evidence: Evidence::Read, ..done(&task.subject, applied, Vec::new()) }
-                })
+                });
+                Attempt::new(result, outcome.sent, outcome.warnings)
             }
-            Err(verdict) => Err(verdict),
-        };
-        Attempt::new(result, outcome.sent, outcome.warnings)
+            _ => removal_attempt(task, outcome),
+        }
     }
 
     /// Creates the object's namespace, once for all objects that miss it, and asks for another attempt.

@@ -64,7 +64,7 @@ impl Account {
 
     /// Records the result of reverting a unit that the run may have changed. `unit` is `None` if that was not attempted.
     pub(crate) fn unit_reverted(&mut self, step: StepIx, target: Target, outcome: UnitOutcome, unit: Option<UnitEnd>) {
-        let Some(UnitEnd { sent, elapsed, warnings, last, .. }) = unit else {
+        let Some(UnitEnd { sent, elapsed, warnings, last, kept, .. }) = unit else {
             let result = self.not_reverted(step, target, SHUTTING_DOWN);
             self.rolled_back.targets.entry(step).or_default().insert(target, result);
             return;
@@ -76,6 +76,7 @@ impl Account {
             ..Default::default()
         };
         (result.attempts, result.elapsed, result.warnings) = (sent, duration(elapsed), warnings);
+        result.kept = kept.as_deref().map(super::kept_object);
         match last {
             // There was nothing to revert.
             Some(Ok(done)) if done.change == v1::Change::Unspecified => return,

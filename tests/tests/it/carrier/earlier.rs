@@ -3,7 +3,6 @@
 use bytes::{Buf as _, BufMut as _};
 use prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage, MapKey, MessageDescriptor, Value};
-use switchyard_service::status::{Reason, reason_of};
 use tonic::{
     Request, Status,
     client::Grpc,
@@ -138,8 +137,7 @@ impl Decoder for Raw {
     }
 }
 
-/// By now plans have fields that these protos lack. A client that keeps unknown fields can pass a plan on in any form, one that
-/// drops them only in encoded form.
+/// By now plans have fields that these protos lack. The executor restores them if the client drops them.
 #[tokio::test]
 async fn plan_of_today_goes_through_a_client_of_earlier_protos() {
     const SUCCEEDED: i32 = 1;
@@ -153,10 +151,6 @@ async fn plan_of_today_goes_through_a_client_of_earlier_protos() {
     {
         let client = Client { pool: DescriptorPool::decode(CONTRACT).unwrap(), unknown };
         let verdict = client.run(pair, design.text(), encoded).await;
-        if (unknown, encoded) == (Unknown::Dropped, false) {
-            assert_eq!(reason_of(&verdict.unwrap_err()), Some(Reason::PlanDigestMismatch));
-        } else {
-            assert_eq!(verdict.unwrap(), SUCCEEDED, "{unknown:?}, encoded: {encoded}");
-        }
+        assert_eq!(verdict.unwrap(), SUCCEEDED, "{unknown:?}, encoded: {encoded}");
     }
 }

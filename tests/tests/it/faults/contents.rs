@@ -47,7 +47,7 @@ const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitio
 /// Returns a new namespace with the design's mark, and the plan that undeploys it.
 async fn with_namespace(stage: &Stage) -> (String, Draft) {
     let name = format!("{}-own", stage.namespace);
-    stage.create(stage.world.east(), "/api/v1/namespaces", &namespace(&name)).await;
+    stage.deployed("/api/v1/namespaces", &namespace(&name)).await;
     let down = Draft::on(&["east"]).design(DESIGN).undeploy().apply("namespace", &[], &namespace(&name));
     (name, down.step_timeout(20_000))
 }
@@ -91,7 +91,7 @@ async fn a_foreign_object_behind_the_first_page_keeps_a_namespace() {
         .for_each_concurrent(16, |object| {
             let (stage, name) = (&stage, &name);
             async move {
-                create_config_map(stage, name, &object).await;
+                stage.deployed(&format!("/api/v1/namespaces/{name}/configmaps"), &object).await;
             }
         })
         .await;
@@ -117,7 +117,7 @@ async fn a_kind_outside_its_groups_preferred_version_keeps_a_namespace() {
     let east = stage.world.east();
     for (plural, version) in [("moderns", "v1"), ("legacies", "v1alpha1")] {
         let object = definition(&group, plural, &json!({"name": version, "served": true}));
-        stage.create(east, DEFINITIONS, &object).await;
+        stage.deployed(DEFINITIONS, &object).await;
         served(&stage, &group, plural).await;
     }
     let legacy = json!({"apiVersion": format!("{group}/v1alpha1"), "kind": "Legacie", "metadata": {"name": "filter"}});
@@ -140,7 +140,7 @@ async fn owned_objects_keep_a_definition() {
     let east = stage.world.east();
     let group = format!("{}.example.com", stage.namespace);
     let widgets = definition(&group, "widgets", &json!({"name": "v1", "served": true}));
-    stage.create(east, DEFINITIONS, &widgets).await;
+    stage.deployed(DEFINITIONS, &widgets).await;
     served(&stage, &group, "widgets").await;
     let mut owner = create_config_map(&stage, &stage.namespace, &stage.config_map("theirs")).await;
     (owner["apiVersion"], owner["kind"]) = (json!("v1"), json!("ConfigMap"));
@@ -219,10 +219,9 @@ async fn what_cannot_be_listed_is_not_taken_for_empty() {
 #[tokio::test]
 async fn a_definition_that_serves_no_version_is_kept() {
     let stage = Stage::set("unserved").await;
-    let east = stage.world.east();
     let group = format!("{}.example.com", stage.namespace);
     let mut object = definition(&group, "widgets", &json!({"name": "v1", "served": true}));
-    stage.create(east, DEFINITIONS, &object).await;
+    stage.deployed(DEFINITIONS, &object).await;
     served(&stage, &group, "widgets").await;
     object["spec"]["versions"][0]["served"] = json!(false);
     stage.seize_as("somebody", &format!("{DEFINITIONS}/widgets.{group}"), &object).await;

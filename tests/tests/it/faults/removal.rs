@@ -21,7 +21,9 @@ fn marked(stage: &Stage, name: &str) -> Value {
 
 /// Creates a chain of ConfigMaps on the clusters, each needed by the next, and returns the plan that undeploys it.
 async fn up(stage: &Stage, clusters: &[&str], names: &[&str]) -> Draft {
-    let deploy = names.iter().fold(Draft::on(clusters), |draft, name| draft.apply(name, &[], &marked(stage, name)));
+    let deploy = names
+        .iter()
+        .fold(Draft::on(clusters).design(DESIGN), |draft, name| draft.apply(name, &[], &marked(stage, name)));
     assert_eq!(stage.run(&deploy).await.verdict(), Verdict::Succeeded);
     let mut dependent: Option<&str> = None;
     names.iter().rev().fold(Draft::on(clusters).design(DESIGN).undeploy(), |draft, name| {
@@ -228,7 +230,7 @@ async fn custom_object(stage: &Stage, versions: &[(&str, bool)]) -> (String, Val
         "apiVersion": format!("{group}/{version}"), "kind": "Widget",
         "metadata": {"name": "w", "namespace": stage.namespace, "labels": {"design.meshery.io/id": DESIGN}},
     });
-    stage.create(east, &kind, &object).await;
+    stage.deployed(&kind, &object).await;
     (group, object)
 }
 
@@ -362,7 +364,10 @@ async fn secret_values_in_what_denies_a_removal_are_masked() {
         })
     };
     let (old, new) = ("old-canary&<7f1", "new-canary&<7f1");
-    assert_eq!(stage.run(&Draft::on(&["east"]).apply("secret", &[], &secret(old))).await.verdict(), Verdict::Succeeded);
+    assert_eq!(
+        stage.run(&Draft::on(&["east"]).design(DESIGN).apply("secret", &[], &secret(old))).await.verdict(),
+        Verdict::Succeeded
+    );
     let quoted = format!("{old} {new} old-canary\\u0026\\u003c7f1");
     let denied = format!("admission webhook \"w\" denied the request: {quoted}");
     let denied = Canned::refusal(400, "", &denied, Value::Null).header("warning", &format!("299 - \"it is {quoted}\""));

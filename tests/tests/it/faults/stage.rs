@@ -139,6 +139,13 @@ impl Stage {
         send(cluster, "POST", path, "application/json", object).await
     }
 
+    /// Creates an object in the collection at `path` on the cluster east, as a deployment of the design in its label does.
+    pub(super) async fn deployed(&self, path: &str, object: &Value) -> Value {
+        let [design, name] = [&object["metadata"]["labels"]["design.meshery.io/id"], &object["metadata"]["name"]]
+            .map(|it| it.as_str().unwrap());
+        self.apply_as(&format!("switchyard/{design}"), &format!("{}/{name}", path.trim_end_matches('/')), object).await
+    }
+
     /// Applies an object without the executor, as another field manager.
     pub(super) async fn apply_as(&self, manager: &str, path: &str, object: &Value) -> Value {
         let path = format!("{path}?fieldManager={manager}");

@@ -3,13 +3,17 @@
 //! Each design has its own field manager. If two designs apply the same object, the API server reports a conflict, at least over
 //! the mark. The check is atomic and needs no extra request.
 
+pub(crate) mod managers;
+pub(crate) mod tracking;
+
 use serde_json::Value;
+use switchyard_proto::derived;
 use uuid::Uuid;
 
-use super::object::DESIGN_LABEL;
 use crate::{
     answers::failure::Cause,
-    proof::{APPLIED, DEPENDS_ON},
+    core::plan::Plan,
+    proof::{APPLIED, DEPENDS_ON, DESIGN_LABEL, DESIGN_VERSION, TRACKING},
     wire::Metadata,
 };
 
@@ -18,7 +22,70 @@ const MANAGER: &str = "switchyard/";
 /// Longest field manager that an API server takes, in bytes.
 const LONGEST_MANAGER: usize = 128;
 /// Annotations that mark an object (D11) or record what its design applied (L4, L6).
-const MARKS: [&str; 4] = ["design.meshery.io/version", "component.meshery.io/id", APPLIED, DEPENDS_ON];
+pub(crate) const MARKS: [&str; 5] = [DESIGN_VERSION, COMPONENT_ID, APPLIED, DEPENDS_ON, TRACKING];
+/// Annotation with the id of an object's component.
+pub(crate) const COMPONENT_ID: &str = "component.meshery.io/id";
+/// The one field manager of all designs in format version 1.
+const FIRST_MANAGER: &str = "switchyard";
+
+/// The copy of a design that a run works on.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Instance {
+    /// Value of the ownership label.
+    pub(crate) id: String,
+    /// Empty if the request named no instance.
+    pub(crate) name: String,
+    pub(crate) manager: String,
+    pub(crate) default_namespace: String,
+    /// Whether the id is derived from the design's name, so that unrelated designs may have it too.
+    pub(crate) is_derived: bool,
+    /// The id that format versions 1 and 2 gave the design, if it was another.
+    pub(crate) former_id: Option<String>,
+}
+
+impl Instance {
+    pub(crate) fn of(plan: &Plan) -> Self {
+        let from_name = derived::instance_id(&derived::id(&plan.design.name, ""), &plan.instance);
+        Self {
+            id: plan.design.id.clone(),
+            name: plan.instance.clone(),
+            manager: manager(&plan.design.id),
+            default_namespace: plan.options.default_namespace.clone(),
+            is_derived: from_name == plan.design.id,
+            former_id: plan.has_outer_id.then_some(from_name),
+        }
+    }
+
+    /// Returns the owner of an object that the plan names. Only there does the former id count, since other designs have it too.
+    pub(crate) fn owner_of_planned<'a>(&self, metadata: &'a Metadata) -> Owner<'a> {
+        match owner(metadata, &self.id) {
+            Owner::Design(id)
+                if self.former_id.as_deref() == Some(id) && !metadata.annotations.contains_key(TRACKING) =>
+            {
+                Owner::Ours
+            }
+            owner => owner,
+        }
+    }
+
+    /// Reports whether the managed fields show an apply for this instance, in any format version.
+    pub(crate) fn has_applied(&self, metadata: &Metadata) -> bool {
+        let former = self.former_id.as_deref().map(manager);
+        let mut appliers = metadata.managed_fields.iter().filter(|entry| entry.operation == "Apply");
+        appliers
+            .any(|it| it.manager == self.manager || it.manager == FIRST_MANAGER || Some(&it.manager) == former.as_ref())
+    }
+}
+
+/// Reports whether a field manager is that of a design, in any format version.
+pub(crate) fn is_of_a_design(manager: &str) -> bool {
+    manager == FIRST_MANAGER || manager.starts_with(MANAGER)
+}
+
+/// Returns the field manager that the cause of a conflict names.
+pub(crate) fn manager_in(message: &str) -> Option<&str> {
+    message.strip_prefix("conflict with \"")?.split_once('"').map(|(manager, _)| manager)
+}
 
 /// Owner of an object, from the point of view of one design.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,7 +145,7 @@ impl<'a> Conflict<'a> {
             }
             match design_of(&cause.message) {
                 Some(design) => conflict.designs.push(design),
-                None => conflict.others = true,
+                None => conflict.others |= manager_in(&cause.message) != Some(FIRST_MANAGER),
             }
         }
         conflict.designs.sort_unstable();
@@ -89,13 +156,14 @@ impl<'a> Conflict<'a> {
 
 /// Returns the design whose field manager a cause names: `conflict with "switchyard/ID"`, possibly followed by more text.
 fn design_of(message: &str) -> Option<&str> {
-    let (manager, _) = message.strip_prefix("conflict with \"")?.split_once('"')?;
-    manager.strip_prefix(MANAGER)
+    manager_in(message)?.strip_prefix(MANAGER)
 }
 
-fn is_a_mark(field: &str) -> bool {
+/// Reports whether the field of a conflict is the ownership label or one of our annotations.
+pub(crate) fn is_a_mark(field: &str) -> bool {
     let of = |map: &str, key: &str| field.strip_prefix(map).is_some_and(|rest| rest == key);
-    of(".metadata.labels.", DESIGN_LABEL) || MARKS.iter().any(|mark| of(".metadata.annotations.", mark))
+    let is_of_a_user = field.strip_prefix(".metadata.annotations.").is_some_and(|key| key.starts_with(tracking::USERS));
+    is_of_a_user || of(".metadata.labels.", DESIGN_LABEL) || MARKS.iter().any(|mark| of(".metadata.annotations.", mark))
 }
 
 /// Removes the marks from an object. They differ between designs even if everything else is equal.

@@ -1,0 +1,43 @@
+//! Annotations and labels that ask to keep an object, each with the meaning that its own tool documents.
+
+/// Keys and values that keep an object whatever would delete it.
+const ALWAYS: [(&str, &str); 5] = [
+    ("helm.sh/resource-policy", "keep"),
+    ("kustomize.toolkit.fluxcd.io/prune", "disabled"),
+    ("cli-utils.sigs.k8s.io/on-remove", "keep"),
+    ("client.lifecycle.config.k8s.io/deletion", "detach"),
+    ("kapp.k14s.io/delete-strategy", "orphan"),
+];
+const OURS: &str = "switchyard.dev/keep";
+const ARGO_CD: &str = "argocd.argoproj.io/sync-options";
+
+/// Why an object is to go. Both are true of a left-over in an undeploy.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Occasion {
+    /// The version that is wanted does not have the object: a prune, or a rollback.
+    pub(crate) is_dropped: bool,
+    /// The design is undeployed.
+    pub(crate) undeploys: bool,
+}
+
+/// Returns the first of these annotations and labels that asks to keep the object, as `key: value`.
+pub(crate) fn requested<'a>(
+    mut entries: impl Iterator<Item = (&'a str, &'a str)>,
+    occasion: Occasion,
+) -> Option<String> {
+    entries.find_map(|(key, value)| {
+        let is = |value: &str, wanted: &str| value.trim().eq_ignore_ascii_case(wanted);
+        let found = match key {
+            // Whoever writes `yes` or `ture` does not want the object deleted.
+            OURS => return (!is(value, "false")).then(|| OURS.to_owned()),
+            ARGO_CD => {
+                // Nobody can confirm here, so an object that needs a confirmation stays.
+                let of_prune = ["Prune=false", "Prune=confirm"].into_iter().filter(|_| occasion.is_dropped);
+                let of_undeploy = ["Delete=false", "Delete=confirm"].into_iter().filter(|_| occasion.undeploys);
+                of_prune.chain(of_undeploy).find(|wanted| value.split(',').any(|option| is(option, wanted)))?
+            }
+            _ => ALWAYS.iter().find(|(known, wanted)| *known == key && is(value, wanted))?.1,
+        };
+        Some(format!("{key}: {found}"))
+    })
+}

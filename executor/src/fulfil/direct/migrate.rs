@@ -1,0 +1,109 @@
+//! Applies objects whose fields are still under a former field manager: that of format version 1, or that of a former owner.
+//!
+//! The response to the apply shows such a manager, so objects without one cost no further request.
+
+use serde_json::Value;
+
+use super::{Direct, Task};
+use crate::{
+    answers::{
+        classify::Verdict,
+        failure::{Cause, Failure, Reason},
+    },
+    cluster::{
+        Change,
+        apply::{self, Applied, Marks, Outcome, Patch, Rehearsed},
+    },
+    mask::Secrets,
+    ownership::{is_of_a_design, manager_in, managers},
+    present::{
+        compare,
+        diff::{FieldDiff, Shown},
+    },
+    proof::revert,
+};
+
+impl Direct {
+    /// Returns the object if former managers may be why an apply was refused. Beside conflicting, they keep fields that the manifest
+    /// has dropped, and these can make the object invalid.
+    pub(super) async fn unmigrated<T>(&self, task: &Task<'_>, result: &Result<T, Verdict>) -> Option<Value> {
+        let Err(Verdict::Refused(Failure { reason, causes, .. })) = result else { return None };
+        if !(*reason == Reason::Invalid || causes.iter().any(is_with_a_design)) {
+            return None;
+        }
+        self.records(task).read().await.ok()?.filter(|object| managers::needs_migration(object, &self.state.instance))
+    }
+
+    /// Migrates an object that was just applied and applies it again, which removes the fields that only former managers had.
+    pub(super) async fn finish_migration(
+        &self,
+        task: &Task<'_>,
+        patch: &Patch<'_>,
+        applied: Applied,
+    ) -> Result<Applied, Verdict> {
+        let object = serde_json::from_slice(&applied.body).unwrap_or_default();
+        if !managers::needs_migration(&object, &self.state.instance) {
+            return Ok(applied);
+        }
+        self.records(task).migrate(object, &self.manager).await?;
+        let again = apply::apply(task.cluster, patch, task.order.answer_deadline).await.result?;
+        Ok(Applied { change: Change::Configured, ..again })
+    }
+
+    /// Applies the object in a dry run, with the result that it would have after a migration.
+    pub(super) async fn dry_run(&self, task: &Task<'_>, force: bool, before: Option<Value>) -> Outcome<Rehearsed> {
+        let (cluster, deadline) = (task.cluster, task.order.answer_deadline);
+        let patch = Patch { force, ..self.patch(task).await };
+        let mut outcome = apply::rehearse(cluster, &patch, Marks::Count, before, deadline).await;
+        let unmigrated = match &outcome.result {
+            Ok(it) => it.before.as_ref().filter(|it| managers::needs_migration(it, &self.state.instance)).cloned(),
+            refused => Box::pin(self.unmigrated(task, refused)).await,
+        };
+        if let Some(object) = unmigrated {
+            // A dry run cannot migrate, but an apply as the former manager has the same result. If the fields are spread over
+            // several of ours, only force gets past the others.
+            let manager = former_appliers(&object, &self.manager).next().unwrap_or(&self.manager);
+            let causes = outcome.result.as_ref().err().map(|verdict| &verdict.failure().causes[..]).unwrap_or_default();
+            let force = force || causes.iter().all(is_with_a_design);
+            let patch = Patch { manager, force, ..patch };
+            outcome = Box::pin(apply::rehearse(cluster, &patch, Marks::Count, Some(object.clone()), deadline)).await;
+        }
+        if let Ok(Rehearsed { applied, diff, after: Some(after), .. }) = &mut outcome.result
+            && managers::needs_migration(after, &self.state.instance)
+        {
+            for manager in former_appliers(after, &self.manager).chain([self.manager.as_str()]) {
+                for field in self.dropped_fields(task, after, manager) {
+                    if diff.iter().all(|known| known.path != field.path) {
+                        diff.push(field);
+                        applied.change = Change::Configured;
+                    }
+                }
+            }
+        }
+        outcome
+    }
+
+    /// Returns the fields that a manager has applied and the design no longer declares.
+    pub(super) fn dropped_fields(&self, task: &Task<'_>, object: &Value, manager: &str) -> Vec<FieldDiff> {
+        let declared: Value = serde_json::from_slice(task.declared()).unwrap_or_default();
+        let applied = revert::manifest(object, object, manager);
+        let mut dropped = compare::differences(&applied, &declared);
+        dropped.retain(|it| it.found.is_none());
+        let secrets = Secrets::between(&task.direct.manifest, object, &self.secrets);
+        let dropped = compare::to_diffs(&dropped, |text| secrets.mask(text)).into_iter();
+        dropped.map(|it| FieldDiff { before: it.after, after: Shown::default(), ..it }).collect()
+    }
+}
+
+fn is_with_a_design(cause: &Cause) -> bool {
+    manager_in(&cause.message).is_some_and(is_of_a_design)
+}
+
+/// Returns the former managers that have applied the object. Their names go into a query, so those with other characters than
+/// ours are left out.
+fn former_appliers<'a>(object: &'a Value, manager: &'a str) -> impl Iterator<Item = &'a str> {
+    let names = managers::former(object, manager)
+        .filter(|it| it["operation"] == "Apply")
+        .filter_map(|it| it["manager"].as_str());
+    names.filter(|name| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_.".contains(&byte)))
+}

@@ -1,0 +1,64 @@
+//! Values of a plan that follow from others. The planner computes them, and the executor computes them again: to recognise a
+//! derived id, and to restore fields that a client with older protos has dropped.
+
+use uuid::Uuid;
+
+use crate::v1::{Existing, OnFailure, Position, Prune, RunOptions};
+
+/// UUID namespace of derived ids, which keeps them from colliding with ids of other origin.
+const IDS: Uuid = Uuid::from_u128(0x6f0b_6f3e_7c0d_5a55_9f5e_7a3b_1d0c_42e7);
+
+/// Derives an id from a design's id or name and a position in it. The position of the design itself is empty.
+pub fn id(design: &str, position: &str) -> String {
+    Uuid::new_v5(&IDS, format!("{design}\n{position}").as_bytes()).to_string()
+}
+
+/// Returns the id of an instance of a design, or the design's own if `instance` is empty. It is readable and fits into a label;
+/// the digest at its end keeps apart what was cut.
+pub fn instance_id(design: &str, instance: &str) -> String {
+    if instance.is_empty() {
+        return design.to_owned();
+    }
+    let digest = id(design, &format!("instance {instance}"));
+    format!("{:.50}-{}", format!("{design:.36}.{instance}"), &digest[24..])
+}
+
+/// Fills in the defaults of the options that the first release does not have. Later options must have zero as their default, so
+/// that dropping them changes nothing.
+pub fn fill_defaults(options: &mut RunOptions) {
+    for (option, default) in [
+        (&mut options.existing, Existing::Refuse as i32),
+        (&mut options.prune, Prune::Report as i32),
+        (&mut options.on_failure, OnFailure::Continue as i32),
+    ] {
+        if *option == 0 {
+            *option = default;
+        }
+    }
+}
+
+/// Appends a warning's position to its message, where it survives a client that drops `Warning.at`.
+pub fn with_position(message: &str, Position { line, column }: Position) -> String {
+    format!("{message} (at line {line}, column {column})")
+}
+
+/// Returns the position that [`with_position`] has appended.
+pub fn position_in(message: &str) -> Option<Position> {
+    let (_, position) = message.strip_suffix(')')?.rsplit_once(" (at line ")?;
+    let (line, column) = position.split_once(", column ")?;
+    Some(Position { line: line.parse().ok()?, column: column.parse().ok()? })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Clusters store these ids, so they can never change.
+    #[test]
+    fn ids_of_instances_are_stable_distinct_and_fit_into_a_label() {
+        assert_eq!(instance_id("shop", ""), "shop");
+        assert_eq!(instance_id("shop", "prod"), "shop.prod-cf0411c41463");
+        let long = ["a", "b"].map(|end| instance_id(&"d".repeat(63), &("i".repeat(62) + end)));
+        assert!(long[0] != long[1] && long[0].len() == 63, "{long:?}");
+    }
+}
