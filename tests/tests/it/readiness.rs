@@ -265,7 +265,8 @@ async fn watch_that_died_is_opened_again() {
     proxy.add(Rule::watch("/deployments", Fault::Answer(Canned::status(200))).times(3));
     proxy.add(Rule::watch("/deployments", Fault::Answer(expired)).times(1));
     proxy.add(Rule::watch("/deployments", Fault::Ignore).times(1));
-    let design = Design::new().component("web", ("apps/v1", "Deployment"), &[], &workload(&namespace, ", replicas: 1"));
+    // Ready once its controller has seen it, which only a watch shows. The simulated kubelet has no part in this.
+    let design = Design::new().component("web", ("apps/v1", "Deployment"), &[], &workload(&namespace, ", replicas: 0"));
     let began = Instant::now();
     let access = vec![client::kubeconfig("main", proxy.kubeconfig().to_string())];
     let outcome = world.run_with(waiting(&design, 110), access).await;
