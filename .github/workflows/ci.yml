@@ -12,9 +12,6 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
-        with:
-          # The gate compares the contract with the first commit's.
-          fetch-depth: 0
       - uses: actions/setup-go@v5
         with:
           go-version: "1.26"

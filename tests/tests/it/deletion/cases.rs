@@ -1,0 +1,336 @@
+//! Situations in which users of deployment tools have lost objects.
+
+use serde_json::{Value, json};
+use switchyard_proto::v1::{
+    Change, Existing, OnFailure, Outcome, PlanRequest,
+    Verdict::{Failed, Partial, Succeeded},
+};
+use switchyard_tests::{
+    client,
+    fault::{Canned, Fault, Proxy, Rule},
+};
+
+use super::{Api, Request, design, fates, lease, object, with};
+use crate::world::{RUNS_OUT, World};
+
+const PVC: &str = "PersistentVolumeClaim";
+const CRD: &str = "CustomResourceDefinition";
+const LABEL: &str = "design.meshery.io/id";
+
+/// A design, a namespace and an API group that no other test has, all with the same name.
+struct Case {
+    api: Api,
+    id: String,
+}
+
+impl Case {
+    async fn new(test: &str) -> Self {
+        let cluster = World::shared().await.cluster();
+        Self { api: Api::of(cluster).await, id: cluster.namespace_for(test).await.unwrap() }
+    }
+
+    fn object(&self, kind: &str, name: &str) -> Value {
+        with(&object(kind, name, &self.id), "metadata namespace", &*self.id)
+    }
+
+    fn cluster_scoped(&self, kind: &str) -> Value {
+        object(kind, &self.id, &self.id)
+    }
+
+    fn of(&self, objects: &[&Value]) -> Request {
+        Request::of(&design(&self.id, objects))
+    }
+
+    fn second(&self) -> String {
+        format!("{}-2", self.id)
+    }
+}
+
+#[tokio::test]
+async fn copy_with_another_default_namespace_leaves_the_first_alone() {
+    for loses_lease in [false, true] {
+        let case = Case::new("copies").await;
+        let (data, role) = (object(PVC, "data", ""), case.cluster_scoped("ClusterRole"));
+        let [prod, staging] = [&case.id, &case.second()].map(|it| case.of(&[&data, &role]).default_namespace(it));
+        prod.run(Succeeded).await;
+        if loses_lease {
+            case.api.delete(&lease(&case.id)).await;
+            staging.run(Succeeded).await;
+        }
+        staging.clone().prune().expect(Succeeded, &[(&data, "OTHER_INSTANCE")]).await;
+        assert!(
+            prod.run(Succeeded).await.targets().all(|it| it.attempts == 0),
+            "the copies do not overwrite each other"
+        );
+        for reason in ["SHARED", "OTHER_INSTANCE"] {
+            staging.clone().undeploy().expect(Succeeded, &[(&data, "OTHER_INSTANCE"), (&role, reason)]).await;
+        }
+        assert!(!case.api.has(&with(&data, "metadata namespace", case.second())).await);
+        prod.undeploy().expect(Succeeded, &[(&data, "REMOVED"), (&role, "REMOVED")]).await;
+    }
+}
+
+#[tokio::test]
+async fn instances_have_labels_managers_and_leases_of_their_own() {
+    let case = Case::new("instances").await;
+    let (a, b) = (case.object(PVC, "a"), case.object(PVC, "b"));
+    let instance = |name: &str, object: &Value| Request(PlanRequest { instance: name.into(), ..case.of(&[object]).0 });
+    case.of(&[&a]).run(Succeeded).await;
+    let id = instance("two", &b).prune().expect(Succeeded, &[]).await.started().unwrap().design.clone().unwrap().id;
+    let metadata = &case.api.get(&b).await.unwrap()["metadata"];
+    assert_eq!(
+        (&metadata["labels"][LABEL], &metadata["managedFields"][0]["manager"]),
+        (&json!(id), &json!(format!("switchyard/{id}")))
+    );
+    assert!(id != case.id && case.api.has(&lease(&id)).await);
+    instance("three", &a).undeploy().expect(Failed, &[(&a, "NOT_OURS")]).await;
+    let refused = World::shared().await.client().await.plan(instance("Not valid", &a).0).await.unwrap_err();
+    assert!(refused.message().contains("instance"), "{refused:?}");
+}
+
+#[tokio::test]
+async fn designs_with_one_name_and_no_id_never_prune_each_other() {
+    let case = Case::new("untitled").await;
+    let (space, [a, b, c]) =
+        (case.cluster_scoped("Namespace"), ["a", "b", "c"].map(|name| case.object("ConfigMap", name)));
+    let untitled =
+        |objects: &[&Value]| Request::of(&with(&design(&uuid::Uuid::nil().to_string(), objects), "name", &*case.id));
+    untitled(&[&space, &a]).run(Succeeded).await;
+    untitled(&[&space, &b, &c]).prune().expect(Partial, &[(&a, "IMPLAUSIBLE_PLAN")]).await;
+    // By now the second design has objects in common with what is there: its own.
+    untitled(&[&space, &b]).prune().expect(Partial, &[(&a, "IMPLAUSIBLE_PLAN"), (&c, "REMOVED")]).await;
+    untitled(&[&space, &b])
+        .undeploy()
+        .expect(Partial, &[(&a, "IMPLAUSIBLE_PLAN"), (&b, "REMOVED"), (&space, "STILL_NEEDED")])
+        .await;
+    untitled(&[&space, &b]).prune().options(|it| it.allow_prune_all = true).expect(Succeeded, &[(&a, "REMOVED")]).await;
+}
+
+#[tokio::test]
+async fn responses_with_different_outer_ids_are_different_designs() {
+    let case = Case::new("outer").await;
+    for id in [case.id.clone(), case.second()] {
+        let map = case.object("ConfigMap", &id);
+        let inner = with(&design("", &[&map]), "name", &*case.id);
+        Request::of(&json!({"id": id, "patternFile": inner.to_string()})).prune().expect(Succeeded, &[]).await;
+        assert_eq!(case.api.get(&map).await.unwrap()["metadata"]["labels"][LABEL], id);
+    }
+}
+
+#[tokio::test]
+async fn plan_without_steps_prunes_nothing() {
+    let case = Case::new("empty").await;
+    let data = case.object(PVC, "data");
+    case.of(&[&data]).run(Succeeded).await;
+    let typo =
+        serde_json::from_str(&design(&case.id, &[&data]).to_string().replace("components", "Components")).unwrap();
+    let drawing = with(
+        &design(&case.id, &[]),
+        "components",
+        json!([{"displayName": "note", "metadata": {"isAnnotation": true}}]),
+    );
+    for request in [case.of(&[]), case.of(&[]).undeploy(), Request::of(&typo), Request::of(&drawing)] {
+        request.prune().expect(Partial, &[(&data, "IMPLAUSIBLE_PLAN")]).await;
+    }
+    case.of(&[]).prune().options(|it| it.allow_prune_all = true).expect(Succeeded, &[(&data, "REMOVED")]).await;
+}
+
+#[tokio::test]
+async fn working_deployment_stays_while_its_successor_is_stalled() {
+    let case = Case::new("stalled").await;
+    let (blue, green) =
+        (case.object("Deployment", "blue"), with(&case.object("Deployment", "green"), "spec replicas", 1));
+    let green = with(&with(&green, "spec progressDeadlineSeconds", 1), "spec template spec nodeSelector no", "node");
+    case.of(&[&blue]).run(Succeeded).await;
+    let next = case.of(&[&green]).prune().options(|it| it.require_ready = true);
+    assert_eq!(fates(&next.run(Partial).await)["blue"], "RUN_INCOMPLETE");
+    next.expect(Partial, &[(&blue, "RUN_INCOMPLETE")]).await;
+    assert!(case.api.has(&blue).await);
+}
+
+#[tokio::test]
+async fn copies_and_objects_that_inherited_the_label_are_foreign() {
+    let case = Case::new("restored").await;
+    let (space, data) = (case.cluster_scoped("Namespace"), case.object(PVC, "data"));
+    let request = case.of(&[&space, &data]).prune();
+    request.run(Succeeded).await;
+    let backup = Case::new("backup").await;
+    let copy = with(&case.api.get(&data).await.unwrap(), "metadata namespace", backup.id);
+    let inherited = with(&case.object(PVC, "of-operator"), "metadata labels", json!({LABEL: case.id}));
+    for object in [&copy, &inherited] {
+        case.api.restore(object).await.unwrap();
+    }
+    request.expect(Succeeded, &[(&copy, "COPY"), (&inherited, "NOT_OURS")]).await;
+    request
+        .undeploy()
+        .expect(Partial, &[(&copy, "COPY"), (&inherited, "NOT_OURS"), (&space, "FOREIGN_CONTENTS")])
+        .await;
+    assert!(case.api.has(&copy).await && case.api.has(&inherited).await && !case.api.has(&data).await);
+}
+
+#[tokio::test]
+async fn kept_object_keeps_its_namespace_its_crd_and_what_it_depends_on() {
+    let case = Case::new("keep").await;
+    let (space, crd, other) =
+        (case.cluster_scoped("Namespace"), case.cluster_scoped(CRD), object("ClusterRole", &case.second(), ""));
+    let (operator, widget) =
+        (case.object("Deployment", "operator"), with(&case.object("Widget", "w"), "dependsOn", ["operator"]));
+    let data = with(&case.object(PVC, "data"), "metadata annotations helm.sh/resource-policy", "keep");
+    let all = case.of(&[&space, &crd, &operator, &widget, &data, &other]);
+    all.run(Succeeded).await;
+    case.api.edit(&widget, json!({"annotations": {"switchyard.dev/keep": "true"}})).await;
+    let kept = [
+        (&data, "KEEP_ANNOTATION"),
+        (&widget, "KEEP_ANNOTATION"),
+        (&operator, "STILL_NEEDED"),
+        (&crd, "STILL_NEEDED"),
+        (&space, "STILL_NEEDED"),
+    ];
+    case.of(&[&other]).prune().expect(Succeeded, &kept).await;
+    all.undeploy()
+        .options(|it| it.delete_foreign = true)
+        .expect(Succeeded, &[&kept[..], &[(&other, "REMOVED")]].concat())
+        .await;
+    for (object, _) in kept {
+        assert!(case.api.has(object).await, "{object}");
+    }
+    assert!(case.api.has(&lease(&case.id)).await, "the Lease still names their kinds");
+}
+
+#[tokio::test]
+async fn keep_annotation_counts_in_the_design_alone_and_in_a_rollback() {
+    let case = Case::new("keep-declared").await;
+    let keep = |name| with(&case.object(PVC, name), "metadata annotations switchyard.dev/keep", "true");
+    case.of(&[&case.object(PVC, "old")]).run(Succeeded).await;
+    case.of(&[&keep("old")]).undeploy().expect(Succeeded, &[(&keep("old"), "KEEP_ANNOTATION")]).await;
+    let broken = with(&with(&case.object("ConfigMap", "broken"), "data !", "x"), "dependsOn", ["new"]);
+    let outcome =
+        case.of(&[&keep("new"), &broken]).options(|it| it.set_on_failure(OnFailure::RollBack)).run(Partial).await;
+    let result = outcome.result("new").unwrap();
+    assert_eq!(
+        (result.outcome(), &*result.rolled_back[0].kept.as_ref().unwrap().reason),
+        (Outcome::Succeeded, "KEEP_ANNOTATION")
+    );
+    assert!(case.api.has(&keep("new")).await);
+}
+
+#[tokio::test]
+async fn shared_objects_pass_to_the_other_design_which_deletes_them() {
+    let case = Case::new("shared").await;
+    let (space, data) = (
+        case.cluster_scoped("Namespace"),
+        with(&case.object(PVC, "data"), "metadata labels", json!({"a": "1", "b": "1"})),
+    );
+    let (own, role) = (case.object("ConfigMap", "own"), object("ClusterRole", &case.second(), ""));
+    let second = |data: &Value| {
+        Request::of(&design(&case.second(), &[&space, data, &own])).options(|it| it.set_existing(Existing::Share))
+    };
+    case.of(&[&space, &data, &role]).run(Succeeded).await;
+    second(&data).run(Succeeded).await;
+    case.of(&[&role]).prune().expect(Succeeded, &[(&data, "SHARED"), (&space, "SHARED")]).await;
+    second(&with(&data, "metadata labels", json!({"a": "2"}))).run(Succeeded).await;
+    assert_eq!(case.api.get(&data).await.unwrap()["metadata"]["labels"], json!({"a": "2", LABEL: case.second()}));
+    second(&data).undeploy().expect(Succeeded, &[(&data, "REMOVED"), (&own, "REMOVED"), (&space, "REMOVED")]).await;
+}
+
+#[tokio::test]
+async fn operator_stays_as_long_as_its_resource_is_terminating() {
+    let case = Case::new("finalizer").await;
+    let (crd, operator) = (case.cluster_scoped(CRD), case.object("Deployment", "operator"));
+    let widget = with(&case.object("Widget", "w"), "metadata finalizers", ["example.com/cleanup"]);
+    case.of(&[&crd, &operator, &widget]).run(Succeeded).await;
+    let next = case.of(&[&crd]).prune();
+    next.clone().timeout(RUNS_OUT).run(Partial).await;
+    next.clone()
+        .timeout(RUNS_OUT)
+        .expect(Partial, &[(&widget, "FINALIZERS_PENDING"), (&operator, "RUN_INCOMPLETE")])
+        .await;
+    case.api.edit(&widget, json!({"finalizers": null})).await;
+    next.expect(Succeeded, &[(&operator, "REMOVED")]).await;
+}
+
+#[tokio::test]
+async fn dropped_claim_stays_while_the_plan_mounts_it_and_a_namespace_goes_with_its_contents() {
+    let case = Case::new("mounted").await;
+    let (space, data, role) =
+        (case.cluster_scoped("Namespace"), case.object(PVC, "data"), object("ClusterRole", &case.second(), ""));
+    let volumes = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]);
+    let web = with(&case.object("Deployment", "web"), "spec template spec volumes", volumes);
+    case.of(&[&space, &data, &web]).run(Succeeded).await;
+    case.of(&[&space, &web]).prune().expect(Succeeded, &[(&data, "STILL_NEEDED")]).await;
+    case.of(&[&role]).prune().expect(Succeeded, &[(&data, "REMOVED"), (&web, "REMOVED"), (&space, "REMOVED")]).await;
+}
+
+#[tokio::test]
+async fn dropped_secret_is_found_or_the_run_says_what_it_could_not_search() {
+    let (world, case) = (World::shared().await, Case::new("search").await);
+    let (map, secret) = (case.object("ConfigMap", "map"), case.object("Secret", "secret"));
+    let (both, next) = (case.of(&[&map, &secret]), case.of(&[&map]));
+    let proxy = Proxy::before(world.cluster()).await.unwrap();
+    let pruned = async |kubeconfig: String| {
+        world.run_with(next.clone().prune().0, vec![client::kubeconfig("main", kubeconfig)]).await
+    };
+    let throttle = || Rule::get("/secrets", Fault::Answer(Canned::status(429).retry_after(0)));
+
+    both.run(Succeeded).await;
+    proxy.add(throttle());
+    let warning = pruned(proxy.kubeconfig().to_string()).await.summary.warnings.concat();
+    assert!(["incomplete", "Secret", "429"].iter().all(|word| warning.contains(word)), "{warning}");
+    proxy.clear();
+    proxy.add(throttle().times(1));
+    assert_eq!(fates(&pruned(proxy.kubeconfig().to_string()).await)["secret"], "REMOVED");
+
+    both.run(Succeeded).await;
+    case.api.delete(&lease(&case.id)).await;
+    for _ in 0..2 {
+        next.expect(Succeeded, &[(&secret, "LEFT")]).await;
+    }
+
+    let verbs = ["get", "list", "create", "patch", "delete"];
+    world.cluster().grant_in(&case.id, &case.id, &verbs, "", &["configmaps", "secrets"]).await.unwrap();
+    let outcome = pruned(world.cluster().kubeconfig_for(&case.id, &[]).unwrap().to_string()).await;
+    assert_eq!(fates(&outcome)["secret"], "REMOVED");
+    assert!(
+        outcome.summary.warnings.concat().contains("ConfigMap, Secret (only the plan's namespaces"),
+        "{:?}",
+        outcome.summary
+    );
+}
+
+#[tokio::test]
+async fn namespace_default_is_used_by_many_designs_and_owned_by_none() {
+    let case = Case::new("default").await;
+    let space = object("Namespace", "default", "");
+    let of = |id: &str| Request::of(&design(id, &[&with(&space, "metadata labels", json!({id: "x"}))]));
+    let (first, second) = (&case.second(), &format!("{}-3", case.id));
+    for id in [first, second] {
+        assert!(of(id).run(Succeeded).await.targets().all(|it| it.warnings.is_empty()));
+    }
+    assert!(of(first).run(Succeeded).await.targets().all(|it| (it.change(), it.attempts) == (Change::Unchanged, 0)));
+    of(first).undeploy().expect(Succeeded, &[(&space, "PROTECTED")]).await;
+    let live = case.api.get(&space).await.unwrap();
+    assert!(!live.to_string().contains(first) && live["metadata"]["labels"][LABEL].is_null(), "{live}");
+    assert_eq!(live["metadata"]["labels"][second], "x");
+    Request::of(&design(second, &[&case.object("ConfigMap", "a")]))
+        .prune()
+        .expect(Succeeded, &[(&space, "PROTECTED")])
+        .await;
+    assert!(!case.api.get(&space).await.unwrap().to_string().contains(second));
+}
+
+#[tokio::test]
+async fn what_openshift_puts_into_a_namespace_does_not_keep_it() {
+    let case = Case::new("openshift").await;
+    let space = case.cluster_scoped("Namespace");
+    case.of(&[&space]).run(Succeeded).await;
+    let bindings = ["system:deployers", "system:image-builders", "system:image-pullers"].map(|name| {
+        let binding = with(&case.object("RoleBinding", name), "apiVersion", "rbac.authorization.k8s.io/v1");
+        with(&binding, "roleRef", json!({"kind": "ClusterRole", "name": "view"}))
+    });
+    let others =
+        [("ServiceAccount", "builder"), ("ServiceAccount", "deployer"), ("ConfigMap", "openshift-service-ca.crt")];
+    for object in others.map(|(kind, name)| case.object(kind, name)).iter().chain(&bindings) {
+        case.api.restore(object).await.unwrap();
+    }
+    case.of(&[&space]).undeploy().expect(Succeeded, &[(&space, "REMOVED")]).await;
+}

@@ -1,0 +1,118 @@
+//! Programs written against a release keep working. `tests/releases` has what each release was.
+
+mod stored;
+
+use std::process::Command;
+
+use prost::Message;
+use serde_json::json;
+use switchyard_proto::v1::{self, Verdict};
+use switchyard_service::status::{Reason, reason_of};
+use switchyard_tests::{client::PlanParts, programs::Program, sandbox::Folder};
+
+use crate::{
+    deletion::{Api, Request, design, object, with},
+    pair::Pair,
+    readme::read,
+    world::World,
+};
+
+const RELEASES: [&str; 2] = ["9fe7bad", "1489aae"];
+
+/// Declares a module with the generated client of a release and its README's example.
+macro_rules! release {
+    ($module:ident, $commit:literal) => {
+        mod $module {
+            #[allow(clippy::all, dead_code, unreachable_pub, reason = "generated code is not held to our lints")]
+            pub(crate) mod switchyard_proto {
+                pub mod v1 {
+                    include!(concat!(env!("OUT_DIR"), "/releases/", $commit, "/switchyard.v1.rs"));
+                }
+            }
+            include!(concat!(env!("OUT_DIR"), "/releases/", $commit, "/example.rs"));
+        }
+    };
+}
+
+release!(first, "9fe7bad");
+release!(second, "1489aae");
+
+mod second_with_todays_crate {
+    use ::switchyard_proto;
+    include!(concat!(env!("OUT_DIR"), "/releases/1489aae/example.rs"));
+}
+
+/// Returns a plan after a client that has these types for header and step has passed it on.
+fn passed_on<H: Message + Default, S: Message + Default>(plan: &PlanParts) -> PlanParts {
+    fn through<T: Message + Default, M: Message + Default>(message: &M) -> M {
+        M::decode(&*T::decode(&*message.encode_to_vec()).unwrap().encode_to_vec()).unwrap()
+    }
+    let steps = plan.steps.iter().map(through::<S, _>).collect();
+    PlanParts { header: through::<H, _>(&plan.header), steps, trailer: plan.trailer.clone() }
+}
+
+#[tokio::test]
+async fn examples_of_the_readmes_deploy() {
+    let (pair, folder) = (Pair::shared().await, Folder::new("examples").unwrap());
+    let roles = [(); 3].map(|()| uuid::Uuid::new_v4().to_string()).map(|id| (object("ClusterRole", &id, ""), id));
+    let [a, b, c] = roles.each_ref().map(|(role, id)| {
+        let file = folder.write(id, &design(id, &[role]).to_string()).unwrap();
+        [pair.planner.url(), pair.executor.url(), file.display().to_string()]
+    });
+    first::main(a).await.unwrap();
+    second::main(b).await.unwrap();
+    second_with_todays_crate::main(c).await.unwrap();
+    for (role, _) in &roles {
+        assert!(Api::of(pair.world.west()).await.has(role).await);
+    }
+}
+
+#[tokio::test]
+async fn plan_survives_a_client_that_drops_unknown_fields_unless_it_is_altered() {
+    use self::{first::switchyard_proto::v1 as one, second::switchyard_proto::v1 as two};
+    let world = World::shared().await;
+    let client = world.client().await;
+    let run = async |plan| client.execute(plan, world.access()).await?.finish().await;
+    // A warning with a position, a cluster-scoped object with a namespace, and an id from the response around the design.
+    let map = with(&object("ConfigMap", "survives", ""), "metadata generateName", "x-");
+    let role = with(&object("ClusterRole", "survives-too", ""), "metadata namespace", "default");
+    let direct = Request::of(&json!({"id": "survives", "patternFile": design("", &[&map, &role]).to_string()}));
+    let mut by_adapter = direct.clone();
+    let registry = switchyard_tests::adapter::registry_at("127.0.0.1", 1.0, v1::AdapterProtocol::Auto);
+    by_adapter.0.registry.insert(registry).models[0].name = "kubernetes".into();
+    for request in [&direct, &by_adapter] {
+        let plan = client.plan(request.dry()).await.unwrap();
+        assert!(request.0.registry.is_some() || plan.header.warnings.iter().any(|it| !it.at.is_empty()));
+        assert!(plan.steps.iter().all(|it| it.object.is_some()));
+        let whole = passed_on::<two::PlanHeader, two::PlanStep>(&plan);
+        assert!(whole.header == plan.header && whole.steps == plan.steps, "the plan has a field that 1489aae lacks");
+        assert_eq!(
+            run(passed_on::<one::PlanHeader, one::PlanStep>(&plan)).await.unwrap().verdict(),
+            Verdict::Succeeded
+        );
+    }
+
+    let dropped = async |request| passed_on::<one::PlanHeader, one::PlanStep>(&client.plan(request).await.unwrap());
+    let mut altered = dropped(direct.dry()).await;
+    altered.steps[0].wave += 1;
+    let of_instance = v1::PlanRequest { instance: "x".into(), ..direct.dry() };
+    for plan in [altered, dropped(of_instance).await, dropped(direct.prune().dry()).await] {
+        assert_eq!(reason_of(&run(plan).await.unwrap_err()), Some(Reason::PlanDigestMismatch));
+    }
+}
+
+#[tokio::test]
+async fn flags_and_variables_are_still_there() {
+    for program in [Program::Planner, Program::Executor] {
+        let help =
+            String::from_utf8(Command::new(program.path().await.unwrap()).arg("--help").output().unwrap().stdout)
+                .unwrap();
+        let defined = help.lines().map(str::trim).filter(|line| line.starts_with('-') || line.starts_with("[env:"));
+        let words: Vec<_> = defined.flat_map(|line| line.split([' ', '=', '[', ']'])).collect();
+        for release in RELEASES {
+            for name in read(&format!("tests/releases/{release}/{}.flags", program.name())).lines() {
+                assert!(words.contains(&name), "{} of {release} had {name}", program.name());
+            }
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! Objects and Leases as each release wrote them are changed, pruned and undeployed.
+
+use serde_json::{Value, json};
+use switchyard_proto::{
+    derived,
+    v1::{
+        Change, OnFailure,
+        Verdict::{Failed, Succeeded},
+    },
+};
+
+use super::RELEASES;
+use crate::{
+    deletion::{Api, Request, lease, text, until, with},
+    readme::read,
+    world::World,
+};
+
+/// What a release left of `tests/releases/design.json`, under an id and in a namespace of the test's own.
+struct Stored {
+    api: Api,
+    namespace: String,
+    design: Value,
+    /// ConfigMap, Deployment, claim, and a protected Namespace.
+    objects: [Value; 4],
+}
+
+impl Stored {
+    async fn by(release: &str, id_of_name: fn(&str) -> String) -> Self {
+        let cluster = World::shared().await.cluster();
+        let (api, namespace) = (Api::of(cluster).await, cluster.namespace_for("stored").await.unwrap());
+        let id = id_of_name(&namespace);
+        let file = |name: &str| {
+            read(&format!("tests/releases/{name}")).replace("fixture-space", &namespace).replace("fixture-design", &id)
+        };
+        let mut objects: Vec<Value> =
+            file(&format!("{release}/objects.jsonl")).lines().map(|it| it.parse().unwrap()).collect();
+        // The Lease of 9fe7bad exists during a run, and after a crash. By now it has expired.
+        let stored_lease = with(&objects.pop().unwrap(), "metadata name", lease(&id)["metadata"]["name"].clone());
+        for object in objects.iter().chain([&stored_lease]) {
+            api.restore(object).await.unwrap();
+        }
+        Self { api, design: file("design.json").parse().unwrap(), namespace, objects: objects.try_into().unwrap() }
+    }
+
+    fn request(&self) -> Request {
+        Request::of(&self.design).default_namespace(&self.namespace)
+    }
+
+    fn configuration(&mut self, component: usize) -> &mut Value {
+        &mut self.design["components"][component]["configuration"]
+    }
+
+    async fn live(&self, component: usize) -> Value {
+        self.api.get(&self.objects[component]).await.unwrap()
+    }
+}
+
+#[tokio::test]
+async fn objects_are_migrated_once_and_no_pod_restarts() {
+    for release in RELEASES {
+        let stored = Stored::by(release, str::to_owned).await;
+        stored.request().run(Succeeded).await;
+        assert!(stored.request().run(Succeeded).await.targets().all(|it| it.attempts == 0), "{release}");
+        until(async || stored.live(1).await["metadata"]["annotations"]["deployment.kubernetes.io/revision"] == "1")
+            .await;
+        let web = stored.live(1).await;
+        assert_eq!(web["spec"], stored.objects[1]["spec"]);
+        let managers = web["metadata"]["managedFields"].as_array().unwrap().iter().map(|it| text(&it["manager"]));
+        let name = &stored.namespace;
+        assert_eq!(
+            managers.filter(|it| it.starts_with("switchyard")).collect::<Vec<_>>(),
+            [format!("switchyard/{name}")]
+        );
+        assert_eq!(
+            web["metadata"]["annotations"]["switchyard.dev/tracking-id"],
+            format!("{name}::{name}::apps/Deployment:{name}/web")
+        );
+        assert!(stored.live(3).await["metadata"]["labels"]["design.meshery.io/id"].is_null());
+    }
+}
+
+#[tokio::test]
+async fn values_are_changed_and_dropped_as_the_dry_run_shows() {
+    for release in RELEASES {
+        for (data, path) in
+            [(json!({"colour": "red", "size": "10"}), "data.colour"), (json!({"colour": "blue"}), "data.size")]
+        {
+            let mut stored = Stored::by(release, str::to_owned).await;
+            stored.configuration(0)["data"] = data.clone();
+            // A volume with its old source beside the new one would be invalid.
+            stored.configuration(1)["spec"]["template"]["spec"]["volumes"] =
+                json!([{"name": "cache", "configMap": {"name": "settings"}}]);
+            let dry = Request(stored.request().dry()).run(Succeeded).await;
+            let diff = &dry.result("settings").unwrap().targets[0].diff;
+            assert_eq!(diff.iter().map(|it| it.path.as_str()).collect::<Vec<_>>(), [path], "{release}");
+            assert_eq!(
+                stored.request().run(Succeeded).await.target("settings", "main").unwrap().change(),
+                Change::Configured
+            );
+            assert_eq!(stored.live(0).await["data"], data, "{release}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn rollback_of_the_migrating_run_restores_what_it_dropped() {
+    for release in RELEASES {
+        let mut stored = Stored::by(release, str::to_owned).await;
+        stored.configuration(0)["data"] = json!({"colour": "red"});
+        stored.configuration(1)["spec"]["replicas"] = json!(-1);
+        stored.design["components"][1]["metadata"] = json!({"dependsOn": ["settings"]});
+        stored.design["components"].as_array_mut().unwrap().truncate(2);
+        stored.request().options(|it| it.set_on_failure(OnFailure::RollBack)).run(Failed).await;
+        assert_eq!(stored.live(0).await["data"], stored.objects[0]["data"], "{release}");
+    }
+}
+
+#[tokio::test]
+async fn objects_are_pruned_and_undeployed_without_a_migration_and_possible_copies_stay() {
+    for release in RELEASES {
+        let mut stored = Stored::by(release, str::to_owned).await;
+        let [settings, web, data, space] = &stored.objects;
+        let elsewhere = World::shared().await.cluster().namespace_for("copy").await.unwrap();
+        let copy = with(&with(settings, "metadata namespace", elsewhere), "metadata name", "copy");
+        stored.api.restore(&copy).await.unwrap();
+        stored.design["components"].as_array_mut().unwrap().remove(2);
+        let wanted = [
+            (settings, "REMOVED"),
+            (web, "REMOVED"),
+            (data, "REMOVED"),
+            (space, "PROTECTED"),
+            (&copy, "POSSIBLE_COPY"),
+        ];
+        stored.request().undeploy().prune().expect(Succeeded, &wanted).await;
+        assert!(stored.api.has(&copy).await && !stored.api.has(data).await);
+        assert!(!stored.live(3).await.to_string().contains("meshery"), "{release}");
+    }
+}
+
+#[tokio::test]
+async fn objects_with_the_id_derived_from_the_name_move_to_the_outer_id() {
+    for release in RELEASES {
+        let mut stored = Stored::by(release, |name| derived::id(name, "")).await;
+        stored.configuration(0)["data"] = json!({"colour": "red"});
+        stored.design = json!({"id": stored.namespace, "patternFile": with(&stored.design, "id", "").to_string()});
+        Request(stored.request().dry()).run(Succeeded).await;
+        stored.request().run(Succeeded).await;
+        let live = stored.live(0).await;
+        assert_eq!(live["metadata"]["labels"]["design.meshery.io/id"], stored.namespace);
+        assert_eq!(live["data"], json!({"colour": "red"}));
+    }
+}
