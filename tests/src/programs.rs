@@ -219,10 +219,10 @@ pub fn cargo(subcommand: &str) -> Command {
     command.arg(subcommand).current_dir(root);
     // With the variables that cargo sets for a test about its own crate, build scripts would run again, and their dependents would
     // be rebuilt, each time that cargo runs from a test and not from a terminal.
-    for (key, _) in env::vars_os() {
-        let text = key.to_string_lossy();
-        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
-            command.env_remove(&key);
+    let inherited = ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_BIN_", "CARGO_CRATE_", "CARGO_PRIMARY_", "OUT_DIR"];
+    for (name, _) in env::vars_os() {
+        if inherited.iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+            command.env_remove(name);
         }
     }
     command
@@ -254,13 +254,6 @@ fn build(mut command: Command) -> anyhow::Result<Executables> {
     command.arg("--message-format=json-render-diagnostics");
     if !cfg!(debug_assertions) {
         command.arg("--release");
-    }
-    // Variables that cargo set for this process would make build scripts run again each time.
-    let inherited = ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_BIN_", "CARGO_CRATE_", "CARGO_PRIMARY_"];
-    for (name, _) in env::vars_os() {
-        if inherited.iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
-            command.env_remove(name);
-        }
     }
     let output = command
         .stdin(Stdio::null())
