@@ -99,7 +99,8 @@ impl Run {
 
 impl Model {
     pub(super) fn is_used(&self, key: &str) -> bool {
-        !self.users(key).is_empty()
+        let users = self.users(key);
+        !users.is_empty() && users.iter().all(|(_, namespace)| !namespace.is_empty())
     }
 
     fn users(&self, key: &str) -> BTreeSet<User> {
@@ -200,6 +201,13 @@ impl Model {
                 let users = self.users.entry(path(object)).or_default();
                 // A takeover ends the use by the former owner.
                 users.retain(|(id, _)| id == label(now) || Some(id.as_str()) != former);
+                // A copy that is only shared stays with whoever made it, until the design in its label applies it.
+                let maker = (label(now).to_owned(), String::new());
+                if maker.0 == run.user.0 {
+                    users.remove(&maker);
+                } else if users.is_empty() {
+                    users.insert(maker);
+                }
                 users.insert(run.user.clone());
                 self.components
                     .insert((key.clone(), run.user.0.clone()), (object["id"].clone(), run.dependency(object)));
