@@ -144,7 +144,7 @@ async fn a_dry_run_that_changes_much_is_reported_in_messages_that_fit() {
         _ => None,
     });
     assert_eq!(reported, Some(200), "{:?}", outcome.summary);
-    assert!(outcome.results[0].targets[0].diff.is_empty());
+    assert_eq!(outcome.results[0].targets[0].diff.len(), 200, "the step's result has the diff while it fits");
     assert!(outcome.events.iter().all(|event| prost_len(event) <= 2 << 20));
     victim.took_little(first + second, "a dry run that changes much");
 }
