@@ -7,7 +7,10 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, OnceLock},
+    sync::{
+        Arc, Mutex, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use bytes::Bytes;
@@ -51,13 +54,13 @@ struct Before {
     object: Option<Bytes>,
     /// Result of the write, if it is known.
     written: OnceLock<Written>,
+    /// Whether the object is of another design, and the run at most recorded that it uses it.
+    is_shared: AtomicBool,
 }
 
 struct Written {
     change: v1::Change,
     uid: String,
-    /// Whether the object is of another design, and the run only recorded that it uses it.
-    is_shared: bool,
 }
 
 impl Former {
@@ -65,8 +68,15 @@ impl Former {
         self.0.lock().expect("nothing panics while it holds the lock").get(&at).cloned()
     }
 
+    /// Notes whether the object is only shared. A step's result cannot tell: it may be cancelled after the write, or lose the answer.
+    pub(super) fn set_shared(&self, task: &Task<'_>, is_shared: bool) {
+        if let Some(before) = self.of((task.order.step, task.at)) {
+            before.is_shared.store(is_shared, Ordering::Relaxed);
+        }
+    }
+
     fn keep(&self, at: (StepIx, ClusterIx), object: Option<Bytes>) -> Arc<Before> {
-        let before = Arc::new(Before { object, written: OnceLock::new() });
+        let before = Arc::new(Before { object, written: OnceLock::new(), is_shared: AtomicBool::new(false) });
         self.0.lock().expect("nothing panics while it holds the lock").entry(at).or_insert(before).clone()
     }
 }
@@ -84,14 +94,10 @@ impl Write {
         };
         let attempt = self.apply(task).await;
         // After a lost answer, the object may have been created by an earlier attempt.
-        if let Ok(Done { change, object: Some(object), shared_with, .. }) = &attempt.result
+        if let Ok(Done { change, object: Some(object), .. }) = &attempt.result
             && (*change == v1::Change::Created || task.order.lost_since.is_none())
         {
-            before.written.get_or_init(|| Written {
-                change: *change,
-                uid: object.uid.clone(),
-                is_shared: shared_with.is_some(),
-            });
+            before.written.get_or_init(|| Written { change: *change, uid: object.uid.clone() });
         }
         attempt
     }
@@ -134,7 +140,7 @@ impl Write {
     async fn revert(&self, task: &Task<'_>, before: &Before) -> Attempt {
         let Some(object) = &before.object else { return self.revert_creation(task, before.written.get()).await };
         match serde_json::from_slice(object) {
-            Ok(object) if before.written.get().is_some_and(|it| it.is_shared) => {
+            Ok(object) if before.is_shared.load(Ordering::Relaxed) => {
                 self.restore_use(task, &object).await.map_or_else(Attempt::ended, |()| Attempt::nothing_to_revert())
             }
             Ok(object) => {

@@ -127,6 +127,9 @@ impl Write {
                 Err(verdict) => outcome.result = Err(verdict),
             }
         }
+        if self.direct.plan.rolls_back() && (shared_with.is_some() || outcome.result.is_ok()) {
+            self.former.set_shared(task, shared_with.is_some());
+        }
         if let Ok(applied) = &mut outcome.result
             && (applied.change == Change::Configured || applied.has_other_designs)
         {

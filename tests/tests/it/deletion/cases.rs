@@ -7,7 +7,7 @@ use switchyard_proto::v1::{
 };
 use switchyard_tests::{
     client,
-    fault::{Canned, Fault, Proxy, Rule},
+    fault::{Canned, Fault, Loss, Proxy, Rule},
 };
 
 use super::{Api, Request, design, fates, lease, object, with};
@@ -333,4 +333,27 @@ async fn what_openshift_puts_into_a_namespace_does_not_keep_it() {
         case.api.restore(object).await.unwrap();
     }
     case.of(&[&space]).undeploy().expect(Succeeded, &[(&space, "REMOVED")]).await;
+}
+
+#[tokio::test]
+async fn rollback_ends_a_use_that_was_recorded_without_an_answer() {
+    let (world, case) = (World::shared().await, Case::new("lost-use").await);
+    let data = case.object(PVC, "data");
+    case.of(&[&data]).run(Succeeded).await;
+    let broken = with(&with(&case.object("ConfigMap", "broken"), "data !", "x"), "dependsOn", ["data"]);
+    let request = Request::of(&design(&case.second(), &[&data, &broken])).options(|it| {
+        it.set_existing(Existing::Share);
+        it.set_on_failure(OnFailure::RollBack);
+    });
+    // Each of the requests in turn, so that the one with the record is among them.
+    for answered in 0..3 {
+        let proxy = Proxy::before(world.cluster()).await.unwrap();
+        proxy.add(Rule::patch("/data", Fault::Lose(Loss::Reset)).after(answered).times(1));
+        let access = vec![client::kubeconfig("main", proxy.kubeconfig().to_string())];
+        let outcome = world.run_with(request.0.clone(), access).await;
+        assert_eq!(outcome.outcomes()["broken"], Outcome::Failed, "{:#?}", outcome.summary);
+        let live = case.api.get(&data).await.unwrap();
+        assert!(!live.to_string().contains("users.switchyard.dev"), "{answered}: {live}");
+    }
+    case.of(&[&data]).undeploy().expect(Succeeded, &[(&data, "REMOVED")]).await;
 }
