@@ -350,8 +350,9 @@ async fn binding_waits_for_the_role_beside_it() {
         "{reported}"
     );
 
-    // The role depends on three others, so the binding is attempted first.
-    let real = stage.try_run(&chain(before(Draft::on(&["east"]))), access()).await.unwrap();
+    // One write at a time, and the role depends on three others, so the binding is refused before the role is sent.
+    let in_turn = Draft::on(&["east"]).options(|options| options.max_in_flight = 1);
+    let real = stage.try_run(&chain(before(in_turn)), access()).await.unwrap();
     assert_eq!(real.verdict(), Verdict::Succeeded, "{:?}", real.summary);
     assert!(real.target("readers", "east").unwrap().attempts > 1);
 }
