@@ -24,9 +24,10 @@ use self::{
 use crate::{
     adapter::{Adapters, allow::AddressPattern},
     attributes,
-    cluster::{access::Access, contents::Everywhere, discovery::Known, lease::LeftBehind},
+    cluster::{access::Access, discovery::Known},
     core::limit::Limits,
     helm::Helm,
+    objects::{contents::Everywhere, lease::LeftBehind},
     readiness::Rules,
     record::locks::Locking,
 };

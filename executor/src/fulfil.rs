@@ -26,13 +26,14 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::{carry_out::CarryOut, compare::Compare, rehearse::Rehearse};
 use crate::{
     answers::{classify::Verdict, failure::Failure},
-    cluster::{Cluster, access::Reader, lease::Inventory, readiness::Report},
+    cluster::access::Reader,
     core::{
         schedule::{Standing, UnitOutcome},
         target::{ClusterIx, StepIx, Target},
     },
     deletion::Kept,
     mask::Secrets,
+    objects::{Cluster, lease::Inventory, readiness::Report},
     present::diff::FieldDiff,
 };
 

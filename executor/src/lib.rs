@@ -21,6 +21,7 @@ mod in_use;
 mod journal;
 mod mask;
 mod metrics;
+mod objects;
 mod ownership;
 mod present;
 pub mod proof;
@@ -32,7 +33,7 @@ mod together;
 mod user_agent;
 mod wire;
 
-pub use crate::cluster::contents::Place;
+pub use crate::objects::contents::Place;
 
 use std::{
     path::{Path, PathBuf},

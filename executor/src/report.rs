@@ -15,7 +15,6 @@ pub(crate) use self::{
 };
 use crate::{
     answers::failure::Failure,
-    cluster::Change,
     core::{
         plan::Plan,
         schedule::{Ending, UnitOutcome},
@@ -24,6 +23,7 @@ use crate::{
     deletion::Kept,
     fulfil::{Need, NeedDone, NeedFailed, ObjectId},
     journal::fit::{MAX_LISTED, fitting, listed, repeated},
+    objects::Change,
     present::{diff::FieldDiff, owners::FieldOwner},
 };
 

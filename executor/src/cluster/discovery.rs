@@ -24,7 +24,7 @@ use tokio::{
     time::{Duration, Instant, timeout_at},
 };
 
-use super::{Cluster, Target};
+use super::{Connection, Target};
 use crate::wire::discovery::{ResourceEntry, ResourceList};
 
 /// A kind that a cluster serves.
@@ -117,7 +117,7 @@ impl Discovery {
     /// be new (case 25).
     pub(crate) async fn find(
         &self,
-        cluster: &Cluster,
+        cluster: &Connection,
         api_version: &str,
         kind: &str,
         since: Instant,
@@ -142,7 +142,7 @@ impl Discovery {
     /// Returns a message if it cannot be determined.
     pub(crate) async fn absence(
         &self,
-        cluster: &Cluster,
+        cluster: &Connection,
         api_version: &str,
         kind: &str,
         deadline: Instant,
@@ -165,7 +165,7 @@ impl Discovery {
     /// this group.
     pub(crate) async fn other_version(
         &self,
-        cluster: &Cluster,
+        cluster: &Connection,
         api_version: &str,
         kind: &str,
         deadline: Instant,
@@ -181,7 +181,7 @@ impl Discovery {
 
     async fn group_version(
         &self,
-        cluster: &Cluster,
+        cluster: &Connection,
         api_version: &str,
         deadline: Instant,
     ) -> Result<Arc<GroupVersion>, Error> {
@@ -210,7 +210,7 @@ impl Discovery {
     }
 
     /// Reads all group versions at once. Those that the API server marks as stale are read one by one when needed.
-    async fn ask_for_all(&self, cluster: &Cluster, deadline: Instant) {
+    async fn ask_for_all(&self, cluster: &Connection, deadline: Instant) {
         let asked = Instant::now();
         let groups = aggregated::at_once(cluster, deadline.min(asked + ALL_AT_ONCE)).await;
         let mut known = self.known();
@@ -277,7 +277,7 @@ fn is_api_version(text: &str) -> bool {
     }
 }
 
-async fn ask(cluster: &Cluster, api_version: &str, deadline: Instant) -> Result<Arc<GroupVersion>, Error> {
+async fn ask(cluster: &Connection, api_version: &str, deadline: Instant) -> Result<Arc<GroupVersion>, Error> {
     if !is_api_version(api_version) {
         return Err(Error::NoVersion);
     }

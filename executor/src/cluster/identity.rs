@@ -3,9 +3,9 @@
 use k8s_openapi::api::core::v1::Namespace;
 use tokio::time::{Instant, timeout_at};
 
-use super::{Cluster, access::Way, tls};
+use super::{Connection, access::Way, tls};
 
-impl Cluster {
+impl Connection {
     /// Returns the access that the cluster was checked with.
     pub(crate) fn way(&self) -> &Way {
         &self.way

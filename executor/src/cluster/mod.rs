@@ -1,36 +1,21 @@
-//! Access to one cluster during a run: its connection, its API discovery, and requests with a deadline and a span.
+//! The connection to one cluster: kubeconfig, credentials, transport, retries, API discovery, and requests with a deadline and a
+//! span.
 //!
-//! This module does not depend on plans or runs.
+//! This module does not depend on plans or runs. What is done to objects is in [`crate::objects`].
 
 pub(crate) mod access;
-pub(crate) mod apply;
 mod breaker;
 mod client;
-pub(crate) mod contents;
-pub(crate) mod definition;
-mod deletions;
 pub(crate) mod discovery;
 pub(crate) mod fence;
-pub(crate) mod holdings;
 mod identity;
-pub(crate) mod lease;
-pub(crate) mod listing;
-pub(crate) mod look;
-pub(crate) mod look_back;
-pub(crate) mod metadata;
-pub(crate) mod namespace;
-pub(crate) mod object;
 mod obstacle;
 pub(crate) mod plugin;
 mod proxy;
-pub(crate) mod readiness;
-pub(crate) mod remove;
-mod replace;
 mod schemas;
 mod spread;
-mod throttle;
+pub(crate) mod throttle;
 mod tls;
-mod watch;
 
 use std::sync::{Arc, OnceLock};
 
@@ -46,16 +31,15 @@ use tokio::time::Instant;
 use tracing::{Span, field::Empty};
 
 use self::{
-    access::Way, breaker::Breaker, client::Version, deletions::Deletions, discovery::Discovery, fence::Fence,
-    plugin::Plugin, schemas::Schemas, throttle::Repeats, watch::Watches,
+    access::Way, breaker::Breaker, client::Version, discovery::Discovery, fence::Fence, plugin::Plugin,
+    schemas::Schemas, throttle::Repeats,
 };
 use crate::{
     answers::classify::{Answer, Obstacle, Unanswered},
     attributes,
     mask::{OfCluster, OfDesign, Secrets, Unmasked},
     metrics,
-    readiness::Rules,
-    wire::{List, discovery::ServerVersion},
+    wire::{List, Status, discovery::ServerVersion},
 };
 
 /// Largest response body that is read, in bytes. A request holds at most 3 MiB; managed fields and discovery need more.
@@ -69,8 +53,8 @@ const CONNECTIONS: usize = 96;
 const FLOW_SCHEMA: &str = "x-kubernetes-pf-flowschema-uid";
 const PRIORITY_LEVEL: &str = "x-kubernetes-pf-prioritylevel-uid";
 
-/// A cluster whose API server has answered and accepted the credentials.
-pub(crate) struct Cluster {
+/// Connection to a cluster whose API server has answered and accepted the credentials.
+pub(crate) struct Connection {
     /// Its name in the plan.
     pub(crate) name: String,
     /// URL of its API server, without credentials.
@@ -90,12 +74,7 @@ pub(crate) struct Cluster {
     /// Secrets to redact in texts from this cluster.
     secrets: OfCluster,
     discovery: Arc<Discovery>,
-    watches: Watches,
-    deletions: Deletions,
     schemas: Schemas,
-    /// Health rules of the installation.
-    rules: Arc<Rules>,
-    definitions: readiness::Definitions,
     /// Resource version at the time of the first connection, if the credentials may read it. Higher versions were written
     /// later.
     baseline: Option<u64>,
@@ -133,30 +112,11 @@ pub(crate) struct Target<'a> {
     pub(crate) attempt: u32,
 }
 
-/// Whether the API server stores the result of a request. `No` is a dry run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Storing {
-    Yes,
-    No,
-}
-
 /// Whether a write needs proof that the run holds its lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fenced {
+pub(crate) enum Fenced {
     Yes,
     No,
-}
-
-/// Change to an object; in a dry run, the change that would be made.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Change {
-    Created,
-    Configured,
-    Unchanged,
-    Removed,
-    /// There was no object to remove.
-    #[default]
-    Absent,
 }
 
 /// A complete response.
@@ -168,13 +128,18 @@ pub(crate) struct Reply {
 
 impl Reply {
     /// Returns the parts of the response that are used to classify it.
-    fn answer(&self) -> Answer<'_> {
+    pub(crate) fn answer(&self) -> Answer<'_> {
         Answer {
             status: self.status,
             retry_after: throttle::retry_after(&self.headers),
             priority_level: uid(&self.headers, PRIORITY_LEVEL),
             body: &self.body,
         }
+    }
+
+    /// Reports whether a 404 names the missing object, as the API server does for paths that it serves.
+    pub(crate) fn names_an_object(&self) -> bool {
+        Status::subject_of(&self.body).is_some()
     }
 }
 
@@ -189,8 +154,8 @@ impl std::fmt::Display for Unanswered {
     }
 }
 
-impl Cluster {
-    /// Creates the cluster without sending a request.
+impl Connection {
+    /// Creates the connection without sending a request.
     fn unproven(name: &str, way: Way, discovery: Arc<Discovery>) -> Result<Self, Error> {
         Ok(Self {
             name: name.to_owned(),
@@ -204,11 +169,7 @@ impl Cluster {
             secrets: OfCluster { credentials: way.credentials.clone(), design: Arc::default() },
             way: Arc::new(way),
             discovery,
-            watches: Watches::default(),
-            deletions: Deletions::default(),
             schemas: Schemas::default(),
-            rules: Arc::default(),
-            definitions: readiness::Definitions::default(),
             baseline: None,
             fence: OnceLock::new(),
         })
@@ -251,12 +212,6 @@ impl Cluster {
         self
     }
 
-    /// Judges readiness by `rules`.
-    pub(crate) fn with_rules(mut self, rules: Arc<Rules>) -> Self {
-        self.rules = rules;
-        self
-    }
-
     /// Sends the requests that check the API server and the credentials, all at once, so that a distant server costs one round
     /// trip. Most clusters serve `/version` to anonymous users; discovery (`/api`) requires authentication.
     async fn prove(&self, deadline: Instant) -> (Result<Reply, Error>, Result<Reply, Error>, Option<u64>) {
@@ -270,7 +225,7 @@ impl Cluster {
     }
 
     /// Returns the client for long-running requests, which has its own connection.
-    fn watching(&self) -> &client::Client {
+    pub(crate) fn watching(&self) -> &client::Client {
         self.watching.get_or_init(|| {
             let client = client::client(&self.way, self.client.version(), Arc::default());
             // The first client was built from the same configuration, so this fails only if a file has since been removed.
@@ -279,12 +234,12 @@ impl Cluster {
     }
 
     /// Redacts secrets in a text from the cluster.
-    fn render(&self, text: &Unmasked) -> String {
+    pub(crate) fn render(&self, text: &Unmasked) -> String {
         self.with_issued(self.secrets.secrets()).render(text)
     }
 
     /// Returns the secrets to redact in texts about an object, which is JSON.
-    fn secrets_around(&self, manifest: &[u8]) -> Secrets {
+    pub(crate) fn secrets_around(&self, manifest: &[u8]) -> Secrets {
         self.with_issued(self.secrets.around(manifest))
     }
 
@@ -363,7 +318,7 @@ impl Cluster {
 
     /// Like [`Self::send`], but returns a 429. This is for a step's own write: the scheduler repeats that, counts the attempts and
     /// lowers the number of writes in flight.
-    async fn send_once(
+    pub(crate) async fn send_once(
         &self,
         request: Request<Body>,
         target: &Target<'_>,
@@ -374,7 +329,7 @@ impl Cluster {
 
     /// Sends a request, and again after a 429. The lock itself is written with [`Fenced::No`]. `begun` is called with the beginning
     /// of the body of a successful response, while the rest is still on its way.
-    async fn exchange(
+    pub(crate) async fn exchange(
         &self,
         mut request: Request<Body>,
         target: &Target<'_>,
@@ -452,7 +407,7 @@ impl Cluster {
         if let Ok(reply) = &result
             && reply.status == StatusCode::NOT_FOUND
             && !target.kind.is_empty()
-            && !object::is_of_the_api_server(reply)
+            && !reply.names_an_object()
         {
             // The path is not served, so the cached discovery of this kind is out of date.
             self.discovery.forget(target.api_version);
@@ -461,7 +416,7 @@ impl Cluster {
     }
 
     /// Creates the span of a request to `path`.
-    fn span(&self, target: &Target<'_>, path: &http::Uri) -> Span {
+    pub(crate) fn span(&self, target: &Target<'_>, path: &http::Uri) -> Span {
         tracing::debug_span!(
             "request",
             { common::OTEL_NAME } = format_args!("{} {}", target.method, target.resource),
@@ -506,13 +461,18 @@ impl Cluster {
         self.discovery.absence(self, api_version, kind, deadline).await
     }
 
+    /// Drops the cached discovery of a group whose kinds have changed.
+    pub(crate) fn forget_group(&self, group: &str) {
+        self.discovery.forget_group(group);
+    }
+
     /// Returns another version of the group that serves the kind; `None` if there is none or it cannot be determined.
     pub(crate) async fn other_version(&self, api_version: &str, kind: &str, deadline: Instant) -> Option<String> {
         self.discovery.other_version(self, api_version, kind, deadline).await
     }
 
     /// Reports whether `resource_version` was written after the first connection; `None` if that is unknown.
-    fn is_since_baseline(&self, resource_version: &str) -> Option<bool> {
+    pub(crate) fn is_since_baseline(&self, resource_version: &str) -> Option<bool> {
         Some(resource_version.parse::<u64>().ok()? > self.baseline?)
     }
 }
@@ -582,7 +542,7 @@ fn without_credentials(url: &http::Uri) -> String {
 }
 
 /// Returns the warnings of a response (RFC 9111 section 5.5, in the form that Kubernetes uses: `299 - "text"`).
-fn warnings(headers: &HeaderMap) -> Vec<Unmasked> {
+pub(crate) fn warnings(headers: &HeaderMap) -> Vec<Unmasked> {
     let values = headers.get_all(header::WARNING).into_iter().filter_map(|value| value.to_str().ok());
     values
         .map(|value| match value.split_once('"').and_then(|(_, rest)| rest.rsplit_once('"')) {
@@ -620,7 +580,7 @@ mod tests {
         let kubeconfig = r#"{"clusters": [{"name": "c", "cluster": {"server": "http://127.0.0.1:1"}}], "contexts": [
             {"name": "c", "context": {"cluster": "c", "user": "c"}}], "users": [{"name": "c"}], "current-context": "c"}"#;
         let way = access::Access::default().way("c", &access::Source::Kubeconfig(kubeconfig.into())).await.unwrap();
-        let cluster = Cluster::unproven("c", way, Arc::default()).unwrap();
+        let cluster = Connection::unproven("c", way, Arc::default()).unwrap();
         let send = async |method: Method| {
             let request = Request::builder().method(method).uri("/api/v1/x").body(Body::empty()).unwrap();
             cluster.send(request, &Target::default(), Instant::now() + Duration::from_secs(10)).await.map(|_| ())

@@ -8,7 +8,7 @@ use tokio::{
     time::{Duration, Instant},
 };
 
-use super::Cluster;
+use super::Connection;
 use crate::wire::discovery::{Document, OpenApi};
 
 /// Timeout for reading the index. Without the index, objects are written as if nothing were known about them.
@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub(super) struct Schemas(OnceCell<BTreeMap<String, String>>);
 
-impl Cluster {
+impl Connection {
     /// Returns the hash of the schema of a group version. The index is read once per run.
     pub(crate) async fn schema(&self, api_version: &str, deadline: Instant) -> Option<&str> {
         let deadline = deadline.min(Instant::now() + PATIENCE);

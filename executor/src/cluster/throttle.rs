@@ -52,7 +52,7 @@ pub(super) fn copy(request: &Request<Body>) -> Option<Request<Body>> {
 }
 
 /// Returns a client that repeats throttled requests. It is for watches, whose response headers kube does not show.
-pub(super) fn repeating(client: kube::Client) -> kube::Client {
+pub(crate) fn repeating(client: kube::Client) -> kube::Client {
     let send = move |mut request: Request<Body>| {
         let client = client.clone();
         async move {

@@ -13,11 +13,12 @@ use tracing::Instrument;
 use super::{Engine, Error, intake::Outlook};
 use crate::{
     cluster::{
-        self, Cluster,
+        self, Connection,
         access::{Access, Source},
     },
     core::{plan::Plan, target::Clusters},
     mask::OfDesign,
+    objects::Cluster,
     user_agent,
 };
 
@@ -40,7 +41,7 @@ pub(crate) struct Checks {
 struct Begun {
     at: Instant,
     source: Source,
-    check: AbortOnDropHandle<Result<Cluster, cluster::Error>>,
+    check: AbortOnDropHandle<Result<Connection, cluster::Error>>,
 }
 
 impl Checks {
@@ -108,7 +109,8 @@ impl Checks {
                             let known = &at_url[ix].name;
                             unusable.push(((*name).clone(), format!("it is the same API server as cluster {known}")));
                         } else {
-                            let cluster = Arc::new(cluster.redacting(secrets.clone()).with_rules(engine.rules.clone()));
+                            let cluster =
+                                Arc::new(Cluster::new(cluster.redacting(secrets.clone()), engine.rules.clone()));
                             at_url.push(cluster.clone());
                             clusters.push(cluster);
                         }
@@ -120,10 +122,10 @@ impl Checks {
     }
 }
 
-async fn check(engine: &Engine, name: &str, source: &Source, run_id: &str) -> Result<Cluster, cluster::Error> {
+async fn check(engine: &Engine, name: &str, source: &Source, run_id: &str) -> Result<Connection, cluster::Error> {
     // A credential plugin has its own time limit.
     let mut way = engine.access.way(name, source).await?;
     way.config.headers.push((USER_AGENT, user_agent::of_run(run_id)));
     let known = engine.known.of(Access::asker(name, source, &way));
-    Cluster::connect(name, way, known, Instant::now() + PATIENCE).await
+    Connection::connect(name, way, known, Instant::now() + PATIENCE).await
 }

@@ -18,11 +18,7 @@ use super::{
 };
 use crate::{
     attributes,
-    cluster::{
-        Cluster,
-        access::{Access, Reader},
-        lease::{LastRun, Leave},
-    },
+    cluster::access::{Access, Reader},
     core::{plan::Plan, schedule::Mode, target::Clusters},
     fulfil::{
         Site,
@@ -30,6 +26,10 @@ use crate::{
         handover,
     },
     mask::OfDesign,
+    objects::{
+        Cluster,
+        lease::{LastRun, Leave},
+    },
     record::locks::{ForRun, Locks},
     user_agent,
 };

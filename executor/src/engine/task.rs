@@ -14,7 +14,6 @@ use super::{
     runs::Run,
 };
 use crate::{
-    cluster::{Cluster, lease::Leave},
     core::{plan::Plan, schedule::Mode, target::Clusters},
     fulfil::{
         CarryOut, Compare, Fulfil, Rehearse, Site,
@@ -25,6 +24,7 @@ use crate::{
     },
     mask::OfDesign,
     metrics::ActiveRun,
+    objects::{Cluster, lease::Leave},
     record::locks::Locks,
     report::{Identity, RunEnding},
     run,

@@ -21,13 +21,6 @@ use super::{Attempt, Checked, Done, ObjectId, Order, Ready, Site};
 use crate::{
     adapter::{Adapters, Call, Error, oam},
     answers::classify::{self, Subject},
-    cluster::{
-        Cluster,
-        contents::Everywhere,
-        definition,
-        look::Place,
-        readiness::{self, Awaited},
-    },
     core::{
         plan::{self, Plan},
         schedule::UnitOutcome,
@@ -35,6 +28,13 @@ use crate::{
     },
     deletion::{Judge, Live, State},
     mask::{OfDesign, Secrets},
+    objects::{
+        Cluster,
+        contents::Everywhere,
+        definition,
+        look::Place,
+        readiness::{self, Awaited},
+    },
     readiness::Written,
     wire::Metadata,
 };

@@ -36,7 +36,6 @@ use crate::{
         failure::{Failure, Reason},
     },
     attributes,
-    cluster::{Cluster, contents::Everywhere},
     core::{
         plan::Plan,
         schedule::{Mode, UnitOutcome},
@@ -45,6 +44,7 @@ use crate::{
     deletion::State,
     helm::{Bounds, Helm, Places},
     mask::OfDesign,
+    objects::{Cluster, contents::Everywhere},
     record::locks::Locking,
 };
 

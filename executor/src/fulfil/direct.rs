@@ -43,14 +43,7 @@ use crate::{
         classify::{self, Provided, Provider, ProviderState, Referred, Subject, Verdict},
         failure::{Failure, Reason},
     },
-    cluster::{
-        Change, Cluster,
-        apply::{Applied, Patch},
-        contents::Everywhere,
-        discovery::{self, Absence, Resource},
-        metadata::Records,
-        remove::{self, Removal},
-    },
+    cluster::discovery::{self, Absence, Resource},
     core::{
         kind,
         plan::{self, Plan, Work},
@@ -60,6 +53,13 @@ use crate::{
     deletion::{Judge, State},
     fields::{self, Policy, ignore},
     mask::{OfDesign, Secrets},
+    objects::{
+        Change, Cluster,
+        apply::{Applied, Patch},
+        contents::Everywhere,
+        metadata::Records,
+        remove::{self, Removal},
+    },
     ownership::{self, tracking::Tracking},
     present::{
         compare::{differences, to_diffs},

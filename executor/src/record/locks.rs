@@ -26,11 +26,13 @@ use tokio::{
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
-use crate::cluster::{
-    Cluster,
-    fence::{self, Fence},
-    lease::{
-        self, Claim, HELD_FOR, Inventory, Kinds, LastRun, Leave, LeftBehind, RENEWAL, RENEWAL_AGAIN, Record, Taken,
+use crate::{
+    cluster::fence::{self, Fence},
+    objects::{
+        Cluster,
+        lease::{
+            self, Claim, HELD_FOR, Inventory, Kinds, LastRun, Leave, LeftBehind, RENEWAL, RENEWAL_AGAIN, Record, Taken,
+        },
     },
 };
 

@@ -23,7 +23,6 @@ use super::{
 use crate::{
     answers::failure::{Failure, Reason},
     attributes,
-    cluster::lease::Inventory,
     core::{
         plan::Plan,
         schedule::{Ending, Hold, UnitOutcome},
@@ -36,6 +35,7 @@ use crate::{
         fit::{MAX_EVENT, repeated},
     },
     metrics,
+    objects::lease::Inventory,
 };
 
 /// Maximum size of all `StepProgress` events of a run, in bytes.

@@ -129,7 +129,13 @@ const FORBIDDEN: &[(&str, &[&str], &[&str])] = &[
     ),
     ("executor", &["answers", "present", "deletion", "ownership", "fields"], &["cluster"]),
     // The clients of the outside know nothing of runs.
-    ("executor", &["cluster", "adapter", "helm", "record"], &["fulfil", "run", "report", "journal", "engine", "grpc"]),
+    (
+        "executor",
+        &["cluster", "objects", "adapter", "helm", "record"],
+        &["fulfil", "run", "report", "journal", "engine", "grpc"],
+    ),
+    // A connection knows nothing of what is done to objects.
+    ("executor", &["cluster"], &["objects", "readiness", "deletion", "ownership"]),
     // A run needs no call.
     ("executor", &["engine"], &["grpc"]),
     ("executor", &["run", "fulfil", "report", "journal"], &["engine", "grpc"]),

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::{Resource, plain};
 use crate::{
-    cluster::{Cluster, Target},
+    cluster::{Connection, Target},
     wire::discovery::{CoreVersions, Form, GroupList, GroupMetadata, Groups, NamedGroup, Served, Version},
 };
 
@@ -85,7 +85,7 @@ impl From<Served> for Kind {
 }
 
 /// Reads all groups at `path`, which is [`CORE`] or [`NAMED`]. A version whose kinds cannot be read is marked as stale.
-pub(crate) async fn read(cluster: &Cluster, path: &'static str, deadline: Instant) -> Result<Vec<Group>, String> {
+pub(crate) async fn read(cluster: &Connection, path: &'static str, deadline: Instant) -> Result<Vec<Group>, String> {
     match ask(cluster, path, deadline).await? {
         Answer::Everything(groups) => Ok(groups),
         Answer::Names(names) => Ok(plain::fill(cluster, names, deadline).await),
@@ -93,14 +93,14 @@ pub(crate) async fn read(cluster: &Cluster, path: &'static str, deadline: Instan
 }
 
 /// Returns all groups but the core group if the API server supports aggregated discovery, and else an empty list.
-pub(super) async fn at_once(cluster: &Cluster, deadline: Instant) -> Vec<Group> {
+pub(super) async fn at_once(cluster: &Connection, deadline: Instant) -> Vec<Group> {
     match ask(cluster, NAMED, deadline).await {
         Ok(Answer::Everything(groups)) => groups,
         Ok(Answer::Names(_)) | Err(_) => Vec::new(),
     }
 }
 
-async fn ask(cluster: &Cluster, path: &'static str, deadline: Instant) -> Result<Answer, String> {
+async fn ask(cluster: &Connection, path: &'static str, deadline: Instant) -> Result<Answer, String> {
     let request = Request::get(path).header(header::ACCEPT, ACCEPT).body(Body::empty());
     let request = request.expect("both are constants");
     let target = Target { method: "GET", resource: "discovery", ..Target::default() };

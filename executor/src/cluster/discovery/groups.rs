@@ -5,7 +5,7 @@ use kube::client::Body;
 use tokio::time::Instant;
 
 use crate::{
-    cluster::{Cluster, Target},
+    cluster::{Connection, Target},
     wire::discovery::{CoreVersions, GroupList, NamedGroup},
 };
 
@@ -14,7 +14,7 @@ use crate::{
 /// # Errors
 ///
 /// Returns a message if the response is anything but 200 with the list.
-pub(super) async fn versions(cluster: &Cluster, group: &str, deadline: Instant) -> Result<Vec<String>, String> {
+pub(super) async fn versions(cluster: &Connection, group: &str, deadline: Instant) -> Result<Vec<String>, String> {
     let path = if group.is_empty() { "/api" } else { "/apis" };
     let request = Request::get(path).header(header::ACCEPT, "application/json").body(Body::empty());
     let request = request.expect("both are constants");
@@ -28,7 +28,7 @@ pub(super) async fn versions(cluster: &Cluster, group: &str, deadline: Instant) 
 
 /// Returns the apiVersions of one group with a request for this group alone. `None` does not prove that there is no
 /// such group.
-pub(super) async fn versions_of(cluster: &Cluster, group: &str, deadline: Instant) -> Option<Vec<String>> {
+pub(super) async fn versions_of(cluster: &Connection, group: &str, deadline: Instant) -> Option<Vec<String>> {
     // The core group has one version.
     if group.is_empty() {
         return None;

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::{aggregated, root};
 use crate::{
-    cluster::{Cluster, Target},
+    cluster::{Connection, Target},
     wire::discovery::{
         CoreVersions, Group, GroupMetadata, GroupVersion, NamedGroup, ResourceEntry, ResourceList, ResponseKind,
         Served, Subresource, Version,
@@ -24,12 +24,12 @@ pub(super) fn core(CoreVersions { versions, .. }: CoreVersions) -> NamedGroup {
 }
 
 /// Reads the kinds of each version of the groups and returns them in the form of aggregated discovery.
-pub(super) async fn fill(cluster: &Cluster, groups: Vec<NamedGroup>, deadline: Instant) -> Vec<Group> {
+pub(super) async fn fill(cluster: &Connection, groups: Vec<NamedGroup>, deadline: Instant) -> Vec<Group> {
     let filled = groups.into_iter().map(|group| fill_one(cluster, group, deadline));
     stream::iter(filled).buffered(AT_ONCE).collect().await
 }
 
-async fn fill_one(cluster: &Cluster, NamedGroup { name, versions }: NamedGroup, deadline: Instant) -> Group {
+async fn fill_one(cluster: &Connection, NamedGroup { name, versions }: NamedGroup, deadline: Instant) -> Group {
     let filled = versions.into_iter().map(|known| async move {
         let version = known.version().to_owned();
         match kinds(cluster, &known.group_version, deadline).await {
@@ -43,7 +43,7 @@ async fn fill_one(cluster: &Cluster, NamedGroup { name, versions }: NamedGroup, 
 }
 
 /// Returns the kinds of one group version; `None` if they cannot be read.
-async fn kinds(cluster: &Cluster, api_version: &str, deadline: Instant) -> Option<Vec<Served>> {
+async fn kinds(cluster: &Connection, api_version: &str, deadline: Instant) -> Option<Vec<Served>> {
     let request = Request::get(root(api_version)).body(Body::empty()).ok()?;
     let target = Target { method: "GET", resource: "discovery", api_version, ..Target::default() };
     let reply = cluster.send(request, &target, deadline).await.ok()?;

@@ -14,17 +14,17 @@ use crate::{
         classify::{self, Verdict},
         failure::{Failure, Reason},
     },
-    cluster::{
+    cluster::discovery::Absence,
+    core::{plan, schedule::UnitOutcome, target::ClusterIx},
+    deletion::{Judge, Kept},
+    fulfil::{Checked, direct::record_use},
+    objects::{
         Change,
-        discovery::Absence,
         look::{Place, Unseen},
         metadata::Records,
         object::{Bare, DESIGN_LABEL, Found, METADATA_ONLY},
         remove::{self, Removal, Removed},
     },
-    core::{plan, schedule::UnitOutcome, target::ClusterIx},
-    deletion::{Judge, Kept},
-    fulfil::{Checked, direct::record_use},
     ownership::{self, Owner},
     wire::Metadata,
 };

@@ -9,8 +9,8 @@ use crate::{
         classify::{self, Verdict},
         failure::{Failure, Reason},
     },
-    cluster::Change,
     mask::Unmasked,
+    objects::Change,
 };
 
 /// Result of an attempt.

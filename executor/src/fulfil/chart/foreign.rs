@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use super::{Charts, Failed, Task, fetch::Fetched, manifest::Object, release::Listed};
 use crate::{
     answers::failure::{self, Failure, Reason},
-    cluster::contents::{self, Own},
     core::kind,
     deletion::{Content, Judge, Live},
+    objects::contents::{self, Own},
     wire::Metadata,
 };
 

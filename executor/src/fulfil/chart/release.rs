@@ -10,10 +10,10 @@ use crate::{
         classify,
         failure::{Failure, Reason},
     },
-    cluster::namespace,
     core::schedule::UnitOutcome,
     helm::{self, Call},
     mask::{Secrets, Unmasked},
+    objects::namespace,
 };
 
 /// Memory limit for helm's work on a cluster, in bytes. The largest charts need about a third of it.

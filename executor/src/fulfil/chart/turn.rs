@@ -18,7 +18,7 @@ use uuid::Uuid;
 use super::{Charts, Key};
 use crate::{
     answers::failure::{Failure, Reason},
-    cluster::{
+    objects::{
         Cluster,
         lease::{self, Claim, Leave, RENEWAL, Taken},
     },

@@ -13,12 +13,12 @@ use crate::{
         classify::{self, Verdict},
         failure::Reason,
     },
-    cluster::{
+    core::plan::{self, Plan, Step},
+    fields::{self, Pointer, filled, ignore, others::Taken},
+    objects::{
         Change,
         apply::{self, Applied, Marks, Outcome, Patch, Rehearsed},
     },
-    core::plan::{self, Plan, Step},
-    fields::{self, Pointer, filled, ignore, others::Taken},
     ownership::is_of_a_design,
 };
 

@@ -12,15 +12,15 @@ use crate::{
         classify::{self, Verdict},
         failure::{Failure, Reason, capped},
     },
-    cluster::{
-        Change,
-        apply::Applied,
-        discovery::Absence,
-        object::{self, Found},
-    },
+    cluster::discovery::Absence,
     core::{plan, target::ClusterIx},
     fulfil::{Attempt, Done, Observed, Order},
     mask::Secrets,
+    objects::{
+        Change,
+        apply::Applied,
+        object::{self, Found},
+    },
     ownership::{Owner, is_of_a_design},
     present::{
         compare,

@@ -13,17 +13,17 @@ use crate::{
         classify::{self, Subject, Verdict},
         failure::{Cause, Failure, Reason, first_causes},
     },
-    cluster::{
-        Change, Cluster,
-        apply::Applied,
-        discovery::Resource,
-        object::{self, Found},
-    },
+    cluster::discovery::Resource,
     core::{
         plan,
         target::{ClusterIx, StepIx},
     },
     fulfil::{Attempt, Done, Order},
+    objects::{
+        Change, Cluster,
+        apply::Applied,
+        object::{self, Found},
+    },
     present::schema::{Schema, Unusable},
 };
 

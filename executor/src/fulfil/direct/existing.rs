@@ -11,11 +11,11 @@ use crate::{
         classify::{self, Verdict},
         failure::Failure,
     },
-    cluster::{
+    core::kind,
+    objects::{
         apply::{Applied, Marks, Patch},
         object::{self, Found, METADATA_ONLY},
     },
-    core::kind,
     ownership::{Conflict, Owner, is_a_mark},
     wire::{Bare, Metadata},
 };

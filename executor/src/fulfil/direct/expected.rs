@@ -13,15 +13,13 @@ use crate::{
         classify::{self, Verdict},
         failure::{Failure, Reason},
     },
-    cluster::{
-        discovery::{self, Absence},
-        object::{self, Bare, Found, METADATA_ONLY},
-    },
+    cluster::discovery::{self, Absence},
     core::{
         plan::{self, Expected, Work},
         target::{ClusterIx, StepIx},
     },
     mask::Secrets,
+    objects::object::{self, Bare, Found, METADATA_ONLY},
     present::{compare, owners},
 };
 

@@ -6,10 +6,10 @@ use switchyard_proto::v1::{Evidence, Existing};
 use super::{Direct, Task, done};
 use crate::{
     answers::classify::{self, Verdict},
-    cluster::{Change, apply::Applied},
     deletion::Live,
     fields,
     fulfil::{Attempt, Done, Observed},
+    objects::{Change, apply::Applied},
     ownership::{Owner, tracking::Tracking},
     wire::Metadata,
 };

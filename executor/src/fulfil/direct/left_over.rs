@@ -24,13 +24,13 @@ use crate::{
         classify::{Subject, Verdict},
         failure::Reason,
     },
-    cluster::{
-        Cluster,
-        remove::{self, Outcome, Removal, Removed},
-    },
     core::{kind::group, plan, target::ClusterIx},
     deletion::{Decision, Kept, Live},
     fulfil::{Fate, LeftOver, ObjectId, Search},
+    objects::{
+        Cluster,
+        remove::{self, Outcome, Removal, Removed},
+    },
     wire::Metadata,
 };
 

@@ -24,13 +24,7 @@ use super::{
     search::{Dropped, Found},
 };
 use crate::{
-    cluster::{
-        Change, Cluster,
-        apply::Applied,
-        discovery::{self, Absence, Resource},
-        holdings,
-        listing::{Kind, Unlisted},
-    },
+    cluster::discovery::{self, Absence, Resource},
     core::{
         kind::{self, group},
         plan::{self, Plan, Work},
@@ -39,6 +33,12 @@ use crate::{
     },
     fields::{self, Policy, ignore},
     fulfil::Order,
+    objects::{
+        Change, Cluster,
+        apply::Applied,
+        holdings,
+        listing::{Kind, Unlisted},
+    },
     ownership::{
         managers,
         tracking::{Tracking, address},

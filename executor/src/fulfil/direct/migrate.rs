@@ -10,11 +10,11 @@ use crate::{
         classify::Verdict,
         failure::{Cause, Failure, Reason},
     },
-    cluster::{
+    mask::Secrets,
+    objects::{
         Change,
         apply::{Applied, Marks, Outcome, Patch, Rehearsed},
     },
-    mask::Secrets,
     ownership::{MARKS, is_of_a_design, manager_in, managers},
     present::{
         compare,

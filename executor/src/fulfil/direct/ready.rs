@@ -3,15 +3,15 @@
 use super::{Task, done, listed::Seen, write::Write};
 use crate::{
     answers::classify::Verdict,
-    cluster::{
+    core::plan::Plan,
+    fulfil::{Done, Ready},
+    mask::Secrets,
+    objects::{
         Change,
         apply::Applied,
         definition,
         readiness::{self, Awaited},
     },
-    core::plan::Plan,
-    fulfil::{Done, Ready},
-    mask::Secrets,
     readiness::Written,
 };
 

@@ -17,11 +17,11 @@ use crate::{
         classify::{self, Verdict},
         failure::{Failure, Reason, capped},
     },
-    cluster::{
+    deletion::Kept,
+    objects::{
         apply::{self, Applied, Outcome, Patch},
         remove::{self, Removal, Removed},
     },
-    deletion::Kept,
 };
 
 pub(super) const WOULD_RECREATE: &str =

@@ -18,16 +18,16 @@ use crate::{
         classify::{self, Subject, Verdict},
         failure::{Failure, Reason},
     },
-    cluster::{
-        Change,
-        apply::{self, Applied, Marks, Outcome, Patch, Rehearsed},
-        readiness, remove,
-    },
     core::{
         plan,
         target::{ClusterIx, StepIx},
     },
     fulfil::{Attempt, Done, Observed, Order},
+    objects::{
+        Change,
+        apply::{self, Applied, Marks, Outcome, Patch, Rehearsed},
+        readiness, remove,
+    },
     wire::Metadata,
 };
 

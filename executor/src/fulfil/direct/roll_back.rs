@@ -25,16 +25,16 @@ use crate::{
         classify::{self, Subject, Verdict},
         failure::{Failure, Reason},
     },
-    cluster::{
-        apply::Applied,
-        object::{self, Found},
-        remove,
-    },
     core::{
         plan,
         target::{ClusterIx, StepIx},
     },
     fulfil::{Attempt, Done, Order},
+    objects::{
+        apply::Applied,
+        object::{self, Found},
+        remove,
+    },
     ownership::tracking::User,
     proof::revert,
     wire::Metadata,

@@ -16,11 +16,6 @@ use tokio::time::Instant;
 use super::{Direct, listed::deadline_of};
 use crate::{
     answers::failure::capped,
-    cluster::{
-        holdings,
-        lease::Inventory,
-        listing::{self, Kind, Unlisted},
-    },
     core::{
         kind::{self, group},
         plan,
@@ -28,6 +23,11 @@ use crate::{
     },
     deletion::{Kept, Live},
     fulfil::{Attempt, Order},
+    objects::{
+        holdings,
+        lease::Inventory,
+        listing::{self, Kind, Unlisted},
+    },
     ownership::{
         COMPONENT_ID, Owner, owner,
         tracking::{Tracking, user_key},

@@ -7,11 +7,11 @@ use tokio::time::Instant;
 
 use super::{Direct, Task, tracked};
 use crate::{
-    cluster::Cluster,
     core::{
         plan::{self, Plan, Step},
         target::StepIx,
     },
+    objects::Cluster,
     proof::Stamp,
 };
 

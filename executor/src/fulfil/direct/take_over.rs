@@ -14,15 +14,15 @@ use crate::{
         classify::{self, Verdict},
         failure::{Failure, Reason, capped},
     },
-    cluster::{
-        Change,
-        apply::{self, Applied, Marks, Outcome, Patch, Rehearsed},
-    },
     fields::{
         self, filled, ignore,
         others::{self, Fate, Field, Taken},
     },
     mask::Secrets,
+    objects::{
+        Change,
+        apply::{self, Applied, Marks, Outcome, Patch, Rehearsed},
+    },
     ownership::{Owner, is_a_mark, is_of_a_design, manager_in},
     present::diff,
     wire::Metadata,

@@ -7,16 +7,16 @@ use switchyard_proto::v1::{Evidence, Standing};
 use super::{Direct, Task, done, stamped::depends_on};
 use crate::{
     answers::classify::{Subject, Verdict},
-    cluster::{
-        Change,
-        apply::{Applied, Patch},
-        metadata::Records,
-    },
     core::{
         plan::{self, Plan},
         target::StepIx,
     },
     fulfil::{Attempt, Done, Observed, Ready},
+    objects::{
+        Change,
+        apply::{Applied, Patch},
+        metadata::Records,
+    },
     ownership::{
         Owner,
         tracking::{Tracking, USERS, User, address, user_key},

@@ -6,12 +6,12 @@ use switchyard_proto::v1::Evidence;
 
 use super::{Task, held::Held, listed::Seen, write::Write};
 use crate::{
-    cluster::Change,
     core::{
         plan::Work,
         target::{ClusterIx, StepIx},
     },
     fulfil::{Attempt, Done},
+    objects::Change,
     proof::DESIGN_VERSION,
 };
 

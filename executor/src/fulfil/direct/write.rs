@@ -24,19 +24,19 @@ use crate::{
         classify::{self, Subject, Verdict},
         failure::{Failure, Reason},
     },
-    cluster::{
-        Change,
-        apply::{self, Applied, Outcome, Patch},
-        discovery::Resource,
-        look_back::{self, LookBack},
-        remove,
-    },
+    cluster::discovery::Resource,
     core::{
         plan,
         target::{ClusterIx, StepIx},
     },
     fields,
     fulfil::{Attempt, Done, Order},
+    objects::{
+        Change,
+        apply::{self, Applied, Outcome, Patch},
+        look_back::{self, LookBack},
+        remove,
+    },
     ownership::{Conflict, Owner},
 };
 

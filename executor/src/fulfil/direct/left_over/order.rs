@@ -79,11 +79,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::{
-        cluster::{discovery::Resource, listing::Kind},
-        ownership::COMPONENT_ID,
-        proof::DEPENDS_ON,
-    };
+    use crate::{cluster::discovery::Resource, objects::listing::Kind, ownership::COMPONENT_ID, proof::DEPENDS_ON};
 
     const WEBHOOK: (&str, &str) = ("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration");
     const DEPLOYMENT: (&str, &str) = ("apps/v1", "Deployment");

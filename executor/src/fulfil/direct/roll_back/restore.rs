@@ -9,14 +9,14 @@ use crate::{
         classify::{self, Subject, Verdict},
         failure::{Failure, Reason},
     },
-    cluster::{
+    fields::{self, ignore},
+    fulfil::Attempt,
+    mask::Secrets,
+    objects::{
         Change,
         apply::{self, Applied, Patch},
         metadata::Records,
     },
-    fields::{self, ignore},
-    fulfil::Attempt,
-    mask::Secrets,
     ownership::{is_of_a_design, managers},
     present::diff,
     proof::revert,

@@ -8,10 +8,9 @@ use tokio::time::{Duration, Instant};
 use super::{
     Change, Cluster,
     apply::{Applied, Patch},
-    discovery::Resource,
     object::{self, Found},
 };
-use crate::answers::classify::Subject;
+use crate::{answers::classify::Subject, cluster::discovery::Resource};
 
 /// Timeout for the read. It does not depend on the step's deadline, which may be close after the refusal.
 const PATIENCE: Duration = Duration::from_secs(5);

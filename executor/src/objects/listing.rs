@@ -10,12 +10,14 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, de::IgnoredAny};
 use tokio::{sync::oneshot, time::Instant};
 
-use super::{
-    Cluster, Reply, Target,
-    discovery::{self, Resource, aggregated},
-    object,
+use super::{Cluster, object};
+use crate::{
+    cluster::{
+        Reply, Target,
+        discovery::{self, Resource, aggregated},
+    },
+    wire::{List, Metadata},
 };
-use crate::wire::{List, Metadata};
 
 /// `Accept` header for lists of metadata alone. Aggregated API servers that do not support it return whole objects.
 pub(super) const METADATA_LIST: &str =
@@ -147,7 +149,7 @@ pub(super) async fn pages(
             let request = request.body(Body::empty()).map_err(|error| Unlisted::Failed(error.to_string()))?;
             // Telling fails only if nobody asks for the next page yet.
             let begun = |beginning: &[u8]| drop(next_of(beginning).map(|next| tell.send(next)));
-            let reply = cluster.exchange(request, &target, deadline, super::Fenced::Yes, begun).await;
+            let reply = cluster.exchange(request, &target, deadline, crate::cluster::Fenced::Yes, begun).await;
             reply.map_err(|why| Unlisted::Failed(format!("listing {} failed: {why}", kind.resource.plural)))
         };
         (reply, next)

@@ -9,7 +9,8 @@ use tokio::time::Instant;
 use super::Patch;
 use crate::{
     answers::classify::{self, Subject, Verdict},
-    cluster::{Cluster, discovery::Resource, object},
+    cluster::discovery::Resource,
+    objects::{Cluster, object},
     wire::{List, Status},
 };
 

@@ -11,11 +11,11 @@ use tokio::time::Instant;
 use super::{
     Cluster,
     apply::{self, Patch},
-    discovery::Resource,
     object::{self, DESIGN_LABEL, Found},
 };
 use crate::{
     answers::classify::{self, Subject, Verdict},
+    cluster::discovery::Resource,
     deletion::Exit,
     ownership::{
         self, COMPONENT_ID, Instance, MARKS, Owner, managers,

@@ -8,10 +8,9 @@ use tokio::time::Instant;
 
 use super::{
     Cluster,
-    discovery::Resource,
     listing::{self, Ask, Kind, METADATA_LIST, Piece, Unlisted},
 };
-use crate::wire::List;
+use crate::{cluster::discovery::Resource, wire::List};
 
 /// Objects to list.
 pub(crate) struct Wanted<'a> {

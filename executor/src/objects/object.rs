@@ -5,12 +5,13 @@ use kube::client::Body;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::time::Instant;
 
-use super::{
-    Cluster, Reply, Target,
-    discovery::{self, Resource},
-};
+use super::Cluster;
 use crate::{
     answers::classify::{self, Subject, Verdict},
+    cluster::{
+        Reply, Target,
+        discovery::{self, Resource},
+    },
     wire::Status,
 };
 
@@ -66,11 +67,6 @@ pub(crate) fn is_not_found(reply: &Reply, subject: &Subject<'_>) -> bool {
     Status::not_found(&reply.body).is_some_and(|details| {
         details.name == subject.name && (details.kind != "namespaces" || subject.kind == "Namespace")
     })
-}
-
-/// Reports whether a 404 names the missing object, as the API server does for paths that it serves.
-pub(super) fn is_of_the_api_server(reply: &Reply) -> bool {
-    Status::subject_of(&reply.body).is_some()
 }
 
 /// Reads the object as `T`.

@@ -5,12 +5,14 @@ use tokio::time::Instant;
 
 use super::{
     Cluster,
-    discovery::{self, Absence, Resource},
     object::{self, Found},
 };
-use crate::answers::{
-    classify::{self, Subject, Verdict},
-    failure::Reason,
+use crate::{
+    answers::{
+        classify::{self, Subject, Verdict},
+        failure::Reason,
+    },
+    cluster::discovery::{self, Absence, Resource},
 };
 
 /// Location of an object, which need not exist.

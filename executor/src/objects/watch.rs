@@ -23,8 +23,12 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
-use super::{Cluster, Target, discovery::Resource, object};
-use crate::{answers::classify::Subject, in_use::InUse};
+use super::{Cluster, object};
+use crate::{
+    answers::classify::Subject,
+    cluster::{Target, discovery::Resource},
+    in_use::InUse,
+};
 
 /// Minimum time between two openings of a watch, so that a server that closes each one is not overloaded (case 59).
 const BETWEEN_OPENINGS: Duration = Duration::from_secs(1);
@@ -165,7 +169,8 @@ impl Watch {
         let span = cluster.span(&target, &path.parse().unwrap_or_default());
         let mut headers = HeaderMap::new();
         telemetry::inject(&span, &mut headers);
-        let following = follow(super::throttle::repeating(cluster.watching().kube()), path, headers, objects.clone());
+        let following =
+            follow(crate::cluster::throttle::repeating(cluster.watching().kube()), path, headers, objects.clone());
         let task = {
             let objects = objects.clone();
             async move {

@@ -4,11 +4,9 @@ use std::collections::HashSet;
 
 use super::{Everywhere, Foreign, Own};
 use crate::{
-    cluster::{
-        discovery,
-        listing::{Kind, Listed},
-    },
+    cluster::discovery,
     deletion::{Content, Live},
+    objects::listing::{Kind, Listed},
     wire::{Metadata, OwnerReference},
 };
 
@@ -197,7 +195,7 @@ impl<'a> Seen<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::{discovery::Resource, object::DESIGN_LABEL};
+    use crate::{cluster::discovery::Resource, objects::object::DESIGN_LABEL};
 
     const OWN: Own<'static> = Own { judge: &by_label, deletes_foreign: false };
 

@@ -18,9 +18,9 @@ use tokio::{
 use super::Awaited;
 use crate::{
     answers::classify::Subject,
-    cluster::{
-        Cluster, Target,
-        discovery::Resource,
+    cluster::{Target, discovery::Resource},
+    objects::{
+        Cluster,
         object::{self, Found},
     },
     readiness::{Hints, pods},
@@ -33,7 +33,7 @@ const MOST: usize = 250;
 
 /// The hints of the definitions of a cluster, by plural and API version.
 #[derive(Default)]
-pub(in crate::cluster) struct Definitions(Mutex<BTreeMap<[String; 2], Once>>);
+pub(in crate::objects) struct Definitions(Mutex<BTreeMap<[String; 2], Once>>);
 
 type Once = Arc<OnceCell<Arc<Hints>>>;
 

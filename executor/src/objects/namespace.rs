@@ -7,11 +7,13 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::{
-    Cluster, Target,
-    discovery::Resource,
+    Cluster,
     object::{self, Found},
 };
-use crate::answers::classify::Subject;
+use crate::{
+    answers::classify::Subject,
+    cluster::{Target, discovery::Resource},
+};
 
 /// Reports whether to try to create the namespace. Not if it exists, or if it cannot be read and the credentials may create none:
 /// the API server would refuse that even if it exists.

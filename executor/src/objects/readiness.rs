@@ -14,7 +14,6 @@ use tokio_util::sync::CancellationToken;
 pub(super) use self::context::Definitions;
 use super::{
     Cluster,
-    discovery::Resource,
     object::{self, Found},
     watch::Look,
 };
@@ -23,6 +22,7 @@ use crate::{
         classify::{Subject, Verdict},
         failure::Reason,
     },
+    cluster::discovery::Resource,
     mask::Unmasked,
     readiness::{Judge, SinceWrite, State, Written, pods},
 };

@@ -8,12 +8,13 @@ use kube::client::Body;
 use tokio::time::{Duration, Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::{Cluster, Target, discovery};
+use super::Cluster;
 use crate::{
     answers::{
         classify::{Unanswered, Verdict},
         failure::{Failure, Reason},
     },
+    cluster::{Target, discovery},
     mask::Unmasked,
     wire::{
         Condition,
@@ -76,7 +77,7 @@ async fn until_served(cluster: &Cluster, api_version: &str, name: &str, deadline
     let began = Instant::now();
     // The cached discovery of the group may be from before the write. The name of a definition is `plural.group`.
     if let Some((_, group)) = name.split_once('.') {
-        cluster.discovery.forget_group(group);
+        cluster.forget_group(group);
     }
     let mut pause = FIRST_PAUSE;
     let mut not_yet = String::new();

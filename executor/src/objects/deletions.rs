@@ -20,8 +20,12 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
-use super::{Cluster, Target, discovery::Resource, object};
-use crate::{answers::classify::Subject, wire::Item};
+use super::{Cluster, object};
+use crate::{
+    answers::classify::Subject,
+    cluster::{Target, discovery::Resource},
+    wire::Item,
+};
 
 /// Minimum time between two openings of a watch, so that a server that closes each one is not overloaded.
 const BETWEEN_OPENINGS: Duration = Duration::from_secs(1);
@@ -95,7 +99,7 @@ impl Watch {
         headers.insert(header::ACCEPT, HeaderValue::from_static(object::METADATA_ONLY));
         telemetry::inject(&span, &mut headers);
         let following =
-            follow(super::throttle::repeating(cluster.watching().kube()), path, headers, since, seen.clone());
+            follow(crate::cluster::throttle::repeating(cluster.watching().kube()), path, headers, since, seen.clone());
         let task = {
             let seen = seen.clone();
             async move {

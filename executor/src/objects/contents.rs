@@ -15,12 +15,12 @@ use tokio::time::{Duration, Instant, sleep_until};
 use self::weigh::{Holder, Item, Standing};
 use super::{
     Cluster,
-    discovery::Resource,
     listing::{self, Kind, Listed, Unlisted},
     object::{self, Found},
 };
 use crate::{
     answers::classify::Subject,
+    cluster::discovery::Resource,
     deletion::{Content, Contents, Live},
     wire::{
         OwnerReference,

@@ -13,14 +13,12 @@ use tokio::time::Instant;
 
 pub(crate) use self::around::{autoscalers, validate_as_new};
 use super::{
-    Change, Cluster, Reply, Storing,
-    discovery::Resource,
-    listing,
+    Change, Cluster, Storing, listing,
     object::{self, Found},
-    warnings,
 };
 use crate::{
     answers::classify::{self, Subject, Verdict},
+    cluster::{Reply, discovery::Resource, warnings},
     ownership::{is_of_a_design, without_marks},
     present::diff::{self, FieldDiff},
     wire::{

@@ -23,9 +23,10 @@ use tokio::time::{Duration, Instant, sleep};
 
 pub(crate) use self::record::{Inventory, Kinds, LastRun};
 use self::record::{KINDS, KINDS_COMPLETE, LAST_RUN, RUN_BEFORE};
-use super::{Cluster, Reply, discovery::Resource, object};
+use super::{Cluster, object};
 use crate::{
     answers::classify::Subject,
+    cluster::{Reply, discovery::Resource},
     wire::{Lease, Metadata},
 };
 
@@ -412,7 +413,7 @@ impl Claim {
             .map_err(|error| Error::Failed(error.to_string()))?;
         let target = object::target(method_name, &subject, &resource, 1);
         cluster
-            .exchange(request, &target, deadline, super::Fenced::No, |_| ())
+            .exchange(request, &target, deadline, crate::cluster::Fenced::No, |_| ())
             .await
             .map_err(|why| Error::Failed(why.to_string()))
     }

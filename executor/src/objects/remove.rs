@@ -18,15 +18,17 @@ use self::answer::{After, after};
 use super::{
     Change, Cluster, Storing,
     contents::{self, Everywhere, Foreign, Own},
-    discovery::{Absence, Resource},
     metadata::Records,
     object::{self, Found, METADATA_ONLY},
-    warnings,
 };
 use crate::{
     answers::{
         classify::{self, Subject, Verdict},
         failure::{Failure, Reason},
+    },
+    cluster::{
+        discovery::{Absence, Resource},
+        warnings,
     },
     core::kind,
     deletion::{Content, Decision, Judge, Kept, Live, Permit},
