@@ -18,6 +18,7 @@ pub mod report;
 use std::process::ExitCode;
 
 use clap::Parser as _;
+use switchyard_service::telemetry;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
@@ -35,8 +36,9 @@ pub fn main() -> ExitCode {
         let ended = runtime.block_on(async {
             let stop = CancellationToken::new();
             let interrupts = interrupts(&stop, &screen).map_err(Error::System)?;
+            let work = commands::run(command, &screen, &stop);
             tokio::select! {
-                ended = commands::run(command, &screen, &stop) => ended,
+                ended = telemetry::trace_command("switchyard", env!("CARGO_PKG_VERSION"), Box::pin(work)) => ended,
                 () = interrupts => Err(Error::Aborted),
             }
         });

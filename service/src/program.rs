@@ -154,7 +154,9 @@ where
     let shutdown = Shutdown::from_signals().map_err(Error::failed)?;
     let listener = listen::bind(args.as_ref()).await?;
     let metrics = match args.as_ref().metrics_listen {
-        Some(address) => Some(metrics::open(address, telemetry::resource(program)).await.map_err(Error::failed)?),
+        Some(address) => Some(
+            metrics::open(address, telemetry::resource(program.name, program.version)).await.map_err(Error::failed)?,
+        ),
         None => None,
     };
     let metrics = async {
@@ -198,6 +200,8 @@ fn first_paragraph(error: &clap::Error) -> String {
 
 /// Writes panic messages through the log thread, so that a full pipe cannot block the panicking thread.
 fn log_panics() {
+    // Starting the thread can panic, which the hook could not report.
+    lines::writer();
     panic::set_hook(Box::new(|panic| {
         let thread = std::thread::current();
         lines::print(&format!("thread '{}' {panic}\n", thread.name().unwrap_or("<unnamed>")));

@@ -11,6 +11,7 @@
 mod context;
 mod exporter;
 mod fields;
+mod http;
 mod line;
 pub(crate) mod lines;
 pub(crate) mod lost;
@@ -24,29 +25,32 @@ use std::{
 };
 
 use opentelemetry::{KeyValue, trace::TracerProvider};
+use opentelemetry_otlp::SpanExporter;
 use opentelemetry_sdk::{
     Resource,
     trace::{Sampler, SdkTracerProvider},
 };
-use tracing::{Level, Subscriber, level_filters::LevelFilter};
-use tracing_subscriber::{Layer, filter::Targets, layer::SubscriberExt, registry::LookupSpan, util::SubscriberInitExt};
+use tracing::{Instrument as _, Level, Subscriber, level_filters::LevelFilter};
+use tracing_subscriber::{
+    EnvFilter, Layer, Registry, filter::Targets, layer::SubscriberExt, registry::LookupSpan, util::SubscriberInitExt,
+};
 
 use crate::{
     attributes,
     config::{LogFormat, Program, ServeArgs},
 };
 
-use self::line::WithTrace;
+use self::{exporter::Trouble, line::WithTrace};
 pub(crate) use context::set_parent;
 pub use context::{
-    Place, inject, inject_metadata, place_of, set_parent_from_metadata, set_parent_from_plan, trace_id_of,
-    traceparent_for_plan, traceparent_of,
+    Place, inject, inject_current, inject_metadata, place_of, set_parent_from_metadata, set_parent_from_plan,
+    trace_id_of, traceparent_for_plan, traceparent_of,
 };
 
 /// Time limit for exporting the last spans.
 pub const FLUSH_LIMIT: Duration = Duration::from_secs(3);
 
-/// Targets that are left out of traces. The exporter itself uses gRPC, so tracing these libraries would create new
+/// Targets that are left out of traces. The exporter itself uses these libraries, so tracing them would create new
 /// spans for every export, without end.
 const UNTRACED: [&str; 6] = ["h2", "hyper", "hyper_util", "tonic", "tower", "opentelemetry"];
 
@@ -71,19 +75,45 @@ pub struct Guard {
 ///
 /// A process has one subscriber. If there is already one, as in tests, it stays.
 pub fn init(program: &Program, args: &ServeArgs) -> Guard {
-    let (exporter, trouble) = match exporter::from_environment() {
+    let resource = resource(program.name, program.version);
+    install(resource, exporter::from_environment(), logs(args.log_format), args.log.to_env_filter())
+}
+
+/// Runs `work` as one trace of a program that has no log, if the environment names an endpoint. Only warnings about
+/// the export go to standard error. Must be called inside a tokio runtime, at most once.
+pub async fn trace_command<T>(name: &'static str, version: &'static str, work: impl Future<Output = T>) -> T {
+    let exporter = exporter::from_environment();
+    if matches!(exporter, Ok(None)) {
+        return work.await;
+    }
+    let warnings = EnvFilter::new(concat!("opentelemetry=warn,", module_path!(), "=warn"));
+    let guard = install(resource(name, version), exporter, logs(Some(LogFormat::Text)), warnings);
+    let outcome = work.instrument(tracing::info_span!("command", { attributes::OTEL_NAME } = name)).await;
+    guard.shutdown().await;
+    outcome
+}
+
+type Logs = Box<dyn Layer<Registry> + Send + Sync>;
+
+fn install(
+    resource: Resource,
+    exporter: Result<Option<SpanExporter>, Trouble>,
+    logs: Logs,
+    filter: EnvFilter,
+) -> Guard {
+    let (exporter, trouble) = match exporter {
         Ok(exporter) => (exporter, None),
         Err(trouble) => (None, Some(trouble)),
     };
     let exporting = exporter.is_some();
-    let provider = SdkTracerProvider::builder().with_resource(resource(program));
+    let provider = SdkTracerProvider::builder().with_resource(resource);
     let provider = match exporter {
         Some(exporter) => provider.with_span_processor(lost::batches(exporter)),
         None => provider.with_sampler(Sampler::ParentBased(Box::new(Sampler::AlwaysOff))),
     };
     let provider = provider.build();
 
-    let logs = logs(args).with_filter(quiet::Quiet::new(args.log.to_env_filter()));
+    let logs = logs.with_filter(quiet::Quiet::new(filter));
     EXPORTS.get_or_init(|| exporting);
     let spans = if exporting { Level::DEBUG } else { Level::INFO };
     let installed = tracing_subscriber::registry().with(logs).with(layer(&provider, spans)).try_init();
@@ -138,13 +168,10 @@ impl Guard {
     }
 }
 
-fn logs<S>(args: &ServeArgs) -> Box<dyn Layer<S> + Send + Sync>
-where
-    S: Subscriber + for<'span> LookupSpan<'span>,
-{
+fn logs(format: Option<LogFormat>) -> Logs {
     let terminal = io::stderr().is_terminal();
-    let format = args.log_format.unwrap_or(if terminal { LogFormat::Text } else { LogFormat::Json });
-    let layer = tracing_subscriber::fmt::layer().with_writer(lines::ToLines);
+    let format = format.unwrap_or(if terminal { LogFormat::Text } else { LogFormat::Json });
+    let layer = tracing_subscriber::fmt::layer().with_writer(lines::writer);
     match format {
         LogFormat::Text => {
             let format = tracing_subscriber::fmt::format().with_ansi(terminal);
@@ -158,8 +185,7 @@ where
     }
 }
 
-pub(crate) fn resource(program: &Program) -> Resource {
-    let Program { name, version, listen: _ } = *program;
+pub(crate) fn resource(name: &str, version: &str) -> Resource {
     let unset = |variable| std::env::var_os(variable).is_none_or(|value| value.is_empty());
     let given = |key: &str| {
         std::env::var("OTEL_RESOURCE_ATTRIBUTES").is_ok_and(|list| {

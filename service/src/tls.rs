@@ -1,7 +1,5 @@
 //! TLS for the server, with certificate files that are reloaded when they change.
 
-mod validity;
-
 use std::{
     fs, io,
     os::unix::fs::MetadataExt,
@@ -181,7 +179,7 @@ impl Files {
     fn load(&self) -> Result<Arc<ServerConfig>, Error> {
         let Self { certificate, key, client_authority } = self;
         let chain = certificates(certificate)?;
-        let expiry = chain.first().and_then(|first| validity::not_after(first));
+        let expiry = chain.first().and_then(|first| not_after(first));
         if expiry.is_some_and(|expiry| expiry <= now()) {
             return Err(Error::Expired { path: certificate.clone() });
         }
@@ -211,7 +209,13 @@ impl Files {
     }
 }
 
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
+/// Returns the expiry time of a certificate in seconds since 1970, or `None` if it cannot be parsed.
+fn not_after(der: &[u8]) -> Option<i64> {
+    let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
+    Some(certificate.validity().not_after.timestamp())
+}
+
+pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
     let pem = read(path)?;
     let found: Vec<_> = CertificateDer::pem_slice_iter(&pem)
         .collect::<Result<_, _>>()
@@ -219,7 +223,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
     if found.is_empty() { Err(Error::Empty { path: path.to_owned(), wanted: "certificate" }) } else { Ok(found) }
 }
 
-fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
+pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
     use rustls::pki_types::pem::Error as Pem;
     match PrivateKeyDer::from_pem_slice(&read(path)?) {
         Ok(key) => Ok(key),
@@ -237,4 +241,27 @@ fn read(path: &Path) -> Result<Vec<u8>, Error> {
 
 fn invalid(path: &Path, wanted: &'static str, why: &dyn std::fmt::Display) -> Error {
     Error::Invalid { path: path.to_owned(), wanted, why: why.to_string() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_no_certificate_has_no_end() {
+        for odd in [&b""[..], b"\x30", b"\x30\x80", b"\x30\x84\xff\xff\xff\xff", b"\x30\x02\x30\x00"] {
+            assert_eq!(not_after(odd), None, "{odd:?}");
+        }
+    }
+
+    /// Years from 2050 on are encoded differently.
+    #[test]
+    fn end_of_a_certificate_is_found() {
+        let key = rcgen::KeyPair::generate().unwrap();
+        for ((year, month, day), expected) in [((2031, 2, 3), 1_927_843_200), ((4096, 1, 1), 67_090_118_400)] {
+            let mut params = rcgen::CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
+            params.not_after = rcgen::date_time_ymd(year, month, day);
+            assert_eq!(not_after(params.self_signed(&key).unwrap().der()), Some(expected));
+        }
+    }
 }

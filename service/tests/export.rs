@@ -6,6 +6,8 @@
 
 #![expect(clippy::unwrap_used, reason = "in a test a panic is the report")]
 
+#[path = "export/over_http.rs"]
+mod over_http;
 mod support;
 
 use std::time::Duration;
@@ -43,6 +45,17 @@ async fn child_that_goes_on_for_a_while() {
         let guard = telemetry::init(&support::PROGRAM, &support::args(&["--log", "trace"]));
         tracing::info_span!("work").in_scope(|| ());
         tokio::time::sleep(Duration::from_secs(1)).await;
+        guard.shutdown().await;
+    }
+}
+
+/// Ends when its standard input does, and so is not held to the time limit for the last spans.
+#[tokio::test(flavor = "current_thread")]
+async fn child_that_waits_for_its_input() {
+    if is_child() {
+        let guard = telemetry::init(&support::PROGRAM, &support::args(&["--log", "debug"]));
+        tracing::info_span!("work").in_scope(|| ());
+        tokio::task::spawn_blocking(|| std::io::read_to_string(std::io::stdin())).await.unwrap().unwrap();
         guard.shutdown().await;
     }
 }
@@ -119,12 +132,15 @@ async fn a_collector_that_is_down_or_silent_holds_up_nobody() {
 async fn a_telemetry_setting_that_cannot_be_met_is_said_and_does_not_stop_the_program() {
     let environment = vec![
         ("OTEL_EXPORTER_OTLP_ENDPOINT", "http://user:hunter2@127.0.0.1:9".to_owned()),
-        ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf".to_owned()),
+        ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/json".to_owned()),
     ];
     let output = in_a_process("child_on_one_thread", environment).await;
     let log = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{output:?}");
-    assert!(log.contains("OTEL_EXPORTER_OTLP_PROTOCOL is http/protobuf, but only grpc is supported"), "{log}");
+    assert!(
+        log.contains("OTEL_EXPORTER_OTLP_PROTOCOL is http/json, but only grpc or http/protobuf is supported"),
+        "{log}"
+    );
     assert!(!log.contains("hunter2"), "{log}");
 
     // Case 300.
@@ -145,10 +161,11 @@ async fn settings_that_would_be_ignored_are_reported() {
         ("OTEL_EXPORTER_OTLP_ENDPOINT", collector.start().await),
         ("OTEL_TRACES_SAMPLER", "sometimes".to_owned()),
         ("OTEL_BSP_SCHEDULE_DELAY", "soon".to_owned()),
+        ("OTEL_EXPORTER_OTLP_COMPRESSION", "brotli".to_owned()),
     ];
     let output = in_a_process("child_on_one_thread", environment).await;
     let log = String::from_utf8_lossy(&output.stderr);
-    for warning in ["OTEL_TRACES_SAMPLER is", "OTEL_BSP_SCHEDULE_DELAY is"] {
+    for warning in ["OTEL_TRACES_SAMPLER is", "OTEL_BSP_SCHEDULE_DELAY is", "OTEL_EXPORTER_OTLP_COMPRESSION is"] {
         assert!(log.contains(warning), "{log}");
     }
 }

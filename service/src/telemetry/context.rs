@@ -99,6 +99,11 @@ pub fn inject(span: &Span, headers: &mut HeaderMap) {
     }
 }
 
+/// Like [`inject`], for the current span.
+pub fn inject_current(headers: &mut HeaderMap) {
+    inject(&Span::current(), headers);
+}
+
 /// Adds `traceparent` and `tracestate` to the metadata of an outgoing gRPC call, so that the call continues `span`.
 pub fn inject_metadata(span: &Span, metadata: &mut MetadataMap) {
     let mut headers = HeaderMap::with_capacity(2);

@@ -6,8 +6,16 @@
 
 use std::{env, fs, path::PathBuf};
 
-use opentelemetry_otlp::{SpanExporter, WithExportConfig, WithTonicConfig};
+use opentelemetry_otlp::{Protocol, SpanExporter, WithExportConfig, WithTonicConfig};
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
+
+// The variable for traces, and the one for all signals, which it overrides.
+pub(super) const ENDPOINT: [&str; 2] = ["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT"];
+pub(super) const TIMEOUT: [&str; 2] = ["OTEL_EXPORTER_OTLP_TRACES_TIMEOUT", "OTEL_EXPORTER_OTLP_TIMEOUT"];
+pub(super) const AUTHORITY: [&str; 2] = ["OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE", "OTEL_EXPORTER_OTLP_CERTIFICATE"];
+pub(super) const CLIENT_CERTIFICATE: [&str; 2] =
+    ["OTEL_EXPORTER_OTLP_TRACES_CLIENT_CERTIFICATE", "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE"];
+pub(super) const CLIENT_KEY: [&str; 2] = ["OTEL_EXPORTER_OTLP_TRACES_CLIENT_KEY", "OTEL_EXPORTER_OTLP_CLIENT_KEY"];
 
 /// Reason why traces cannot be exported. Endpoints are left out, because they can contain a password.
 #[derive(Debug, thiserror::Error)]
@@ -20,6 +28,10 @@ pub(super) enum Trouble {
     Endpoint { variable: &'static str },
     #[error("{variable} needs a scheme: http://HOST:PORT, or https://HOST:PORT for TLS")]
     Scheme { variable: &'static str },
+    #[error("{variable} has a user or a password; put credentials into OTEL_EXPORTER_OTLP_HEADERS")]
+    User { variable: &'static str },
+    #[error("{variable} cannot be used: {why}")]
+    Tls { variable: &'static str, why: String },
 }
 
 /// Creates the exporter, unless exporting is disabled by the environment.
@@ -40,23 +52,26 @@ pub(super) fn from_environment() -> Result<Option<SpanExporter>, Trouble> {
     }
     // In the OpenTelemetry specification, the default endpoint is on localhost. Here, nothing is exported without an
     // endpoint.
-    let Some((variable, endpoint)) = first_of(["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT"])
-    else {
+    let Some((variable, endpoint)) = first_of(ENDPOINT) else {
         return Ok(None);
     };
-    if let Some((variable, protocol)) = first_of(["OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"])
-        && protocol != "grpc"
-    {
-        return Err(Trouble::Unknown { variable, asked: protocol, known: "grpc" });
-    }
-    // Without a scheme, it is unclear whether TLS is meant, unless plaintext is asked for (case 300).
+    let is_http = match first_of(["OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"]) {
+        None => false,
+        Some((_, protocol)) if protocol.eq_ignore_ascii_case("grpc") => false,
+        Some((_, protocol)) if protocol.eq_ignore_ascii_case("http/protobuf") => true,
+        Some((variable, asked)) => return Err(Trouble::Unknown { variable, asked, known: "grpc or http/protobuf" }),
+    };
+    // Without a scheme, it is unclear whether TLS is meant, unless plaintext is asked for.
     let is_insecure = first_of(["OTEL_EXPORTER_OTLP_TRACES_INSECURE", "OTEL_EXPORTER_OTLP_INSECURE"])
         .is_some_and(|(_, value)| value.eq_ignore_ascii_case("true"));
     let endpoint = if is_insecure && !endpoint.contains("://") { format!("http://{endpoint}") } else { endpoint };
     if !["http://", "https://"].iter().any(|scheme| endpoint.starts_with(scheme)) {
         return Err(Trouble::Scheme { variable });
     }
-    let mut builder = SpanExporter::builder().with_tonic().with_endpoint(&endpoint);
+    if is_http {
+        return super::http::exporter(variable, &endpoint).map(Some);
+    }
+    let mut builder = SpanExporter::builder().with_tonic().with_protocol(Protocol::Grpc).with_endpoint(&endpoint);
     if endpoint.starts_with("https:") {
         builder = builder.with_tls_config(tls()?);
     }
@@ -65,27 +80,27 @@ pub(super) fn from_environment() -> Result<Option<SpanExporter>, Trouble> {
 
 fn tls() -> Result<ClientTlsConfig, Trouble> {
     let mut tls = ClientTlsConfig::new();
-    tls = match pem("OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE", "OTEL_EXPORTER_OTLP_CERTIFICATE")? {
+    tls = match pem(AUTHORITY)? {
         Some(authority) => tls.ca_certificate(Certificate::from_pem(authority)),
         None => tls.with_enabled_roots(),
     };
-    let certificate = pem("OTEL_EXPORTER_OTLP_TRACES_CLIENT_CERTIFICATE", "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE")?;
-    let key = pem("OTEL_EXPORTER_OTLP_TRACES_CLIENT_KEY", "OTEL_EXPORTER_OTLP_CLIENT_KEY")?;
+    let certificate = pem(CLIENT_CERTIFICATE)?;
+    let key = pem(CLIENT_KEY)?;
     Ok(match (certificate, key) {
         (Some(certificate), Some(key)) => tls.identity(Identity::from_pem(certificate, key)),
         _ => tls,
     })
 }
 
-fn pem(own: &'static str, general: &'static str) -> Result<Option<Vec<u8>>, Trouble> {
-    let Some((variable, path)) = first_of([own, general]) else { return Ok(None) };
+fn pem(variables: [&'static str; 2]) -> Result<Option<Vec<u8>>, Trouble> {
+    let Some((variable, path)) = first_of(variables) else { return Ok(None) };
     match fs::read(&path) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) => Err(Trouble::File { variable, path: path.into(), kind: error.kind() }),
     }
 }
 
-fn first_of<const N: usize>(variables: [&'static str; N]) -> Option<(&'static str, String)> {
+pub(super) fn first_of<const N: usize>(variables: [&'static str; N]) -> Option<(&'static str, String)> {
     variables.into_iter().find_map(|variable| Some((variable, read(variable)?)))
 }
 

@@ -1,111 +1,78 @@
-//! Writes log lines to standard error on a thread of its own. If standard error is a pipe that nobody reads, only that
-//! thread blocks, and the server continues (case 331).
+//! Writes log lines to standard error on the thread of `tracing-appender`. If standard error is a pipe that nobody
+//! reads, only that thread blocks, and the server continues.
+//!
+//! The library limits its queue in lines, which can have any length, so the bytes are counted here.
 
 use std::{
-    collections::VecDeque,
     io::{self, Write},
     mem,
-    sync::{Condvar, LazyLock, Mutex, MutexGuard},
+    sync::{
+        Arc, LazyLock,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
-use tracing_subscriber::fmt::MakeWriter;
+use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder};
 
 /// Maximum size of the queue in bytes. Lines beyond it are dropped and counted.
 const MOST: usize = 4 * 1024 * 1024;
+/// Size that a shorter line counts as, so that the library's limit is never reached first.
+const LEAST: usize = 256;
 /// Time limit for writing the last lines.
 const LAST: Duration = Duration::from_secs(1);
 
-/// The log lines of this process.
-static LINES: LazyLock<&'static Lines> = LazyLock::new(|| {
-    let lines: &'static Lines = Box::leak(Box::default());
-    // If the thread cannot be started, there is no log, but the program still works.
-    thread::Builder::new().name("log".to_owned()).spawn(|| lines.write_on(io::stderr)).ok();
-    lines
+static LINES: LazyLock<Lines> = LazyLock::new(|| {
+    Lines::new(io::stderr(), |lost| tracing::warn!(lost, "log lines were dropped: standard error was not read in time"))
 });
 
-#[derive(Default)]
-struct Lines {
-    state: Mutex<State>,
-    changed: Condvar,
+/// Writer that never blocks. Each write is one line.
+#[derive(Clone)]
+pub(crate) struct Lines {
+    queue: NonBlocking,
+    counts: Arc<Counts>,
 }
 
 #[derive(Default)]
-struct State {
-    waiting: VecDeque<Vec<u8>>,
-    /// Total size of the lines that are waiting or being written.
-    bytes: usize,
-    lost: u64,
+struct Counts {
+    /// Size of the lines that are waiting or being written.
+    bytes: AtomicUsize,
+    lost: AtomicUsize,
+}
+
+/// The end of the queue.
+struct Output<W, R> {
+    inner: W,
+    report_lost: R,
+    counts: Arc<Counts>,
 }
 
 impl Lines {
-    fn push(&self, line: &[u8]) {
-        let mut state = self.state();
-        if state.bytes + line.len() > MOST {
-            state.lost += 1;
-            return;
+    fn new(inner: impl Write + Send + 'static, report_lost: impl Fn(usize) + Send + 'static) -> Self {
+        let counts = Arc::<Counts>::default();
+        let builder = NonBlockingBuilder::default().thread_name("log").buffered_lines_limit(MOST / LEAST);
+        let (queue, guard) = builder.finish(Output { inner, report_lost, counts: Arc::clone(&counts) });
+        // Dropping the guard would end the thread, and print to standard output, which may be the same full pipe.
+        mem::forget(guard);
+        Self { queue, counts }
+    }
+
+    fn wait_until_written(&self, limit: Duration) {
+        let began = Instant::now();
+        while self.counts.bytes.load(SeqCst) > 0 && began.elapsed() < limit {
+            thread::sleep(Duration::from_millis(1));
         }
-        state.bytes += line.len();
-        state.waiting.push_back(line.to_vec());
-        drop(state);
-        self.changed.notify_all();
-    }
-
-    /// Writes lines as they arrive. Never returns.
-    fn write_on<W: Write>(&self, open: impl Fn() -> W) {
-        loop {
-            let mut state = self.state();
-            while state.waiting.is_empty() {
-                state = self.changed.wait(state).unwrap_or_else(|poisoned| poisoned.into_inner());
-            }
-            let lines = mem::take(&mut state.waiting);
-            drop(state);
-            let mut written = 0;
-            for line in lines {
-                // An error cannot be logged: this is the log.
-                open().write_all(&line).ok();
-                written += line.len();
-            }
-            let mut state = self.state();
-            state.bytes -= written;
-            let lost = mem::take(&mut state.lost);
-            drop(state);
-            self.changed.notify_all();
-            if lost > 0 {
-                tracing::warn!(lost, "log lines were dropped: standard error was not read in time");
-            }
-        }
-    }
-
-    /// Waits until everything is written, but no longer than `limit`.
-    fn flush(&self, limit: Duration) {
-        let waited = self.changed.wait_timeout_while(self.state(), limit, |state| state.bytes > 0);
-        drop(waited);
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 }
 
-/// Writer for `tracing_subscriber` that queues log lines.
-pub(super) struct ToLines;
-
-/// One line.
-pub(super) struct Line(());
-
-impl MakeWriter<'_> for ToLines {
-    type Writer = Line;
-
-    fn make_writer(&self) -> Line {
-        Line(())
-    }
-}
-
-impl Write for Line {
+impl Write for Lines {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        LINES.push(line);
+        let with_line = |bytes| Some(bytes + line.len().max(LEAST)).filter(|bytes| *bytes <= MOST);
+        if self.counts.bytes.fetch_update(SeqCst, SeqCst, with_line).is_ok() {
+            return self.queue.write(line);
+        }
+        self.counts.lost.fetch_add(1, SeqCst);
         Ok(line.len())
     }
 
@@ -114,29 +81,53 @@ impl Write for Line {
     }
 }
 
+impl<W: Write, R: Fn(usize)> Write for Output<W, R> {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        // An error cannot be logged: this is the log.
+        self.inner.write_all(line).ok();
+        let size = line.len().max(LEAST);
+        // The report is a line too, and needs room in the queue.
+        if self.counts.bytes.fetch_sub(size, SeqCst) - size <= MOST / 2
+            && let lost @ 1.. = self.counts.lost.swap(0, SeqCst)
+        {
+            (self.report_lost)(lost);
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Returns a writer of this process's log. The first call starts the thread, and panics if that fails.
+pub(crate) fn writer() -> Lines {
+    LINES.clone()
+}
+
 /// Queues a line that is not a log event, so that it appears in order with them.
 pub(crate) fn print(line: &str) {
-    LINES.push(line.as_bytes());
+    writer().write_all(line.as_bytes()).ok();
 }
 
 /// Waits until all queued lines are written, but at most [`LAST`].
 pub(crate) fn flush() {
-    LINES.flush(LAST);
+    LINES.wait_until_written(LAST);
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::mpsc;
+    use std::{io::Read, sync::mpsc};
 
     use super::*;
 
-    /// A writer that blocks until it receives a message.
-    struct Slow(mpsc::Receiver<()>);
+    /// A writer that blocks until the sender is dropped.
+    struct Blocked<W>(mpsc::Receiver<()>, W);
 
-    impl Write for &Slow {
+    impl<W: Write> Write for Blocked<W> {
         fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-            self.0.recv().map_err(io::Error::other)?;
-            Ok(line.len())
+            self.0.recv().ok();
+            self.1.write(line)
         }
 
         fn flush(&mut self) -> io::Result<()> {
@@ -146,19 +137,21 @@ mod tests {
 
     #[test]
     fn lines_that_nobody_reads_have_a_bound_and_are_counted() {
-        let lines: &'static Lines = Box::leak(Box::default());
-        let (read, slow) = mpsc::channel();
-        thread::spawn(move || {
-            let slow = Slow(slow);
-            lines.write_on(|| &slow);
-        });
-        let line = vec![b'x'; MOST / 4];
-        for _ in 0..10 {
-            lines.push(&line);
+        const LIMIT: Duration = Duration::from_secs(120);
+        for (length, kept) in [(MOST / 4, 4), (1, MOST / LEAST)] {
+            let ((unblock, blocked), (report, reported)) = (mpsc::channel(), mpsc::channel());
+            let (mut reader, pipe) = io::pipe().unwrap();
+            let mut lines = Lines::new(Blocked(blocked, pipe), move |lost| report.send(lost).unwrap());
+            (0..kept + 6).for_each(|_| lines.write_all(&vec![b'x'; length]).unwrap());
+            lines.wait_until_written(Duration::from_millis(1));
+            assert_eq!(lines.counts.bytes.load(SeqCst), MOST);
+
+            drop(unblock);
+            let read = thread::spawn(move || reader.read_exact(&mut vec![0; length * kept]));
+            assert_eq!(reported.recv_timeout(LIMIT), Ok(6));
+            lines.wait_until_written(LIMIT);
+            assert_eq!(lines.counts.bytes.load(SeqCst), 0);
+            read.join().unwrap().unwrap();
         }
-        assert!(lines.state().bytes <= MOST && lines.state().lost == 6, "{}", lines.state().lost);
-        (0..4).for_each(|_| read.send(()).unwrap());
-        lines.flush(Duration::from_secs(30));
-        assert_eq!(lines.state().bytes, 0);
     }
 }

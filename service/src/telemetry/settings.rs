@@ -19,6 +19,8 @@ const NUMBERS: [&str; 11] = [
 const LISTS: [&str; 3] =
     ["OTEL_RESOURCE_ATTRIBUTES", "OTEL_EXPORTER_OTLP_HEADERS", "OTEL_EXPORTER_OTLP_TRACES_HEADERS"];
 
+const COMPRESSIONS: [&str; 2] = ["OTEL_EXPORTER_OTLP_COMPRESSION", "OTEL_EXPORTER_OTLP_TRACES_COMPRESSION"];
+
 const SAMPLER: &str = "OTEL_TRACES_SAMPLER";
 const SAMPLER_ARGUMENT: &str = "OTEL_TRACES_SAMPLER_ARG";
 const SAMPLERS: [&str; 6] = [
@@ -44,6 +46,11 @@ pub(super) fn troubles(read: impl Fn(&str) -> Option<String>) -> Vec<String> {
             .is_some_and(|value| !value.split(',').all(|pair| pair.trim().is_empty() || pair.contains('=')))
         {
             troubles.push(format!("{variable} has an entry that is not of the form key=value; ignoring that entry"));
+        }
+    }
+    for variable in COMPRESSIONS {
+        if let Some(value) = read(variable).filter(|value| !matches!(&*value.to_lowercase(), "gzip" | "none")) {
+            troubles.push(format!("{variable} is {value:?}, but must be gzip or none; ignoring it"));
         }
     }
     if let Some(sampler) = read(SAMPLER) {

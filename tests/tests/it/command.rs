@@ -4,6 +4,7 @@ mod applications;
 mod approval;
 mod files;
 mod servers;
+mod traces;
 
 use std::{process::Stdio, time::Duration};
 
