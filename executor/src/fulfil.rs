@@ -349,6 +349,11 @@ pub(crate) trait Fulfil: Send + Sync + 'static {
     /// Cleans up what a unit that succeeded no longer needs.
     fn clear_up(self: Arc<Self>, progress: Progress) -> impl Future<Output = Needs> + Send + 'static;
 
+    /// Reports whether no cluster has a record of an earlier run of the design, so that no left-overs are expected.
+    fn is_first_run(&self) -> bool {
+        false
+    }
+
     /// Prunes the left-overs that depend on objects which the steps of an undeploy are about to remove.
     fn before_steps(self: Arc<Self>, _: CancellationToken) -> impl Future<Output = Search> + Send + 'static {
         ready(Search::default())

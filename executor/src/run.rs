@@ -95,7 +95,7 @@ pub(crate) async fn run<F: Fulfil>(
         driver.search(search, &mut controls, &journal).await;
     }
     before_summary(driver.account.ending()).await;
-    driver.account.run_ended()
+    driver.account.run_ended(driver.fulfil.is_first_run())
 }
 
 /// Executes the schedule's commands until it is finished.

@@ -24,7 +24,7 @@ use super::{
     breaker::{Breaker, Open},
     obstacle,
     plugin::{self, WithToken},
-    proxy::Connector,
+    proxy::{self, Connector},
     spread::{STREAMS, Spread},
     tls,
 };
@@ -81,18 +81,21 @@ pub(crate) fn client(
     http.enforce_http(false);
     http.set_nodelay(true);
     http.set_connect_timeout(Some(CONNECT_TIMEOUT));
-    let http = match proxy {
-        Some(proxy) => proxy.connector(http),
-        None => Connector::new(ServiceExt::<Uri>::map_err(http, BoxError::from)),
-    };
-    let mut builder = HttpsConnectorBuilder::new().with_tls_config(tls::config(config)?).https_or_http();
-    if let Some(name) = &config.tls_server_name {
+    let tls = tls::config(config)?;
+    let with_tls = || {
+        let builder = HttpsConnectorBuilder::new().with_tls_config(tls.clone()).https_or_http();
+        let Some(name) = &config.tls_server_name else { return Ok::<_, kube::Error>(builder) };
         let name = name.clone().try_into().map_err(|error| kube::Error::Service(Box::new(error)))?;
-        builder = builder.with_server_name_resolver(FixedServerNameResolver::new(name));
-    }
+        Ok(builder.with_server_name_resolver(FixedServerNameResolver::new(name)))
+    };
+    let http = match proxy {
+        // As in kubectl, the TLS settings of the cluster also apply to an `https://` proxy.
+        Some(proxy) => proxy.connector(with_tls()?.enable_http1().wrap_connector(http)),
+        None => proxy::direct(http),
+    };
     let https = match version {
-        Version::Http1 => builder.enable_http1().wrap_connector(http),
-        Version::Http2 => builder.enable_http2().wrap_connector(http),
+        Version::Http1 => with_tls()?.enable_http1().wrap_connector(http),
+        Version::Http2 => with_tls()?.enable_http2().wrap_connector(http),
     };
     let mut hyper = HyperClient::builder(OneTask::start());
     hyper.pool_timer(TokioTimer::new()).timer(TokioTimer::new());

@@ -14,7 +14,7 @@ pub(crate) mod plugin;
 mod proxy;
 mod schemas;
 mod spread;
-pub(crate) mod throttle;
+mod throttle;
 mod tls;
 
 use std::sync::{Arc, OnceLock};
@@ -30,6 +30,7 @@ use switchyard_service::{attributes as common, telemetry};
 use tokio::time::Instant;
 use tracing::{Span, field::Empty};
 
+pub(crate) use self::throttle::Deadline;
 use self::{
     access::Way, breaker::Breaker, client::Version, discovery::Discovery, fence::Fence, plugin::Plugin,
     schemas::Schemas, throttle::Repeats,
@@ -205,6 +206,26 @@ impl Connection {
         Ok(cluster)
     }
 
+    /// Returns a second handle on the same connection, for reads beside those of this one. It knows no secrets of a design.
+    pub(crate) fn for_reads(&self) -> Self {
+        Self {
+            name: self.name.clone(),
+            server: self.server.clone(),
+            place: self.place.clone(),
+            label: self.label.clone(),
+            version: self.version.clone(),
+            client: self.client.clone(),
+            watching: OnceLock::new(),
+            way: self.way.clone(),
+            plugin: self.plugin.clone(),
+            secrets: OfCluster { credentials: self.way.credentials.clone(), design: Arc::default() },
+            discovery: self.discovery.clone(),
+            schemas: Schemas::default(),
+            baseline: self.baseline,
+            fence: OnceLock::new(),
+        }
+    }
+
     /// Redacts the secrets of `design`, too, in texts from the cluster.
     pub(crate) fn redacting(mut self, design: Arc<OfDesign>) -> Self {
         self.version = design.secrets().mask(&self.version);
@@ -215,7 +236,8 @@ impl Connection {
     /// Sends the requests that check the API server and the credentials, all at once, so that a distant server costs one round
     /// trip. Most clusters serve `/version` to anonymous users; discovery (`/api`) requires authentication.
     async fn prove(&self, deadline: Instant) -> (Result<Reply, Error>, Result<Reply, Error>, Option<u64>) {
-        tokio::join!(self.get("/version", deadline), self.get("/api", deadline), self.read_baseline(deadline))
+        let deadline = Deadline::without_pauses(deadline);
+        tokio::join!(self.get_by("/version", deadline), self.get_by("/api", deadline), self.read_baseline(deadline))
     }
 
     /// Returns the highest number of requests that should be in flight at once, if there is one. With HTTP/1.1 each needs a
@@ -224,13 +246,14 @@ impl Connection {
         (self.client.version() == Version::Http1).then_some(CONNECTIONS)
     }
 
-    /// Returns the client for long-running requests, which has its own connection.
-    pub(crate) fn watching(&self) -> &client::Client {
-        self.watching.get_or_init(|| {
+    /// Returns the client for watches, which has its own connection. After a 429 it sends a request again.
+    pub(crate) fn watching(&self) -> kube::Client {
+        let client = self.watching.get_or_init(|| {
             let client = client::client(&self.way, self.client.version(), Arc::default());
             // The first client was built from the same configuration, so this fails only if a file has since been removed.
             client.unwrap_or_else(|_| self.client.clone())
-        })
+        });
+        throttle::repeating(client.kube())
     }
 
     /// Redacts secrets in a text from the cluster.
@@ -252,21 +275,22 @@ impl Connection {
     }
 
     async fn get(&self, path: &'static str, deadline: Instant) -> Result<Reply, Error> {
+        self.get_by(path, Deadline::fixed(deadline)).await
+    }
+
+    async fn get_by(&self, path: &'static str, mut deadline: Deadline) -> Result<Reply, Error> {
         let target = Target { method: "GET", resource: path, ..Target::default() };
-        let send = || {
-            let request = Request::get(path).body(Body::empty()).expect("the path is a constant");
-            self.send(request, &target, deadline)
-        };
-        let mut reply = send().await;
+        let request = || Request::get(path).body(Body::empty()).expect("the path is a constant");
+        let mut reply = self.repeat(request(), &target, &mut deadline, Fenced::Yes, |_| ()).await;
         for _ in 0..2 {
             // API servers close connections, with all requests on them, to reject one or to rebalance clients.
             if reply.as_ref().is_err_and(is_worth_retrying) {
-                reply = send().await;
+                reply = self.repeat(request(), &target, &mut deadline, Fenced::Yes, |_| ()).await;
             }
         }
         // The cached credential of an exec plugin may have been revoked. The next request uses a new one.
         if self.plugin.is_some() && reply.as_ref().is_ok_and(|reply| reply.status == StatusCode::UNAUTHORIZED) {
-            reply = send().await;
+            reply = self.repeat(request(), &target, &mut deadline, Fenced::Yes, |_| ()).await;
         }
         let reply = reply.map_err(Error::Unanswered)?;
         match reply.status {
@@ -277,12 +301,12 @@ impl Connection {
     }
 
     /// Returns the resource version of a list, which is that of the whole store. `None` if the credentials may not list.
-    async fn read_baseline(&self, deadline: Instant) -> Option<u64> {
+    async fn read_baseline(&self, deadline: Deadline) -> Option<u64> {
         // After a write to another kind, an API server that lists from its cache first waits until etcd confirms that the cache is
         // current, at most once in 100 ms for each kind. So this lists a kind that designs rarely have, or the run's own list of
         // namespaces would wait.
         for path in ["/api/v1/replicationcontrollers?limit=1", "/api/v1/namespaces?limit=1"] {
-            match self.get(path, deadline).await {
+            match self.get_by(path, deadline).await {
                 Ok(reply) => {
                     let list: List<IgnoredAny> = serde_json::from_slice(&reply.body).ok()?;
                     return list.metadata.resource_version.parse().ok();
@@ -313,11 +337,11 @@ impl Connection {
         target: &Target<'_>,
         deadline: Instant,
     ) -> Result<Reply, Unanswered> {
-        self.exchange(request, target, deadline, Fenced::Yes, |_| ()).await
+        self.repeat(request, target, &mut Deadline::fixed(deadline), Fenced::Yes, |_| ()).await
     }
 
-    /// Like [`Self::send`], but returns a 429. This is for a step's own write: the scheduler repeats that, counts the attempts and
-    /// lowers the number of writes in flight.
+    /// Like [`Self::send`], but returns a 429. This is for a step's own write. The scheduler repeats that, because it has to lower
+    /// the number of writes in flight first, and must not send the write again after a cancel.
     pub(crate) async fn send_once(
         &self,
         request: Request<Body>,
@@ -327,24 +351,46 @@ impl Connection {
         self.round_trip(request, target, deadline, Fenced::Yes, &mut None::<fn(&[u8])>).await
     }
 
-    /// Sends a request, and again after a 429. The lock itself is written with [`Fenced::No`]. `begun` is called with the beginning
-    /// of the body of a successful response, while the rest is still on its way.
+    /// Like [`Self::send`]. `begun` is called with the beginning of the body of a successful response, while the rest is still on
+    /// its way.
     pub(crate) async fn exchange(
         &self,
-        mut request: Request<Body>,
+        request: Request<Body>,
         target: &Target<'_>,
         deadline: Instant,
         fenced: Fenced,
         begun: impl FnOnce(&[u8]),
     ) -> Result<Reply, Unanswered> {
-        let (mut repeats, mut begun) = (Repeats::until(deadline), Some(begun));
+        self.repeat(request, target, &mut Deadline::fixed(deadline), fenced, begun).await
+    }
+
+    /// Like [`Self::send`], for the lock itself, which is written without proof that the run holds it.
+    pub(crate) async fn send_for_lock(
+        &self,
+        request: Request<Body>,
+        target: &Target<'_>,
+        deadline: &mut Deadline,
+    ) -> Result<Reply, Unanswered> {
+        self.repeat(request, target, deadline, Fenced::No, |_| ()).await
+    }
+
+    /// Sends a request, and again after a 429.
+    async fn repeat(
+        &self,
+        mut request: Request<Body>,
+        target: &Target<'_>,
+        deadline: &mut Deadline,
+        fenced: Fenced,
+        begun: impl FnOnce(&[u8]),
+    ) -> Result<Reply, Unanswered> {
+        let (mut repeats, mut begun) = (Repeats::default(), Some(begun));
         loop {
             let again = throttle::copy(&request);
             let target = Target { attempt: target.attempt.max(1) + repeats.count, ..*target };
             // Boxed, because the future of every step contains this one several times.
-            let reply = Box::pin(self.round_trip(request, &target, deadline, fenced, &mut begun)).await?;
+            let reply = Box::pin(self.round_trip(request, &target, deadline.at(), fenced, &mut begun)).await?;
             let Some(again) = again else { return Ok(reply) };
-            if !repeats.wait(reply.status, &reply.headers).await {
+            if !repeats.wait(reply.status, &reply.headers, deadline).await {
                 return Ok(reply);
             }
             request = again;

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use http::{HeaderValue, Uri};
+use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::{
     client::legacy::connect::{
         HttpConnector,
@@ -17,8 +18,13 @@ use tower::{BoxError, ServiceExt, util::BoxCloneSyncService};
 
 use crate::addresses::Resolver;
 
-/// Opens a TCP connection, directly or through a proxy.
-pub(super) type Connector = BoxCloneSyncService<Uri, TokioIo<TcpStream>, BoxError>;
+/// Opens a connection to a server, directly or through a proxy. It is encrypted only if it leads to an `https://` proxy.
+pub(super) type Connector = BoxCloneSyncService<Uri, MaybeHttpsStream<TokioIo<TcpStream>>, BoxError>;
+
+/// Returns a connector that uses no proxy.
+pub(super) fn direct(http: HttpConnector<Resolver>) -> Connector {
+    Connector::new(ServiceExt::<Uri>::map_err(http, BoxError::from).map_response(MaybeHttpsStream::Http))
+}
 
 /// A proxy. Not `Debug`, because its URL may have a password.
 pub(crate) struct Proxy {
@@ -40,17 +46,18 @@ impl Proxy {
             }
             _ => return Ok(None),
         };
-        Self::parse(&url).map(Some).ok_or_else(|| format!("{source} must be an http:// or socks5:// URL"))
+        Self::parse(&url).map(Some).ok_or_else(|| format!("{source} must be an http://, https:// or socks5:// URL"))
     }
 
     fn parse(url: &str) -> Option<Self> {
         let url: Uri = url.parse().ok()?;
-        let port = match url.scheme_str()? {
-            "http" => 80,
-            "socks5" | "socks5h" => 1080,
+        let (scheme, port) = match url.scheme_str()? {
+            "http" => ("http", 80),
+            "https" => ("https", 443),
+            "socks5" | "socks5h" => ("http", 1080),
             _ => return None,
         };
-        let address = format!("http://{}:{}", url.host()?, url.port_u16().unwrap_or(port)).parse().ok()?;
+        let address = format!("{scheme}://{}:{}", url.host()?, url.port_u16().unwrap_or(port)).parse().ok()?;
         Some(Self { url, address })
     }
 
@@ -66,18 +73,18 @@ impl Proxy {
         Some((decoded(user), decoded(password)))
     }
 
-    /// Returns a connector that reaches this proxy with `http`, and the server through it.
-    pub(super) fn connector(&self, http: HttpConnector<Resolver>) -> Connector {
+    /// Returns a connector that reaches this proxy with `to_proxy`, and the server through it.
+    pub(super) fn connector(&self, to_proxy: HttpsConnector<HttpConnector<Resolver>>) -> Connector {
         let address = self.address.clone();
-        let through = if self.url.scheme_str() == Some("http") {
-            let mut tunnel = Tunnel::new(address, http);
+        let through = if matches!(self.url.scheme_str(), Some("http" | "https")) {
+            let mut tunnel = Tunnel::new(address, to_proxy);
             let basic = |(user, password)| format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")));
             if let Some(Ok(header)) = self.credentials().map(basic).map(HeaderValue::try_from) {
                 tunnel = tunnel.with_auth(header);
             }
             Connector::new(tunnel.map_err(BoxError::from))
         } else {
-            let mut socks = SocksV5::new(address, http);
+            let mut socks = SocksV5::new(address, to_proxy);
             if let Some((user, password)) = self.credentials() {
                 socks = socks.with_auth(user, password);
             }
@@ -176,6 +183,6 @@ mod tests {
     #[test]
     fn unsupported_proxy_is_refused_without_its_password() {
         let error = Proxy::of(&Uri::from_static("https://a.test"), Some("ftp://u:canary@p.test")).err().unwrap();
-        assert_eq!(error, "`proxy-url` must be an http:// or socks5:// URL");
+        assert_eq!(error, "`proxy-url` must be an http://, https:// or socks5:// URL");
     }
 }

@@ -3,7 +3,8 @@
 
 use http::{HeaderMap, Request, StatusCode, header};
 use kube::client::Body;
-use tokio::time::{Duration, Instant, sleep};
+use tokio::time::{Duration, Instant, sleep, timeout_at};
+use tower::BoxError;
 
 /// Highest number of times that a request is sent again. Some refusals never end, such as those of a kind whose conversion
 /// webhook is down.
@@ -12,26 +13,55 @@ const REPEATS: u32 = 5;
 const DEFAULT_PAUSE: Duration = Duration::from_secs(1);
 /// Longest pause that is waited for, however far away the deadline is.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+/// Time limit for the head of the response that opens a watch.
+const WATCH_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Time limit of one or more requests. The pauses that a server asks for may postpone it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Deadline {
+    at: Instant,
+    /// No pause postpones the deadline beyond this.
+    latest: Instant,
+}
 
 /// Repeats of one request.
+#[derive(Default)]
 pub(super) struct Repeats {
     pub(super) count: u32,
-    deadline: Instant,
+}
+
+impl Deadline {
+    /// Returns a deadline that pauses count against.
+    pub(crate) fn fixed(at: Instant) -> Self {
+        Self { at, latest: at }
+    }
+
+    /// Returns a deadline that only detects a server that does not answer. Pauses postpone it, by at most a minute in all.
+    pub(crate) fn without_pauses(at: Instant) -> Self {
+        Self { at, latest: at + LONGEST_PAUSE }
+    }
+
+    /// Returns the deadline, but one that is never later than `left` from now.
+    pub(crate) fn at_most(self, left: Duration) -> Self {
+        let latest = Instant::now().checked_add(left).map_or(self.latest, |end| end.min(self.latest));
+        Self { at: self.at.min(latest), latest }
+    }
+
+    pub(crate) fn at(&self) -> Instant {
+        self.at
+    }
 }
 
 impl Repeats {
-    pub(super) fn until(deadline: Instant) -> Self {
-        Self { count: 0, deadline }
-    }
-
     /// Waits for as long as a 429 asks, and reports whether to send the request again.
-    pub(super) async fn wait(&mut self, status: StatusCode, headers: &HeaderMap) -> bool {
+    pub(super) async fn wait(&mut self, status: StatusCode, headers: &HeaderMap, deadline: &mut Deadline) -> bool {
         if status != StatusCode::TOO_MANY_REQUESTS {
             return false;
         }
-        let left = self.deadline.saturating_duration_since(Instant::now());
+        let left = deadline.latest.saturating_duration_since(Instant::now());
         let Some(pause) = pause(retry_after(headers), self.count, left) else { return false };
         self.count += 1;
+        deadline.at = deadline.latest.min(deadline.at + pause);
         sleep(pause).await;
         true
     }
@@ -52,20 +82,21 @@ pub(super) fn copy(request: &Request<Body>) -> Option<Request<Body>> {
 }
 
 /// Returns a client that repeats throttled requests. It is for watches, whose response headers kube does not show.
-pub(crate) fn repeating(client: kube::Client) -> kube::Client {
+pub(super) fn repeating(client: kube::Client) -> kube::Client {
     let send = move |mut request: Request<Body>| {
         let client = client.clone();
         async move {
-            let mut repeats = Repeats::until(Instant::now() + LONGEST_PAUSE);
+            let mut repeats = Repeats::default();
+            let mut deadline = Deadline::without_pauses(Instant::now() + WATCH_TIMEOUT);
             loop {
                 let again = copy(&request);
-                let (head, body) = client.send(request).await?.into_parts();
+                let (head, body) = timeout_at(deadline.at, client.send(request)).await??.into_parts();
                 if let Some(again) = again
-                    && repeats.wait(head.status, &head.headers).await
+                    && repeats.wait(head.status, &head.headers, &mut deadline).await
                 {
                     request = again;
                 } else {
-                    return Ok::<_, kube::Error>(http::Response::from_parts(head, body));
+                    return Ok::<_, BoxError>(http::Response::from_parts(head, body));
                 }
             }
         }
@@ -81,6 +112,23 @@ pub(super) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn pauses_postpone_a_deadline_only_as_far_as_it_allows() {
+        let seconds = Duration::from_secs;
+        let headers = HeaderMap::from_iter([(header::RETRY_AFTER, 25_u16.into())]);
+        let waits = async |mut deadline: Deadline| {
+            let mut repeats = Repeats::default();
+            while repeats.wait(StatusCode::TOO_MANY_REQUESTS, &headers, &mut deadline).await {}
+            (repeats.count, deadline.at() - Instant::now())
+        };
+        let soon = || Instant::now() + seconds(5);
+        assert_eq!(waits(Deadline::fixed(soon())).await, (0, seconds(5)));
+        assert_eq!(waits(Deadline::without_pauses(soon())).await, (2, seconds(5)));
+        assert_eq!(waits(Deadline::without_pauses(soon()).at_most(Duration::MAX)).await, (2, seconds(5)));
+        assert_eq!(waits(Deadline::without_pauses(soon()).at_most(seconds(27))).await, (1, seconds(2)));
+        assert_eq!(waits(Deadline::without_pauses(soon()).at_most(seconds(3))).await, (0, seconds(3)));
+    }
 
     #[test]
     fn pause_is_the_one_asked_for_and_ends_before_the_deadline() {

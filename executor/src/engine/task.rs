@@ -88,7 +88,8 @@ impl Task {
                     state: direct.state.clone(),
                 };
                 let direct = direct::Write::new(direct);
-                self.spawn_with(engine, CarryOut { plan, direct, adapter, charts });
+                let is_first_run = self.locks.is_first_run();
+                self.spawn_with(engine, CarryOut { plan, direct, adapter, charts, is_first_run });
             }
         }
     }

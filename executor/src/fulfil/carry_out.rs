@@ -29,6 +29,7 @@ pub(crate) struct CarryOut {
     pub(crate) direct: Write,
     pub(crate) adapter: ByAdapter,
     pub(crate) charts: Charts,
+    pub(crate) is_first_run: bool,
 }
 
 impl Fulfil for CarryOut {
@@ -71,6 +72,10 @@ impl Fulfil for CarryOut {
 
     async fn clear_up(self: Arc<Self>, progress: Progress) -> Needs {
         Box::pin(self.charts.clear_up(&progress)).await
+    }
+
+    fn is_first_run(&self) -> bool {
+        self.is_first_run
     }
 
     async fn before_steps(self: Arc<Self>, stop: CancellationToken) -> Search {

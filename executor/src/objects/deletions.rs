@@ -9,26 +9,15 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-use futures::TryStreamExt;
-use http::{HeaderMap, HeaderValue, Request, header};
-use kube::core::WatchEvent;
-use switchyard_service::telemetry;
-use tokio::{
-    sync::oneshot,
-    time::{Duration, Instant, sleep_until},
-};
+use tokio::sync::oneshot;
 use tokio_util::task::AbortOnDropHandle;
-use tracing::Instrument;
 
-use super::{Cluster, object};
-use crate::{
-    answers::classify::Subject,
-    cluster::{Target, discovery::Resource},
-    wire::Item,
+use super::{
+    Cluster,
+    watch::{self, Event, Start},
 };
+use crate::{answers::classify::Subject, cluster::discovery::Resource, wire::Item};
 
-/// Minimum time between two openings of a watch, so that a server that closes each one is not overloaded.
-const BETWEEN_OPENINGS: Duration = Duration::from_secs(1);
 /// Maximum number of watches per cluster. An API server accepts a hundred concurrent requests per connection.
 const MOST: usize = 50;
 
@@ -91,56 +80,13 @@ impl Deletions {
 impl Watch {
     fn open(cluster: &Cluster, subject: &Subject<'_>, resource: &Resource, since: u64) -> Self {
         let seen = Arc::new(Mutex::new(Seen { since, ..Seen::default() }));
-        let mut path = object::collection(subject.api_version, resource, subject.namespace);
-        path.push_str("?watch=1&allowWatchBookmarks=true&resourceVersion=");
-        let target = Target { name: "", ..object::target("WATCH", subject, resource, 1) };
-        let span = cluster.span(&target, &path.parse().unwrap_or_default());
-        let mut headers = HeaderMap::new();
-        headers.insert(header::ACCEPT, HeaderValue::from_static(object::METADATA_ONLY));
-        telemetry::inject(&span, &mut headers);
-        let following =
-            follow(crate::cluster::throttle::repeating(cluster.watching().kube()), path, headers, since, seen.clone());
-        let task = {
-            let seen = seen.clone();
-            async move {
-                following.await;
-                lock(&seen).end();
-            }
+        let shared = seen.clone();
+        let on_event = move |event: Event<Item>| match event {
+            Event::Changed(_) => {}
+            Event::Deleted(Item { metadata }) => lock(&shared).delete(metadata.uid),
+            Event::Ended => lock(&shared).end(),
         };
-        Self { seen, _task: AbortOnDropHandle::new(tokio::spawn(task.instrument(span))) }
-    }
-}
-
-/// Keeps a watch open and records the deletions that it shows. Returns when the watch is refused or may have missed some.
-async fn follow(client: kube::Client, path: String, headers: HeaderMap, since: u64, seen: Arc<Mutex<Seen>>) {
-    let mut version = since.to_string();
-    loop {
-        let opened = Instant::now();
-        let mut request = Request::get(format!("{path}{version}")).body(Vec::new()).expect("the path is escaped");
-        request.headers_mut().extend(headers.clone());
-        match client.request_events::<Item>(request).await {
-            Ok(events) => {
-                let mut events = std::pin::pin!(events);
-                while let Ok(Some(event)) = events.try_next().await {
-                    version = match event {
-                        WatchEvent::Added(object) | WatchEvent::Modified(object) => object.metadata.resource_version,
-                        WatchEvent::Deleted(Item { metadata }) => {
-                            lock(&seen).delete(metadata.uid);
-                            metadata.resource_version
-                        }
-                        WatchEvent::Bookmark(bookmark) => bookmark.metadata.resource_version,
-                        // The version has expired, or the server has lost events.
-                        WatchEvent::Error(_) => return,
-                    };
-                }
-            }
-            Err(kube::Error::Api(status)) if status.code < 500 && status.code != 429 => {
-                tracing::debug!(code = status.code, "the watch was refused");
-                return;
-            }
-            Err(_) => tracing::debug!("the watch could not be opened"),
-        }
-        sleep_until(opened + BETWEEN_OPENINGS).await;
+        Self { seen, _task: watch::spawn(cluster, subject, resource, Start::After(since.to_string()), on_event) }
     }
 }
 

@@ -26,7 +26,7 @@ use self::record::{KINDS, KINDS_COMPLETE, LAST_RUN, RUN_BEFORE};
 use super::{Cluster, object};
 use crate::{
     answers::classify::Subject,
-    cluster::{Reply, discovery::Resource},
+    cluster::{Deadline, Reply, discovery::Resource},
     wire::{Lease, Metadata},
 };
 
@@ -41,6 +41,8 @@ const _: () = assert!(HELD_FOR.as_secs() < TERM.as_secs());
 pub(crate) const RENEWAL: Duration = Duration::from_secs(10);
 /// Pause before a failed renewal is retried.
 pub(crate) const RENEWAL_AGAIN: Duration = Duration::from_secs(2);
+/// Time limit for acquiring or releasing a Lease. A cluster that has just been checked answers sooner.
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of attempts if others change the Lease at the same time, or the API server fails.
 const TRIES: u32 = 4;
 /// Pause before the second attempt if the API server fails. It grows with each attempt.
@@ -131,13 +133,13 @@ pub(crate) struct Taken {
 
 impl Claim {
     /// Acquires the Lease, and creates it if it does not exist.
-    pub(crate) async fn take(&self, cluster: &Cluster, deadline: Instant) -> Result<Taken, Error> {
+    pub(crate) async fn take(&self, cluster: &Cluster, deadline: &mut Deadline) -> Result<Taken, Error> {
         let mut seen = None;
         for attempt in 1..=TRIES {
             let reply = match self.seize(cluster, seen.as_ref(), deadline).await {
                 Ok(reply) if !reply.status.is_server_error() => reply,
                 // If the request was carried out after all, the next attempt finds its result.
-                answer if attempt == TRIES || Instant::now() + PAUSE * attempt >= deadline => {
+                answer if attempt == TRIES || Instant::now() + PAUSE * attempt >= deadline.at() => {
                     return Err(refusal(&answer?));
                 }
                 _ => {
@@ -164,7 +166,7 @@ impl Claim {
     }
 
     /// Acquires the Lease if it has no holder or, with `seen`, if it has not changed since. Creates it if it does not exist.
-    async fn seize(&self, cluster: &Cluster, seen: Option<&Lease>, deadline: Instant) -> Result<Reply, Error> {
+    async fn seize(&self, cluster: &Cluster, seen: Option<&Lease>, deadline: &mut Deadline) -> Result<Reply, Error> {
         let mut changes = vec![match seen {
             None => json!({"op": "test", "path": "/spec/holderIdentity", "value": ""}),
             Some(seen) => {
@@ -216,7 +218,12 @@ impl Claim {
     }
 
     /// Adds the kinds of this run to the Lease, before the first object of a new kind is created (L2).
-    pub(crate) async fn note_kinds(&self, cluster: &Cluster, taken: &Taken, deadline: Instant) -> Result<(), Error> {
+    pub(crate) async fn note_kinds(
+        &self,
+        cluster: &Cluster,
+        taken: &Taken,
+        deadline: &mut Deadline,
+    ) -> Result<(), Error> {
         let Some(Record { kinds, .. }) = &self.record else { return Ok(()) };
         if taken.inventory.kinds.holds(kinds) {
             return Ok(());
@@ -231,7 +238,7 @@ impl Claim {
         &self,
         cluster: &Cluster,
         inventory: &Inventory,
-        deadline: Instant,
+        deadline: &mut Deadline,
     ) -> Result<(), Error> {
         let mut changes = vec![self.is_ours(), set(KINDS, &inventory.kinds)];
         changes.extend(inventory.is_complete.map(|it| set(KINDS_COMPLETE, &it)));
@@ -240,8 +247,19 @@ impl Claim {
     }
 
     /// Returns the kinds that the Lease records, without acquiring it; `None` if there is no Lease.
-    pub(crate) async fn kinds(&self, cluster: &Cluster, deadline: Instant) -> Result<Option<Inventory>, Error> {
+    pub(crate) async fn kinds(&self, cluster: &Cluster, deadline: &mut Deadline) -> Result<Option<Inventory>, Error> {
         Ok(self.holder_now(cluster, deadline).await?.map(|(lease, _)| Taken::from(lease).inventory))
+    }
+
+    /// Returns the last run other than the holder's own; `None` if that cannot be read, or another run has the Lease.
+    pub(crate) async fn last_run(&self, cluster: &Cluster, deadline: &mut Deadline) -> Option<LastRun> {
+        let (Lease { metadata, spec }, _) = self.holder_now(cluster, deadline).await.ok()??;
+        let key = match spec.holder_identity.as_str() {
+            "" => LAST_RUN,
+            holder if holder == self.holder => RUN_BEFORE,
+            _ => return None,
+        };
+        LastRun::parse(metadata.annotations.get(key)?)
     }
 
     /// Renews the Lease.
@@ -249,7 +267,12 @@ impl Claim {
     /// # Errors
     ///
     /// Returns [`Error::Held`] if it has another holder, and [`Error::Gone`] if it is not the Lease that was acquired.
-    pub(crate) async fn renew(&self, cluster: &Cluster, taken: &Taken, deadline: Instant) -> Result<Taken, Error> {
+    pub(crate) async fn renew(
+        &self,
+        cluster: &Cluster,
+        taken: &Taken,
+        deadline: &mut Deadline,
+    ) -> Result<Taken, Error> {
         let changes = [
             json!({"op": "test", "path": "/metadata/uid", "value": taken.uid}),
             self.is_ours(),
@@ -283,7 +306,7 @@ impl Claim {
         cluster: &Cluster,
         taken: Option<Taken>,
         end: Leave,
-        deadline: Instant,
+        deadline: &mut Deadline,
     ) -> Result<(), Error> {
         let mut known = taken;
         for attempt in 1..=TRIES {
@@ -307,7 +330,9 @@ impl Claim {
                 // A renewal whose answer was lost, or somebody else, has changed the Lease: read it again.
                 StatusCode::CONFLICT | StatusCode::UNPROCESSABLE_ENTITY => {}
                 status
-                    if status.is_server_error() && attempt < TRIES && Instant::now() + PAUSE * attempt < deadline =>
+                    if status.is_server_error()
+                        && attempt < TRIES
+                        && Instant::now() + PAUSE * attempt < deadline.at() =>
                 {
                     sleep(PAUSE * attempt).await;
                 }
@@ -331,7 +356,7 @@ impl Claim {
         changes
     }
 
-    async fn remove(&self, cluster: &Cluster, taken: &Taken, deadline: Instant) -> Result<Reply, Error> {
+    async fn remove(&self, cluster: &Cluster, taken: &Taken, deadline: &mut Deadline) -> Result<Reply, Error> {
         let options = json!({
             "apiVersion": "v1",
             "kind": "DeleteOptions",
@@ -345,7 +370,7 @@ impl Claim {
     }
 
     /// Applies a JSON patch (RFC 6902), which is atomic.
-    async fn patch(&self, cluster: &Cluster, changes: &[Value], deadline: Instant) -> Result<Reply, Error> {
+    async fn patch(&self, cluster: &Cluster, changes: &[Value], deadline: &mut Deadline) -> Result<Reply, Error> {
         self.send(cluster, Method::PATCH, json!(changes).to_string(), deadline).await
     }
 
@@ -353,7 +378,7 @@ impl Claim {
     async fn holder_now(
         &self,
         cluster: &Cluster,
-        deadline: Instant,
+        deadline: &mut Deadline,
     ) -> Result<Option<(Lease, Option<Duration>)>, Error> {
         let reply = self.send(cluster, Method::GET, String::new(), deadline).await?;
         match reply.status {
@@ -388,7 +413,13 @@ impl Claim {
         }
     }
 
-    async fn send(&self, cluster: &Cluster, method: Method, body: String, deadline: Instant) -> Result<Reply, Error> {
+    async fn send(
+        &self,
+        cluster: &Cluster,
+        method: Method,
+        body: String,
+        deadline: &mut Deadline,
+    ) -> Result<Reply, Error> {
         let resource = Resource { plural: "leases".into(), namespaced: true, has_status: false };
         let subject = self.subject(cluster);
         let (method_name, content) = match method {
@@ -412,11 +443,13 @@ impl Claim {
             .body(Body::from(body.into_bytes()))
             .map_err(|error| Error::Failed(error.to_string()))?;
         let target = object::target(method_name, &subject, &resource, 1);
-        cluster
-            .exchange(request, &target, deadline, crate::cluster::Fenced::No, |_| ())
-            .await
-            .map_err(|why| Error::Failed(why.to_string()))
+        cluster.send_for_lock(request, &target, deadline).await.map_err(|why| Error::Failed(why.to_string()))
     }
+}
+
+/// Returns the deadline for work on a Lease that begins now.
+pub(crate) fn deadline() -> Deadline {
+    Deadline::without_pauses(Instant::now() + TIMEOUT)
 }
 
 /// Returns the path of an annotation as a JSON pointer (RFC 6901).

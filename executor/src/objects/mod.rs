@@ -2,6 +2,7 @@
 //!
 //! This module does not depend on plans or runs. Its requests go through a [`Connection`].
 
+pub(crate) mod ahead;
 pub(crate) mod apply;
 pub(crate) mod contents;
 pub(crate) mod definition;
@@ -17,11 +18,12 @@ pub(crate) mod object;
 pub(crate) mod readiness;
 pub(crate) mod remove;
 mod replace;
+mod states;
 mod watch;
 
 use std::{ops::Deref, sync::Arc};
 
-use self::{deletions::Deletions, readiness::Definitions, watch::Watches};
+use self::{ahead::Ahead, deletions::Deletions, readiness::Definitions, states::Watches};
 use crate::{cluster::Connection, readiness::Rules};
 
 /// A cluster during one run: the connection to it, and what the run's waits share.
@@ -32,6 +34,7 @@ pub(crate) struct Cluster {
     /// Health rules of the installation.
     rules: Arc<Rules>,
     definitions: Definitions,
+    pub(crate) ahead: Ahead,
 }
 
 /// Whether the API server stores the result of a request. `No` is a dry run.
@@ -62,6 +65,7 @@ impl Cluster {
             deletions: Deletions::default(),
             rules,
             definitions: Definitions::default(),
+            ahead: Ahead::default(),
         }
     }
 }

@@ -15,7 +15,7 @@ pub(super) use self::context::Definitions;
 use super::{
     Cluster,
     object::{self, Found},
-    watch::Look,
+    states::Look,
 };
 use crate::{
     answers::{

@@ -1,25 +1,16 @@
-//! Watches the objects of a design. There is one watch per kind and namespace, shared by all waits, or one per kind over all
-//! namespaces if there are many. Watches have their own connection: an API server accepts a hundred concurrent requests per
-//! connection, and long-running watches would hold up writes (case 253).
+//! The watch loop: opens a watch, passes its events on, and opens it again after an interruption.
 //!
-//! A watch without a resource version begins with the current objects. So after an interruption it is simply opened again, with no
-//! separate list and no resource version that could have expired (Kubernetes API concepts, "Get state and start at most recent").
-
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard},
-};
+//! Watches have their own connection: an API server accepts a hundred concurrent requests per connection, and long-running
+//! watches would hold up writes.
 
 use futures::TryStreamExt;
-use http::{HeaderMap, Request};
+use http::{HeaderMap, HeaderValue, Request, header};
 use kube::core::WatchEvent;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use switchyard_service::telemetry;
-use tokio::{
-    sync::watch,
-    time::{Duration, Instant, sleep_until, timeout},
-};
+use tokio::time::{Duration, Instant, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
@@ -27,219 +18,211 @@ use super::{Cluster, object};
 use crate::{
     answers::classify::Subject,
     cluster::{Target, discovery::Resource},
-    in_use::InUse,
+    wire::Item,
 };
 
-/// Minimum time between two openings of a watch, so that a server that closes each one is not overloaded (case 59).
+/// Minimum time between two openings of a watch, so that a server that closes each one is not overloaded.
 const BETWEEN_OPENINGS: Duration = Duration::from_secs(1);
-/// Time without an event after which a watch is opened again, which shows the current objects. A dead connection cannot be
-/// distinguished from a quiet cluster (case 59).
+/// Time limit for opening a watch, with the pauses that a server may ask for.
+const LONGEST_OPENING: Duration = Duration::from_secs(80);
+/// Time without an event after which a watch of the current objects is opened again. A dead connection cannot be distinguished
+/// from a quiet cluster.
 const LONGEST_SILENCE: Duration = Duration::from_secs(10);
 
-/// Number of watches of a kind in single namespaces before the kind is watched over all namespaces.
-const NAMESPACES: usize = 10;
-/// Maximum number of watches per cluster. Further waits read their objects instead.
-const MOST: usize = 90;
-
-/// Last known state of an object.
-#[derive(Clone, Debug)]
-pub(crate) enum Look {
-    /// Nothing is known yet.
-    Nothing,
-    There(Arc<Value>),
-    /// The object was deleted.
-    Gone,
-    /// The kind cannot be watched, so the caller has to read the object.
-    Refused,
+/// Where a watch begins, and begins again after an interruption.
+pub(super) enum Start {
+    /// With the current objects of a design. This needs no separate list and no resource version that could have expired
+    /// (Kubernetes API concepts, "Get state and start at most recent").
+    Current { design_id: String },
+    /// After a resource version, with all objects of the kind. No event is missed: if one may have been, the watch ends.
+    After(String),
 }
 
-/// The objects that a watch has shown so far.
-#[derive(Default)]
-struct Objects {
-    /// By namespace and name.
-    seen: BTreeMap<(String, String), watch::Sender<Look>>,
-    refused: bool,
+/// What a watch shows.
+#[derive(Debug, PartialEq)]
+pub(super) enum Event<T> {
+    /// The object exists in this state.
+    Changed(T),
+    Deleted(T),
+    /// The watch was refused or cannot be resumed. This is the last event.
+    Ended,
 }
 
-/// The watches of one cluster that are in use.
-#[derive(Default)]
-pub(super) struct Watches {
-    open: InUse<Key, Watch>,
-    /// Kinds that the credentials may not watch over all namespaces.
-    narrow: Narrow,
+/// The part of an object that a watch reads.
+pub(super) trait Watched: Clone + DeserializeOwned + Send + 'static {
+    /// `Accept` header that asks for this part.
+    const ACCEPT: &'static str;
+
+    fn resource_version(&self) -> &str;
 }
 
-/// API version, plural, design.
-type Kind = [String; 3];
+impl Watched for Value {
+    const ACCEPT: &'static str = "application/json";
 
-type Narrow = Arc<Mutex<BTreeSet<Kind>>>;
-
-/// Kind and namespace of a watch; all namespaces if that is empty.
-type Key = (Kind, String);
-
-struct Watch {
-    objects: Arc<Mutex<Objects>>,
-    /// Task that is aborted with the last wait. `None` if there were too many watches.
-    _task: Option<AbortOnDropHandle<()>>,
-}
-
-/// Subscription to the states of one object.
-pub(super) struct Looks {
-    seen: watch::Receiver<Look>,
-    /// Whether the current state has not been returned yet.
-    fresh: bool,
-    /// Whether the watch covers all namespaces although the object is in one.
-    is_wide: bool,
-    _watch: Arc<Watch>,
-}
-
-impl Looks {
-    /// Reports whether the watch covers all namespaces. If it is refused, a new subscription may succeed with a watch of one
-    /// namespace.
-    pub(super) fn is_wide(&self) -> bool {
-        self.is_wide
-    }
-
-    /// Waits for the next state of the object. The first call returns the current one.
-    pub(super) async fn next(&mut self) -> Look {
-        if !std::mem::take(&mut self.fresh) && !matches!(*self.seen.borrow(), Look::Refused) {
-            // This cannot fail: the sender lives as long as the watch, which `self` holds.
-            self.seen.changed().await.ok();
-        }
-        self.seen.borrow_and_update().clone()
+    fn resource_version(&self) -> &str {
+        self["metadata"]["resourceVersion"].as_str().unwrap_or_default()
     }
 }
 
-impl Watches {
-    /// Subscribes to the object `subject`, which must carry the design's mark.
-    pub(super) fn looks(
-        &self,
-        cluster: &Cluster,
-        subject: &Subject<'_>,
-        resource: &Resource,
-        design_id: &str,
-    ) -> Looks {
-        let namespace = if resource.namespaced { subject.namespace } else { "" };
-        let kind = [subject.api_version, &resource.plural, design_id].map(str::to_owned);
-        let own = (kind, namespace.to_owned());
-        let is_wide = !namespace.is_empty() && !self.open.has(&own) && self.has_many(&own.0);
-        let watched = if is_wide { "" } else { namespace };
-        let (kind, _) = own;
-        let are_enough = self.open.count(|_| true) >= MOST;
-        let watch = self.open.get((kind.clone(), watched.to_owned()), || {
-            if are_enough {
-                return Watch::none();
+impl Watched for Item {
+    const ACCEPT: &'static str = object::METADATA_ONLY;
+
+    fn resource_version(&self) -> &str {
+        &self.metadata.resource_version
+    }
+}
+
+impl Start {
+    fn query(&self) -> String {
+        let escaped = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
+        let start = match self {
+            Self::Current { design_id } => {
+                format!("labelSelector={}%3D{}", escaped(object::DESIGN_LABEL), escaped(design_id.as_str()))
             }
-            let refused = is_wide.then(|| (self.narrow.clone(), kind));
-            Watch::open(cluster, &Subject { namespace: watched, ..subject.clone() }, resource, design_id, refused)
-        });
-        let seen = lock(&watch.objects).entry((namespace, subject.name)).subscribe();
-        Looks { seen, fresh: true, is_wide, _watch: watch }
-    }
-
-    /// Reports whether one watch over all namespaces should replace further ones: there are many, and it is not known to be
-    /// forbidden.
-    fn has_many(&self, kind: &Kind) -> bool {
-        self.open.count(|(its, namespace)| its == kind && !namespace.is_empty()) >= NAMESPACES
-            && !self.narrow.lock().expect("nothing panics while it holds the lock").contains(kind)
-    }
-}
-
-impl Watch {
-    /// Returns a watch that is refused, so callers read their objects instead.
-    fn none() -> Self {
-        Self { objects: Arc::new(Mutex::new(Objects { refused: true, ..Objects::default() })), _task: None }
-    }
-
-    /// Watches the kind in the subject's namespace, or in all if that is empty. If it is refused, records the kind in `refused`.
-    fn open(
-        cluster: &Cluster,
-        subject: &Subject<'_>,
-        resource: &Resource,
-        design_id: &str,
-        refused: Option<(Narrow, Kind)>,
-    ) -> Self {
-        let objects = Arc::<Mutex<Objects>>::default();
-        let mut path = object::collection(subject.api_version, resource, subject.namespace);
-        path.push_str("?watch=1&allowWatchBookmarks=true&labelSelector=");
-        path.extend(utf8_percent_encode(object::DESIGN_LABEL, NON_ALPHANUMERIC));
-        path.push_str("%3D");
-        path.extend(utf8_percent_encode(design_id, NON_ALPHANUMERIC));
-        let target = Target { name: "", ..object::target("WATCH", subject, resource, 1) };
-        let span = cluster.span(&target, &path.parse().unwrap_or_default());
-        let mut headers = HeaderMap::new();
-        telemetry::inject(&span, &mut headers);
-        let following =
-            follow(crate::cluster::throttle::repeating(cluster.watching().kube()), path, headers, objects.clone());
-        let task = {
-            let objects = objects.clone();
-            async move {
-                following.await;
-                if let Some((narrow, kind)) = refused {
-                    narrow.lock().expect("nothing panics while it holds the lock").insert(kind);
-                }
-                lock(&objects).refuse();
-            }
+            Self::After(version) => format!("resourceVersion={}", escaped(version.as_str())),
         };
-        Self { objects, _task: Some(AbortOnDropHandle::new(tokio::spawn(task.instrument(span)))) }
+        format!("watch=1&allowWatchBookmarks=true&{start}")
+    }
+
+    fn longest_silence(&self) -> Duration {
+        match self {
+            Self::Current { .. } => LONGEST_SILENCE,
+            // Bookmarks keep the version from expiring, and they come only once a minute.
+            Self::After(_) => Duration::MAX,
+        }
+    }
+
+    fn advance_to(&mut self, seen: &str) {
+        if let Self::After(version) = self {
+            seen.clone_into(version);
+        }
     }
 }
 
-/// Keeps a watch open and stores the objects that it shows. Returns when the watch is refused.
-async fn follow(client: kube::Client, path: String, headers: HeaderMap, objects: Arc<Mutex<Objects>>) {
+/// Watches the subject's kind in its namespace, or in all if that is empty, until the returned task is dropped.
+pub(super) fn spawn<T: Watched>(
+    cluster: &Cluster,
+    subject: &Subject<'_>,
+    resource: &Resource,
+    start: Start,
+    on_event: impl FnMut(Event<T>) + Send + 'static,
+) -> AbortOnDropHandle<()> {
+    let path = object::collection(subject.api_version, resource, subject.namespace);
+    let target = Target { name: "", ..object::target("WATCH", subject, resource, 1) };
+    let span = cluster.span(&target, &format!("{path}?{}", start.query()).parse().unwrap_or_default());
+    let mut headers = HeaderMap::new();
+    headers.insert(header::ACCEPT, HeaderValue::from_static(T::ACCEPT));
+    telemetry::inject(&span, &mut headers);
+    let task = follow(cluster.watching(), path, headers, start, on_event);
+    AbortOnDropHandle::new(tokio::spawn(task.instrument(span)))
+}
+
+async fn follow<T: Watched>(
+    client: kube::Client,
+    path: String,
+    headers: HeaderMap,
+    mut start: Start,
+    mut on_event: impl FnMut(Event<T>),
+) {
     loop {
         let opened = Instant::now();
-        let mut request = Request::get(&path).body(Vec::new()).expect("the path is escaped");
+        let request = Request::get(format!("{path}?{}", start.query())).body(Vec::new());
+        let mut request = request.expect("the path is escaped");
         request.headers_mut().extend(headers.clone());
-        match timeout(LONGEST_SILENCE, client.request_events::<Value>(request)).await {
+        match timeout(LONGEST_OPENING, client.request_events::<T>(request)).await {
             Ok(Ok(events)) => {
                 let mut events = std::pin::pin!(events);
                 // On an error, a timeout or the end of the stream, the watch is opened again.
-                while let Ok(Ok(Some(event))) = timeout(LONGEST_SILENCE, events.try_next()).await {
-                    lock(&objects).take(event);
+                while let Ok(Ok(Some(event))) = timeout(start.longest_silence(), events.try_next()).await {
+                    match event {
+                        WatchEvent::Added(object) | WatchEvent::Modified(object) => {
+                            start.advance_to(object.resource_version());
+                            on_event(Event::Changed(object));
+                        }
+                        WatchEvent::Deleted(object) => {
+                            start.advance_to(object.resource_version());
+                            on_event(Event::Deleted(object));
+                        }
+                        WatchEvent::Bookmark(bookmark) => start.advance_to(&bookmark.metadata.resource_version),
+                        // The version has expired, or the server has lost events.
+                        WatchEvent::Error(_) if matches!(start, Start::After(_)) => return on_event(Event::Ended),
+                        WatchEvent::Error(_) => break,
+                    }
                 }
             }
-            Ok(Err(kube::Error::Api(status))) if matches!(status.code, 401 | 403 | 404 | 405) => {
+            Ok(Err(kube::Error::Api(status))) if status.code < 500 && !matches!(status.code, 408 | 429) => {
                 tracing::debug!(code = status.code, "the watch was refused");
-                return;
+                return on_event(Event::Ended);
             }
-            Ok(Err(_)) => tracing::debug!("the watch could not be opened"),
-            Err(_) => tracing::debug!("the watch was not answered"),
+            Ok(Err(_)) | Err(_) => tracing::debug!("the watch could not be opened"),
         }
         sleep_until(opened + BETWEEN_OPENINGS).await;
     }
 }
 
-impl Objects {
-    fn take(&mut self, event: WatchEvent<Value>) {
-        let (object, look) = match event {
-            WatchEvent::Added(object) | WatchEvent::Modified(object) => {
-                let object = Arc::new(object);
-                (object.clone(), Look::There(object))
-            }
-            WatchEvent::Deleted(object) => (Arc::new(object), Look::Gone),
-            WatchEvent::Bookmark(_) | WatchEvent::Error(_) => return,
-        };
-        let metadata = &object["metadata"];
-        if let Some(name) = metadata["name"].as_str() {
-            let namespace = metadata["namespace"].as_str().unwrap_or_default();
-            self.entry((namespace, name)).send_replace(look);
-        }
+#[cfg(test)]
+mod tests {
+    use std::{
+        convert::Infallible,
+        sync::{Arc, Mutex},
+    };
+
+    use kube::client::Body;
+    use serde_json::json;
+
+    use super::*;
+
+    fn at(version: &str) -> Value {
+        json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"resourceVersion": version}})
     }
 
-    fn refuse(&mut self) {
-        self.refused = true;
-        for seen in self.seen.values() {
-            seen.send_replace(Look::Refused);
-        }
+    fn stream(events: &[(&str, Value)]) -> (u16, String) {
+        (200, events.iter().map(|(kind, object)| json!({"type": kind, "object": object}).to_string() + "\n").collect())
     }
 
-    fn entry(&mut self, (namespace, name): (&str, &str)) -> &watch::Sender<Look> {
-        let first = if self.refused { Look::Refused } else { Look::Nothing };
-        self.seen.entry((namespace.to_owned(), name.to_owned())).or_insert_with(|| watch::Sender::new(first))
+    fn status(code: u16) -> Value {
+        json!({"kind": "Status", "status": "Failure", "code": code})
     }
-}
 
-fn lock(objects: &Mutex<Objects>) -> MutexGuard<'_, Objects> {
-    objects.lock().expect("nothing panics while it holds the lock")
+    /// Follows a watch whose openings get `responses`. Returns the last parameter of each opening, and the events.
+    async fn followed(start: Start, responses: Vec<(u16, String)>) -> (Vec<String>, Vec<Event<Value>>) {
+        let (asked, mut events) = (Arc::new(Mutex::new(Vec::new())), Vec::new());
+        let (noted, mut responses) = (asked.clone(), responses.into_iter());
+        let server = tower::service_fn(move |request: Request<Body>| {
+            noted.lock().unwrap().push(request.uri().query().unwrap().rsplit('&').next().unwrap().to_owned());
+            let (code, body) = responses.next().expect("the watch has ended");
+            let response = http::Response::builder().status(code).body(Body::from(body.into_bytes())).unwrap();
+            std::future::ready(Ok::<_, Infallible>(response))
+        });
+        let client = kube::Client::new(server, "default");
+        follow(client, "/api/v1/pods".into(), HeaderMap::new(), start, |event| events.push(event)).await;
+        let asked = asked.lock().unwrap().clone();
+        (asked, events)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn watch_after_a_version_resumes_where_it_was_and_ends_if_events_were_lost() {
+        let responses = vec![
+            stream(&[("MODIFIED", at("2")), ("DELETED", at("3"))]),
+            (503, status(503).to_string()),
+            stream(&[("BOOKMARK", at("7"))]),
+            stream(&[("ERROR", status(410))]),
+        ];
+        let (asked, events) = followed(Start::After("1".into()), responses).await;
+        assert_eq!(asked, [1, 3, 3, 7].map(|version| format!("resourceVersion={version}")));
+        assert_eq!(events, [Event::Changed(at("2")), Event::Deleted(at("3")), Event::Ended]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn watch_of_the_current_objects_begins_again_until_it_is_refused() {
+        let responses = vec![
+            stream(&[("ADDED", at("2")), ("ERROR", status(410))]),
+            (429, status(429).to_string()),
+            stream(&[("ADDED", at("3"))]),
+            (403, status(403).to_string()),
+        ];
+        let (asked, events) = followed(Start::Current { design_id: "a&b".into() }, responses).await;
+        assert_eq!(asked, ["labelSelector=design%2Emeshery%2Eio%2Fid%3Da%26b"; 4]);
+        assert_eq!(events, [Event::Changed(at("2")), Event::Changed(at("3")), Event::Ended]);
+    }
 }

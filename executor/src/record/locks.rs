@@ -27,7 +27,10 @@ use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
 use crate::{
-    cluster::fence::{self, Fence},
+    cluster::{
+        Deadline,
+        fence::{self, Fence},
+    },
     objects::{
         Cluster,
         lease::{
@@ -35,9 +38,6 @@ use crate::{
         },
     },
 };
-
-/// Time limit for acquiring or releasing the Leases. A cluster that has just been checked answers sooner.
-const PATIENCE: Duration = Duration::from_secs(5);
 
 /// How long a run relies on a renewal of its Lease, and the pause between renewals.
 struct Times {
@@ -139,6 +139,17 @@ struct Held {
     lease: Mutex<State>,
 }
 
+/// Result of acquiring a Lease.
+struct Acquired {
+    cluster: Arc<Cluster>,
+    claim: Claim,
+    /// Until when the run may rely on the Lease, by the clock of the fence.
+    until: Duration,
+    taken: Result<Taken, lease::Error>,
+    /// An error if the Lease was taken, but the run cannot begin with it.
+    usable: Result<(), lease::Error>,
+}
+
 /// State of a run's Lease, as far as it is known.
 enum State {
     /// The run holds it. This is its last known state.
@@ -175,22 +186,10 @@ impl Locking {
         };
         let claims: Vec<_> = clusters.iter().cloned().zip(kinds.into_iter().map(claim)).collect();
         let taking = async move {
-            let deadline = Instant::now() + PATIENCE;
-            let taken = claims.into_iter().map(async |(cluster, claim)| {
-                // Read before the request is sent, so that the server's clock starts no earlier.
-                let until = fence::now() + TIMES.held_for;
-                let taken = claim.take(&cluster, deadline).await;
-                // Recorded before the first object of a new kind is written.
-                let noted = match &taken {
-                    Ok(taken) if !removes => claim.note_kinds(&cluster, taken, deadline).await,
-                    Ok(_) | Err(_) => Ok(()),
-                };
-                (cluster, claim, until, taken, noted)
-            });
-            let taken = join_all(taken).await;
+            let acquired = acquire_all(claims, removes).await;
             let (mut held, mut warnings, mut errors) = (Vec::new(), Vec::new(), Vec::new());
             let mut past = Vec::new();
-            for (cluster, claim, until, taken, noted) in taken {
+            for Acquired { cluster, claim, until, taken, usable } in acquired {
                 let hold = |state| {
                     let fence = Arc::new(Fence::open_until(until));
                     let (cluster, claim) = (cluster.clone(), claim.clone());
@@ -203,10 +202,11 @@ impl Locking {
                 match taken {
                     Ok(taken) => {
                         warnings.extend(taken.before.as_ref().and_then(|before| without_end(&cluster.name, before)));
+                        cluster.ahead.locked_after(taken.before.as_deref());
                         let held_now = hold(State::Ours(taken));
                         cluster.guard_with(held_now.fence.clone());
                         held.push(held_now);
-                        errors.extend(noted.err().map(|error| (cluster.name.clone(), not_noted(error))));
+                        errors.extend(usable.err().map(|error| (cluster.name.clone(), error)));
                     }
                     Err(lease::Error::Forbidden) => {
                         let warning = without_rights(&cluster.name, &claim.namespace);
@@ -244,28 +244,37 @@ impl Locking {
         if errors.is_empty() {
             return Ok(locks);
         }
-        locks.release(PATIENCE, Leave::NotBegun).await;
+        locks.release(Duration::MAX, Leave::NotBegun).await;
         Err(self.refusal(design, errors))
     }
 
     /// Returns the design's past on each cluster without locking anything, for runs that write nothing. `kinds` are those of the plan.
     pub(crate) async fn past(&self, design: &str, clusters: &[Arc<Cluster>], kinds: Vec<Kinds>) -> Vec<Past> {
-        let claim = Claim {
-            namespace: self.namespace.clone(),
-            name: name_of(design),
-            purpose: String::new(),
-            holder: String::new(),
-            record: None,
-            left_behind: self.left_behind.clone(),
-        };
-        let deadline = Instant::now() + PATIENCE;
-        let read =
-            clusters.iter().zip(kinds).map(async |(cluster, of_plan)| match claim.kinds(cluster, deadline).await {
+        let claim = self.to_read(design, "");
+        let read = clusters.iter().zip(kinds).map(async |(cluster, of_plan)| {
+            match claim.kinds(cluster, &mut lease::deadline()).await {
                 Ok(None) => Past::Nothing,
                 Ok(Some(kinds)) => Past::Kinds(kinds.and(&of_plan)),
                 Err(_) => Past::Unknown,
-            });
+            }
+        });
         join_all(read).await
+    }
+
+    /// Returns the design's last run before the one with the id `run`, if no other is going on.
+    pub(crate) async fn last_run(&self, design: &str, run: &str, cluster: &Cluster) -> Option<LastRun> {
+        self.to_read(design, run).last_run(cluster, &mut lease::deadline()).await
+    }
+
+    fn to_read(&self, design: &str, holder: &str) -> Claim {
+        Claim {
+            namespace: self.namespace.clone(),
+            name: name_of(design),
+            purpose: String::new(),
+            holder: holder.to_owned(),
+            record: None,
+            left_behind: self.left_behind.clone(),
+        }
     }
 
     fn refusal(&self, design: &str, errors: Vec<(String, lease::Error)>) -> Error {
@@ -301,6 +310,11 @@ impl Locks {
         Self { held, past, warnings, tasks, has_begun: AtomicBool::new(false) }
     }
 
+    /// Reports whether it is known of every cluster that the design had no Lease there.
+    pub(crate) fn is_first_run(&self) -> bool {
+        !self.past.is_empty() && self.past.iter().all(|past| *past == Past::Nothing)
+    }
+
     /// Marks the run as begun: from now on it may have done something.
     pub(crate) fn begun(&self) {
         self.has_begun.store(true, Ordering::Relaxed);
@@ -319,9 +333,9 @@ impl Locks {
 
     /// Records what a search of all kinds has found, by the names of the clusters. Where that fails, the next prune searches again.
     pub(crate) async fn note(&self, inventories: &BTreeMap<String, Inventory>, within: Duration) {
-        let deadline = Instant::now() + within.min(PATIENCE);
         let notes = self.held.iter().filter_map(|Held { cluster, claim, .. }| {
-            Some(claim.note_inventory(cluster, inventories.get(&cluster.name)?, deadline))
+            let inventory = inventories.get(&cluster.name)?;
+            Some(async move { claim.note_inventory(cluster, inventory, &mut lease::deadline().at_most(within)).await })
         });
         for error in join_all(notes).await.into_iter().filter_map(Result::err) {
             tracing::warn!(?error, "cannot record the design's kinds in its Lease");
@@ -339,13 +353,49 @@ impl Drop for Locks {
         if !self.held.is_empty() {
             let held = self.held.clone();
             let end = if self.has_begun.load(Ordering::Relaxed) { Leave::Unknown } else { Leave::NotBegun };
-            self.tasks.spawn(async move { release(&held, PATIENCE, end).await }.in_current_span());
+            self.tasks.spawn(async move { release(&held, Duration::MAX, end).await }.in_current_span());
         }
     }
 }
 
+/// Acquires the Leases of all clusters at the same time.
+async fn acquire_all(claims: Vec<(Arc<Cluster>, Claim)>, removes: bool) -> Vec<Acquired> {
+    let began = Instant::now();
+    let all = join_all(claims.into_iter().map(|(cluster, claim)| Acquired::take(cluster, claim, removes))).await;
+    // While one cluster was throttling, the Leases of all may have come close to their end.
+    if began.elapsed() < RENEWAL { all } else { join_all(all.into_iter().map(Acquired::renewed)).await }
+}
+
+impl Acquired {
+    async fn take(cluster: Arc<Cluster>, claim: Claim, removes: bool) -> Self {
+        let mut deadline = lease::deadline();
+        // Read before the request is sent, so that the server's clock starts no earlier.
+        let until = fence::now() + TIMES.held_for;
+        let taken = claim.take(&cluster, &mut deadline).await;
+        // Recorded before the first object of a new kind is written.
+        let usable = match &taken {
+            Ok(taken) if !removes => claim.note_kinds(&cluster, taken, &mut deadline).await.map_err(not_noted),
+            Ok(_) | Err(_) => Ok(()),
+        };
+        Self { cluster, claim, until, taken, usable }
+    }
+
+    /// Renews the Lease before the run begins. That succeeds only if no other run has had it in between.
+    async fn renewed(self) -> Self {
+        let (Ok(taken), Ok(())) = (&self.taken, &self.usable) else { return self };
+        let until = fence::now() + TIMES.held_for;
+        let renewed = self.claim.renew(&self.cluster, taken, &mut Deadline::fixed(Instant::now() + RENEWAL)).await;
+        let error = match renewed {
+            Ok(renewed) => return Self { until, taken: Ok(renewed), ..self },
+            Err(error @ lease::Error::Failed(_)) => error,
+            Err(_) => lease::Error::Failed("it was lost while an API server was throttling; try again".into()),
+        };
+        Self { usable: Err(error), ..self }
+    }
+}
+
 async fn release(held: &[Held], within: Duration, end: Leave) {
-    let deadline = Instant::now() + within.min(PATIENCE);
+    let deadline = lease::deadline().at_most(within);
     join_all(held.iter().map(|held| held.release(end, deadline))).await;
 }
 
@@ -448,7 +498,7 @@ impl Held {
         // Otherwise it is being released.
         let State::Ours(known) = &*state else { return std::future::pending().await };
         let sent = fence::now();
-        match claim.renew(cluster, known, Instant::now() + within).await {
+        match claim.renew(cluster, known, &mut Deadline::fixed(Instant::now() + within)).await {
             Ok(renewed) => {
                 *state = State::Ours(renewed);
                 // If the fence has been shut meanwhile, the next check notices.
@@ -475,22 +525,20 @@ impl Held {
         }
     }
 
-    async fn release(&self, end: Leave, deadline: Instant) {
+    async fn release(&self, end: Leave, mut deadline: Deadline) {
         let Self { cluster, claim, fence, lease: state } = self;
         fence.shut();
-        let work = async {
-            // Waits for a renewal in flight.
-            match std::mem::replace(&mut *state.lock().await, State::Over) {
-                State::Ours(taken) => claim.release(cluster, Some(taken), end, deadline).await,
-                State::Unknown => claim.release(cluster, None, end, deadline).await,
+        // Waits for a renewal in flight.
+        let released = match tokio::time::timeout_at(deadline.at(), state.lock()).await {
+            Ok(mut state) => match std::mem::replace(&mut *state, State::Over) {
+                State::Ours(taken) => claim.release(cluster, Some(taken), end, &mut deadline).await,
+                State::Unknown => claim.release(cluster, None, end, &mut deadline).await,
                 State::Over => Ok(()),
-            }
+            },
+            Err(_) => Err(lease::Error::Failed("there was no time left".into())),
         };
-        let why = match tokio::time::timeout_at(deadline, work).await {
-            Ok(Ok(())) => return,
-            Ok(Err(error)) => format!("{error:?}"),
-            Err(_) => "there was no time left".into(),
-        };
+        let Err(error) = released else { return };
+        let why = format!("{error:?}");
         claim.left_behind.add(&claim.holder);
         tracing::warn!(cluster = cluster.name, why, "cannot release the run's Lease; it expires by itself");
     }

@@ -538,11 +538,13 @@ impl Account {
         RunEnding { verdict: self.verdict(), none_left, inventories: self.inventories.clone() }
     }
 
-    /// Writes the summary, which is the last event. Every step must have ended.
-    pub(crate) fn run_ended(mut self) -> Finished {
-        if !self.is_searched && self.plan.options.prune != v1::Prune::Never {
-            let text =
-                "the search for left-overs was incomplete for all kinds: the run failed or was stopped before it";
+    /// Writes the summary, which is the last event. Every step must have ended. `is_first_run` means that the design had no
+    /// Lease on any cluster.
+    pub(crate) fn run_ended(mut self, is_first_run: bool) -> Finished {
+        // A prune or an undeploy does not rely on the absence of a Lease, which may have been lost.
+        let may_have_left_overs = !is_first_run || self.plan.prunes() || self.plan.undeploys();
+        if may_have_left_overs && !self.is_searched && self.plan.options.prune != v1::Prune::Never {
+            let text = "the run failed or was stopped before the search for left-overs, so some may remain";
             self.left_overs.warnings.push(text.into());
         }
         let (verdict, cancelled_by) = (self.verdict(), self.cancelled_by());

@@ -3,6 +3,8 @@
 use std::{
     collections::BTreeSet,
     convert::Infallible,
+    io,
+    net::Ipv4Addr,
     path::Path,
     sync::{Arc, Mutex},
 };
@@ -30,9 +32,10 @@ use switchyard_tests::{
     },
 };
 use tokio::{
-    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+    io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader},
     net::{TcpListener, TcpStream},
 };
+use tokio_rustls::TlsAcceptor;
 
 /// What the stand-ins have seen of a client.
 type Seen = Arc<Mutex<BTreeSet<String>>>;
@@ -77,8 +80,7 @@ impl ClientCertVerifier for AnyClient {
     }
 }
 
-/// Starts a server that notes the credentials of each request and refuses it. Returns its port.
-async fn server(identity: &Identity, seen: Seen) -> u16 {
+fn acceptor(identity: &Identity, protocols: &[&str]) -> TlsAcceptor {
     let chain = vec![CertificateDer::from_pem_slice(identity.certificate.as_bytes()).unwrap()];
     let mut tls = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
@@ -86,8 +88,13 @@ async fn server(identity: &Identity, seen: Seen) -> u16 {
         .with_client_cert_verifier(Arc::new(AnyClient))
         .with_single_cert(chain, PrivateKeyDer::from_pem_slice(identity.key.as_bytes()).unwrap())
         .unwrap();
-    tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(tls));
+    tls.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
+    TlsAcceptor::from(Arc::new(tls))
+}
+
+/// Starts a server that notes the credentials of each request and refuses it. Returns its port.
+async fn server(identity: &Identity, seen: Seen) -> u16 {
+    let acceptor = acceptor(identity, &["h2", "http/1.1"]);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     tokio::spawn(async move {
@@ -109,25 +116,72 @@ async fn server(identity: &Identity, seen: Seen) -> u16 {
     port
 }
 
-/// Starts an HTTP proxy that leads to the port `to` of loopback, whatever is asked for. Returns its URL, with a password.
-async fn proxy(to: u16, seen: Seen) -> String {
+/// Protocol of a proxy.
+#[derive(Clone, Copy)]
+enum Scheme<'a> {
+    Http,
+    /// With this certificate.
+    Https(&'a Identity),
+    Socks5,
+}
+
+/// Starts a proxy that leads to the port `to` of loopback, whatever is asked for. Returns its URL, with a password.
+async fn proxy(scheme: Scheme<'_>, to: u16, seen: Seen) -> String {
+    let (name, tls) = match scheme {
+        Scheme::Http => ("http", None),
+        Scheme::Https(identity) => ("https", Some(acceptor(identity, &["http/1.1"]))),
+        Scheme::Socks5 => ("socks5", None),
+    };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://me:p%40ss@{}", listener.local_addr().unwrap());
+    let url = format!("{name}://me:p%40ss@{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let seen = seen.clone();
+            let (seen, tls) = (seen.clone(), tls.clone());
             tokio::spawn(async move {
-                let (mut stream, mut head) = (BufReader::new(stream), String::new());
-                while stream.read_line(&mut head).await? > 2 {}
-                if head.starts_with("CONNECT ") && head.contains(&BASE64_STANDARD.encode("me:p@ss")) {
-                    seen.lock().unwrap().insert("proxy".into());
+                match tls {
+                    Some(tls) => tunnel(tls.accept(stream).await?, to, seen).await,
+                    None if name == "socks5" => socks(stream, to, seen).await,
+                    None => tunnel(stream, to, seen).await,
                 }
-                stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await?;
-                tokio::io::copy_bidirectional(&mut stream, &mut TcpStream::connect(("127.0.0.1", to)).await?).await
             });
         }
     });
     url
+}
+
+async fn tunnel(stream: impl AsyncRead + AsyncWrite + Unpin, to: u16, seen: Seen) -> io::Result<()> {
+    let (mut stream, mut head) = (BufReader::new(stream), String::new());
+    while stream.read_line(&mut head).await? > 2 {}
+    if head.starts_with("CONNECT ") && head.contains(&BASE64_STANDARD.encode("me:p@ss")) {
+        seen.lock().unwrap().insert("proxy".into());
+    }
+    stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await?;
+    stream.flush().await?;
+    tokio::io::copy_bidirectional(&mut stream, &mut TcpStream::connect(("127.0.0.1", to)).await?).await.map(drop)
+}
+
+/// Serves one SOCKS5 connection (RFC 1928) with a password (RFC 1929).
+async fn socks(mut stream: TcpStream, to: u16, seen: Seen) -> io::Result<()> {
+    /// Reads a length and that many bytes.
+    async fn field(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; stream.read_u8().await?.into()];
+        stream.read_exact(&mut bytes).await?;
+        Ok(bytes)
+    }
+    let (_version, _methods) = (stream.read_u8().await?, field(&mut stream).await?);
+    stream.write_all(&[5, 2]).await?;
+    let (_version, user, password) = (stream.read_u8().await?, field(&mut stream).await?, field(&mut stream).await?);
+    stream.write_all(&[1, 0]).await?;
+    let host = match stream.read_u32().await?.to_be_bytes() {
+        [5, 1, 0, 1] => Ipv4Addr::from(stream.read_u32().await?).to_string(),
+        [5, 1, 0, 3] => String::from_utf8(field(&mut stream).await?).unwrap(),
+        other => panic!("unexpected request {other:?}"),
+    };
+    if stream.read_u16().await? == to && user == b"me" && password == b"p@ss" {
+        seen.lock().unwrap().insert(format!("socks to {host}"));
+    }
+    stream.write_all(&[5, 0, 0, 1, 0, 0, 0, 0, 0, 0]).await?;
+    tokio::io::copy_bidirectional(&mut stream, &mut TcpStream::connect(("127.0.0.1", to)).await?).await.map(drop)
 }
 
 /// Returns a server certificate that is its own authority, as `openssl req -x509` makes it.
@@ -182,6 +236,21 @@ async fn executor(kubeconfig: &Path, variables: &[(&str, &str)]) -> (Running, Cl
     (running, client)
 }
 
+/// Lets kubectl, or else the executor, try to reach the server of a kubeconfig. Returns its log.
+async fn reach(kubectl: Option<&Toolbox>, kubeconfig: &Path, variables: &[(&str, &str)]) -> String {
+    if let Some(tools) = kubectl {
+        let mut kubectl = tokio::process::Command::new(tools.path(Tool::Kubectl).unwrap());
+        kubectl.env_clear().envs(variables.iter().copied());
+        kubectl.env("HOME", kubeconfig.parent().unwrap()).env("KUBECONFIG", kubeconfig);
+        let output = kubectl.args(["get", "--raw", "/version"]).output().await.unwrap();
+        return String::from_utf8_lossy(&output.stderr).into_owned();
+    }
+    let (running, client) = executor(kubeconfig, variables).await;
+    let status = client.execute(draft(&["c"]).seal(), vec![]).await.unwrap().finish().await.unwrap_err();
+    assert!(!["no-such-login", "p%40ss"].iter().any(|text| format!("{status:?}").contains(text)), "{status:?}");
+    running.stop().await.1
+}
+
 #[tokio::test]
 async fn server_sees_of_the_executor_what_it_sees_of_kubectl() {
     let tools = Toolbox::pinned(&[Tool::Kubectl]).await.unwrap();
@@ -213,7 +282,7 @@ async fn server_sees_of_the_executor_what_it_sees_of_kubectl() {
         for is_kubectl in [true, false] {
             let seen = Seen::default();
             let port = server(identity, seen.clone()).await;
-            let proxy = proxy(port, seen.clone()).await;
+            let proxy = proxy(Scheme::Http, port, seen.clone()).await;
             let mut cluster = json!({"server": format!("https://{host}:{port}")});
             cluster["certificate-authority-data"] = BASE64_STANDARD.encode(trusted).into();
             if has_proxy_url {
@@ -221,17 +290,7 @@ async fn server_sees_of_the_executor_what_it_sees_of_kubectl() {
             }
             let path = folder.write("config", &kubeconfig(&cluster, user)).unwrap();
             let variables = [("HTTPS_PROXY", &*proxy), ("NO_PROXY", "other.invalid")];
-            let said = if is_kubectl {
-                let mut kubectl = tokio::process::Command::new(tools.path(Tool::Kubectl).unwrap());
-                kubectl.env_clear().envs(variables).env("HOME", folder.path()).env("KUBECONFIG", &path);
-                let output = kubectl.args(["get", "--raw", "/version"]).output().await.unwrap();
-                String::from_utf8_lossy(&output.stderr).into_owned()
-            } else {
-                let (running, client) = executor(&path, &variables).await;
-                let status = client.execute(draft(&["c"]).seal(), vec![]).await.unwrap().finish().await.unwrap_err();
-                assert!(!format!("{status:?}").contains("no-such-login"), "{status:?}");
-                running.stop().await.1
-            };
+            let said = reach(is_kubectl.then_some(&tools), &path, &variables).await;
             let seen: Vec<_> = seen.lock().unwrap().iter().cloned().collect();
             assert_eq!(seen, expected, "{name}, kubectl: {is_kubectl}: {said}");
             assert!(!said.contains("p%40ss"), "{name}: {said}");
@@ -240,6 +299,48 @@ async fn server_sees_of_the_executor_what_it_sees_of_kubectl() {
                 name == "missing plugin",
                 "{said}"
             );
+        }
+    }
+}
+
+#[tokio::test]
+async fn https_and_socks_proxies_see_of_the_executor_what_they_see_of_kubectl() {
+    let tools = Toolbox::pinned(&[Tool::Kubectl]).await.unwrap();
+    let folder = Folder::new("kubeconfigs").unwrap();
+    let authority = Authority::new("authority").unwrap();
+    let (local, remote) = ("127.0.0.1", "cluster.invalid");
+    let issued = authority.server(&[local, remote]).unwrap();
+    let (of_local, of_remote) = (authority.server(&[local]).unwrap(), authority.server(&[remote]).unwrap());
+    let foreign = Authority::new("other").unwrap().server(&[local]).unwrap();
+    let through: &[&str] = &["Bearer t", "proxy"];
+    // Name, proxy, host, `tls-server-name`, and what the stand-ins see. Loopback gets `proxy-url`, the other host HTTPS_PROXY.
+    for (name, scheme, host, server_name, expected) in [
+        ("https in proxy-url", Scheme::Https(&of_local), local, None, through),
+        ("https in HTTPS_PROXY", Scheme::Https(&of_local), remote, None, through),
+        ("https of another authority", Scheme::Https(&foreign), local, None, &[]),
+        ("https with another name", Scheme::Https(&of_remote), local, None, &[]),
+        ("https with tls-server-name", Scheme::Https(&of_remote), local, Some(remote), through),
+        ("socks5 in proxy-url", Scheme::Socks5, local, None, &["Bearer t", "socks to 127.0.0.1"]),
+        ("socks5 resolves the name", Scheme::Socks5, remote, None, &["Bearer t", "socks to cluster.invalid"]),
+    ] {
+        for is_kubectl in [true, false] {
+            let seen = Seen::default();
+            let port = server(&issued, seen.clone()).await;
+            let proxy = proxy(scheme, port, seen.clone()).await;
+            let mut cluster = json!({"server": format!("https://{host}:{port}")});
+            cluster["certificate-authority-data"] = BASE64_STANDARD.encode(authority.certificate()).into();
+            if let Some(server_name) = server_name {
+                cluster["tls-server-name"] = server_name.into();
+            }
+            if host == local {
+                cluster["proxy-url"] = proxy.clone().into();
+            }
+            let path = folder.write("config", &kubeconfig(&cluster, &json!({"token": "t"}))).unwrap();
+            let variables = [("HTTPS_PROXY", &*proxy), ("NO_PROXY", "other.invalid")];
+            let said = reach(is_kubectl.then_some(&tools), &path, &variables).await;
+            let seen: Vec<_> = seen.lock().unwrap().iter().cloned().collect();
+            assert_eq!(seen, expected, "{name}, kubectl: {is_kubectl}: {said}");
+            assert!(!said.contains("p%40ss"), "{name}: {said}");
         }
     }
 }
@@ -270,7 +371,7 @@ async fn one_url_is_two_clusters_only_if_the_certificates_lead_to_two() {
     let world = Sandbox::shared().await.unwrap();
     let (east, west) = (world.east(), world.west());
     let folder = Folder::new("kubeconfigs").unwrap();
-    let via = format!("{}\n    proxy-url: {}", east.url(), proxy(west.port(), Seen::default()).await);
+    let via = format!("{}\n    proxy-url: {}", east.url(), proxy(Scheme::Http, west.port(), Seen::default()).await);
     let both =
         world.control_plane().kubeconfig().to_string().replace(&format!("{}\n", west.url()), &format!("{via}\n"));
     let (_running, client) = executor(&folder.write("config", &both).unwrap(), &[]).await;

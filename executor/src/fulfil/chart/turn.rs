@@ -25,8 +25,6 @@ use crate::{
     record::locks::Locking,
 };
 
-/// Time limit for one request for the Lease.
-const PATIENCE: Duration = Duration::from_secs(5);
 /// Pause before the next attempt to acquire a Lease that another holder has.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -78,7 +76,8 @@ async fn lock(
         left_behind: locking.left_behind.clone(),
     };
     let taken = loop {
-        match claim.take(cluster, deadline.min(Instant::now() + PATIENCE)).await {
+        let left = deadline.saturating_duration_since(Instant::now());
+        match claim.take(cluster, &mut lease::deadline().at_most(left)).await {
             Ok(taken) => break taken,
             Err(lease::Error::Held { free_in, .. }) if Instant::now() + PAUSE < deadline => {
                 sleep(free_in.min(PAUSE)).await;
@@ -104,13 +103,13 @@ async fn lock(
 /// Renews the Lease until `end`, then releases it.
 async fn keep(claim: Claim, cluster: Arc<Cluster>, mut taken: Taken, end: CancellationToken) {
     while end.run_until_cancelled(sleep(RENEWAL)).await.is_some() {
-        match claim.renew(&cluster, &taken, Instant::now() + PATIENCE).await {
+        match claim.renew(&cluster, &taken, &mut lease::deadline()).await {
             Ok(renewed) => taken = renewed,
             // Helm is running and is not interrupted. Its own time limit ends it.
             Err(error) => tracing::warn!(cluster = cluster.name, ?error, "cannot renew the Lease of a chart"),
         }
     }
-    if let Err(error) = claim.release(&cluster, Some(taken), Leave::AllGone, Instant::now() + PATIENCE).await {
+    if let Err(error) = claim.release(&cluster, Some(taken), Leave::AllGone, &mut lease::deadline()).await {
         tracing::warn!(cluster = cluster.name, ?error, "cannot release the Lease of a chart; it expires by itself");
     }
 }

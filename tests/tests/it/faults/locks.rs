@@ -279,6 +279,54 @@ async fn lock_whose_taking_was_not_answered_is_taken_and_let_go_of() {
     }
 }
 
+/// The pause is as long as a run relies on a Lease, so the Leases of both clusters have to be renewed before it begins.
+#[tokio::test]
+async fn long_retry_after_delays_the_taking_of_a_lease_and_fails_nothing() {
+    let stage = Stage::set_with("taking-throttled", &[]).await;
+    let (_program, client) = with_short_terms(Some(10)).await;
+    stage.east.add(Rule::patch("/leases/", Fault::Answer(Canned::status(429).retry_after(10))).times(1));
+    let id = design();
+    let draft = chain(&stage, &["east", "west"], 1).design(&id);
+
+    let outcome = client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap().finish().await.unwrap();
+
+    assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:?}", outcome.summary);
+    let sent: Vec<_> = stage.east.seen().into_iter().filter(|seen| seen.path.contains("/leases/")).collect();
+    assert!(sent[1].at - sent[0].at >= Duration::from_secs(10));
+    assert!(is_free(&stage, "east", &id).await && is_free(&stage, "west", &id).await);
+}
+
+#[tokio::test]
+async fn long_retry_after_delays_the_release_of_a_lease_and_leaves_none_behind() {
+    let stage = Stage::set_with("release-throttled", &[]).await;
+    let id = design();
+    let draft = chain(&stage, &["east"], 1).design(&id);
+    assert_eq!(stage.run(&draft).await.verdict(), Verdict::Succeeded);
+    // The first PATCH takes the Lease.
+    stage.east.add(Rule::patch("/leases/", Fault::Answer(Canned::status(429).retry_after(5))).after(1).times(1));
+
+    assert_eq!(stage.run(&draft).await.verdict(), Verdict::Succeeded);
+
+    assert!(is_free(&stage, "east", &id).await);
+}
+
+#[tokio::test]
+async fn failed_run_warns_of_left_overs_only_if_the_design_was_there_before() {
+    let stage = Stage::set_with("failed-first", &[]).await;
+    let id = design();
+    let fail = async |draft: Draft| {
+        stage.east.add(Rule::patch("/refused", Fault::Answer(Canned::status(403))));
+        let outcome = stage.run(&draft.apply("refused", &[], &stage.config_map("refused"))).await;
+        assert_eq!(outcome.verdict(), Verdict::Failed);
+        outcome.summary.warnings.concat()
+    };
+    assert_eq!(fail(Draft::on(&["east"]).design(&design())).await, "");
+
+    stage.run(&chain(&stage, &["east"], 1).design(&id)).await;
+    let warning = fail(Draft::on(&["east"]).design(&id)).await;
+    assert!(warning.contains("before the search for left-overs"), "{warning}");
+}
+
 /// A run of two successive components, of which the first is held back.
 struct Locked {
     execution: client::Execution,
