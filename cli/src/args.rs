@@ -242,7 +242,7 @@ pub(crate) struct Apply {
     /// Install the Helm charts that the registry names for the components
     #[arg(long)]
     include_dependencies: bool,
-    /// Upgrade those charts if they are installed
+    /// Upgrade those charts if they are installed with another version or other values
     #[arg(long, requires = "include_dependencies")]
     upgrade_dependencies: bool,
 }

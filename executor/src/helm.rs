@@ -11,12 +11,13 @@ pub(crate) mod archive;
 mod folder;
 mod guard;
 mod places;
+mod version;
 
 use std::{
     env,
     fs::File,
     io::{self, Read as _},
-    os::unix::process::ExitStatusExt as _,
+    os::unix::{fs::MetadataExt as _, process::ExitStatusExt as _},
     path::PathBuf,
     process::{ExitStatus, Stdio},
     sync::Arc,
@@ -36,6 +37,7 @@ pub use self::guard::become_helm;
 pub(crate) use self::{
     folder::{Folder, sweep},
     places::Places,
+    version::{Action, Major},
 };
 use crate::{
     attributes,
@@ -50,6 +52,8 @@ const MAX_OUTPUT: usize = 32 * 1024 * 1024;
 const MAX_STDERR: usize = 1024 * 1024;
 /// Largest file that helm may write, in bytes. This includes its output.
 const MAX_FILE: u64 = 64 * 1024 * 1024;
+/// Memory limit for `helm version`, in bytes.
+const VERSION_MEMORY: u64 = 512 * 1024 * 1024;
 /// Files for helm's output. A pipe would break when the executor is gone, and end helm before it could mark a release
 /// as failed.
 const STDOUT: &str = ".stdout";
@@ -78,7 +82,12 @@ pub(crate) struct Helm {
     places: Arc<Semaphore>,
     /// Charts that are being worked on.
     busy: InUse<Site, Busy>,
+    /// The version, once it is known, and the file that reported it.
+    version: tokio::sync::Mutex<Option<(Stamp, Major)>>,
 }
+
+/// Inode and time of the last change of a file, which tell whether it was replaced.
+type Stamp = (u64, i64, i64);
 
 /// A chart on a cluster: the URL of the cluster's API server, and the chart's name.
 pub(crate) type Site = [String; 2];
@@ -126,7 +135,7 @@ pub(crate) struct Bounds<'a> {
 pub(crate) enum Error {
     #[error("helm not found: {0}")]
     Missing(String),
-    #[error("{} is too old, helm 4 is required", .0.display())]
+    #[error("{} is not helm {}.{} or newer", .0.display(), version::OLDEST.0, version::OLDEST.1)]
     TooOld(PathBuf, Unmasked),
     #[error("cannot run helm: {0}")]
     NotRun(#[from] io::Error),
@@ -193,7 +202,32 @@ impl Call<'_> {
 impl Helm {
     /// Uses the program at a path, or else the one that is found in `PATH` when it is needed.
     pub(crate) fn new(program: Option<PathBuf>) -> Self {
-        Self { program, places: Arc::new(Semaphore::new(places::ALL)), busy: InUse::default() }
+        let places = Arc::new(Semaphore::new(places::ALL));
+        Self { program, places, busy: InUse::default(), version: tokio::sync::Mutex::default() }
+    }
+
+    /// Returns helm's major version, or an error if helm is too old. Helm is asked once, and again when its file is replaced.
+    pub(crate) async fn major(&self, bounds: Bounds<'_>) -> Result<Major, Error> {
+        let given = bounds.left();
+        let known = bounds.stop.run_until_cancelled(timeout_at(bounds.deadline, self.version.lock())).await;
+        let mut known = known.ok_or(Error::Stopped)?.map_err(|_| Error::Late(given))?;
+        let program = self.program()?;
+        let file = std::fs::metadata(&program)?;
+        let stamp = (file.ino(), file.ctime(), file.ctime_nsec());
+        if let Some((_, major)) = known.filter(|(of, _)| *of == stamp) {
+            return Ok(major);
+        }
+        let (arguments, about) = (vec!["--short".into()], About::default());
+        let call = Call { command: "version", arguments, waits: false, files: vec![], memory: VERSION_MEMORY, about };
+        let major = match self.run(&call, bounds).await {
+            Ok(output) => Major::of(&output).map_err(|(major, minor)| format!("it is version {major}.{minor}").into()),
+            // Helm 2 asks a server for its version.
+            Err(Error::Refused(why)) => Err(why.followed_by(" (from `helm version`)")),
+            Err(error) => return Err(error),
+        };
+        let major = major.map_err(|why| Error::TooOld(program, why))?;
+        *known = Some((stamp, major));
+        Ok(major)
     }
 
     /// Returns the places for a new run on this many clusters.
@@ -264,7 +298,7 @@ impl Helm {
             End::ByItself(status) if status.success() => Ok(out),
             End::ByItself(_) if ran_out_of_memory(&err) => Err(Error::Memory(call.memory)),
             End::ByItself(status) if let Some(signal) = status.signal() => Err(Error::Killed(signal)),
-            // Helm 3 does not know flags that helm 4 requires.
+            // An old helm that reports no version.
             End::ByItself(_) if error_message(&err).starts_with("unknown flag: ") => {
                 Err(Error::TooOld(program, error_message(&err).into()))
             }
@@ -438,7 +472,7 @@ mod tests {
         );
         assert_eq!(refused("exit 3").await, "it ended without an error message");
         let old = refused("echo 'Error: unknown flag: --server-side' >&2; exit 1").await;
-        assert!(old.contains("helm 4 is required"), "{old}");
+        assert!(old.contains("is not helm 3.16 or newer"), "{old}");
         // A message of the chart itself (case 350).
         let failing = "echo 'Error: INSTALLATION FAILED: execution error: unknown flag: --server-side' >&2; exit 1";
         assert_eq!(refused(failing).await, "execution error: unknown flag: --server-side");

@@ -116,7 +116,7 @@ pub struct Args {
         default_value = config::IN_EVERY_NAMESPACE
     )]
     pub in_every_namespace: Vec<Place>,
-    /// The helm program (4.3.1 or later) that installs charts for Include Dependencies. Default: the one on PATH. Without helm,
+    /// The helm program (3.16 or later) that installs charts for Include Dependencies. Default: the one on PATH. Without helm,
     /// components are still applied, and their prerequisites fail with HELM_MISSING. helm verifies chart hosts with
     /// SSL_CERT_FILE and SSL_CERT_DIR and connects through HTTPS_PROXY and NO_PROXY; no other environment variables are passed
     /// on to it.

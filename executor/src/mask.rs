@@ -64,6 +64,11 @@ impl Unmasked {
         self.0.contains(words)
     }
 
+    /// Returns what `find` makes of the text, which is still to be masked.
+    pub(crate) fn find(&self, find: fn(&str) -> Option<String>) -> Option<Self> {
+        find(&self.0).map(Self)
+    }
+
     /// Appends words of our own.
     pub(crate) fn followed_by(self, words: &str) -> Self {
         Self(self.0 + words)
@@ -154,6 +159,11 @@ impl Secrets {
     /// Collects the given values.
     pub(crate) fn of_values<'a>(each: impl IntoIterator<Item = &'a str>) -> Self {
         Self::gathered(|values| each.into_iter().for_each(|value| values.value(value)))
+    }
+
+    /// Collects all texts and numbers in the given values, at any depth.
+    pub(crate) fn of_everything<'a>(each: impl IntoIterator<Item = &'a Value>) -> Self {
+        Self::gathered(|values| each.into_iter().for_each(|value| values.everything(value)))
     }
 
     /// Collects the credentials in a URL.

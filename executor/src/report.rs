@@ -96,9 +96,11 @@ fn first_within<M: Message + Clone>(messages: &[M], bytes: usize) -> Vec<M> {
     messages[..fitting(messages, bytes)].to_vec()
 }
 
-/// Returns a chart without the credentials and signatures that its URL may contain.
+/// Returns a chart without its values, and without the credentials and signatures that its URL may contain.
 pub(crate) fn chart(chart: &v1::Chart) -> v1::Chart {
-    v1::Chart { url: switchyard_proto::presentable(&chart.url), ..chart.clone() }
+    let v1::Chart { url, version, namespace, values: _ } = chart;
+    let url = switchyard_proto::presentable(url);
+    v1::Chart { url, version: version.clone(), namespace: namespace.clone(), values: String::new() }
 }
 
 /// Returns the result for a chart that a step needs.

@@ -15,7 +15,7 @@ use switchyard_proto::LONGEST_STEP;
 use switchyard_proto::digest::PlanDigest;
 use switchyard_proto::{derived, v1};
 
-use crate::budget::Budget;
+use crate::budget::{Budget, Spent};
 use crate::document::{Doubt, Limits, Node};
 use crate::files::{Joined, Origins};
 use crate::manifest;
@@ -23,7 +23,7 @@ use crate::plan::{
     self, Extras, Object, Operation, Payload, Placement, Plan, Request, Selection, SetAside, Source, Step, Warning,
 };
 use crate::problem::{Problem, quoted, shortened};
-use crate::registry::{Chart, Form, Layers, Protocol};
+use crate::registry::{Chart, Form, Layers, Protocol, Values};
 use crate::route::Route;
 
 /// A mistake in a request outside its design.
@@ -70,6 +70,10 @@ pub struct Intake {
     encoded: bool,
     /// The request's registry entries, not yet checked.
     pub registry: Option<Form>,
+    /// Values of the charts of those entries.
+    values_of_request: Values,
+    /// Values of the steps' charts by the model and version that their components name, once the request is planned.
+    values_of_steps: Values,
 }
 
 enum Design {
@@ -82,6 +86,14 @@ impl Intake {
     /// Converts a request and fills in defaults: the operation, the namespace, the behaviour when a client disconnects. The step
     /// timeout stays absent, because its default depends on the route.
     pub fn new(request: v1::PlanRequest, limits: Limits) -> Result<Self, Unfit> {
+        let budget = Budget::of_document(request.registry.as_ref().map_or(0, Message::encoded_len));
+        let intake = Self::within(request, limits, &budget)?;
+        let mistake = |spent: Spent| Mistake { field: "registry".into(), message: spent.to_string() };
+        budget.check().map(|()| intake).map_err(|spent| Unfit::Mistakes(vec![mistake(spent)]))
+    }
+
+    /// Does the same as [`new`](Self::new) within the budget of the request, which [`plan`](Self::plan) must get too.
+    pub(crate) fn within(request: v1::PlanRequest, limits: Limits, budget: &Budget) -> Result<Self, Unfit> {
         let v1::PlanRequest {
             design,
             operation,
@@ -132,6 +144,7 @@ impl Intake {
                 ),
             );
         }
+        let values = registry.as_ref().map(|registry| self::registry::values(registry, &mut mistakes, budget));
         let registry = registry.map(|registry| self::registry::form(registry, &mut mistakes));
         let design = match design.and_then(|design| design.source) {
             Some(v1::design::Source::Files(v1::Files { files })) => {
@@ -170,6 +183,8 @@ impl Intake {
                 options,
                 limits,
                 registry,
+                values_of_request: values.unwrap_or_default(),
+                values_of_steps: Values::default(),
                 encoded,
             }),
             _ => Err(Unfit::Mistakes(mistakes.0)),
@@ -184,7 +199,7 @@ impl Intake {
     pub fn plan(&mut self, registries: Layers<'_>, budget: &Budget) -> Result<Plan, plan::Refusal> {
         let mut files = None;
         if let Design::Files(given) = &mut self.design {
-            let joined = files.insert(Joined::default());
+            let joined = files.insert(Joined::with_capacity(given.iter().map(|file| file.content.len() + 1).sum()));
             for v1::File { name, content } in std::mem::take(given) {
                 joined.add(&name, &content, self.limits.bytes, budget)?;
             }
@@ -193,10 +208,18 @@ impl Intake {
         let mut origins = Origins::default();
         let planned = plan::plan_with(self.request(), extras, registries, budget, &mut origins);
         self.origins = origins;
-        planned
+        let planned = planned?;
+        for Step { model, model_version, .. } in planned.steps.iter().filter(|step| step.chart.is_some()) {
+            if let Some(values) = registries.values(model, model_version, &self.values_of_request) {
+                // Each step has its own copy once it is a message, which is kept and sent.
+                budget.spend(2 * values.len())?;
+                self.values_of_steps.insert(model, model_version, values.clone());
+            }
+        }
+        Ok(planned)
     }
 
-    /// Returns the request for [`plan::plan`], which has no instance, name, strictness or files: use [`plan`](Self::plan) for
+    /// Returns the request for [`plan::plan`], which has no instance, name, strictness, files or values of charts: use [`plan`](Self::plan) for
     /// those. Takes the structured design out, so it can be called only once.
     pub fn request(&mut self) -> Request<'_> {
         let source = match &mut self.design {
@@ -265,7 +288,7 @@ impl Intake {
             Operation::Deploy => v1::Operation::Deploy,
             Operation::Undeploy => v1::Operation::Undeploy,
         };
-        let steps: Vec<_> = steps.into_iter().map(|step| self::step(step, &clusters)).collect();
+        let steps: Vec<_> = steps.into_iter().map(|step| self::step(step, &clusters, &self.values_of_steps)).collect();
         let mut warnings: Vec<_> = warnings.into_iter().map(|warning| self::warning(warning, &self.origins)).collect();
         warnings.extend(self.without_effect(partial));
         let mut header = v1::PlanHeader {
@@ -469,7 +492,7 @@ fn options(mut options: v1::RunOptions, mistakes: &mut Mistakes) -> v1::RunOptio
     options
 }
 
-fn step(step: Step, clusters: &[String]) -> v1::PlanStep {
+fn step(step: Step, clusters: &[String], values: &Values) -> v1::PlanStep {
     let Step {
         id,
         name,
@@ -511,8 +534,11 @@ fn step(step: Step, clusters: &[String]) -> v1::PlanStep {
         namespace,
         name,
     });
+    let chart = chart.map(|Chart { url, version, namespace }| {
+        let values = values.get(&model, &model_version).map(ToString::to_string).unwrap_or_default();
+        v1::Chart { url, version, namespace, values }
+    });
     let component = v1::Component { name, kind, api_version, model, model_version, registrant, registrant_kind };
-    let chart = chart.map(|Chart { url, version, namespace }| v1::Chart { url, version, namespace });
     v1::PlanStep {
         id,
         component: Some(component),

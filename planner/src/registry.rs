@@ -8,12 +8,15 @@ pub mod address;
 pub mod file;
 pub mod form;
 pub mod meshery;
+pub(crate) mod values;
 pub mod watch;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 
 pub use address::{Address, Port};
 pub use form::Form;
+pub(crate) use values::Values;
 
 use crate::graph;
 use crate::problem::quoted;
@@ -73,6 +76,8 @@ pub struct Registry {
     registrants: Vec<Registrant>,
     models: HashMap<String, Versions>,
     default: Option<usize>,
+    /// Values of the models' charts.
+    values: Values,
 }
 
 /// The entries of one model. Each is found in one look-up, even if many versions are listed.
@@ -111,7 +116,7 @@ impl Registry {
         Self {
             registrants: vec![Registrant::builtin()],
             models: HashMap::from([("kubernetes".into(), Versions::from_iter([model]))]),
-            default: None,
+            ..Self::default()
         }
     }
 
@@ -315,6 +320,15 @@ impl<'r> Layers<'r> {
         let listed = self.each().any(|registry| registry.models.contains_key(name));
         let default = || self.each().find_map(|registry| registry.registrant(registry.default));
         Found { model: None, registrant: if listed { None } else { default() } }
+    }
+
+    /// Returns the values for the chart of the entry that [`find`](Self::find) returns. Those of the request's entries are in
+    /// `of_request`.
+    pub(crate) fn values(self, name: &str, version: &str, of_request: &'r Values) -> Option<&'r Arc<str>> {
+        match self.request.and_then(|request| request.model(name, version)) {
+            Some(model) => of_request.get(name, &model.version),
+            None => self.own.values.get(name, &self.own.model(name, version)?.version),
+        }
     }
 
     /// Returns the listed versions of a model, for the message if none of them could be chosen.

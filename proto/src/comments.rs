@@ -96,6 +96,7 @@ fn every_field_that_holds_secrets_says_so() {
         ("AdapterRoute", "declaration"),
         ("EncodedPart", "bytes"),
         ("Chart", "url"),
+        ("Chart", "values"),
         ("ClusterAccess", "kubeconfig"),
     ] {
         let message = pool().get_message_by_name(&format!("switchyard.v1.{message}")).unwrap();

@@ -37,6 +37,9 @@ pub mod meshes {
 /// Maximum time limit of a step (`RunOptions.step_timeout`).
 pub const LONGEST_STEP: std::time::Duration = std::time::Duration::from_secs(7 * 24 * 60 * 60);
 
+/// Largest `Chart.values`, in bytes. Helm records the values of a release in one object, which has this limit.
+pub const MAX_CHART_VALUES: usize = 1024 * 1024;
+
 /// Descriptors of both packages and their imports, for gRPC reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptor.bin"));
 

@@ -44,6 +44,7 @@ impl fmt::Debug for Chart {
             .field("url", &presentable(&self.url))
             .field("version", &self.version)
             .field("namespace", &self.namespace)
+            .field("values", &format_args!("{} bytes", self.values.len()))
             .finish()
     }
 }
@@ -169,6 +170,7 @@ mod tests {
             ),
             format!("{:?}", Design { source: Some(design::Source::Document(CANARY.into())) }),
             format!("{:?}", Chart { url: format!("https://u:{CANARY}@h/x"), ..Default::default() }),
+            format!("{:?}", Chart { values: CANARY.into(), ..Default::default() }),
             format!("{:?}", DirectRoute { manifest: CANARY.into(), ..Default::default() }),
             format!("{:?}", AdapterRoute { declaration: CANARY.into(), ..Default::default() }),
             format!("{:?}", ProcessOamRequest { kube_configs: vec![CANARY.into()], ..Default::default() }),

@@ -12,6 +12,7 @@ mod manifest;
 mod release;
 mod removal;
 mod turn;
+mod values;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,7 +29,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, Span, field::Empty};
 
-use self::{fetch::Fetched, identity::Identity};
+use self::{fetch::Fetched, identity::Identity, values::Values};
 use super::{Need, NeedDone, NeedFailed, Needs, Progress, Site};
 use crate::{
     answers::{
@@ -76,6 +77,8 @@ pub(crate) struct Charts {
     places: Places,
     /// Namespaces that components want a chart in, by cluster and chart.
     namespaces: BTreeMap<(ClusterIx, Identity), BTreeSet<String>>,
+    /// One step for each distinct text of values that components want a release with, by cluster, chart and namespace.
+    values: BTreeMap<(ClusterIx, Identity, String), Vec<StepIx>>,
     /// Steps that need a chart and have not been undeployed yet, by cluster and chart.
     left: Mutex<BTreeMap<(ClusterIx, Identity), BTreeSet<StepIx>>>,
     /// Charts that were fetched, by URL and version.
@@ -91,11 +94,16 @@ pub(crate) struct Charts {
 }
 
 /// Work on one chart on one cluster.
+#[derive(Clone, Copy)]
 struct Task<'a> {
     key: &'a Key,
     cluster: &'a Cluster,
     kubeconfig: &'a str,
     bounds: Bounds<'a>,
+    /// Values to put the chart with. None: helm keeps those that the release has.
+    values: Option<&'a Values<'a>>,
+    /// Values that the release has, once they have been read.
+    recorded: Option<&'a serde_json::Value>,
 }
 
 /// Whether the work on a chart may change anything on the cluster.
@@ -190,10 +198,16 @@ impl Charts {
     ) -> Self {
         let mut left = BTreeMap::<_, BTreeSet<_>>::new();
         let mut namespaces = BTreeMap::<_, BTreeSet<_>>::new();
+        let mut values = BTreeMap::<_, Vec<StepIx>>::new();
+        let values_of = |step: StepIx| plan.steps[step].chart.as_ref().map(|chart| &chart.values);
         for (ix, step) in plan.steps.iter_enumerated() {
             for target in plan.targets(step) {
                 for key in keys(&plan, ix, target) {
                     let chart = (key.cluster, key.identity());
+                    let known = values.entry((key.cluster, key.identity(), key.namespace.clone())).or_default();
+                    if known.iter().all(|&other| values_of(other) != values_of(ix)) {
+                        known.push(ix);
+                    }
                     namespaces.entry(chart.clone()).or_default().insert(key.namespace);
                     left.entry(chart).or_default().insert(ix);
                 }
@@ -206,6 +220,7 @@ impl Charts {
                 Mode::Rehearse => &REHEARSE,
             },
             namespaces,
+            values,
             left: Mutex::new(left),
             fetched: Mutex::default(),
             results: Mutex::default(),
@@ -332,7 +347,8 @@ impl Charts {
             return Err(Failure::new(Reason::Cancelled, classify::lock_lost(&cluster.name)).into());
         }
         let (waited, bounds) = (asked.elapsed(), Bounds { deadline: Instant::now() + budget, stop });
-        work(&Task { key, cluster, kubeconfig: &kubeconfig, bounds }).await.map_err(|mut failed| {
+        let task = Task { key, cluster, kubeconfig: &kubeconfig, bounds, values: None, recorded: None };
+        work(&task).await.map_err(|mut failed| {
             if waited >= LONG_WAIT {
                 failed.failure.message.push_str(&format!("; it had waited in line for {waited:.1?}"));
             }
@@ -366,7 +382,7 @@ fn span(key: &Key, cluster: &Cluster) -> Span {
 /// Returns the charts that a unit needs, one for each cluster that it acts on.
 fn keys(plan: &Plan, ix: StepIx, target: Target) -> Vec<Key> {
     let step = &plan.steps[ix];
-    let Some(v1::Chart { url, version, namespace }) = &step.chart else { return Vec::new() };
+    let Some(v1::Chart { url, version, namespace, .. }) = &step.chart else { return Vec::new() };
     let of_component = || step.object().and_then(|object| object.head.metadata.namespace.clone());
     let namespace = Some(namespace.clone()).filter(|namespace| !namespace.is_empty()).or_else(of_component);
     let namespace = namespace.unwrap_or_else(|| plan.options.default_namespace.clone());

@@ -144,7 +144,7 @@ impl Values {
     }
 
     /// Adds everything below `value`.
-    fn everything(&mut self, value: &Value) {
+    pub(super) fn everything(&mut self, value: &Value) {
         match value {
             Value::Object(map) => map.values().for_each(|value| self.everything(value)),
             Value::Array(items) => items.iter().for_each(|item| self.everything(item)),

@@ -4,8 +4,25 @@ use prost_types::value::Kind;
 use switchyard_proto::v1;
 
 use super::Mistakes;
+use crate::budget::Budget;
 use crate::registry::form::{Form, Model};
-use crate::registry::{Address, Chart, Port, Protocol, Registrant};
+use crate::registry::{Address, Chart, Port, Protocol, Registrant, Values, values};
+
+/// Reads the values of the registry's charts.
+pub(super) fn values(registry: &v1::Registry, mistakes: &mut Mistakes, budget: &Budget) -> Values {
+    let mut all = Values::default();
+    for (index, model) in registry.models.iter().enumerate() {
+        let Some(chart) = model.chart.as_ref().filter(|chart| !chart.values.is_empty()) else { continue };
+        match values::of_text(&chart.values, budget) {
+            Ok(Some(json)) => all.insert(&model.name, &model.version, json),
+            Ok(None) => {}
+            // That is no mistake in the values. Planning reports it.
+            Err(_) if budget.check().is_err() => break,
+            Err(message) => mistakes.add(format!("registry.models[{index}].chart.values"), message),
+        }
+    }
+    all
+}
 
 pub(super) fn form(registry: v1::Registry, mistakes: &mut Mistakes) -> Form {
     let v1::Registry { registrants, models, default_registrant } = registry;
@@ -26,7 +43,7 @@ pub(super) fn form(registry: v1::Registry, mistakes: &mut Mistakes) -> Form {
     let registrants = registrants.collect();
     let models = models.into_iter().map(|model| {
         let v1::Model { name, version, registrant, chart, is_annotation } = model;
-        let chart = chart.map(|v1::Chart { url, version, namespace }| Chart { url, version, namespace });
+        let chart = chart.map(|v1::Chart { url, version, namespace, values: _ }| Chart { url, version, namespace });
         Model { name, version, registrant, chart, is_annotation }
     });
     Form { registrants, models: models.collect(), default_registrant }

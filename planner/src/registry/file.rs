@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::meshery::{Conflict, Gathering};
-use super::{Form, Registry, form};
+use super::{Form, Registry, Values, form};
 use crate::document::{self, Limits, Map, Node, Text, Value};
 use crate::{archive, encoding};
 
@@ -121,16 +121,17 @@ pub fn read(path: &Path) -> Result<Read, Error> {
     if !folder && !skipped.is_empty() {
         return Err(Error::NoRegistry { path: path.into() });
     }
-    let Entries { whole, gathering } = entries;
+    let Entries { whole, values, gathering } = entries;
     let registry = Registry::from_form(whole, None).map_err(|source| Error::Together { path: path.into(), source })?;
     let registry = gathering.into_registry(registry).map_err(|source| Error::Conflict { path: path.into(), source })?;
-    Ok(Read { registry, skipped })
+    Ok(Read { registry: Registry { values, ..registry }, skipped })
 }
 
 /// The entries of the files read so far.
 #[derive(Default)]
 struct Entries {
     whole: Form,
+    values: Values,
     gathering: Gathering,
 }
 
@@ -150,18 +151,20 @@ impl Entries {
 
     /// Reads a JSON or YAML file. Returns false if it is not part of a registry.
     fn take(&mut self, file: &Path, bytes: &[u8]) -> Result<bool, Error> {
-        let Self { whole, gathering } = self;
+        let Self { whole, values, gathering } = self;
         let syntax = |message: String| Error::Syntax { path: file.into(), message };
-        let text = encoding::decode(bytes).map_err(|error| syntax(error.to_string()))?;
-        let text = Text::new(&text);
+        let decoded = encoding::decode(bytes).map_err(|error| syntax(error.to_string()))?;
+        let text = Text::new(&decoded);
         let (node, mut problems) = document::read(text, &LIMITS);
         crate::problem::settle(&mut problems, Some(&text));
         if let Some(problem) = problems.first() {
             return Err(syntax(problem.to_string()));
         }
-        match node {
-            Some(Node { value: Value::Map(map), .. }) if is_form(&map) => {
-                let form = form::read(&map).map_err(|source| Error::Entry { path: file.into(), source })?;
+        match &node {
+            Some(root @ Node { value: Value::Map(map), .. }) if is_form(map) => {
+                let entry = |source| Error::Entry { path: file.into(), source };
+                let form = form::read_except_values(map).map_err(entry)?;
+                values.add_file(&decoded, root, &form.models, &LIMITS).map_err(entry)?;
                 whole.registrants.extend(form.registrants);
                 whole.models.extend(form.models);
                 if !form.default_registrant.is_empty() {
@@ -174,9 +177,9 @@ impl Entries {
             }
             Some(node) => {
                 let before = gathering.understood();
-                let taken = gathering.take(&node);
+                let taken = gathering.take(node);
                 // Ignoring the file would change the routes of all its models without notice.
-                if taken && gathering.understood() == before && holds_entries(&node) {
+                if taken && gathering.understood() == before && holds_entries(node) {
                     return Err(Error::NoEntry { path: file.into() });
                 }
                 Ok(taken)

@@ -1,4 +1,4 @@
-//! Installs pinned builds of etcd and the Kubernetes servers from conda-forge.
+//! Installs pinned builds of etcd, the Kubernetes servers and Helm 3 from conda-forge.
 
 use std::{env, path::PathBuf, process::Command};
 
@@ -12,9 +12,21 @@ const PACKAGES: [(&str, &str); 2] = [("kubernetes-server=1.34.3", "h6950dcc_0"),
 /// Names of the programs that the packages provide.
 pub(crate) const PROGRAMS: [&str; 4] = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 
-/// Installs the packages unless they are cached, and returns the folder with their programs.
+/// The version of Helm 3 that `sandbox/go/helm-3` pins too.
+const HELM_3: (&str, &str) = ("kubernetes-helm=3.19.0", "h519d9b9_0");
+
+/// Installs etcd and the Kubernetes servers unless they are cached, and returns the folder with their programs.
 pub(crate) fn install() -> anyhow::Result<PathBuf> {
-    let specs = PACKAGES.map(|(package, build)| match cfg!(all(target_os = "linux", target_arch = "x86_64")) {
+    environment("Kubernetes and etcd", PACKAGES, &PROGRAMS)
+}
+
+/// Installs Helm 3 unless it is cached, and returns its path.
+pub(crate) fn helm_3() -> anyhow::Result<PathBuf> {
+    Ok(environment("Helm 3", [HELM_3], &["helm"])?.join("helm"))
+}
+
+fn environment<const N: usize>(what: &str, packages: [(&str, &str); N], programs: &[&str]) -> anyhow::Result<PathBuf> {
+    let specs = packages.map(|(package, build)| match cfg!(all(target_os = "linux", target_arch = "x86_64")) {
         true => format!("{package}={build}"),
         false => package.to_owned(),
     });
@@ -28,8 +40,8 @@ pub(crate) fn install() -> anyhow::Result<PathBuf> {
         let mut command = Command::new(installer);
         command.args(["create", "--yes", "--override-channels", "--channel", "conda-forge", "--prefix"]);
         command.arg(prefix).args(&specs);
-        progress::run(&format!("installing Kubernetes and etcd from conda-forge with {installer}"), &command)?;
-        for name in PROGRAMS {
+        progress::run(&format!("installing {what} from conda-forge with {installer}"), &command)?;
+        for name in programs {
             ensure!(bin.join(name).is_file(), "{installer} did not install {name} in {}", bin.display());
         }
         Ok(())

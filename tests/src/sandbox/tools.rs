@@ -49,6 +49,8 @@ pub enum Tool {
     Kwok,
     /// Helm 4, which installs charts.
     Helm,
+    /// Helm 3, from conda-forge if possible.
+    Helm3,
     /// buf, which lints the contract and finds breaking changes in it.
     Buf,
     /// The reference adapter, always built from its source in this repository.
@@ -85,7 +87,7 @@ const KUBERNETES_1_30_VERSION: &str = "-X k8s.io/component-base/version.gitVersi
 
 impl Tool {
     /// Every tool, in the order of their names.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Adapter,
         Self::Buf,
         Self::CliUtilsApply,
@@ -93,6 +95,7 @@ impl Tool {
         Self::FluxApply,
         Self::Grpcurl,
         Self::Helm,
+        Self::Helm3,
         Self::Jaeger,
         Self::Jq,
         Self::KubeApiserver,
@@ -170,8 +173,12 @@ impl Tool {
             }
             Self::Jq => facts("jq", &["--version"], None, "jq", "github.com/itchyny/gojq/cmd/gojq", "", 5),
             Self::Kwok => facts("kwok", &["--version"], Some((0, 6)), "kwok", "sigs.k8s.io/kwok/cmd/kwok", "", 60),
+            // Helm 3 may be named in its place, to run all tests of charts with it.
             Self::Helm => {
-                facts("helm", &["version", "--short"], Some((4, 0)), "helm", "helm.sh/helm/v4/cmd/helm", "", 95)
+                facts("helm", &["version", "--short"], Some((3, 16)), "helm", "helm.sh/helm/v4/cmd/helm", "", 95)
+            }
+            Self::Helm3 => {
+                facts("helm-3", &["version", "--short"], Some((3, 16)), "helm-3", "helm.sh/helm/v3/cmd/helm", "", 95)
             }
             Self::Adapter => facts("adapter", &[], None, "adapter", "switchyard.test/adapter", "", 60),
             Self::FluxApply => facts("flux-apply", &[], None, "flux", "switchyard.test/flux", "", 60),
@@ -268,7 +275,9 @@ impl Toolbox {
             let _building = BUILDING.lock().unwrap_or_else(PoisonError::into_inner);
             let known = found().clone();
             let unknown = tools.iter().copied().filter(|tool| !known.contains_key(tool));
-            let unknown = unknown.map(|tool| Ok((tool, named(tool)?))).collect::<anyhow::Result<Vec<_>>>()?;
+            let unknown = unknown
+                .map(|tool| Ok((tool, named(tool)?.or_else(|| packaged(tool)))))
+                .collect::<anyhow::Result<Vec<_>>>()?;
             let (here, missing): (Vec<_>, Vec<_>) = unknown.into_iter().partition(|(_, path)| path.is_some());
             let recipes: Vec<Recipe> = missing.iter().map(|(tool, _)| tool.facts().recipe).collect();
             let built = missing.into_iter().map(|(tool, _)| tool).zip(gobuild::build(&recipes)?);
@@ -288,6 +297,16 @@ impl Toolbox {
     pub fn command(&self, tool: Tool) -> anyhow::Result<Command> {
         self.path(tool).map(Command::new)
     }
+}
+
+/// Returns the program from conda-forge, for a tool of which it has the pinned version, unless the tool has been built already.
+fn packaged(tool: Tool) -> Option<PathBuf> {
+    if tool != Tool::Helm3 || tool.facts().recipe.entry().is_ok_and(|entry| entry.is_complete()) {
+        return None;
+    }
+    conda::helm_3()
+        .inspect_err(|error| report(&format!("sandbox: falling back to a build with Go, because {error:#}")))
+        .ok()
 }
 
 /// Returns the program that the user names for a tool. It must be recent enough to accept our flags.

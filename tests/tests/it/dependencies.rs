@@ -4,10 +4,13 @@ mod fail;
 mod fetch;
 mod install;
 mod killed;
+mod plugin;
 mod present;
 mod secret;
 mod turn;
 mod undeploy;
+mod values;
+mod versions;
 
 use std::{
     collections::BTreeMap,
@@ -61,6 +64,11 @@ impl Stand {
     /// Starts an executor for one test, with these settings for helm.
     async fn with_helm(helm: &str) -> Self {
         Self::start(Some(helm)).await.expect("the stand is set up")
+    }
+
+    /// Starts an executor for one test, with one of the sandbox's versions of helm.
+    async fn with_tool(tool: Tool) -> Self {
+        Self::with_helm(&helm_of(tool).await.to_string_lossy()).await
     }
 
     async fn start(helm: Option<&str>) -> anyhow::Result<Self> {
@@ -120,8 +128,12 @@ impl Stand {
 }
 
 async fn real_helm() -> PathBuf {
-    let tools = Toolbox::get(&[Tool::Helm]).await.expect("helm is found or built");
-    tools.path(Tool::Helm).expect("it was asked for").to_owned()
+    helm_of(Tool::Helm).await
+}
+
+async fn helm_of(tool: Tool) -> PathBuf {
+    let tools = Toolbox::get(&[tool]).await.expect("helm is found or built");
+    tools.path(tool).expect("it was asked for").to_owned()
 }
 
 /// Returns a unique name.
@@ -161,7 +173,7 @@ fn deploy(design: &Design, clusters: &[&str], models: &[(&str, &str, &str)]) -> 
     let models = models.iter().map(|(name, url, version)| Model {
         name: (*name).into(),
         registrant: "hub".into(),
-        chart: Some(v1::Chart { url: (*url).into(), version: (*version).into(), namespace: String::new() }),
+        chart: Some(v1::Chart { url: (*url).into(), version: (*version).into(), ..v1::Chart::default() }),
         ..Model::default()
     });
     let registry = Models { registrants: vec![registrant], models: models.collect(), ..Models::default() };

@@ -3,7 +3,7 @@
 use crate::{
     answers::failure::{Failure, Reason},
     helm,
-    mask::Secrets,
+    mask::{Secrets, Unmasked},
 };
 
 /// Returns the failure of a helm call. `reason` applies if helm
@@ -19,7 +19,12 @@ pub(crate) fn helm_failed(reason: Reason, what: &str, error: &helm::Error, secre
 
 /// Describes the object in the way, if helm reports that an object of the chart exists and does not belong to the
 /// release (cases 100 and 341).
-pub(crate) fn object_in_the_way(message: &str) -> Option<String> {
+pub(crate) fn object_in_the_way(error: &helm::Error) -> Option<Unmasked> {
+    let helm::Error::Refused(message) = error else { return None };
+    message.find(in_the_way)
+}
+
+fn in_the_way(message: &str) -> Option<String> {
     let (object, why) = message.split_once(" exists and cannot be imported into the current release: ")?;
     let object = object.rsplit_once(": ").map_or(object, |(_, object)| object).replace(" in namespace \"\"", "");
     let owner = |key: &str| {
@@ -55,7 +60,7 @@ mod tests {
                 "unable to continue with install: CustomResourceDefinition \"w.g\" in namespace \"\" exists and cannot be \
                  imported into the current release: invalid ownership metadata; {why}"
             );
-            object_in_the_way(&message).unwrap()
+            in_the_way(&message).unwrap()
         };
         let nobodys =
             described("label validation error: missing key \"app.kubernetes.io/managed-by\": must be set to \"Helm\"");
@@ -67,6 +72,6 @@ mod tests {
              annotation validation error: key \"meta.helm.sh/release-namespace\" must equal \"c\": current value is \"d\"",
         );
         assert!(anothers.contains("belongs to release b in namespace d"), "{anothers}");
-        assert_eq!(object_in_the_way("no"), None);
+        assert_eq!(in_the_way("no"), None);
     }
 }

@@ -116,7 +116,8 @@ pub(super) fn check_step(step: &v1::PlanStep, field: &str) -> Result<(), Error> 
         Some(v1::plan_step::Route::Direct(_)) | None => {}
     }
     match &step.chart {
-        Some(v1::Chart { url, version, namespace }) => {
+        Some(v1::Chart { url, version, namespace, values }) => {
+            check(values, switchyard_proto::MAX_CHART_VALUES, &inside("chart.values"))?;
             check(url, MAX_URL, &inside("chart.url"))?;
             check(version, MAX_TEXT, &inside("chart.version"))?;
             check(namespace, MAX_NAME, &inside("chart.namespace"))

@@ -46,6 +46,7 @@ pub(super) async fn fetch(helm: &Helm, key: &Key, bounds: Bounds<'_>) -> Result<
     let unfetchable = |error: helm::Error| {
         classify::helm_failed(Reason::ChartUnfetchable, &format!("chart {shown} cannot be fetched"), &error, &secrets)
     };
+    helm.major(bounds).await.map_err(unfetchable)?;
     let folder = Folder::new(&[]).map_err(|error| unfetchable(error.into()))?;
     // One folder deeper, so that whatever helm writes beside the archive stays private too. It does that if it cannot
     // use the archive's name.

@@ -20,7 +20,7 @@ impl Charts {
         self.hold_nothing_of_others(task, release, objects.iter().filter(|object| !object.is_kept), &what).await
     }
 
-    /// Refuses an upgrade while a definition or namespace that the new version leaves out holds objects of others: helm
+    /// Refuses an upgrade while a definition or namespace that the new version or values leave out holds objects of others: helm
     /// would remove it.
     pub(super) async fn may_be_upgraded(
         &self,
@@ -36,7 +36,10 @@ impl Charts {
         let named = |object: &Object| (object.kind.clone(), object.name.clone());
         let stays: BTreeSet<_> = self.rendered(task, chart, release).await?.iter().map(named).collect();
         let goes = objects.iter().filter(|object| !object.is_kept && !stays.contains(&named(object)));
-        let what = format!("{} is not changed to version {}", task.place(release), chart.about.version);
+        let what = match release.version_of(&chart.about.name) == Some(&chart.about.version) {
+            true => format!("{} is not upgraded", task.place(release)),
+            false => format!("{} is not changed to version {}", task.place(release), chart.about.version),
+        };
         self.hold_nothing_of_others(task, release, goes, &what).await
     }
 

@@ -11,12 +11,15 @@ use super::{
     Charts, Done, Failed, Task,
     fetch::Fetched,
     release::{Listed, Put, Whose, version},
+    values::Values,
 };
 use crate::answers::failure::{Failure, Reason};
 
 impl Charts {
     /// Installs the chart, unless it is installed already.
     pub(super) async fn install(&self, task: &Task<'_>) -> Result<Done, Failed> {
+        let values = self.wanted(task.key)?;
+        let task = &Task { values: values.as_ref(), ..*task };
         let namespace = &task.key.namespace;
         if !self.plan.options.upgrade_dependencies {
             // Its mark identifies the release without fetching the chart.
@@ -25,7 +28,11 @@ impl Charts {
                 release.namespace == *namespace && release.is_deployed() && release.version_of(&release.name).is_some()
             });
             if let Some(release) = there {
-                return Ok(unchanged(&release, "installed already".into()));
+                let note = match self.has_other_values(task, &release).await? {
+                    true => "installed already, with other values; set upgrade_dependencies to change them",
+                    false => "installed already",
+                };
+                return Ok(unchanged(&release, note.into()));
             }
         }
         let chart = self.fetch(task.key, task.bounds).await?;
@@ -37,7 +44,7 @@ impl Charts {
         }
         for release in releases.iter().filter(|release| release.is_deployed() && release.version_of(name).is_some()) {
             if release.namespace == *namespace || self.is_for_the_cluster(task, &chart, release).await? {
-                return Ok(unchanged(release, self.elsewhere(task, release)));
+                return self.left(task, release, self.elsewhere(task, release)).await;
             }
         }
         self.put(task, &chart, Put::Install).await
@@ -57,14 +64,19 @@ impl Charts {
             ));
         };
         match release.status.as_str() {
-            "deployed" if upgrades => self.upgrade(task, chart, release, there).await,
-            "deployed" => Ok(unchanged(release, format!("installed already, from {}", release.chart))),
+            "deployed" if upgrades => {
+                let recorded = self.recorded(task, release).await?;
+                self.upgrade(&Task { recorded: Some(&recorded), ..*task }, chart, release, there).await
+            }
+            "deployed" => self.left(task, release, format!("installed already, from {}", release.chart)).await,
             "failed" if !self.is_ours(task, release).await? => conflict(format!(
                 "{place} has failed and was not installed by Switchyard, so it is left as it is; repair it, or remove it with \
                  `helm uninstall {name} --namespace {}`, and deploy again",
                 release.namespace
             )),
             "failed" => {
+                let recorded = self.recorded(task, release).await?;
+                let task = &Task { recorded: Some(&recorded), ..*task };
                 let history = self.history(task, release).await?;
                 let worked_once = history.iter().any(|revision| revision.worked());
                 match history.last() {
@@ -99,8 +111,8 @@ impl Charts {
         }
     }
 
-    /// Upgrades a release that Switchyard installed. It is only downgraded if the registry names the version beside the
-    /// chart's URL.
+    /// Upgrades a release that Switchyard installed, if its version or its values differ. It is only downgraded if the registry
+    /// names the version beside the chart's URL.
     async fn upgrade(&self, task: &Task<'_>, chart: &Fetched, release: &Listed, there: &str) -> Result<Done, Failed> {
         let wanted = chart.about.version.as_str();
         let order = match (version(there), version(wanted)) {
@@ -108,12 +120,17 @@ impl Charts {
             // Helm accepts no such version.
             _ => Ordering::Greater,
         };
-        if release.is_deployed() && there == wanted {
+        let defaults = Values::defaults();
+        let values = if self.has_lost_its_values(task, release).await? { Some(&defaults) } else { task.values };
+        let task = &Task { values, ..*task };
+        let has_values = values.is_none_or(|values| task.recorded.is_some_and(|recorded| values.are(recorded)));
+        if release.is_deployed() && there == wanted && has_values {
             return Ok(unchanged(release, format!("installed already, from {}", release.chart)));
         }
         if !self.is_ours(task, release).await? {
+            let to = if there == wanted { "the registry's values" } else { wanted };
             let note = format!(
-                "installed already, from {}, but not by Switchyard: it is left as it is and not changed to {wanted}",
+                "installed already, from {}, but not by Switchyard: it is left as it is and not changed to {to}",
                 release.chart
             );
             return Ok(unchanged(release, note));
@@ -127,7 +144,20 @@ impl Charts {
             return Err(Failure::new(Reason::ChartConflict, text).into());
         }
         self.may_be_upgraded(task, chart, release).await?;
-        self.put(task, chart, if order == Ordering::Less { Put::Downgrade } else { Put::Upgrade }).await
+        let put = match order {
+            Ordering::Less => Put::Downgrade,
+            _ if there == wanted && !has_values => Put::Values,
+            _ => Put::Upgrade,
+        };
+        self.put(task, chart, put).await
+    }
+
+    /// Returns the result for a release that is left as it is, whatever its values are.
+    async fn left(&self, task: &Task<'_>, release: &Listed, mut note: String) -> Result<Done, Failed> {
+        if self.has_other_values(task, release).await? {
+            note.push_str("; its values are not those in the registry");
+        }
+        Ok(unchanged(release, note))
     }
 
     /// Returns the note on a chart that is installed as a release of another name or namespace.

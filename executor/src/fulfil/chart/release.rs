@@ -2,26 +2,26 @@
 
 use semver::Version;
 use serde::Deserialize;
+use serde_json::{Map, Value};
 use switchyard_proto::v1::Change;
 
-use super::{Charts, Done, Failed, Task, Work, fetch::Fetched, identity};
+use super::{Charts, Done, Failed, Task, Work, fetch::Fetched, identity, values};
 use crate::{
     answers::{
         classify,
         failure::{Failure, Reason},
     },
     core::schedule::UnitOutcome,
-    helm::{self, Call},
+    helm::{self, Action, Call},
     mask::{Secrets, Unmasked},
     objects::namespace,
 };
 
 /// Memory limit for helm's work on a cluster, in bytes. The largest charts need about a third of it.
 const MEMORY: u64 = 1024 * 1024 * 1024;
-/// Flags whose defaults differ between versions of helm (case 104). Objects that are not helm's are not taken over
-/// (case 100). The values are the chart's own, so checking them against its schema protects nothing, and could make
-/// helm read from elsewhere.
-const PINS: [&str; 4] = ["--force-conflicts=false", "--wait=hookOnly", "--skip-schema-validation", "--hide-notes"];
+/// Flags of every install and upgrade. A chart's schema can refer to any URL or file, which helm would read to check the
+/// values against it.
+const PINS: [&str; 2] = ["--skip-schema-validation", "--hide-notes"];
 
 /// Way in which a chart is put onto a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +32,8 @@ pub(super) enum Put {
     Upgrade,
     /// An upgrade to an older version.
     Downgrade,
+    /// An upgrade to other values, with the same version.
+    Values,
 }
 
 /// Filter for releases.
@@ -41,6 +43,8 @@ pub(super) enum Whose {
     OfChart,
     /// Those that Switchyard installed from any chart.
     Ours,
+    /// Those that Switchyard gave values.
+    WithValues,
     Anybodys,
 }
 
@@ -114,14 +118,15 @@ impl Charts {
         }
         let (command, done, change) = match put {
             Put::Install | Put::InstallAnew => ("install", "installed", Change::Created),
-            Put::Upgrade => ("upgrade", "upgraded", Change::Configured),
+            Put::Upgrade | Put::Values => ("upgrade", "upgraded", Change::Configured),
             Put::Downgrade => ("upgrade", "downgraded", Change::Configured),
         };
         let installs = change == Change::Created;
         // With server-side apply helm 4.3.1 also changes existing definitions that are in the chart's crds, or fails on
         // them. Without it they stay as they are, whoever installed them (case 341).
-        arguments.push(format!("--server-side={}", !(installs && chart.about.has_definitions)));
-        arguments.push(format!("--labels={}", key.identity().mark()));
+        let action = Action::Put { server_side: !(installs && chart.about.has_definitions) };
+        let with_values = task.values.map(|_| format!(",{}=registry", values::LABEL)).unwrap_or_default();
+        arguments.push(format!("--labels={}{with_values}", key.identity().mark()));
         if installs && namespace::is_to_be_created(cluster, &key.namespace, task.bounds.deadline).await {
             // As Meshery does it: a chart often has a namespace of its own.
             arguments.push("--create-namespace".into());
@@ -129,11 +134,14 @@ impl Charts {
         let manner = self.manner;
         arguments.extend(manner.flags.iter().map(|&flag| flag.to_owned()));
         let of = format!("{release}-{}", chart.about.version);
-        let error = match self.helm(task, release, &key.namespace, command, arguments).await {
+        let error = match self.helm(task, release, &key.namespace, (command, action), arguments).await {
             Ok(_) => {
                 let was = manner.was;
-                let mut note =
-                    if installs { format!("{of} {was} installed") } else { format!("it {was} {done} to {of}") };
+                let mut note = match put {
+                    Put::Install | Put::InstallAnew => format!("{of} {was} installed"),
+                    Put::Upgrade | Put::Downgrade => format!("it {was} {done} to {of}"),
+                    Put::Values => format!("{of} {was} upgraded to other values"),
+                };
                 // Helm installs definitions and never touches them again (case 99).
                 if !installs && chart.about.has_definitions {
                     note.push_str(", without the definitions in its crds, which stay as they are");
@@ -149,13 +157,15 @@ impl Charts {
             key.namespace, cluster.name
         );
         let secrets = self.secrets(task);
-        let failure = match classify::object_in_the_way(&error.render(&secrets)) {
-            Some(why) => Failure::new(Reason::ChartConflict, format!("{text}: {why}")),
+        let failure = match classify::object_in_the_way(&error) {
+            Some(why) => Failure::new(Reason::ChartConflict, format!("{text}: {}", secrets.render(&why))),
             None => classify::helm_failed(Reason::ChartFailed, &text, &error, &secrets),
         };
         let mut failed = Failed { release: release.into(), ..failure.into() };
         // In a dry run the kinds that a chart installs do not exist, so objects of these kinds cannot be checked (D20).
-        if manner.work == Work::Look && failed.failure.message.contains("no matches for kind") {
+        if manner.work == Work::Look
+            && matches!(&error, helm::Error::Refused(why) if why.contains("no matches for kind"))
+        {
             failed.outcome = UnitOutcome::Indeterminate;
             failed.failure.message = format!("cannot be determined in a dry run: {}", failed.failure.message);
         }
@@ -165,8 +175,8 @@ impl Charts {
     /// Removes a release.
     pub(super) async fn uninstall(&self, task: &Task<'_>, release: &Listed) -> Result<(), Failed> {
         let Listed { name, namespace, .. } = release;
-        let arguments = vec![name.clone(), "--wait=hookOnly".into()];
-        let Err(error) = self.helm(task, name, namespace, "uninstall", arguments).await else { return Ok(()) };
+        let command = ("uninstall", Action::Uninstall);
+        let Err(error) = self.helm(task, name, namespace, command, vec![name.clone()]).await else { return Ok(()) };
         let text = format!("release {name} in namespace {namespace} was not removed");
         Err(self.failed(task, Reason::ChartFailed, &text, &error))
     }
@@ -178,12 +188,13 @@ impl Charts {
         match whose {
             Whose::OfChart => arguments.push(format!("--selector={}", task.key.identity().mark())),
             Whose::Ours => arguments.push(format!("--selector={}", identity::LABEL)),
+            Whose::WithValues => arguments.push(format!("--selector={}", values::LABEL)),
             Whose::Anybodys => {}
         }
         let everywhere = [arguments.as_slice(), &["--all-namespaces".into()]].concat();
-        let listed = match self.helm(task, "", &task.key.namespace, "list", everywhere).await {
+        let listed = match self.helm(task, "", &task.key.namespace, ("list", Action::List), everywhere).await {
             Err(helm::Error::Refused(why)) if why.contains("is forbidden") => {
-                self.helm(task, "", &task.key.namespace, "list", arguments).await
+                self.helm(task, "", &task.key.namespace, ("list", Action::List), arguments).await
             }
             listed => listed,
         };
@@ -192,14 +203,27 @@ impl Charts {
 
     /// Reports whether Switchyard installed a release.
     pub(super) async fn is_ours(&self, task: &Task<'_>, release: &Listed) -> Result<bool, Failed> {
-        let ours = self.releases(task, Whose::Ours).await?;
-        Ok(ours.iter().any(|ours| (&ours.name, &ours.namespace) == (&release.name, &release.namespace)))
+        self.is_among(task, Whose::Ours, release).await
+    }
+
+    /// Reports whether a release passes a filter.
+    pub(super) async fn is_among(&self, task: &Task<'_>, whose: Whose, release: &Listed) -> Result<bool, Failed> {
+        let listed = self.releases(task, whose).await?;
+        Ok(listed.iter().any(|listed| (&listed.name, &listed.namespace) == (&release.name, &release.namespace)))
+    }
+
+    /// Returns the values that helm recorded for the last revision of a release, without the chart's defaults.
+    pub(super) async fn recorded(&self, task: &Task<'_>, release: &Listed) -> Result<Value, Failed> {
+        let arguments = vec!["values".into(), release.name.clone(), "--output=json".into()];
+        let output = self.helm(task, &release.name, &release.namespace, ("get", Action::Other), arguments).await;
+        let values: Option<Map<_, _>> = self.read(task, "the values of the release on cluster", output)?;
+        Ok(Value::Object(values.unwrap_or_default()))
     }
 
     /// Returns the manifest that helm recorded for a release.
     pub(super) async fn manifest(&self, task: &Task<'_>, release: &Listed) -> Result<String, Failed> {
         let arguments = vec!["manifest".into(), release.name.clone()];
-        let output = self.helm(task, &release.name, &release.namespace, "get", arguments).await;
+        let output = self.helm(task, &release.name, &release.namespace, ("get", Action::Other), arguments).await;
         let what = format!("cannot read the manifest of {}", task.place(release));
         output.map_err(|error| self.failed(task, Reason::ChartFailed, &what, &error))
     }
@@ -208,9 +232,9 @@ impl Charts {
     pub(super) async fn rendering(&self, task: &Task<'_>, chart: &Fetched, release: &Listed) -> Result<String, Failed> {
         let mut arguments = vec![release.name.clone(), chart.path.display().to_string()];
         arguments.extend(PINS.map(str::to_owned));
-        arguments
-            .extend(["--server-side=true", "--dry-run=server", "--hide-secret", "--output=json"].map(str::to_owned));
-        let output = self.helm(task, &release.name, &release.namespace, "upgrade", arguments).await;
+        arguments.extend(["--dry-run=server", "--hide-secret", "--output=json"].map(str::to_owned));
+        let command = ("upgrade", Action::Put { server_side: true });
+        let output = self.helm(task, &release.name, &release.namespace, command, arguments).await;
         let rendered: Rendered = self.read(task, "the result of a trial upgrade on cluster", output)?;
         Ok(rendered.manifest)
     }
@@ -218,7 +242,7 @@ impl Charts {
     /// Returns the last revisions of a release.
     pub(super) async fn history(&self, task: &Task<'_>, release: &Listed) -> Result<Vec<Revision>, Failed> {
         let arguments = vec![release.name.clone(), "--max=256".into(), "--output=json".into()];
-        let output = self.helm(task, &release.name, &release.namespace, "history", arguments).await;
+        let output = self.helm(task, &release.name, &release.namespace, ("history", Action::Other), arguments).await;
         self.read(task, "the history of the release on cluster", output)
     }
 
@@ -234,21 +258,30 @@ impl Charts {
             .map_err(|_| Failure::new(Reason::ChartFailed, format!("{what}: unexpected output of helm")).into())
     }
 
-    /// Runs helm on the cluster.
+    /// Runs helm on the cluster. An install or upgrade gets the task's values.
     async fn helm(
         &self,
         task: &Task<'_>,
         release: &str,
         namespace: &str,
-        command: &'static str,
+        (command, action): (&'static str, Action),
         mut arguments: Vec<String>,
     ) -> Result<String, helm::Error> {
+        let flags = self.helm.major(task.bounds).await?.flags(action);
+        arguments.extend(flags.iter().map(|&flag| flag.to_owned()));
         let kubeconfig = "kubeconfig";
         arguments.push(format!("--kubeconfig={}", Call::file(kubeconfig)));
         arguments.push(format!("--namespace={namespace}"));
         let chart = task.key.shown();
         let about = helm::About { chart: &chart, release, namespace, cluster: &task.cluster.name };
-        let files = vec![(kubeconfig, task.kubeconfig.to_owned())];
+        let mut files = vec![(kubeconfig, task.kubeconfig.to_owned())];
+        if let (Action::Put { .. }, Some(values)) = (action, task.values) {
+            let name = "values.json";
+            files.push((name, values.text.to_owned()));
+            arguments.push(format!("--values={}", Call::file(name)));
+            // Otherwise helm takes an empty map for a request to keep the release's values.
+            arguments.extend((command == "upgrade").then(|| "--reset-values".to_owned()));
+        }
         let waits = ["install", "upgrade", "uninstall"].contains(&command);
         let call = Call { command, arguments, waits, files, memory: MEMORY, about };
         self.helm.call(&call, task.bounds).await
@@ -258,10 +291,10 @@ impl Charts {
         classify::helm_failed(reason, what, error, &self.secrets(task)).into()
     }
 
-    /// Returns the secrets to mask in helm's messages: those of the design, the kubeconfig and the chart's URL.
+    /// Returns the secrets to mask in helm's messages: those of the design, the kubeconfig, and the chart's URL and values.
     pub(super) fn secrets(&self, task: &Task<'_>) -> Secrets {
         let secrets = Secrets::around(b"", &self.secrets).and(Secrets::of_url(&task.key.url));
-        secrets.and(Secrets::of_kubeconfig(task.kubeconfig))
+        secrets.and(Secrets::of_kubeconfig(task.kubeconfig)).and(self.secret_values(task))
     }
 }
 

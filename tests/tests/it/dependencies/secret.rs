@@ -16,7 +16,7 @@ const ENCODED: &str = "canary-P4ss%3Aw0rd";
 const SIGNATURE: &str = "canary-5f1c7d2e";
 
 /// Starts the real helm behind a script that records its input.
-async fn watched(folder: &Folder) -> PathBuf {
+pub(super) async fn watched(folder: &Folder) -> PathBuf {
     let (log, real) = (folder.path().join("helm.log"), real_helm().await);
     let script = format!(
         "#!/bin/sh\n{{ echo \"arguments $*\"; env; stat -c 'mode %a %n' . *; }} >> {} 2>/dev/null\nexec {} \"$@\"\n",

@@ -1,0 +1,150 @@
+//! Helm 3 and Helm 4 give the same results, and each continues the releases of the other.
+
+use std::os::unix::fs::PermissionsExt as _;
+
+use switchyard_proto::v1::Change;
+
+use super::{install::install_by_hand, values::upgrading, *};
+use crate::world::heavy;
+
+/// Returns a chart whose ConfigMap `settings` has these entries.
+fn chart(name: &str, version: &str, data: &str) -> Chart {
+    let text = format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: settings}}\ndata: {data}\n");
+    Chart::new(name).version(version).file("templates/settings.yaml", text)
+}
+
+async fn settings(stand: &Stand, namespace: &str) -> Option<serde_json::Value> {
+    Some(serde_json::json!(get(stand.pair.world.east(), namespace, "settings").await?.data))
+}
+
+async fn change(stand: &Stand, request: PlanRequest) -> Change {
+    let outcome = stand.run(request).await;
+    let need = need(&outcome, "a", "east");
+    assert_eq!(need.outcome(), v1::Outcome::Succeeded, "{need:#?}");
+    need.change()
+}
+
+fn removing(request: &PlanRequest) -> PlanRequest {
+    with(undeploy(request), RunOptions { remove_dependencies: true, ..RunOptions::default() })
+}
+
+async fn life_of_a_release(tool: Tool) {
+    let _cores = heavy().await;
+    let stand = Stand::with_tool(tool).await;
+    let (namespace, name, east) = (namespace("charts_life").await, unique("life"), stand.pair.world.east());
+    let group = format!("{}.example", unique("g"));
+    let url = stand.registry.push(&chart(&name, "1.0.0", "{a: one}").widgets_of_the_release(&group)).await.unwrap();
+    stand.registry.push(&chart(&name, "1.1.0", "{a: two}").widgets_of_the_release(&group)).await.unwrap();
+    stand.registry.push(&chart(&name, "1.2.0", "{'no key': x}").widgets_of_the_release(&group)).await.unwrap();
+    let design = Design::new().needs("m", "a", &namespace, &[]);
+    let of = |version| deploy(&design, &["east"], &[("m", &url, version)]);
+
+    assert_eq!(change(&stand, PlanRequest { dry_run: true, ..of("1.0.0") }).await, Change::Created);
+    assert_eq!(releases(east, &namespace).await, []);
+    assert_eq!(change(&stand, of("1.0.0")).await, Change::Created);
+    assert_eq!(change(&stand, of("1.0.0")).await, Change::Unchanged);
+    assert_eq!(change(&stand, upgrading(of("1.0.0"))).await, Change::Unchanged);
+    assert_eq!(releases(east, &namespace).await, [one(&name, 1, "deployed")]);
+
+    assert_eq!(change(&stand, upgrading(of("1.1.0"))).await, Change::Configured);
+    assert_eq!(settings(&stand, &namespace).await, Some(serde_json::json!({"a": "two"})));
+
+    let (reason, message) = failure(&stand.run(upgrading(of("1.2.0"))).await, "a");
+    assert_eq!(reason, "CHART_FAILED");
+    assert!(message.contains("was not upgraded") && message.contains("a valid config key"), "{message}");
+    let (_, message) = failure(&stand.run(of("1.1.0")).await, "a");
+    assert!(message.contains("the last upgrade") && message.contains("a valid config key"), "{message}");
+    assert_eq!(change(&stand, upgrading(of("1.1.0"))).await, Change::Configured);
+
+    assert_eq!(change(&stand, removing(&of("1.1.0"))).await, Change::Removed);
+    assert_eq!((releases(east, &namespace).await, settings(&stand, &namespace).await), (vec![], None));
+    assert_eq!(change(&stand, removing(&of("1.1.0"))).await, Change::Absent);
+}
+
+#[tokio::test]
+async fn helm_3_installs_upgrades_and_removes_a_chart() {
+    life_of_a_release(Tool::Helm3).await;
+}
+
+#[tokio::test]
+async fn helm_4_installs_upgrades_and_removes_a_chart() {
+    life_of_a_release(Tool::Helm).await;
+}
+
+/// Helm 3 writes with patches and Helm 4 with server-side apply, so they own fields under different entries.
+#[tokio::test]
+async fn each_version_changes_and_removes_the_fields_that_the_other_wrote() {
+    let _cores = heavy().await;
+    let (mut three, four) = (Stand::with_tool(Tool::Helm3).await, Stand::shared().await);
+    // Both must trust the same registry, since the URL identifies the chart.
+    let trusting = Stand::executor(four.pair, &three.folder, &four.authority).await.unwrap();
+    three.executor = trusting.arg("--helm").arg(helm_of(Tool::Helm3).await).start().await.unwrap();
+    let name = unique("both");
+    let mut url = String::new();
+    for round in 0..4 {
+        let data = format!("{{changes: r{round}, only-{round}: x}}");
+        url = four.registry.push(&chart(&name, &format!("1.{round}.0"), &data)).await.unwrap();
+    }
+    for stands in [[&three, four], [four, &three]] {
+        let namespace = namespace("charts_both").await;
+        let design = Design::new().needs("m", "a", &namespace, &[]);
+        let of = |round: usize| upgrading(deploy(&design, &["east"], &[("m", &url, &format!("1.{round}.0"))]));
+        for round in 0..4 {
+            let wanted = if round == 0 { Change::Created } else { Change::Configured };
+            assert_eq!(change(stands[round % 2], of(round)).await, wanted, "round {round}");
+            let data = serde_json::json!({"changes": format!("r{round}"), format!("only-{round}"): "x"});
+            assert_eq!(settings(four, &namespace).await, Some(data), "round {round}");
+        }
+        assert_eq!(change(stands[0], of(3)).await, Change::Unchanged);
+        assert_eq!(change(stands[0], removing(&of(3))).await, Change::Removed);
+        assert_eq!(settings(four, &namespace).await, None);
+    }
+}
+
+/// Helm 3 lists a pending release only on request, and words its errors in its own way.
+#[tokio::test]
+async fn helm_3_reports_what_is_in_the_way() {
+    let stand = Stand::with_tool(Tool::Helm3).await;
+    let namespace = namespace("charts_three").await;
+    let pending = Chart::new(&unique("pending")).endless_hook();
+    let (mut child, _files) = install_by_hand(&stand, &pending, &namespace, &[]).await;
+    child.kill().unwrap();
+    child.wait().unwrap();
+    stand.run(client::deploy(Design::new().config_map("settings", &namespace, &[]).text(), &["east"])).await;
+    let pending = stand.registry.push(&pending).await.unwrap();
+    let taken = stand.registry.push(&chart(&unique("taken"), "1.0.0", "{}")).await.unwrap();
+    let models = [("pending", pending.as_str(), ""), ("taken", &taken, ""), ("missing", &taken, "9.0.0")];
+    for (model, wanted) in models.into_iter().zip(["CHART_PENDING", "CHART_CONFLICT", "CHART_UNFETCHABLE"]) {
+        let design = Design::new().needs(model.0, model.0, &namespace, &[]);
+        let (reason, message) = failure(&stand.run(deploy(&design, &["east"], &[model])).await, model.0);
+        assert_eq!(reason, wanted, "{message}");
+    }
+}
+
+#[tokio::test]
+async fn helm_that_is_too_old_is_the_reason_and_its_replacement_is_asked_once() {
+    let folder = Folder::new("old-helm").unwrap();
+    let log = folder.path().join("commands");
+    let put = |line: &str| {
+        let new = folder.write("new", &format!("#!/bin/sh\necho $1 >> {}\n{line}\n", log.display())).unwrap();
+        std::fs::set_permissions(&new, std::fs::Permissions::from_mode(0o700)).unwrap();
+        std::fs::rename(new, folder.path().join("helm")).unwrap();
+    };
+    put("echo v3.15.4+gfa9efb0");
+    let stand = Stand::with_helm(folder.path().join("helm").to_str().unwrap()).await;
+    let namespace = namespace("charts_old").await;
+    let url = stand.registry.push(&chart(&unique("old"), "1.0.0", "{}")).await.unwrap();
+    let request = deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
+    for request in [request.clone(), upgrading(request.clone())] {
+        let (reason, message) = failure(&stand.run(request).await, "a");
+        assert_eq!(reason, "HELM_MISSING");
+        assert!(message.ends_with("/helm is not helm 3.16 or newer: it is version 3.15"), "{message}");
+    }
+    assert_eq!(std::fs::read_to_string(&log).unwrap(), "version\nversion\n");
+
+    std::fs::remove_file(&log).unwrap();
+    put(&format!("exec {} \"$@\"", helm_of(Tool::Helm3).await.display()));
+    assert_eq!(change(&stand, request.clone()).await, Change::Created);
+    assert_eq!(change(&stand, request).await, Change::Unchanged);
+    assert_eq!(std::fs::read_to_string(&log).unwrap().matches("version").count(), 1);
+}
