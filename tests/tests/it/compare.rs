@@ -118,6 +118,59 @@ async fn component_costs_the_api_server_what_a_bare_patch_does() -> anyhow::Resu
     Ok(())
 }
 
+/// `cargo compare apps` with a custom resource that comes before its CRD and its Namespace, and with text that Helm would take
+/// for a template. Flux is left out, because no other test needs its long build.
+#[tokio::test]
+async fn application_is_deployed_by_each_contestant_and_its_patches_are_counted() -> anyhow::Result<()> {
+    const OBJECTS: &str = "\
+apiVersion: shop.example/v1
+kind: Shelf
+metadata: {name: top, namespace: shop}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: alert}
+data: {text: '{{ $value }}'}
+";
+    const SETUP: &str = "\
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: shelves.shop.example}
+spec:
+  group: shop.example
+  scope: Namespaced
+  names: {kind: Shelf, plural: shelves}
+  versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]
+---
+apiVersion: v1
+kind: Namespace
+metadata: {name: shop}
+";
+    let _turn = crate::world::heavy().await;
+    let (folder, out) = (Folder::new("compare-apps")?, Folder::new("compare-out")?);
+    std::fs::create_dir_all(folder.path().join("shop/setup"))?;
+    folder.write("shop/objects.yaml", OBJECTS)?;
+    folder.write("shop/setup/all.yaml", SETUP)?;
+    folder.write("left-out.yaml", "no manifest")?;
+    let mut compare = tokio::process::Command::new(env!("CARGO_BIN_EXE_compare"));
+    compare.arg("apps").arg(folder.path()).arg("--out").arg(out.path());
+    compare.args(["--rounds", "1", "--apps", "shop", "--only", "switchyard,kubectl,helm"]);
+
+    let output = compare.env("SWITCHYARD_SANDBOX_CLI", programs::command().await?).output().await?;
+
+    let log = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{log}");
+    let samples: Vec<serde_json::Value> = serde_json::from_slice(&std::fs::read(out.path().join("apps.json"))?)?;
+    let counts = samples
+        .iter()
+        .map(|it| (it["who"].as_str(), it["deployed"]["objects"].as_u64(), it["deployed"]["patches"].as_f64()));
+    // Helm does not upgrade CRDs.
+    let expected = [("switchyard", 0.0), ("kubectl", 4.0), ("helm", 3.0)];
+    assert_eq!(counts.collect::<Vec<_>>(), expected.map(|(who, patches)| (Some(who), Some(4), Some(patches))), "{log}");
+    assert!(String::from_utf8_lossy(&output.stdout).contains("shop, 4 objects"));
+    Ok(())
+}
+
 /// Runs the floor with the objects.
 async fn floor(objects: &Path, kubeconfig: &Path) -> anyhow::Result<()> {
     let mut floor = Command::new(programs::floor().await?);

@@ -265,16 +265,23 @@ fn command(who: Contestant, work: &Work, place: &Place<'_>, again: bool) -> anyh
 }
 
 async fn run(who: Contestant, command: &Command, folder: &Folder) -> anyhow::Result<Spent> {
-    /// The peak only grows, so only growth after the last look can be missed.
-    const LOOK: Duration = Duration::from_millis(20);
     let log = folder.path().join(format!("{who}.log"));
-    std::fs::write(&log, "")?;
+    let spent = whole_process(who.name(), command, &log, Duration::from_millis(20)).await?;
+    let log = std::fs::read_to_string(&log)?;
+    let seconds = log.lines().find_map(|line| line.split_once("seconds=")?.1.trim().parse().ok());
+    Ok(Spent { seconds: seconds.unwrap_or(spent.seconds), ..spent })
+}
+
+/// Runs a program from start to exit, with its output in the file `log`. Its peak memory is read every `look`; it only grows,
+/// so only growth after the last look can be missed.
+pub(super) async fn whole_process(name: &str, command: &Command, log: &Path, look: Duration) -> anyhow::Result<Spent> {
+    std::fs::write(log, "")?;
     let began = Instant::now();
-    let process = Process::start(who.name(), command, &log)?;
+    let process = Process::start(name, command, log)?;
     let pid = process.id();
     let ending = process.ended_by_itself(LIMIT);
     tokio::pin!(ending);
-    let mut looks = tokio::time::interval(LOOK);
+    let mut looks = tokio::time::interval(look);
     let mut peak = 0;
     let ended = loop {
         tokio::select! {
@@ -283,10 +290,7 @@ async fn run(who: Contestant, command: &Command, folder: &Folder) -> anyhow::Res
             _ = looks.tick() => peak = match usage::peak(pid) { 0 => peak, now => now },
         }
     };
-    let whole = began.elapsed().as_secs_f64();
-    let log = std::fs::read_to_string(&log)?;
-    let seconds = log.lines().find_map(|line| line.split_once("seconds=")?.1.trim().parse().ok());
-    Ok(Spent { seconds: seconds.unwrap_or(whole), cpu: ended.cpu, peak, ..Spent::default() })
+    Ok(Spent { seconds: began.elapsed().as_secs_f64(), cpu: ended.cpu, peak, ..Spent::default() })
 }
 
 /// Result of a deployment, as its client sees it.

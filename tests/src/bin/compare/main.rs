@@ -15,6 +15,7 @@ use std::{
 use anyhow::Context as _;
 use clap::Parser as _;
 
+mod apps;
 mod bound;
 mod command;
 mod contestant;
@@ -66,10 +67,20 @@ pub(crate) enum Part {
     Command,
 }
 
+/// A part that needs input, and is measured only if it is named.
+#[derive(Debug, Clone, clap::Subcommand)]
+pub(crate) enum Named {
+    /// The command beside kubectl, Helm and Flux for the applications in a folder, as whole processes.
+    Apps(apps::Args),
+}
+
 /// The command line of `cargo compare`.
 #[derive(Debug, Clone, clap::Parser)]
 #[command(name = "cargo compare", about = "Compares Switchyard with a bare loop of PATCHes and with its peers")]
+#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Args {
+    #[command(subcommand)]
+    pub(crate) named: Option<Named>,
     /// Parts to measure [default: all].
     #[arg(value_enum)]
     pub(crate) parts: Vec<Part>,
@@ -86,7 +97,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "SAMPLES")]
     pub(crate) read: Option<PathBuf>,
     /// Folder for tables, charts and samples [default: target/compare].
-    #[arg(long)]
+    #[arg(long, global = true)]
     pub(crate) out: Option<PathBuf>,
 }
 
@@ -113,6 +124,10 @@ async fn run(args: Args) -> anyhow::Result<()> {
             serde_json::from_slice(&samples).with_context(|| format!("{} holds no samples", path.display()))?;
         write_rates(&samples, &args.objects, &BTreeMap::new(), &out)?;
         println!("written to {}", out.display());
+        return Ok(());
+    }
+    if let Some(Named::Apps(apps)) = &args.named {
+        println!("{}written to {}", apps::measure(apps, &out).await?, out.display());
         return Ok(());
     }
     let floor = programs::floor().await?;
