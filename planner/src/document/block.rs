@@ -1,4 +1,4 @@
-//! A fast YAML reader for designs written by programs: block maps and lists, with one scalar per line.
+//! A fast YAML reader for designs and manifests written by programs: block maps and lists of scalars.
 //!
 //! It supports only the part of YAML that nearly all large documents use. At anything else, including a mistake, it gives up
 //! without a message and [`super::yaml`] reads the text from the start, so that all problems are reported there. A tree that
@@ -108,7 +108,7 @@ impl<'t> Reader<'t, '_> {
                 continue;
             }
             let Scalar { text, plain } = match self.peek() {
-                Some(b'{' | b'[' | b'|') => return self.value(column),
+                Some(b'{' | b'[' | b'|' | b'>') => return self.value(column),
                 _ => self.scalar()?,
             };
             if !self.at_colon() {
@@ -178,7 +178,7 @@ impl<'t> Reader<'t, '_> {
         let node = match (self.peek(), self.bytes.get(start + 1)) {
             (Some(b'{'), Some(b'}')) => self.nothing(true)?,
             (Some(b'['), Some(b']')) => self.nothing(false)?,
-            (Some(b'|'), _) => return self.literal(column),
+            (Some(b'|' | b'>'), _) => return self.block_scalar(column),
             _ => {
                 let Scalar { text, plain } = self.scalar()?;
                 return self.scalar_value(start, column, text, plain);
@@ -195,7 +195,10 @@ impl<'t> Reader<'t, '_> {
         Ok(self.builder.close())
     }
 
-    fn scalar_value(&mut self, start: usize, column: usize, text: Cow<'t, str>, plain: bool) -> Result<()> {
+    fn scalar_value(&mut self, start: usize, column: usize, mut text: Cow<'t, str>, plain: bool) -> Result<()> {
+        if plain {
+            self.plain_lines(&mut text)?;
+        }
         let value = if plain { scalar::plain(text).map_err(|_| Other)? } else { Value::String(text) };
         self.take(column, Node::new(At::new(start), value))?;
         // If a second colon follows, it is refused here.
@@ -211,9 +214,9 @@ impl<'t> Reader<'t, '_> {
         Ok(self.builder.push(node)?)
     }
 
-    /// Reads a block scalar after `|` or `|-`.
-    fn literal(&mut self, column: usize) -> Result<()> {
-        let header = self.pos;
+    /// Reads a block scalar after `|`, `|-`, `>` or `>-`.
+    fn block_scalar(&mut self, column: usize) -> Result<()> {
+        let (header, folds) = (self.pos, self.peek() == Some(b'>'));
         self.pos += 1;
         let clipped = self.peek() == Some(b'-');
         self.pos += usize::from(clipped);
@@ -223,34 +226,40 @@ impl<'t> Reader<'t, '_> {
         let first = self.pos;
         self.blanks();
         let (indent, at) = (self.pos - first, At::new(self.pos));
-        if indent <= self.open.last().ok_or(Other)?.column {
+        if indent <= self.open.last().ok_or(Other)?.column || is_blank(self.peek()) {
             return Err(Other);
         }
         let mut out = String::new();
-        let mut breaks = 0;
+        let (mut breaks, mut may_fold) = (0, false);
         self.pos = first;
         while self.pos < self.bytes.len() {
             let start = self.pos;
             self.blanks();
-            let end = self.run(TEXT);
-            match (self.bytes.get(end), end - start) {
+            match (self.peek(), self.pos - start) {
                 (Some(b'\n'), 0) => breaks += 1,
-                (_, _) if self.pos - start < indent && self.pos < end => {
+                // Only spaces.
+                (None | Some(b'\n' | b'\r'), _) => return Err(Other),
+                (_, spaces) if spaces < indent => {
                     self.pos = start;
                     break;
                 }
-                (Some(b'\n'), _) if self.pos < end => {
-                    out.extend(std::iter::repeat_n('\n', breaks));
-                    out.push_str(&self.text[start + indent..end]);
-                    breaks = 1;
+                _ => {
+                    self.pos = self.run(&TEXT_OR_TAB);
+                    if self.peek() != Some(b'\n') {
+                        return Err(Other);
+                    }
+                    let line = &self.text[start + indent..self.pos];
+                    // Line breaks before and after a line that is indented further are kept.
+                    let is_foldable = folds && !line.starts_with([' ', '\t']);
+                    match may_fold && is_foldable {
+                        true => fold(&mut out, breaks - 1),
+                        false => out.extend(std::iter::repeat_n('\n', breaks)),
+                    }
+                    out.push_str(line);
+                    (breaks, may_fold) = (1, is_foldable);
                 }
-                // Only spaces, no line break at the end, or a character that is left to the other reader.
-                _ => return Err(Other),
             }
-            self.pos = end + 1;
-        }
-        if out.is_empty() {
-            return Err(Other);
+            self.pos += 1;
         }
         if !clipped {
             out.push('\n');
@@ -265,41 +274,103 @@ impl<'t> Reader<'t, '_> {
         }
     }
 
-    /// Reads a quoted scalar that ends on the same line.
+    /// Reads a quoted scalar.
     fn quoted(&mut self, quote: u8) -> Result<Cow<'t, str>> {
-        let start = self.pos + 1;
-        let line = &self.bytes[start..self.run(TEXT)];
-        let (mut length, mut doubled) = (0, false);
+        self.pos += 1;
+        let start = self.pos;
+        // What comes before `from` is in `out`.
+        let (mut out, mut from, mut is_one_line) = (String::new(), start, true);
         loop {
-            match line.get(length) {
+            self.pos = self.run(&QUOTED);
+            let part = &self.text[from..self.pos];
+            match (quote, self.peek().ok_or(Other)?, self.bytes.get(self.pos + 1)) {
                 // Two single quotes are an escaped one, not the end.
-                Some(b'\'') if quote == b'\'' && line.get(length + 1) == Some(&quote) => {
-                    doubled = true;
-                    length += 2;
+                (b'\'', b'\'', Some(b'\'')) => {
+                    out.extend([part, "'"]);
+                    self.pos += 2;
                 }
-                Some(&byte) if byte == quote => break,
-                None => return Err(Other),
-                Some(b'\\') if quote == b'"' => return Err(Other),
-                Some(_) => length += 1,
+                // A key has one line.
+                (_, byte, next) if byte == quote && (is_one_line || next != Some(&b':')) => {
+                    self.pos += 1;
+                    return Ok(if from == start { Cow::Borrowed(part) } else { Cow::Owned(out + part) });
+                }
+                (b'"', b'\\', Some(b'\n')) => {
+                    out.push_str(part);
+                    self.pos += 1;
+                    out.extend(std::iter::repeat_n('\n', self.continuation(2).ok_or(Other)?));
+                    is_one_line = false;
+                }
+                (b'"', b'\\', _) => {
+                    out.push_str(part);
+                    out.push(self.escape().ok_or(Other)?);
+                }
+                (_, b'\n', _) => {
+                    out.push_str(part.trim_end_matches(' '));
+                    fold(&mut out, self.continuation(2).ok_or(Other)?);
+                    is_one_line = false;
+                }
+                (b'"', b'\'', _) | (b'\'', b'"' | b'\\', _) => {
+                    self.pos += 1;
+                    continue;
+                }
+                _ => return Err(Other),
             }
+            from = self.pos;
         }
-        self.pos = start + length + 1;
-        let text = &self.text[start..start + length];
-        Ok(if doubled { Cow::Owned(text.replace("''", "'")) } else { Cow::Borrowed(text) })
     }
 
-    /// Reads an unquoted scalar, up to the end of its line, a colon or a comment.
-    fn plain(&mut self) -> Result<&'t str> {
-        let start = self.pos;
-        let next = self.bytes.get(start + 1).copied();
-        match self.bytes[start] {
-            b'-' if !is_blank(next) => {}
-            b'-' | b'?' | b':' | b',' | b'[' | b']' | b'{' | b'}' | b'#' | b'&' | b'*' | b'!' | b'|' | b'>' | b'\''
-            | b'"' | b'%' | b'@' | b'`' => return Err(Other),
-            _ => {}
+    /// Reads one of the usual escapes, from its backslash.
+    fn escape(&mut self) -> Option<char> {
+        self.pos += 2;
+        match *self.bytes.get(self.pos - 1)? {
+            b'n' => Some('\n'),
+            b'r' => Some('\r'),
+            b't' => Some('\t'),
+            same @ (b' ' | b'"' | b'\\') => Some(same.into()),
+            b'u' => {
+                let mut digits = self.text.get(self.pos..self.pos + 4)?.chars();
+                self.pos += 4;
+                char::from_u32(digits.try_fold(0, |code, digit| Some(16 * code + digit.to_digit(16)?))?)
+            }
+            _ => None,
         }
+    }
+
+    /// Moves from the end of a line to the content of the next, if that is indented at least `by` more than the innermost map or
+    /// list. Returns the number of empty lines in between.
+    fn continuation(&mut self, by: usize) -> Option<usize> {
+        let (least, before) = (self.open.last()?.column + by, self.pos);
+        self.blanks();
+        let mut empty = 0;
+        while self.peek() == Some(b'\n') {
+            self.pos += 1;
+            let start = self.pos;
+            self.blanks();
+            if self.pos - start >= least && !is_blank(self.peek()) {
+                return Some(empty);
+            }
+            empty += 1;
+        }
+        self.pos = before;
+        None
+    }
+
+    /// Reads the first line of an unquoted scalar.
+    fn plain(&mut self) -> Result<&'t str> {
+        let next = self.bytes.get(self.pos + 1).copied();
+        match self.bytes[self.pos] {
+            b'-' | b':' if !is_blank(next) => self.plain_line(),
+            b'-' | b'?' | b':' | b',' | b'[' | b']' | b'{' | b'}' | b'#' | b'&' | b'*' | b'!' | b'|' | b'>' | b'\''
+            | b'"' | b'%' | b'@' | b'`' => Err(Other),
+            _ => self.plain_line(),
+        }
+    }
+
+    /// Reads unquoted text, up to the end of its line, a colon or a comment.
+    fn plain_line(&mut self) -> Result<&'t str> {
+        let start = self.pos;
         loop {
-            self.pos = self.run(PLAIN);
+            self.pos = self.run(&PLAIN);
             match self.peek() {
                 Some(b':') if self.at_colon() => break,
                 Some(b'#') if self.bytes[self.pos - 1] == b' ' => break,
@@ -316,18 +387,31 @@ impl<'t> Reader<'t, '_> {
         Ok(text)
     }
 
+    /// Adds the further lines of an unquoted value to its first.
+    fn plain_lines(&mut self, text: &mut Cow<'t, str>) -> Result<()> {
+        loop {
+            let end = self.pos;
+            let Some(empty) = self.continuation(1).filter(|_| self.peek() != Some(b'#')) else {
+                self.pos = end;
+                return Ok(());
+            };
+            fold(text.to_mut(), empty);
+            text.to_mut().push_str(self.plain_line()?);
+        }
+    }
+
     /// Moves past the end of the line. Returns false, having skipped only spaces, if there is more on it. `start` is where the
     /// line, or the part of it being read, starts.
     fn line_ends(&mut self, start: usize) -> Result<bool> {
         self.blanks();
         if self.peek() == Some(b'#') && (self.pos == start || self.bytes[self.pos - 1] == b' ') {
-            self.pos = self.run(TEXT);
+            self.pos = self.run(&TEXT);
         }
         match (self.peek(), self.bytes.get(self.pos + 1)) {
             (None, _) => {}
             (Some(b'\n'), _) => self.pos += 1,
             (Some(b'\r'), Some(b'\n')) => self.pos += 2,
-            (Some(byte), _) if !TEXT[usize::from(byte)] => return Err(Other),
+            (Some(byte), _) if !TEXT[usize::from(byte)] && self.run(&TEXT) == self.pos => return Err(Other),
             _ => return Ok(false),
         }
         Ok(true)
@@ -350,9 +434,15 @@ impl<'t> Reader<'t, '_> {
     }
 
     /// Returns the end of the run of bytes of a class that starts here.
-    fn run(&self, class: [bool; 256]) -> usize {
-        let rest = &self.bytes[self.pos..];
-        self.pos + rest.iter().position(|&byte| !class[usize::from(byte)]).unwrap_or(rest.len())
+    fn run(&self, class: &[bool; 256]) -> usize {
+        let mut end = self.pos;
+        loop {
+            let rest = &self.bytes[end..];
+            end += rest.iter().position(|&byte| !class[usize::from(byte)]).unwrap_or(rest.len());
+            // Characters such as `µ` start with the same byte as control characters, and belong to every class.
+            let [0xc2, 0xa0..=0xbf, ..] = self.bytes[end..] else { return end };
+            end += 2;
+        }
     }
 
     fn peek(&self) -> Option<u8> {
@@ -363,6 +453,14 @@ impl<'t> Reader<'t, '_> {
 struct Scalar<'t> {
     text: Cow<'t, str>,
     plain: bool,
+}
+
+/// Adds what a line break becomes if `empty` empty lines follow it.
+fn fold(out: &mut String, empty: usize) {
+    match empty {
+        0 => out.push(' '),
+        _ => out.extend(std::iter::repeat_n('\n', empty)),
+    }
 }
 
 fn is_blank(byte: Option<u8>) -> bool {
@@ -390,6 +488,22 @@ const PLAIN: [bool; 256] = {
     plain[b':' as usize] = false;
     plain[b'#' as usize] = false;
     plain
+};
+
+/// Bytes of a line that need no special handling between quotes.
+const QUOTED: [bool; 256] = {
+    let mut quoted = TEXT;
+    quoted[b'"' as usize] = false;
+    quoted[b'\'' as usize] = false;
+    quoted[b'\\' as usize] = false;
+    quoted
+};
+
+/// Bytes of a line of a block scalar.
+const TEXT_OR_TAB: [bool; 256] = {
+    let mut text = TEXT;
+    text[b'\t' as usize] = true;
+    text
 };
 
 #[cfg(test)]
@@ -469,6 +583,13 @@ mod tests {
             "a:\n-\n-\nb:\n",
             "- a:\n- b:\n  c:\n",
             "a: =\nb: <\nc: .\nd: $(x)\ne: (f)\n",
+            "a: b \n c\n\n  \n  - d 'e' # f\ng: 1\n  2\nh:\n- i\n  [j]\n  # k\n",
+            "a:\n  b\n  c\nd: e\n  :f\ng: :h:i\n:j: 'k'\n:l: 1\n",
+            "a: \"b \n  c\n\n  # d\n  \"\ne: 'f''\n  ''g: \"\\'\n",
+            "a: \"\\n\\t\\\"\\\\\\u00e4 \\ \n  b \\\n  \\ c\\\n\n  d\"\n\"\\n\": 1\n",
+            "a: >\n  b\n  c\n\n  d\n   e\n  f\n  \tg\nh: >-\n i \n j\n\n",
+            "a: |\n  b\tc\n  \td\n",
+            "µ: ©\u{a0}\nb: '°'\nc: |\n  ±\n",
         ] {
             assert!(agree(text), "not read here: {text:?}");
         }
@@ -491,12 +612,20 @@ mod tests {
             "a: !!str 1\n",
             "a: [1]\n",
             "a: {b: c}\n",
-            "a: >\n  b\n",
+            "a: >+\n  b\n",
             "a: |+\n  b\n",
             "a: |2\n   b\n",
-            "a: b\n  c\n",
-            "a: \"b\n  c\"\n",
-            "a: \"\\n\"\n",
+            "a: b\n  c: d\n",
+            "a: b # c\n  d\n",
+            "a: b\n  # c\n  d\n",
+            "a: b\r\n  c\r\n",
+            "a: \"b\nc\"\n",
+            "- \"a\n  b\": c\n",
+            "a: \"\\q\"\n",
+            "a: \"\\ud83d\\ude00\"\n",
+            "a: \"\\u+123\"\n",
+            "a: \"\\",
+            "a: |\n  b\n\tc\n",
             "a: 'b\n",
             "a: b: c\n",
             "a:\tb\n",
@@ -568,6 +697,25 @@ mod tests {
         agree_on_designs(&format!("{corpus}/designs"));
     }
 
+    #[test]
+    #[ignore = "needs the public corpus, in the folder that SWITCHYARD_CORPUS names"]
+    fn large_manifests_of_the_corpus_are_read_here() {
+        let corpus = std::env::var("SWITCHYARD_CORPUS").expect("SWITCHYARD_CORPUS names the folder of the corpus");
+        let (mut paths, mut large) = (vec![std::path::Path::new(&corpus).join("manifests")], 0);
+        while let Some(path) = paths.pop() {
+            if let Ok(entries) = std::fs::read_dir(&path) {
+                paths.extend(entries.map(|entry| entry.expect("a file").path()));
+                continue;
+            }
+            for document in std::fs::read_to_string(&path).expect("text").split_inclusive("\n---\n") {
+                let is_large = document.len() > 50_000;
+                assert!(agree(document.trim_end_matches("---\n")) || !is_large, "not read here: {}", path.display());
+                large += usize::from(is_large);
+            }
+        }
+        assert!(large > 0);
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
@@ -583,8 +731,19 @@ mod tests {
         }
 
         #[test]
+        fn any_scalar_of_several_lines_is_read_as_over_there_or_not_at_all(
+            before in prop::sample::select(&["a: ", "- ", "a:\n- ", "a:\n  ", "- a: ", "a:\n b: ", "- - "][..]),
+            text in r#"([ab1µ]| |[ab] [ab]|\n {2,5}|\n {4}|\n {4}|\n\n {4}|\\[n \\"]|''|[-:#'"\\\t\n]){0,8}"#,
+            after in prop::sample::select(&["", "\n", "\nc: 1\n", "\n- c\n", " # c\n", ": c\n", "\n\n # c\n"][..]),
+        ) {
+            for (open, close) in [("x", ""), ("'", "'"), ("\"", "\""), ("|\n    x", ""), (">\n    x", ""), (">-\n  ", "")] {
+                agree(&[before, open, &text, close, after].concat());
+            }
+        }
+
+        #[test]
         fn any_text_is_read_as_over_there_or_not_at_all(
-            text in "([ab'\"#:|&-]|[ab]: |- |  |\n|\n  |\n- |: \n|\\{\\}|\r\n|1|~|ä| #|\n# b\n){0,24}",
+            text in "([ab'\"#:|>\\\\&-]|[ab]: |- |  |\n|\n  |\n- |: \n|\\{\\}|\r\n|1|~|ä| #|\n# b\n){0,24}",
         ) {
             agree(&text);
         }
