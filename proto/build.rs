@@ -18,6 +18,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     // protox encodes the descriptors itself: prost-types would drop options such as `debug_redact`.
     fs::write(out.join("descriptor.bin"), compiler.encode_file_descriptor_set())?;
     tonic_prost_build::configure()
+        // Files can have megabytes, and a request is copied when it is planned twice.
+        .bytes(".switchyard.v1.File.content")
         // These hold kubeconfigs, designs, manifests or credentials, which their handwritten Debug leaves out.
         .skip_debug([
             ".switchyard.v1.Chart",

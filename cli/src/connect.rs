@@ -13,7 +13,7 @@ use switchyard_planner::registry::watch::chain;
 use switchyard_proto::v1::{
     executor_service_client::ExecutorServiceClient, planner_service_client::PlannerServiceClient,
 };
-use switchyard_service::program;
+use switchyard_service::{program, telemetry};
 use tonic::{
     body::Body,
     transport::{Certificate, ClientTlsConfig, Endpoint, Identity},
@@ -23,12 +23,16 @@ use tower::{BoxError, Service, ServiceExt as _, util::BoxCloneSyncService};
 use crate::{args, error::Error, input::MAX_BYTES};
 
 type Transport = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, tonic::Status>;
-pub(crate) type Planner = PlannerServiceClient<Transport>;
 pub(crate) type Client = ExecutorServiceClient<Transport>;
 
 /// The executor's name for the cluster in whose pod it runs.
 const IN_CLUSTER: &str = "in-cluster";
 const NAMESPACE_OF_POD: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
+
+pub(crate) enum Planner {
+    Server(PlannerServiceClient<Transport>),
+    Embedded(switchyard_planner::embedded::Embedded),
+}
 
 pub(crate) struct Executor {
     pub(crate) client: Client,
@@ -36,15 +40,13 @@ pub(crate) struct Executor {
 }
 
 pub(crate) async fn planner(input: &args::Input) -> Result<Planner, Error> {
-    let transport = match &input.planner {
-        Some(url) => dial(url, &input.tls).await?,
-        None => {
-            let mut settings = switchyard_planner::embedded::Settings::default();
-            settings.registry.clone_from(&input.registry);
-            transport(switchyard_planner::embedded::routes(settings).map_err(not_started)?)
-        }
-    };
-    Ok(PlannerServiceClient::new(transport).max_decoding_message_size(MAX_BYTES))
+    if let Some(url) = &input.planner {
+        let client = PlannerServiceClient::new(dial(url, &input.tls).await?);
+        return Ok(Planner::Server(client.max_decoding_message_size(MAX_BYTES)));
+    }
+    let mut settings = switchyard_planner::embedded::Settings::default();
+    settings.registry.clone_from(&input.registry);
+    switchyard_planner::embedded::Embedded::new(settings).map(Planner::Embedded).map_err(not_started)
 }
 
 impl Executor {
@@ -111,6 +113,13 @@ impl Executor {
         }
     }
 
+    /// Lets an executor in this process connect to the clusters while the planner works.
+    pub(crate) fn connect(&self, clusters: &[String]) {
+        if let Some(embedded) = &self.embedded {
+            embedded.connect(clusters);
+        }
+    }
+
     /// Waits until an executor in this process has released its locks.
     pub(crate) async fn finish(self) {
         if let Some(embedded) = self.embedded {
@@ -163,7 +172,11 @@ async fn dial(address: &str, tls: &args::Tls) -> Result<Transport, Error> {
         let unusable = |error| Error::Usage(format!("the TLS settings cannot be used: {}", chain(&error)));
         endpoint = endpoint.tls_config(config).map_err(unusable)?;
     }
-    Ok(transport(endpoint.connect().await.map_err(unreachable)?))
+    let traced = |mut request: http::Request<Body>| {
+        telemetry::inject_current(request.headers_mut());
+        request
+    };
+    Ok(transport(endpoint.connect().await.map_err(unreachable)?.map_request(traced)))
 }
 
 /// Completes an address. Plans hold secrets, so beyond loopback they travel in plaintext only if the address says `http://`.

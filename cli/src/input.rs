@@ -30,14 +30,17 @@ pub(crate) fn read(paths: &[PathBuf]) -> Result<Vec<File>, Error> {
         let (name, read) = match is_stdin(&path) {
             true => ("<stdin>".into(), io::stdin().take(limit).read_to_end(&mut content)),
             false => {
-                let read = fs::File::open(&path).and_then(|file| file.take(limit).read_to_end(&mut content));
+                let read = fs::File::open(&path).and_then(|file| {
+                    content.reserve_exact(file.metadata()?.len().min(limit) as usize);
+                    file.take(limit).read_to_end(&mut content)
+                });
                 (path.display().to_string(), read)
             }
         };
         read.map_err(|source| Error::Unreadable { path, source })?;
         let too_large = || Error::Usage(format!("with {name}, the input exceeds 256 MiB; split it into deployments"));
         room = room.checked_sub(content.len()).ok_or_else(too_large)?;
-        files.push(File { name, content });
+        files.push(File { name, content: content.into() });
     }
     Ok(files)
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::{StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
 use switchyard_proto::v1::{
     EncodedPart, PlanHeader, PlanPartKind, PlanRequest, PlanStep, Problem, plan_response::Part, plan_step::Route,
@@ -27,11 +28,15 @@ pub(crate) enum Refusal {
 }
 
 pub(crate) async fn plan(planner: &Planner, request: PlanRequest) -> Result<Plan, Refusal> {
-    let mut responses = planner.clone().plan(request).await.map_err(Refusal::Status)?.into_inner();
+    let responses = match planner {
+        Planner::Server(client) => client.clone().plan(request).await.map(|response| response.into_inner().boxed()),
+        Planner::Embedded(planner) => planner.plan(request).await,
+    };
+    let mut responses = responses.map_err(Refusal::Status)?;
     let (mut plan, mut parts, mut problems) = (Plan::default(), Vec::new(), Vec::new());
     let damaged = |error| Refusal::Status(Status::data_loss(format!("the planner's response is damaged: {error}")));
     loop {
-        match responses.message().await {
+        match responses.try_next().await {
             Ok(Some(response)) => match response.part {
                 Some(Part::Problem(problem)) => problems.push(problem),
                 Some(Part::Encoded(part)) => {
@@ -59,6 +64,7 @@ fn masked(mut step: PlanStep) -> PlanStep {
     }
     if let Some(chart) = &mut step.chart {
         chart.url = switchyard_proto::presentable(&chart.url);
+        chart.values = String::new();
     }
     step
 }

@@ -68,7 +68,8 @@ impl Default for Settings {
 }
 
 impl Embedded {
-    /// Reads the kubeconfig and starts the executor. No cluster is contacted before a plan names it.
+    /// Reads the kubeconfig and starts the executor. No cluster is contacted before a plan or
+    /// [`connect`](Self::connect) names it.
     ///
     /// # Errors
     ///
@@ -123,6 +124,12 @@ impl Embedded {
         self.routes.clone()
     }
 
+    /// Begins to connect to these contexts for the next run, which saves time while its plan is made. Nothing is written, and
+    /// failures are reported by that run. Contexts with an exec plugin are left to it. Needs a Tokio runtime.
+    pub fn connect(&self, contexts: &[String]) {
+        engine::Checks::begin_ahead(&self.engine, contexts);
+    }
+
     /// Returns the `current-context` of the first file of the kubeconfig that sets one.
     pub fn current_context(&self) -> Option<String> {
         self.engine.access.current_context()
@@ -136,6 +143,7 @@ impl Embedded {
     /// Cancels the runs in progress, and waits until their writes in flight have ended, their Leases are released and helm's
     /// folders are removed. Later plans are refused.
     pub async fn finish(self) {
+        self.engine.ahead.stop();
         self.engine.shutdown.drain();
         self.engine.tasks.close();
         self.engine.tasks.wait().await;

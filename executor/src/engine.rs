@@ -64,6 +64,7 @@ pub(crate) struct Engine {
     /// The runs, and the tasks that acquire and release their Leases.
     pub(crate) tasks: TaskTracker,
     pub(crate) shutdown: Shutdown,
+    pub(crate) ahead: checks::Ahead,
     /// Kinds of the clusters, as discovered by earlier runs.
     known: Known,
     everywhere: Arc<Everywhere>,
@@ -95,6 +96,7 @@ impl Engine {
             access,
             helm: Arc::new(helm),
             runs: Runs::new(max_runs, budget.clone()),
+            ahead: checks::Ahead::default(),
             known: Known::default(),
             everywhere: Arc::new(everywhere),
             rules: Arc::new(rules),

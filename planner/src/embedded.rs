@@ -1,16 +1,19 @@
 //! The planner inside another program, without a socket.
 
+use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use switchyard_proto::v1::PlanRequest;
 use switchyard_service::budget::Budget;
 use switchyard_service::program::Error;
+use tonic::Status;
 use tonic::service::Routes;
 
 use crate::document::Limits;
 use crate::registry::watch::{self, Shared};
 use crate::registry::{Registry, file};
-use crate::service::{Bounds, Door, Planner};
+use crate::service::{Bounds, Door, PlanStream, Planner};
 
 const MAX_MESSAGE_BYTES: usize = 256 << 20;
 /// A user who does not want to wait drops the call, which stops planning.
@@ -24,6 +27,43 @@ pub struct Settings {
     pub registry: Option<PathBuf>,
 }
 
+/// A planner that is called without gRPC, which saves several copies of the request and of the plan.
+pub struct Embedded(Planner);
+
+impl Embedded {
+    /// Reads the registry. Nothing is started: no task, signal handler or log subscriber.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Usage`] if the registry cannot be read, is invalid or is empty.
+    pub fn new(settings: Settings) -> Result<Self, Error> {
+        let Settings { registry } = settings;
+        let registry = match registry {
+            Some(path) => read(&path)?,
+            None => Registry::builtin(),
+        };
+        let bounds = Bounds { limits: Limits::for_bytes(MAX_MESSAGE_BYTES), time: MAX_PLANNING_TIME };
+        // There are no other users to leave memory for. Each request keeps the limit that follows from its size, which stops a
+        // downloaded design that expands without end.
+        Ok(Self(Planner::new(Shared::new(registry), bounds, Budget::new(usize::MAX))))
+    }
+
+    /// Does what `PlannerService.Plan` does. Needs a Tokio runtime with timers.
+    ///
+    /// # Errors
+    ///
+    /// The statuses of that method.
+    pub async fn plan(&self, request: PlanRequest) -> Result<PlanStream, Status> {
+        self.0.plan_decoded(request).await
+    }
+}
+
+impl fmt::Debug for Embedded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Embedded").finish_non_exhaustive()
+    }
+}
+
 /// Returns `switchyard.v1.PlannerService` as a tower service, for `PlannerServiceClient::new`.
 ///
 /// Nothing is started: no task, signal handler or log subscriber. Calls need a Tokio runtime with timers. Messages may have up
@@ -33,16 +73,7 @@ pub struct Settings {
 ///
 /// [`Error::Usage`] if the registry cannot be read, is invalid or is empty.
 pub fn routes(settings: Settings) -> Result<Routes, Error> {
-    let Settings { registry } = settings;
-    let registry = match registry {
-        Some(path) => read(&path)?,
-        None => Registry::builtin(),
-    };
-    let bounds = Bounds { limits: Limits::for_bytes(MAX_MESSAGE_BYTES), time: MAX_PLANNING_TIME };
-    // There are no other users to leave memory for. Each request keeps the limit that follows from its size, which stops a
-    // downloaded design that expands without end.
-    let planner = Planner::new(Shared::new(registry), bounds, Budget::new(usize::MAX));
-    Ok(Routes::new(Door::new(planner, MAX_MESSAGE_BYTES)).prepare())
+    Ok(Routes::new(Door::new(Embedded::new(settings)?.0, MAX_MESSAGE_BYTES)).prepare())
 }
 
 fn read(path: &Path) -> Result<Registry, Error> {

@@ -31,6 +31,10 @@ pub(crate) struct Origin {
 }
 
 impl Joined {
+    pub(crate) fn with_capacity(bytes: usize) -> Self {
+        Self { text: String::with_capacity(bytes), ..Self::default() }
+    }
+
     /// Adds a file, or the files in it if it is an archive. Archives are unpacked while all files have at most `limit` bytes.
     pub(crate) fn add(&mut self, name: &str, content: &[u8], limit: usize, budget: &Budget) -> Result<(), Spent> {
         match archive::unpack(content, limit.saturating_sub(self.text.len()).min(budget.left())) {
@@ -49,7 +53,7 @@ impl Joined {
     }
 
     fn decode(&mut self, name: String, content: &[u8], budget: &Budget) -> Result<(), Spent> {
-        // The text grows by doubling.
+        // Beyond its capacity, the text grows by doubling.
         budget.spend(2 * (content.len() + size_of::<Origin>() + name.len()))?;
         match encoding::decode(content) {
             Ok(text) => self.push(name, &text),
@@ -70,7 +74,7 @@ impl Joined {
         self.origins.0.push(Origin { name, range: start..start + text.len(), lines_before: self.lines });
         self.text.push_str(text);
         self.text.push('\n');
-        self.lines += text.bytes().filter(|&byte| byte == b'\n').count() + 1;
+        self.lines += memchr::memchr_iter(b'\n', text.as_bytes()).count() + 1;
     }
 }
 

@@ -82,6 +82,13 @@ impl Planner {
         &self.all_requests
     }
 
+    /// Plans a request of this process.
+    pub(crate) async fn plan_decoded(&self, request: PlanRequest) -> Result<PlanStream, Status> {
+        let bytes = prost::Message::encoded_len(&request);
+        let budget = Arc::new(Budget::of_request(bytes, &self.all_requests));
+        self.plan(Request::new(request), bytes, budget).await.map(Response::into_inner)
+    }
+
     /// Plans a request whose encoded size is `bytes`.
     async fn plan(
         &self,
@@ -166,7 +173,7 @@ fn plan(
     traceparent: String,
     budget: &Budget,
 ) -> Result<Parts, Refused> {
-    let mut intake = Intake::new(request, limits).map_err(unfit)?;
+    let mut intake = Intake::within(request, limits, budget).map_err(unfit)?;
     let form = intake.registry.take();
     let from_request = form.map(|form| Registry::from_form(form, Some(own))).transpose().map_err(refuse::registry)?;
     let layers = Layers { request: from_request.as_ref(), own };

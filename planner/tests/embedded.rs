@@ -12,6 +12,7 @@ use switchyard_planner::embedded::{self, Settings};
 use switchyard_proto::v1::plan_response::Part;
 use switchyard_proto::v1::planner_service_client::PlannerServiceClient;
 use switchyard_service::program::Error;
+use tokio_stream::StreamExt as _;
 use tonic::service::Routes;
 use tonic::{Code, Status};
 
@@ -38,6 +39,21 @@ async fn a_design_larger_than_the_services_default_is_planned() {
     assert_eq!(steps(&routes, small + &" ".repeat(17 << 20)).await.unwrap(), 2);
     let refused = steps(&routes, design([of_model(component("a"), "istio")])).await.unwrap_err();
     assert_eq!(refused.code(), Code::InvalidArgument);
+}
+
+#[tokio::test]
+async fn a_direct_call_gives_what_the_service_gives() {
+    let planner = embedded::Embedded::new(Settings::default()).unwrap();
+    let mut client = PlannerServiceClient::new(embedded::routes(Settings::default()).unwrap());
+    let request = of_text(design([component("a"), component("b")]));
+    let direct: Result<Vec<_>, _> = planner.plan(request.clone()).await.unwrap().collect().await;
+    let served: Result<Vec<_>, _> = client.plan(request).await.unwrap().into_inner().collect().await;
+    assert_eq!(direct.unwrap(), served.unwrap());
+
+    let request = of_text(design([of_model(component("a"), "istio")]));
+    let direct = planner.plan(request.clone()).await.err().unwrap();
+    let served = client.plan(request).await.unwrap_err();
+    assert_eq!((direct.code(), direct.message()), (served.code(), served.message()));
 }
 
 #[tokio::test]

@@ -12,7 +12,9 @@ use switchyard_proto::v1::{self, PlanRequest, plan_response::Part};
 use tonic::Code;
 
 fn of_files<C: AsRef<[u8]>>(files: &[(&str, C)]) -> PlanRequest {
-    let files = files.iter().map(|(name, content)| v1::File { name: (*name).into(), content: content.as_ref().into() });
+    let files = files
+        .iter()
+        .map(|(name, content)| v1::File { name: (*name).into(), content: content.as_ref().to_vec().into() });
     let source = Some(v1::design::Source::Files(v1::Files { files: files.collect() }));
     PlanRequest { design: Some(v1::Design { source }), ..named("") }
 }

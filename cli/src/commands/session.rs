@@ -70,6 +70,7 @@ impl Session<'_> {
         let executor = interruptible(stop, Executor::start(&flags.executor, &input.tls)).await?;
         let ended = async {
             let (clusters, namespace) = executor.destination(input)?;
+            executor.connect(&clusters);
             let mut request = input.request(files, clusters, namespace);
             flags.configure(&mut request, apply, remove);
             request.set_operation(if undeploys { Operation::Undeploy } else { Operation::Deploy });

@@ -126,7 +126,7 @@ mod tests {
         let (at, files) = (vec![Position { line, column }], vec!["a.yaml".into()]);
         let found =
             Problem { code: "X".into(), message: "m".into(), field: field.into(), at, files, ..Problem::default() };
-        let rendered = problem(&found, &[File { name: "a.yaml".into(), content: text.into() }]);
+        let rendered = problem(&found, &[File { name: "a.yaml".into(), content: text.to_owned().into() }]);
         anstream::adapter::strip_str(&rendered).to_string()
     }
 

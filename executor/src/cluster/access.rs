@@ -293,6 +293,13 @@ impl Access {
         each.collect()
     }
 
+    /// Reports whether a context of the executor's own kubeconfig gets its credentials from an exec plugin.
+    pub(crate) fn has_plugin(&self, context: &str) -> bool {
+        let own = self.own.as_ref().map(Own::last);
+        let user = own.as_ref().and_then(|own| select(own, Some(context)).ok()?.user.auth_info.as_ref());
+        user.is_some_and(|user| user.exec.is_some())
+    }
+
     fn has_context(&self, name: &str) -> bool {
         self.own.as_ref().is_some_and(|own| own.last().contexts.iter().any(|context| context.name == name))
     }

@@ -126,7 +126,7 @@ fn starts_as_json(text: &str) -> bool {
 /// Splits a text at the lines that start a YAML document. Returns the parts with their offsets.
 fn yaml_documents(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let is_comment = |line: &str| line.trim_ascii().is_empty() || line.trim_ascii().starts_with('#');
-    let mut markers = text.match_indices("---").map(|(at, _)| at).filter(move |&at| {
+    let mut markers = memchr::memmem::find_iter(text.as_bytes(), "---").filter(move |&at| {
         (at == 0 || text.as_bytes()[at - 1] == b'\n') && text.as_bytes().get(at + 3).is_none_or(u8::is_ascii_whitespace)
     });
     let mut next = Some(0_usize);
