@@ -92,6 +92,15 @@ impl Start {
         }
     }
 
+    /// Reports whether opening the watch again is pointless after a response with this status code.
+    fn is_refused_by(&self, code: u16) -> bool {
+        match self {
+            Self::Current { .. } => matches!(code, 401 | 403 | 404 | 405),
+            // This includes a version that has expired.
+            Self::After(_) => code < 500 && code != 429,
+        }
+    }
+
     fn advance_to(&mut self, seen: &str) {
         if let Self::After(version) = self {
             seen.clone_into(version);
@@ -150,7 +159,7 @@ async fn follow<T: Watched>(
                     }
                 }
             }
-            Ok(Err(kube::Error::Api(status))) if status.code < 500 && !matches!(status.code, 408 | 429) => {
+            Ok(Err(kube::Error::Api(status))) if start.is_refused_by(status.code) => {
                 tracing::debug!(code = status.code, "the watch was refused");
                 return on_event(Event::Ended);
             }
