@@ -3,5 +3,6 @@
 pub(crate) mod kind;
 pub(crate) mod limit;
 pub(crate) mod plan;
+pub(crate) mod quantity;
 pub(crate) mod schedule;
 pub(crate) mod target;

@@ -4,5 +4,4 @@ pub(crate) mod compare;
 pub(crate) mod diff;
 pub(crate) mod observed;
 pub(crate) mod owners;
-mod quantity;
 pub(crate) mod schema;

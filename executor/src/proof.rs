@@ -7,14 +7,19 @@
 //! manifest's order. Merging then yields the existing object: nothing is removed, nothing conflicts,
 //! and an API server writes nothing. This assumes that mutating admission gives the same answer twice.
 //!
+//! A value may be stored in another form than it is sent ([`stored`]). That form counts as the value unless another manager owns
+//! the field too, because an API server looks for conflicts before it converts.
+//!
 //! No schema is needed, because `fieldsV1` shows the granularity at which each list and map is owned
-//! (<https://kubernetes.io/docs/reference/using-api/server-side-apply/>). Nothing here recurses, however deep an object
+//! (<https://kubernetes.io/docs/reference/using-api/server-side-apply/>). The walk does not recurse, however deep an object
 //! is. If something cannot be determined, it is not proven, which costs one request and does no harm.
 
 mod items;
 mod member;
 pub mod revert;
+pub(crate) mod schemas;
 mod stamp;
+mod stored;
 mod walk;
 
 use serde_json::{Map, Value};
@@ -65,7 +70,7 @@ pub enum Unproven {
     /// Our entry differs from the manifest's set of fields.
     #[error("its field ownership differs from the manifest")]
     Ownership,
-    /// The object holds another value than the manifest, or the same value in another notation.
+    /// The object holds another value than applying the manifest is known to store.
     #[error("a value differs")]
     Value,
     /// A list item is missing, occurs more than once, or is not in the manifest's order.
@@ -102,9 +107,20 @@ pub fn prove(wanted: &Wanted<'_>, object: &Value) -> Result<(), Unproven> {
 
 /// Proves it without the digest. That is enough for a Namespace, whose schema is the same everywhere.
 pub(crate) fn prove_fields(wanted: &Wanted<'_>, object: &Value) -> Result<(), Unproven> {
-    let fields = entry(object["metadata"].as_object().ok_or(Unproven::Form)?, wanted)?;
+    let metadata = object["metadata"].as_object().ok_or(Unproven::Form)?;
+    let fields = entry(metadata, wanted)?;
+    let entries = metadata.get("managedFields").and_then(Value::as_array).into_iter().flatten();
+    let (mut others, mut rules) = (Vec::new(), stored::Rules::of(wanted.api_version));
+    for entry in entries.filter(|entry| entry["subresource"] != "status") {
+        match entry["fieldsV1"].as_object().filter(|_| entry["apiVersion"] == wanted.api_version) {
+            Some(theirs) if std::ptr::eq(theirs, fields) => {}
+            Some(theirs) => others.push(theirs),
+            // In another version, the same field may have another path.
+            None => rules = None,
+        }
+    }
     let manifest: Value = serde_json::from_slice(&wanted.stamped.manifest).map_err(|_| Unproven::Form)?;
-    walk::walk(&manifest, fields, object)
+    walk::walk(&manifest, fields, others, object, rules)
 }
 
 /// Returns the fields of the applier's entry, if there is exactly one.

@@ -2,11 +2,16 @@
 //!
 //! The checks begin as soon as the clusters are known, while the rest of the plan is still arriving. They only read.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use futures::future::join_all;
 use http::header::USER_AGENT;
-use tokio::time::Instant;
+use switchyard_proto::v1::{Operation, PlanHeader};
+use tokio::{sync::oneshot, time::Instant};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
@@ -16,9 +21,15 @@ use crate::{
         self, Connection,
         access::{Access, Source},
     },
-    core::{plan::Plan, target::Clusters},
+    core::{
+        plan::{Plan, Work, design_key},
+        target::Clusters,
+    },
     mask::OfDesign,
-    objects::Cluster,
+    objects::{
+        Cluster,
+        ahead::{self, Definitions},
+    },
     user_agent,
 };
 
@@ -36,21 +47,80 @@ pub(crate) struct Checks {
     pub(super) run_id: String,
     /// Checks that have begun, by the cluster's name in the plan.
     begun: HashMap<String, Begun>,
+    has_begun: bool,
+}
+
+/// Checks that began before there was a plan. The next run takes them over.
+#[derive(Default)]
+pub(crate) struct Ahead(Mutex<Option<(String, HashMap<String, Begun>)>>);
+
+impl Ahead {
+    fn lock(&self) -> MutexGuard<'_, Option<(String, HashMap<String, Begun>)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Stops the checks that no run has taken over.
+    pub(crate) fn stop(&self) {
+        self.lock().take();
+    }
 }
 
 struct Begun {
     at: Instant,
     source: Source,
     check: AbortOnDropHandle<Result<Connection, cluster::Error>>,
+    /// The connection once it is checked, until `list` takes it.
+    for_reads: Option<oneshot::Receiver<Connection>>,
+    list: Option<AbortOnDropHandle<Option<Definitions>>>,
 }
 
 impl Checks {
     pub(crate) fn new(engine: Arc<Engine>) -> Self {
-        Self { engine, run_id: uuid::Uuid::new_v4().to_string(), begun: HashMap::new() }
+        let ahead = engine.ahead.lock().take();
+        let (run_id, begun) = ahead.unwrap_or_else(|| (uuid::Uuid::new_v4().to_string(), HashMap::new()));
+        Self { engine, run_id, begun, has_begun: false }
     }
 
-    /// Begins the checks for a plan that is not complete yet.
+    /// Begins the checks of the executor's own contexts for the next run. No exec plugin is started, since it may ask a person
+    /// to log in for a plan that never comes.
+    pub(crate) fn begin_ahead(engine: &Arc<Engine>, contexts: &[String]) {
+        let mut checks = Self::new(engine.clone());
+        for context in contexts.iter().filter(|context| !engine.access.has_plugin(context)).take(EARLY) {
+            checks.begin_one(context, Source::Name);
+        }
+        *engine.ahead.lock() = Some((checks.run_id, checks.begun));
+    }
+
+    /// Begins what can be done for a plan that is not complete yet. Call it after each step.
     pub(crate) fn begin(&mut self, plan: &Outlook<'_>) {
+        if !std::mem::replace(&mut self.has_begun, true) {
+            self.connect(plan);
+        }
+        if let Work::Direct(direct) = &plan.last.work
+            && direct.head.is_definition()
+            && plan.header.operation() == Operation::Deploy
+        {
+            for cluster in &direct.clusters {
+                self.list_definitions(plan.header, &plan.header.clusters[usize::from(*cluster)]);
+            }
+        }
+    }
+
+    /// Begins to list the design's CRDs on a cluster, once, and only if the design was there before.
+    fn list_definitions(&mut self, header: &PlanHeader, cluster: &str) {
+        let (Some(begun), Some(design)) = (self.begun.get_mut(cluster), &header.design) else { return };
+        let Some(connection) = begun.for_reads.take() else { return };
+        let (engine, run_id) = (self.engine.clone(), self.run_id.clone());
+        let (id, key) = (design.id.clone(), design_key(design, &header.plan_id).to_owned());
+        let list = async move {
+            let cluster = Cluster::new(connection.await.ok()?, engine.rules.clone());
+            let after = engine.locking.as_ref()?.last_run(&key, &run_id, &cluster).await?;
+            ahead::list(&cluster, &id, after, &engine.budget, Instant::now() + PATIENCE).await
+        };
+        begun.list = Some(AbortOnDropHandle::new(tokio::spawn(list.in_current_span())));
+    }
+
+    fn connect(&mut self, plan: &Outlook<'_>) {
         let Outlook { start, header, .. } = plan;
         // The plan may join a run that has checked them.
         let is_known = !start.request_id.is_empty() && self.engine.runs.requested(&start.request_id).is_some();
@@ -58,15 +128,29 @@ impl Checks {
             return;
         }
         for name in &header.clusters {
-            let (engine, run_id) = (self.engine.clone(), self.run_id.clone());
-            let source = plan.access_to(name);
-            let check = {
-                let (name, source) = (name.clone(), source.clone());
-                async move { check(&engine, &name, &source, &run_id).await }
-            };
-            let check = AbortOnDropHandle::new(tokio::spawn(check.in_current_span()));
-            self.begun.insert(name.clone(), Begun { at: Instant::now(), source, check });
+            self.begin_one(name, plan.access_to(name));
         }
+    }
+
+    fn begin_one(&mut self, name: &str, source: Source) {
+        if self.begun.get(name).is_some_and(|begun| begun.source == source) {
+            return;
+        }
+        let (engine, run_id) = (self.engine.clone(), self.run_id.clone());
+        let (checked, for_reads) = oneshot::channel();
+        let check = {
+            let (name, source) = (name.to_owned(), source.clone());
+            async move {
+                let connection = check(&engine, &name, &source, &run_id).await?;
+                checked.send(connection.for_reads()).ok();
+                Ok(connection)
+            }
+        };
+        let check = AbortOnDropHandle::new(tokio::spawn(check.in_current_span()));
+        self.begun.insert(
+            name.to_owned(),
+            Begun { at: Instant::now(), source, check, for_reads: Some(for_reads), list: None },
+        );
     }
 
     /// Returns the clusters of a complete plan. `secrets` are those to redact in their answers.
@@ -80,7 +164,7 @@ impl Checks {
         sources: &Clusters<Source>,
         secrets: &Arc<OfDesign>,
     ) -> Result<Clusters<Arc<Cluster>>, Error> {
-        let Self { engine, run_id, mut begun } = self;
+        let Self { engine, run_id, mut begun, .. } = self;
         let mut clusters: Clusters<Arc<Cluster>> = Clusters::new();
         let mut by_server: HashMap<String, Vec<Arc<Cluster>>> = HashMap::new();
         let mut unusable = Vec::new();
@@ -90,14 +174,14 @@ impl Checks {
             let checks = some.iter().zip(begun).map(async |((name, source), begun)| {
                 // A plan that somebody types may take minutes, or bring other access than at first.
                 let begun = begun.filter(|it| it.source == **source && it.at.elapsed() < PATIENCE);
-                if let Some(Begun { check, .. }) = begun
+                if let Some(Begun { check, list, .. }) = begun
                     && let Ok(checked) = check.await
                 {
-                    return checked;
+                    return (checked, list);
                 }
-                check(&engine, name, source, &run_id).await
+                (check(&engine, name, source, &run_id).await, None)
             });
-            for ((name, _), checked) in some.iter().zip(join_all(checks).await) {
+            for ((name, _), (checked, list)) in some.iter().zip(join_all(checks).await) {
                 match checked {
                     // The check may have begun before the secrets were known.
                     Err(error) => unusable.push(((*name).clone(), secrets.secrets().mask(&error.to_string()))),
@@ -111,6 +195,9 @@ impl Checks {
                         } else {
                             let cluster =
                                 Arc::new(Cluster::new(cluster.redacting(secrets.clone()), engine.rules.clone()));
+                            if let Some(list) = list {
+                                cluster.ahead.set(list);
+                            }
                             at_url.push(cluster.clone());
                             clusters.push(cluster);
                         }

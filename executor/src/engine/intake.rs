@@ -85,6 +85,8 @@ pub(crate) struct Outlook<'a> {
     pub(crate) start: &'a v1::Start,
     pub(crate) header: &'a v1::PlanHeader,
     access: &'a BTreeMap<String, Source>,
+    /// The step that has arrived last.
+    pub(crate) last: &'a Step,
 }
 
 impl Outlook<'_> {
@@ -212,8 +214,8 @@ impl Intake {
 
     /// Returns what is known of the plan; `None` before its first step.
     pub(crate) fn outlook(&self) -> Option<Outlook<'_>> {
-        let (header, _) = self.header.as_ref().filter(|_| !self.steps.is_empty())?;
-        Some(Outlook { start: &self.start, header, access: &self.access })
+        let (header, _) = self.header.as_ref()?;
+        Some(Outlook { start: &self.start, header, access: &self.access, last: self.steps.last()? })
     }
 
     /// Returns the error for a stream that ended before the trailer.

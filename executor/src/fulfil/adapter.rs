@@ -170,13 +170,14 @@ impl ByAdapter {
     /// Waits until a definition is served, because objects of its kind cannot be written earlier (D16). The check after
     /// the call finds out whether it is.
     async fn await_definition(&self, work: &plan::Adapter, stop: &CancellationToken, deadline: Instant) {
-        let Some(head) = work.object.as_ref().map(|object| &object.head).filter(|head| head.is_definition()) else {
+        let Some(plan::Direct { head, manifest, .. }) = work.object.as_ref().filter(|it| it.head.is_definition())
+        else {
             return;
         };
         let deadline = deadline.min(Instant::now() + LONGEST_LOOK);
         let waits = work.clusters.iter().map(|&at| {
             let cluster = self.cluster(at);
-            definition::served(cluster, &head.api_version, &head.metadata.name, stop, deadline)
+            definition::served(cluster, &head.api_version, &head.metadata.name, manifest, stop, deadline)
         });
         join_all(waits).await;
     }

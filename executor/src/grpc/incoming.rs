@@ -51,15 +51,15 @@ impl Incoming {
         Self { budget, max_plan_bytes, timeout, number: AtomicUsize::new(0) }
     }
 
-    /// Reads messages until the plan is complete. `deadline` is the caller's. `begun` is called after the first step.
+    /// Reads messages until the plan is complete. `deadline` is the caller's. `begun` is called after each message from the
+    /// first step on.
     pub(crate) async fn receive(
         &self,
         requests: &mut Streaming<ExecuteRequest>,
         waiting: Option<&Received>,
         deadline: Option<Instant>,
-        begun: impl FnOnce(&Outlook<'_>),
+        mut begun: impl FnMut(&Outlook<'_>),
     ) -> Result<Accepted, Status> {
-        let mut begun = Some(begun);
         let _place = self.enter()?;
         let mut intake = Intake::new(self.budget.share(self.max_plan_bytes));
         let end = Instant::now() + self.timeout;
@@ -71,9 +71,7 @@ impl Incoming {
             let Some(message) = message else { return Err(refuse::intake(&intake.cut_short())) };
             match intake.take(message.part) {
                 Ok(None) => {
-                    if let Some(outlook) = intake.outlook()
-                        && let Some(begun) = begun.take()
-                    {
+                    if let Some(outlook) = intake.outlook() {
                         begun(&outlook);
                     }
                 }

@@ -5,7 +5,7 @@
 
 use http::{Request, StatusCode};
 use kube::client::Body;
-use tokio::time::{Duration, Instant, sleep_until};
+use tokio::time::{Duration, Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::Cluster;
@@ -25,6 +25,12 @@ use crate::{
 /// Pauses between reads. Most definitions are served within 100 ms.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// Size in bytes from which discovery is polled before a definition is read. Reading half a megabyte costs an API server 100 ms of
+/// CPU time, which it needs to establish the definition.
+const LARGE: usize = 32 * 1024;
+/// Pause between these polls, and their time limit: only a read shows that a definition is rejected.
+const DISCOVERY_PAUSE: Duration = Duration::from_millis(40);
+const DISCOVERY_LIMIT: Duration = Duration::from_secs(10);
 
 impl Definition {
     /// Returns the reasons that the API server gives, such as a `caBundle` that has not been filled in yet (case 284).
@@ -44,16 +50,17 @@ impl Definition {
     }
 }
 
-/// Waits until the cluster serves the kind of the definition `name`, or reports that it never will. If `stop` is cancelled, the
-/// result is unknown.
+/// Waits until the cluster serves the kind of the definition `name`, which was written from `manifest`, or reports that it never
+/// will. If `stop` is cancelled, the result is unknown.
 pub(crate) async fn served(
     cluster: &Cluster,
     api_version: &str,
     name: &str,
+    manifest: &[u8],
     stop: &CancellationToken,
     deadline: Instant,
 ) -> Result<(), Verdict> {
-    let wait = until_served(cluster, api_version, name, deadline);
+    let wait = until_served(cluster, api_version, name, manifest, deadline);
     match stop.run_until_cancelled(wait).await {
         Some(served) => served.map_err(Verdict::Refused),
         None => {
@@ -64,7 +71,29 @@ pub(crate) async fn served(
     }
 }
 
-async fn until_served(cluster: &Cluster, api_version: &str, name: &str, deadline: Instant) -> Result<(), Failure> {
+/// Reports whether the cluster serves the kind of a definition that a list has shown.
+pub(crate) async fn is_served(cluster: &Cluster, listed: &Definition, deadline: Instant) -> bool {
+    matches!(look(cluster, listed, deadline).await, Ok(None))
+}
+
+/// Waits until discovery has the kind of a definition, but leaves at least half of the time for reading it.
+async fn until_discovered(cluster: &Cluster, manifest: &[u8], deadline: Instant) {
+    let Ok(Definition { spec, .. }) = serde_json::from_slice(manifest) else { return };
+    let Some(version) = spec.versions.iter().find(|version| version.served) else { return };
+    let (api_version, now) = (format!("{}/{}", spec.group, version.name), Instant::now());
+    let end = now + (deadline.saturating_duration_since(now) / 2).min(DISCOVERY_LIMIT);
+    while Instant::now() < end && cluster.find(&api_version, &spec.names.kind, Instant::now(), end).await.is_err() {
+        sleep(DISCOVERY_PAUSE).await;
+    }
+}
+
+async fn until_served(
+    cluster: &Cluster,
+    api_version: &str,
+    name: &str,
+    manifest: &[u8],
+    deadline: Instant,
+) -> Result<(), Failure> {
     let path = format!("{}/customresourcedefinitions/{name}", discovery::root(api_version));
     let target = Target {
         method: "GET",
@@ -78,6 +107,9 @@ async fn until_served(cluster: &Cluster, api_version: &str, name: &str, deadline
     // The cached discovery of the group may be from before the write. The name of a definition is `plural.group`.
     if let Some((_, group)) = name.split_once('.') {
         cluster.forget_group(group);
+    }
+    if manifest.len() >= LARGE {
+        until_discovered(cluster, manifest, deadline).await;
     }
     let mut pause = FIRST_PAUSE;
     let mut not_yet = String::new();
@@ -117,7 +149,7 @@ async fn until_served(cluster: &Cluster, api_version: &str, name: &str, deadline
 
 /// Returns the reason why the definition is not served yet; `None` if it is served.
 async fn look(cluster: &Cluster, definition: &Definition, deadline: Instant) -> Result<Option<String>, Failure> {
-    let Cluster { name, .. } = cluster;
+    let name = &cluster.name;
     if definition.metadata.deletion_timestamp.is_some() {
         let text = format!("the definition is being deleted on cluster {name}; deploy again when it is gone");
         return Err(Failure::new(Reason::BeingDeleted, text));

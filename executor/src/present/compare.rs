@@ -11,8 +11,10 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Map, Value};
 
-use super::quantity::Quantity;
-use crate::present::diff::{self, FieldDiff};
+use crate::{
+    core::quantity::Quantity,
+    present::diff::{self, FieldDiff},
+};
 
 /// Maximum number of differences that are reported. An object with more was not written at all.
 const MAX_DIFFERENCES: usize = 50;

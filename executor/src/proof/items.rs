@@ -16,19 +16,19 @@ const MAX_COMBINATIONS: usize = 8;
 
 /// Matches the items of the manifest with the members of our entry and with the items of the object.
 pub(super) fn items<'a>(
+    list: &Part<'a>,
     manifest: &'a [Value],
-    fields: &'a Fields,
     object: &'a [Value],
     pending: &mut Vec<Part<'a>>,
 ) -> Result<(), Unproven> {
-    let members = || fields.iter().filter(|(member, _)| *member != ITSELF);
+    let members = || list.fields.iter().filter(|(member, _)| *member != ITSELF);
     let (member, _) = members().next().ok_or(Unproven::Ownership)?;
     if member.starts_with("v:") {
         let members = members().map(|(member, below)| Ok((set_member(member)?, below)));
         of_set(manifest, members.collect::<Result<_, _>>()?, object)
     } else {
         let members = members().map(|(member, below)| Member::read(member, below));
-        of_keyed(manifest, &members.collect::<Result<Vec<_>, _>>()?, object, pending)
+        of_keyed(list, manifest, &members.collect::<Result<Vec<_>, _>>()?, object, pending)
     }
 }
 
@@ -88,19 +88,20 @@ fn of_set(manifest: &[Value], members: HashMap<String, &Value>, object: &[Value]
 
 /// A list item of which we own fields, identified by its key.
 struct Member<'a> {
+    name: &'a str,
     key: Map<String, Value>,
     fields: &'a Fields,
 }
 
 impl<'a> Member<'a> {
-    fn read(member: &str, below: &'a Value) -> Result<Self, Unproven> {
+    fn read(member: &'a str, below: &'a Value) -> Result<Self, Unproven> {
         let Some(Item::Key(key)) = Item::read(member) else { return Err(Unproven::Form) };
         let fields = below.as_object().ok_or(Unproven::Form)?;
         // Otherwise others have recreated the item, and only some of its fields are ours.
         if !fields.is_empty() && !fields.contains_key(ITSELF) {
             return Err(Unproven::Ownership);
         }
-        Ok(Self { key, fields })
+        Ok(Self { name: member, key, fields })
     }
 
     fn owns(&self, field: &str) -> bool {
@@ -121,6 +122,7 @@ fn narrowed(key: &Key, like: &Key) -> Key {
 }
 
 fn of_keyed<'a>(
+    list: &Part<'a>,
     manifest: &'a [Value],
     members: &[Member<'a>],
     object: &'a [Value],
@@ -164,8 +166,9 @@ fn of_keyed<'a>(
         }
         let position = positions.get(&keys[ix]).copied().flatten().ok_or(Unproven::Order)?;
         comes_after(&mut last, position)?;
-        let fields = members[ix].fields;
-        pending.push(Part { place: Place::Below, manifest: item, fields, object: &object[position] });
+        let (fields, others) = (members[ix].fields, list.others_of(members[ix].name));
+        let object = &object[position];
+        pending.push(Part { place: Place::Below, field: list.field, manifest: item, fields, others, object });
     }
     Ok(())
 }

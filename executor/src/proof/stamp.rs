@@ -8,7 +8,7 @@ use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, value::RawValue};
 
-use super::{APPLIED, DEPENDS_ON, TRACKING};
+use super::{APPLIED, DEPENDS_ON, TRACKING, schemas};
 
 /// Prefix of the digest's input, so that the input can change in later versions.
 const FORM: &[u8] = b"switchyard.dev/applied 1\n";
@@ -119,6 +119,12 @@ impl Stamp {
             self.digest.update(self.depends_on.as_bytes());
         }
         self
+    }
+
+    /// Returns the manifest of a CRD with [hashes](schemas::hashed) in place of its schemas, and the same digest. It is only for proofs.
+    pub(crate) fn with_hashed_schemas(&self) -> Option<Self> {
+        let (head, tail) = str::from_utf8(&self.manifest).ok()?.split_at(self.at);
+        Some(Self { manifest: [head, &schemas::hashed(tail)?].concat().into(), ..self.clone() })
     }
 
     /// Returns the manifest for a cluster where the schema of the object's group version has this hash.

@@ -286,7 +286,7 @@ fn a_second_writer_with_equal_values_does_no_harm() {
 }
 
 #[test]
-fn quantities_in_another_spelling_are_not_proven() {
+fn quantities_in_a_spelling_that_no_api_server_stores_are_not_proven() {
     let memory = |object: &mut Value| containers(object)[0]["resources"]["limits"]["memory"] = json!("1024Mi");
     assert_eq!(deployed().edit(memory).verdict(), Err(Unproven::Value));
 }
@@ -298,8 +298,8 @@ fn an_object_that_was_applied_in_another_version_is_not_proven() {
 }
 
 #[test]
-fn nulls_and_floats_are_not_proven() {
-    for (value, held) in [(json!(0.5), json!("500m")), (json!(0.5), json!(0.5)), (json!(null), json!(null))] {
+fn nulls_and_floats_that_no_rule_explains_are_not_proven() {
+    for (value, held) in [(json!(0.5), json!("400m")), (json!(0.5), json!(0.5)), (json!(null), json!(null))] {
         let mut manifest = web();
         containers(&mut manifest)[0]["resources"]["limits"]["cpu"] = value.clone();
         let case = Case::new(manifest).edit(|object| containers(object)[0]["resources"]["limits"]["cpu"] = held).edit(
@@ -311,6 +311,74 @@ fn nulls_and_floats_are_not_proven() {
         );
         assert_eq!(case.verdict(), Err(Unproven::Incomparable), "{value}");
     }
+}
+
+/// Fields of a container: as sent, as stored (null if absent), and a value that applying would replace.
+fn converted() -> [(&'static str, Value, Value, Value); 7] {
+    let limit = |value: Value| json!({"limits": {"cpu": value}});
+    let selector = |version: &str| json!({"fieldRef": {"apiVersion": version, "fieldPath": "a"}});
+    [
+        ("resources", limit(json!(0.5)), limit(json!("500m")), limit(json!("0.50"))),
+        ("resources", limit(json!("1024Mi")), limit(json!("1Gi")), limit(json!("1073741824"))),
+        ("selector", json!({"fieldRef": {"fieldPath": "a"}}), selector("v1"), selector("v2")),
+        ("selector", json!({"readOnly": false}), json!({}), json!({"readOnly": true})),
+        ("stdin", json!(false), Value::Null, json!(true)),
+        ("args", json!([]), Value::Null, json!(["a"])),
+        ("workingDir", Value::Null, Value::Null, json!("/")),
+    ]
+}
+
+fn stored_as(key: &str, sent: &Value, stored: &Value) -> Case {
+    let mut manifest = web();
+    *containers(&mut manifest) = json!([{"name": "web", key: sent}]);
+    Case::new(manifest).edit(|object| {
+        containers(object)[0] =
+            if stored.is_null() { json!({"name": "web"}) } else { json!({"name": "web", key: stored}) };
+    })
+}
+
+#[test]
+fn values_are_proven_in_the_form_in_which_they_are_stored_and_in_no_other() {
+    for (key, sent, stored, other) in converted() {
+        assert_eq!(stored_as(key, &sent, &stored).verdict(), Ok(()), "{key}: {sent}");
+        assert!(stored_as(key, &sent, &other).verdict().is_err(), "{key}: {sent}");
+    }
+    // Its absence means true.
+    assert_eq!(stored_as("allowPrivilegeEscalation", &json!(false), &Value::Null).verdict(), Err(Unproven::Value));
+}
+
+#[test]
+fn converted_values_are_not_proven_if_another_manager_may_own_them_too() {
+    for (key, sent, stored, _) in converted() {
+        for version in ["apps/v1", "apps/v1beta2"] {
+            let shared = stored_as(key, &sent, &stored).edit(|object| {
+                let entries = object["metadata"]["managedFields"].as_array_mut().unwrap();
+                let mut entry = entries[1].clone();
+                (entry["manager"], entry["apiVersion"]) = (json!("kubectl"), json!(version));
+                entries.push(entry);
+            });
+            assert!(shared.verdict().is_err(), "{key}: {sent}");
+        }
+    }
+}
+
+#[test]
+fn values_of_custom_resources_are_not_converted() {
+    for (key, sent, stored, _) in converted() {
+        let api_version = "example.com/v1";
+        let Case { stamped, object } = stored_as(key, &sent, &stored)
+            .edit(|it| it["metadata"]["managedFields"][1]["apiVersion"] = json!(api_version));
+        assert!(prove(&Wanted { manager: MANAGER, api_version, stamped: &stamped }, &object).is_err(), "{key}: {sent}");
+    }
+}
+
+#[test]
+fn an_empty_list_without_an_owner_is_proven_only_if_it_is_merged_by_key() {
+    let unowned = |key: &str| {
+        let case = stored_as(key, &json!([]), &Value::Null);
+        case.edit_fields(|it| _ = fields_of(it, "/k:{\"name\":\"web\"}").shift_remove(&format!("f:{key}"))).verdict()
+    };
+    assert_eq!((unowned("env"), unowned("args")), (Ok(()), Err(Unproven::Ownership)));
 }
 
 #[test]

@@ -2,7 +2,10 @@
 
 use serde_json::{Map, Value};
 
-use super::{DESIGN_VERSION, Unproven, items};
+use super::{
+    DESIGN_VERSION, Unproven, items,
+    stored::{Field, Rules},
+};
 
 /// The members that we own below some field, in the notation of `fieldsV1`: `f:name`, `k:{key}`, `v:value`, and `.` for
 /// the field itself.
@@ -27,26 +30,38 @@ pub(super) enum Place {
 /// Corresponding parts of manifest, entry and object.
 pub(super) struct Part<'a> {
     pub(super) place: Place,
+    pub(super) field: Field<'a>,
     pub(super) manifest: &'a Value,
     pub(super) fields: &'a Fields,
+    /// The same part of other entries, for those that have it.
+    pub(super) others: Vec<&'a Fields>,
     pub(super) object: &'a Value,
 }
 
-pub(super) fn walk(manifest: &Value, fields: &Fields, object: &Value) -> Result<(), Unproven> {
-    let mut pending = vec![Part { place: Place::Root, manifest, fields, object }];
+impl<'a> Part<'a> {
+    /// Returns what other entries have of a member.
+    pub(super) fn others_of(&self, member: &str) -> Vec<&'a Fields> {
+        self.others.iter().filter_map(|fields| fields.get(member)?.as_object()).collect()
+    }
+}
+
+pub(super) fn walk<'a>(
+    manifest: &'a Value,
+    fields: &'a Fields,
+    others: Vec<&'a Fields>,
+    object: &'a Value,
+    rules: Option<Rules>,
+) -> Result<(), Unproven> {
+    let mut pending = vec![Part { place: Place::Root, field: Field::default(), manifest, fields, others, object }];
     while let Some(part) = pending.pop() {
         if part.fields.is_empty() {
             // A leaf: the value is ours as a whole.
-            same(part.manifest, part.object)?;
+            same(part.field, part.manifest, part.object, rules.filter(|_| part.others.is_empty()))?;
             continue;
         }
         match (part.manifest, part.object) {
-            (Value::Object(manifest), Value::Object(object)) => {
-                members(part.place, manifest, part.fields, object, &mut pending)?;
-            }
-            (Value::Array(manifest), Value::Array(object)) => {
-                items::items(manifest, part.fields, object, &mut pending)?;
-            }
+            (Value::Object(manifest), Value::Object(object)) => members(&part, manifest, object, rules, &mut pending)?,
+            (Value::Array(manifest), Value::Array(object)) => items::items(&part, manifest, object, &mut pending)?,
             (Value::Object(_) | Value::Array(_), _) => return Err(Unproven::Value),
             // The entry has members, but a scalar cannot have any.
             _ => return Err(Unproven::Ownership),
@@ -56,16 +71,16 @@ pub(super) fn walk(manifest: &Value, fields: &Fields, object: &Value) -> Result<
 }
 
 fn members<'a>(
-    place: Place,
+    map: &Part<'a>,
     manifest: &'a Map<String, Value>,
-    fields: &'a Fields,
     object: &'a Map<String, Value>,
+    rules: Option<Rules>,
     pending: &mut Vec<Part<'a>>,
 ) -> Result<(), Unproven> {
-    let mut found = usize::from(fields.contains_key(ITSELF));
+    let mut found = usize::from(map.fields.contains_key(ITSELF));
     let mut member = String::new();
     for (key, value) in manifest {
-        let below = match place {
+        let place = match map.place {
             Place::Root if OF_NO_ENTRY.contains(&key.as_str()) => continue,
             Place::Metadata if OF_NO_ENTRY_IN_METADATA.contains(&key.as_str()) => continue,
             Place::Root if key == "metadata" => Place::Metadata,
@@ -74,39 +89,67 @@ fn members<'a>(
         };
         member.clear();
         member.extend(["f:", key.as_str()]);
-        let below_fields = fields.get(&member).and_then(Value::as_object).ok_or(Unproven::Ownership)?;
+        let (field, others, held) = (map.field.below(key), map.others_of(&member), object.get(key));
+        let if_absent = rules.filter(|_| held.is_none() && others.is_empty());
+        let Some(fields) = map.fields.get(&member).and_then(Value::as_object) else {
+            if if_absent.is_some_and(|rules| rules.ignores(field, value)) {
+                continue;
+            }
+            return Err(Unproven::Ownership);
+        };
         found += 1;
-        let held = object.get(key).ok_or(Unproven::Value)?;
-        if matches!(place, Place::Annotations) && key == DESIGN_VERSION {
+        if fields.is_empty() && if_absent.is_some_and(|rules| rules.drops(field, value)) {
+            continue;
+        }
+        let held = held.ok_or(Unproven::Value)?;
+        if matches!(map.place, Place::Annotations) && key == DESIGN_VERSION {
             // A new version of the design is no reason to write.
             match (value, held) {
-                (Value::String(_), Value::String(_)) if below_fields.is_empty() => continue,
+                (Value::String(_), Value::String(_)) if fields.is_empty() => continue,
                 _ => return Err(Unproven::Value),
             }
         }
-        pending.push(Part { place: below, manifest: value, fields: below_fields, object: held });
+        pending.push(Part { place, field, manifest: value, fields, others, object: held });
     }
     // Otherwise we own members that the manifest lacks, and applying it would release them.
-    if found == fields.len() { Ok(()) } else { Err(Unproven::Ownership) }
+    if found == map.fields.len() { Ok(()) } else { Err(Unproven::Ownership) }
 }
 
-/// Checks that both are the same JSON, without nulls and floats.
-fn same(manifest: &Value, object: &Value) -> Result<(), Unproven> {
+/// Checks that both are the same JSON, without nulls and floats, or that the rules turn the one into the other.
+fn same<'a>(field: Field<'a>, manifest: &'a Value, object: &'a Value, rules: Option<Rules>) -> Result<(), Unproven> {
     let mut pending = Vec::new();
-    let mut next = Some((manifest, object));
-    while let Some((manifest, object)) = next {
+    let mut next = Some((field, manifest, object));
+    while let Some((field, manifest, object)) = next {
         match (manifest, object) {
-            (Value::Null, _) => return Err(Unproven::Incomparable),
-            (Value::Number(number), _) if number.is_f64() => return Err(Unproven::Incomparable),
-            (Value::Object(a), Value::Object(b)) if a.len() == b.len() => {
-                for (key, value) in a {
-                    pending.push((value, b.get(key).ok_or(Unproven::Value)?));
+            (Value::Object(sent), Value::Object(held)) => {
+                let mut in_both = 0;
+                for (key, value) in sent {
+                    match held.get(key) {
+                        Some(held) => {
+                            in_both += 1;
+                            pending.push((field.below(key), value, held));
+                        }
+                        None if rules.is_some_and(|rules| rules.drops(field.below(key), value)) => {}
+                        None => return Err(Unproven::Value),
+                    }
+                }
+                let is_known = |(key, value): (&String, &Value)| {
+                    sent.contains_key(key)
+                        || rules.is_some_and(|rules| rules.fills_in(field.below(key), manifest, value))
+                };
+                if in_both < held.len() && !held.iter().all(is_known) {
+                    return Err(Unproven::Value);
                 }
             }
-            (Value::Array(a), Value::Array(b)) if a.len() == b.len() => pending.extend(a.iter().zip(b)),
+            (Value::Array(a), Value::Array(b)) if a.len() == b.len() => {
+                pending.extend(a.iter().zip(b).map(|(a, b)| (field, a, b)));
+            }
             (Value::String(a), Value::String(b)) if a == b => {}
             (Value::Bool(a), Value::Bool(b)) if a == b => {}
-            (Value::Number(a), Value::Number(b)) if a == b => {}
+            (Value::Number(a), Value::Number(b)) if a == b && !a.is_f64() => {}
+            _ if rules.is_some_and(|rules| rules.respells(field, manifest, object)) => {}
+            (Value::Null, _) => return Err(Unproven::Incomparable),
+            (Value::Number(number), _) if number.is_f64() => return Err(Unproven::Incomparable),
             _ => return Err(Unproven::Value),
         }
         next = pending.pop();

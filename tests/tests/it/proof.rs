@@ -91,7 +91,10 @@ impl fmt::Display for Counts {
 async fn try_one(server: &Server, schemas: &Value, seed: u64, counts: &Mutex<Counts>) {
     let dice = &mut Dice(seed);
     let name = format!("object-{seed}");
-    let drawn = draw::object(dice, server.namespace, &name);
+    let mut drawn = draw::object(dice, server.namespace, &name);
+    if dice.percent(50) {
+        draw::add_converted(dice, &mut drawn.object);
+    }
     let manager = format!("switchyard/design-{}", seed % 7);
     let stamp = |object: &Value| {
         let group_version = drawn.root.trim_start_matches('/');

@@ -43,10 +43,10 @@ use crate::{
         managers,
         tracking::{Tracking, address},
     },
-    proof::{DESIGN_LABEL, DESIGN_VERSION, TRACKING, Unproven, Wanted, prove},
+    proof::{DESIGN_LABEL, DESIGN_VERSION, TRACKING, Unproven, Wanted, prove, schemas},
     readiness,
     record::locks::Past,
-    wire::{Identity, Item},
+    wire::{Identity, Item, definition},
 };
 
 /// Number of kinds that are listed concurrently on one cluster.
@@ -109,6 +109,8 @@ pub(super) struct Seen {
     /// Its metadata, in an undeploy.
     pub(super) found: Option<Box<Found>>,
     pub(super) signs: Signs,
+    /// Its kinds and conditions, if it is a CRD.
+    pub(super) definition: Option<Box<definition::New>>,
 }
 
 impl Lists {
@@ -317,7 +319,14 @@ impl Direct {
         let namespaces = self.namespaces();
         let is_rehearsed = plan.mode() == Mode::Rehearse;
         let is_awaited = plan.options.wait_until_ready && (resource.has_status || readiness::is_custom(&api_version));
-        let keep = |text: &str| {
+        let is_definition = kind::is_definition(&api_version, &kind);
+        // Tokens are made of the whole object.
+        let may_hash = is_definition && !removes && !self.lists.observes;
+        let hashed: HashMap<_, _> = objects.iter().filter(|_| may_hash).map(|(ix, _)| (*ix, OnceLock::new())).collect();
+        let hashed_stamp = |ix: StepIx, direct: &plan::Direct| {
+            hashed.get(&ix)?.get_or_init(|| self.stamp(ix, direct)?.with_hashed_schemas()).as_ref()
+        };
+        let mut read = |text: &str, is_hashed: bool| {
             // Items are parsed one at a time and dropped after the check, because they may hold secrets.
             let object: Value = serde_json::from_str(text).ok()?;
             let Item { metadata } = Item::deserialize(&object).ok()?;
@@ -358,13 +367,15 @@ impl Direct {
                     tracking,
                     found,
                     signs: Signs::default(),
+                    definition: None,
                 };
                 return Some(Kept::Planned(ix, seen.into()));
             }
             let needs_migration = managers::former(&object, manager).next().is_some()
                 || self.taken().is_in(&object)
                 || kind::is_protected(&api_version, &kind, &place.1);
-            let verdict = match (self.stamp(ix, direct), schema) {
+            let stamp = if is_hashed { hashed_stamp(ix, direct) } else { self.stamp(ix, direct) };
+            let verdict = match (stamp, schema) {
                 (Some(stamp), Some(_)) if !needs_migration => {
                     let mut stamped = stamp.tracked(schema, annotation);
                     stamped.manifest = self.as_it_would_be_sent(direct, stamped.manifest, &object);
@@ -381,7 +392,8 @@ impl Direct {
             let version = version.as_str().filter(|_| verdict.is_ok()).map(Box::from);
             // What is proven needs no further look: neither its differences nor its former state will be needed.
             let is_kept = is_awaited || (verdict.is_err() && (is_rehearsed || plan.rolls_back()));
-            let body = match is_kept && self.lists.has_room(text.len()) {
+            let definition = is_definition.then(|| definition::New::deserialize(&object).ok()).flatten().map(Box::new);
+            let body = match is_kept && !is_hashed && self.lists.has_room(text.len()) {
                 true => whole(object, &api_version, &kind),
                 false => Bytes::new(),
             };
@@ -398,9 +410,15 @@ impl Direct {
                     tracking,
                     found: None,
                     signs,
+                    definition,
                 }
                 .into(),
             ))
+        };
+        let mut keep = |text: &str| {
+            let is_enough = |kept: &Kept| matches!(kept, Kept::Planned(_, seen) if seen.verdict.is_ok());
+            let short = may_hash.then(|| schemas::hashed(text)).flatten();
+            short.and_then(|short| read(&short, true)).filter(is_enough).or_else(|| read(text, false))
         };
         let asked = holdings::Wanted {
             label: (DESIGN_LABEL, &plan.design.id),
@@ -410,11 +428,20 @@ impl Direct {
             namespaces: &namespaces,
             metadata_only: removes,
         };
-        let listing = holdings::objects(cluster, &asked, &self.lists.room, deadline, keep);
+        let listing = async move {
+            match cluster.ahead.take(asked.api_version, asked.kind, deadline).await {
+                Some(list) => {
+                    let kept = list.items.iter().filter_map(|text| keep(text)).collect();
+                    Ok(holdings::Listed { kept, of_all_namespaces: true })
+                }
+                None => holdings::objects(cluster, &asked, &self.lists.room, deadline, keep).await,
+            }
+        };
         // The manifests are prepared for the comparison while the first page is under way.
         let preparing = async {
             for (ix, direct) in objects.iter().filter(|_| !removes) {
                 self.stamp(*ix, direct);
+                hashed_stamp(*ix, direct);
             }
         };
         let listed = tokio::join!(biased; listing, preparing).0?;

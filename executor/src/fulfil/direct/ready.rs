@@ -28,7 +28,15 @@ impl Write {
         let Plan { options, design, .. } = &*self.direct.plan;
         if direct.head.is_definition() {
             order.progress.written();
-            definition::served(cluster, subject.api_version, subject.name, &order.stop, order.deadline).await?;
+            definition::served(
+                cluster,
+                subject.api_version,
+                subject.name,
+                &direct.manifest,
+                &order.stop,
+                order.deadline,
+            )
+            .await?;
             let readiness = options.wait_until_ready.then(Ready::served);
             return Ok(Done { readiness, ..done(subject, applied, Vec::new()) });
         }

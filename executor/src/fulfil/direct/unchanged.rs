@@ -4,14 +4,14 @@ use bytes::Bytes;
 use serde_json::Value;
 use switchyard_proto::v1::Evidence;
 
-use super::{Task, held::Held, listed::Seen, write::Write};
+use super::{Task, done, held::Held, listed::Seen, write::Write};
 use crate::{
     core::{
         plan::Work,
         target::{ClusterIx, StepIx},
     },
-    fulfil::{Attempt, Done},
-    objects::Change,
+    fulfil::{Attempt, Done, Ready},
+    objects::{Change, definition},
     proof::DESIGN_VERSION,
 };
 
@@ -94,7 +94,14 @@ impl Write {
 
     /// Leaves the object as it is, and waits until it is ready if the plan asks for that.
     async fn leave(&self, task: &Task<'_>, seen: &Seen) -> Attempt {
-        let result = self.conclude(task, seen.as_applied(), None).await;
+        let result = match &seen.definition {
+            // The list has shown its conditions, and reading it again would take as long as the list.
+            Some(listed) if definition::is_served(task.cluster, listed, task.order.answer_deadline).await => {
+                let readiness = self.direct.plan.options.wait_until_ready.then(Ready::served);
+                Ok(Done { readiness, ..done(&task.subject, seen.as_applied(), Vec::new()) })
+            }
+            _ => self.conclude(task, seen.as_applied(), None).await,
+        };
         let result = result.map(|done| Done { evidence: Evidence::Listed, ..done });
         Attempt::new(result, 0, Vec::new())
     }

@@ -1,5 +1,7 @@
 //! L3, L4: objects that a list proves to be unchanged are not written.
 
+use std::sync::Arc;
+
 use http::Method;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Evidence, Existing, Outcome, Verdict};
@@ -269,21 +271,148 @@ async fn objects_that_are_listed_are_not_read_for_their_mark() {
     assert_eq!(deployed.stage.east.count(|seen| seen.method == Method::GET && seen.path.contains("/map-")), 0);
 }
 
+fn new_group() -> String {
+    format!("g{}.example", &uuid::Uuid::new_v4().simple().to_string()[..8])
+}
+
+const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+
+fn gadgets(group: &str) -> Value {
+    let size = json!({"type": "integer", "description": "<size> & more"});
+    let schema = json!({"type": "object", "properties": {"spec": {"type": "object", "properties": {"size": size}}}});
+    json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": format!("gadgets.{group}")},
+        "spec": {
+            "group": group, "scope": "Namespaced", "names": {"kind": "Gadget", "plural": "gadgets"},
+            "preserveUnknownFields": false,
+            "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}}],
+        },
+    })
+}
+
+/// Returns a fault that replaces a text in a response.
+fn replacing(text: &'static str, with: &'static str) -> Fault {
+    Fault::Alter(Arc::new(move |answer| {
+        let body = String::from_utf8_lossy(answer.body()).into_owned();
+        assert!(body.contains(text), "{body}");
+        *answer = Canned::status(200).json(&serde_json::from_str(&body.replace(text, with)).unwrap());
+    }))
+}
+
+#[tokio::test]
+async fn large_definition_is_read_only_once_discovery_has_its_kind() {
+    let group = new_group();
+    let mut large = gadgets(&group);
+    large["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["description"] = json!("a".repeat(40_000));
+    let deployed = Deployed::first("large-definition", |_| vec![large.clone()]).await;
+    let seen = deployed.stage.east.seen();
+    let mut reads = seen.iter().skip_while(|seen| !is_patch(seen)).skip(1).filter(|seen| seen.path.contains(&group));
+    assert!(reads.next().unwrap().is_discovery());
+    assert!(reads.any(|seen| seen.path.starts_with(DEFINITIONS)));
+    assert_eq!(deployed.again().await.2, 0);
+}
+
+/// Admission can change a schema on another's write, and leaves it in our managed fields.
+#[tokio::test]
+async fn definition_is_written_if_its_schema_differs_and_read_if_it_is_not_established() {
+    let deployed = Deployed::first("other-schema", |_| vec![gadgets(&new_group())]).await;
+    let east = &deployed.stage.east;
+    east.add(Rule::get(DEFINITIONS, replacing(r#""integer""#, r#""number""#)).whole().times(1));
+    let (_, lists, patches) = deployed.again().await;
+    assert_eq!((lists, patches), (1, 1));
+
+    east.add(Rule::get(DEFINITIONS, replacing(r#""Established""#, r#""Other""#)).whole().times(1));
+    let (_, lists, patches) = deployed.again().await;
+    assert_eq!((lists, patches, east.count(|seen| seen.path.contains("/gadgets."))), (1, 0, 1));
+}
+
+#[tokio::test]
+async fn definitions_that_were_listed_ahead_are_listed_again_if_another_run_came_in_between() {
+    let deployed = Deployed::first("listed-ahead", |_| vec![gadgets(&new_group())]).await;
+    let east = &deployed.stage.east;
+    // What is read before the lock is the state after another run than the last.
+    east.add(Rule::get("/leases/", replacing("SUCCEEDED", "PARTIAL")).times(1));
+    east.add(Rule::get(DEFINITIONS, replacing(r#""integer""#, r#""number""#)).whole().times(1));
+    let (_, lists, patches) = deployed.again().await;
+    assert_eq!((lists, patches), (2, 0));
+}
+
+/// Returns objects with values that an API server drops, completes or respells.
+fn stored_in_another_form(stage: &Stage) -> Vec<Value> {
+    let object = |api_version: &str, kind: &str, mut rest: Value| {
+        (rest["apiVersion"], rest["kind"]) = (json!(api_version), json!(kind));
+        rest["metadata"] = json!({"name": "converted", "namespace": stage.namespace});
+        rest
+    };
+    let workload = |kind: &str, pod: Value, mut spec: Value| {
+        let metadata = json!({"labels": {"app": "a"}, "annotations": {}, "creationTimestamp": null});
+        spec["selector"] = json!({"matchLabels": {"app": "a"}});
+        spec["template"] = json!({"metadata": metadata, "spec": pod});
+        object("apps/v1", kind, json!({"spec": spec}))
+    };
+    let empty = json!({
+        "containers": [{
+            "name": "a", "image": "a:1", "args": [], "command": [], "env": [], "envFrom": [], "ports": [], "volumeMounts": [],
+            "resources": null, "stdin": false, "tty": false,
+        }],
+        "affinity": null, "hostAliases": [], "hostIPC": false, "hostNetwork": false, "hostPID": false, "imagePullSecrets": [],
+        "initContainers": [], "nodeSelector": {}, "priorityClassName": "", "tolerations": [], "topologySpreadConstraints": [],
+        "volumes": [],
+    });
+    let filled = json!({
+        "containers": [{
+            "name": "a", "image": "a:1",
+            "env": [
+                {"name": "A", "value": ""},
+                {"name": "B", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
+                {"name": "C", "valueFrom": {"resourceFieldRef": {"resource": "limits.cpu"}}},
+                {"name": "D", "valueFrom": {"resourceFieldRef": {"resource": "limits.cpu", "divisor": 1}}},
+            ],
+            "ports": [{"containerPort": 80, "hostPort": 0}],
+            "readinessProbe": {"tcpSocket": {"port": 80}, "initialDelaySeconds": 0},
+            "resources": {"limits": {"cpu": 1, "memory": "1.5Gi"}, "requests": {"cpu": 0.5, "memory": "1024Mi"}},
+            "volumeMounts": [{"name": "a", "mountPath": "/a", "readOnly": false, "subPath": ""}],
+        }],
+        "tolerations": [{"key": "a", "value": ""}],
+        "volumes": [
+            {"name": "a", "emptyDir": {"sizeLimit": "2048Mi"}},
+            {"name": "b", "projected": {"sources": [{"serviceAccountToken": {"path": "b"}}]}},
+        ],
+    });
+    let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1024Mi"}}});
+    let subjects = json!([{"kind": "User", "name": "a"}, {"kind": "ServiceAccount", "name": "a", "apiGroup": ""}]);
+    let policy = json!({"podSelector": {}, "ingress": [{"ports": [{"port": 80}]}]});
+    let binding = json!({"roleRef": {"kind": "Role", "name": "a"}, "subjects": subjects});
+    vec![
+        workload("Deployment", empty, json!({"paused": false, "minReadySeconds": 0})),
+        workload("StatefulSet", filled, json!({"volumeClaimTemplates": [{"metadata": {"name": "c"}, "spec": claim}]})),
+        object("v1", "ConfigMap", json!({"data": {}})),
+        object("v1", "Service", json!({"spec": {"clusterIP": "None", "ports": [], "publishNotReadyAddresses": false}})),
+        object("v1", "ResourceQuota", json!({"spec": {"hard": {"count/jobs.batch": 1000}}})),
+        object("networking.k8s.io/v1", "NetworkPolicy", json!({"spec": policy})),
+        object("rbac.authorization.k8s.io/v1", "RoleBinding", binding),
+    ]
+}
+
+#[tokio::test]
+async fn values_that_are_stored_in_another_form_cost_no_write() {
+    let deployed = Deployed::first("stored-form", stored_in_another_form).await;
+    let (_, _, patches) = deployed.again().await;
+    let written: Vec<_> = deployed.stage.east.seen().into_iter().filter(is_patch).map(|seen| seen.path).collect();
+    assert_eq!(patches, 0, "{written:?}");
+    // The API server agrees.
+    let outcome = deployed.run(deployed.draft().options(|options| options.write_always = true)).await;
+    (0..deployed.objects.len()).for_each(|ix| assert_applied(&outcome, &format!("component-{ix}"), Change::Unchanged));
+}
+
 /// A definition and its objects, twice: the second time nothing is written, and the definition is found to be served.
 #[tokio::test]
 async fn definition_of_the_design_and_its_objects_are_left_as_they_are() {
-    let group = format!("g{}.example", &uuid::Uuid::new_v4().simple().to_string()[..8]);
+    let group = new_group();
     let deployed = Deployed::set("definition", |stage| {
-        let schema = json!({"type": "object", "properties": {"spec": {"type": "object", "properties": {"size": {"type": "integer"}}}}});
         vec![
-            json!({
-                "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
-                "metadata": {"name": format!("gadgets.{group}")},
-                "spec": {
-                    "group": group, "scope": "Namespaced", "names": {"kind": "Gadget", "plural": "gadgets"},
-                    "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}}],
-                },
-            }),
+            gadgets(&group),
             json!({
                 "apiVersion": format!("{group}/v1"), "kind": "Gadget",
                 "metadata": {"name": "gadget", "namespace": stage.namespace}, "spec": {"size": 1},
@@ -301,7 +430,8 @@ async fn definition_of_the_design_and_its_objects_are_left_as_they_are() {
         assert_applied(&outcome, component, Change::Unchanged);
         assert_eq!(outcome.target(component, "east").unwrap().evidence(), Evidence::Listed);
     }
-    assert!(east.count(|seen| seen.path.contains("/customresourcedefinitions/")) > 0);
+    // The list has shown that it is established.
+    assert_eq!(east.count(|seen| seen.path.contains("/customresourcedefinitions/")), 0);
 }
 
 /// L4: the annotation belongs to the executor alone.

@@ -275,6 +275,22 @@ pub(super) fn object(dice: &mut Dice, namespace: &str, name: &str) -> Drawn {
     }
 }
 
+/// Adds values to a pod template that an API server drops, completes or respells.
+pub(super) fn add_converted(dice: &mut Dice, object: &mut Value) {
+    let Some(pod) = object.pointer_mut("/spec/template/spec") else { return };
+    let empty =
+        json!({"affinity": null, "hostNetwork": false, "imagePullSecrets": [], "nodeSelector": {}, "tolerations": []});
+    *pod = merged(some(dice, empty), pod.take());
+    let limit = json!({"name": "LIMIT", "valueFrom": {"resourceFieldRef": {"resource": "limits.cpu"}}});
+    let env = dice.one_of(&[json!([]), json!([{"name": "EMPTY", "value": ""}, limit])]).clone();
+    let resources = dice.one_of(&[Value::Null, json!({"limits": {"memory": "1.5Gi", "cpu": "2000m"}})]).clone();
+    let mount = json!({"name": "volume-0", "mountPath": "/mnt", "readOnly": false});
+    let converted =
+        json!({"args": [], "command": null, "env": env, "ports": [], "resources": resources, "volumeMounts": [mount]});
+    let container = &mut pod["containers"][0];
+    *container = merged(container.take(), some(dice, converted));
+}
+
 /// Defines a kind with lists and maps of all ownership types.
 pub(super) async fn define(server: &Server) {
     let (kind, _, plural) = GADGET;

@@ -29,7 +29,12 @@ pub(super) async fn edit(dice: &mut Dice, server: &Server, drawn: &Drawn, manage
             format!("update {what}")
         }
         4 => {
-            let patch = part(dice, &drawn.object, drawn);
+            // Sharing a value in its stored form makes our apply of another form a conflict.
+            let mut source = drawn.object.clone();
+            if applied["spec"].is_object() && dice.percent(50) {
+                source["spec"] = applied["spec"].clone();
+            }
+            let patch = part(dice, &source, drawn);
             server.ask("PATCH", &by("other&force=true"), APPLY, &patch).await;
             format!("apply of a part as it is {patch}")
         }

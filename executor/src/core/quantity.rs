@@ -50,6 +50,20 @@ impl Quantity {
     }
 }
 
+/// Returns the spelling in which an API server stores a quantity: a whole number with the largest suffix of the same family. `None`
+/// for exponents and for values that the server may round or move to the other family.
+pub(crate) fn canonical(text: &str) -> Option<String> {
+    let Quantity { mantissa, twos, fives } = Quantity::parse(text).filter(|_| !text.contains(['e', 'E']))?;
+    let suffixes: &[&str] =
+        if text.ends_with('i') { &["Pi", "Ti", "Gi", "Mi", "Ki"] } else { &["P", "T", "G", "M", "k", "", "m"] };
+    suffixes.iter().find_map(|suffix| {
+        let (tens, binary) = scale(suffix)?;
+        let power = |base: i128, exponent: i32| base.checked_pow(exponent.try_into().ok()?);
+        let number = mantissa.checked_mul(power(2, twos - tens - binary)?)?.checked_mul(power(5, fives - tens)?)?;
+        Some(format!("{number}{suffix}"))
+    })
+}
+
 /// Returns the suffix as powers of ten and of two.
 fn scale(suffix: &str) -> Option<(i32, i32)> {
     Some(match suffix {
@@ -111,6 +125,25 @@ mod tests {
             assert_eq!(Quantity::parse(text), None, "{text}");
         }
         assert_eq!(Quantity::parse(&"9".repeat(60)), None);
+    }
+
+    #[test]
+    fn canonical_spelling_has_no_fraction_and_the_largest_suffix() {
+        for (text, stored) in [
+            ("1024Mi", "1Gi"),
+            ("1.5Gi", "1536Mi"),
+            ("1000Mi", "1000Mi"),
+            ("0.5", "500m"),
+            ("2000m", "2"),
+            ("1000", "1k"),
+            ("1073741824", "1073741824"),
+            ("0m", "0"),
+        ] {
+            assert_eq!(canonical(text).as_deref(), Some(stored), "{text}");
+        }
+        for text in ["1e3", "0.0001", "0.5Ki", "0.1Gi", "one"] {
+            assert_eq!(canonical(text), None, "{text}");
+        }
     }
 
     proptest! {
