@@ -112,12 +112,9 @@ pub(crate) fn prove_fields(wanted: &Wanted<'_>, object: &Value) -> Result<(), Un
     let entries = metadata.get("managedFields").and_then(Value::as_array).into_iter().flatten();
     let (mut others, mut rules) = (Vec::new(), stored::Rules::of(wanted.api_version));
     for entry in entries.filter(|entry| entry["subresource"] != "status") {
-        match entry["fieldsV1"].as_object().filter(|_| entry["apiVersion"] == wanted.api_version) {
-            Some(theirs) if std::ptr::eq(theirs, fields) => {}
-            Some(theirs) => others.push(theirs),
-            // In another version, the same field may have another path.
-            None => rules = None,
-        }
+        others.extend(entry["fieldsV1"].as_object().filter(|theirs| !std::ptr::eq(*theirs, fields)));
+        // In another version, the same field may have another path.
+        rules = rules.filter(|_| entry["apiVersion"] == wanted.api_version);
     }
     let manifest: Value = serde_json::from_slice(&wanted.stamped.manifest).map_err(|_| Unproven::Form)?;
     walk::walk(&manifest, fields, others, object, rules)

@@ -92,7 +92,10 @@ fn members<'a>(
         let (field, others, held) = (map.field.below(key), map.others_of(&member), object.get(key));
         let if_absent = rules.filter(|_| held.is_none() && others.is_empty());
         let Some(fields) = map.fields.get(&member).and_then(Value::as_object) else {
-            if if_absent.is_some_and(|rules| rules.ignores(field, value)) {
+            // An empty list that is merged by item has no owner, and a custom resource keeps it. Had it been ours as a whole,
+            // whoever took it from us would own it.
+            let is_kept = value.as_array().is_some_and(Vec::is_empty) && held == Some(value) && others.is_empty();
+            if is_kept || if_absent.is_some_and(|rules| rules.ignores(field, value)) {
                 continue;
             }
             return Err(Unproven::Ownership);

@@ -279,7 +279,9 @@ const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitio
 
 fn gadgets(group: &str) -> Value {
     let size = json!({"type": "integer", "description": "<size> & more"});
-    let schema = json!({"type": "object", "properties": {"spec": {"type": "object", "properties": {"size": size}}}});
+    let tags = json!({"type": "array", "items": {"type": "string"}, "x-kubernetes-list-type": "set"});
+    let spec = json!({"type": "object", "properties": {"size": size, "tags": tags}});
+    let schema = json!({"type": "object", "properties": {"spec": spec}});
     json!({
         "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
         "metadata": {"name": format!("gadgets.{group}")},
@@ -415,7 +417,7 @@ async fn definition_of_the_design_and_its_objects_are_left_as_they_are() {
             gadgets(&group),
             json!({
                 "apiVersion": format!("{group}/v1"), "kind": "Gadget",
-                "metadata": {"name": "gadget", "namespace": stage.namespace}, "spec": {"size": 1},
+                "metadata": {"name": "gadget", "namespace": stage.namespace}, "spec": {"size": 1, "tags": []},
             }),
         ]
     })
