@@ -81,7 +81,7 @@ impl Application {
         match who {
             Contestant::Kubectl if is_first && self.has_crds => vec![
                 command("apply --server-side -f", Some(Path::new(CRDS))),
-                command("wait --for condition=Established --all customresourcedefinitions", None),
+                wait_for_crds(program),
                 command("apply --server-side -f chart/rest.yaml", None),
             ],
             Contestant::Kubectl if is_first => vec![command("apply --server-side -f all.yaml", None)],
@@ -96,6 +96,14 @@ impl Application {
             _ => vec![command("deploy --yes --name application -f", Some(&self.path))],
         }
     }
+}
+
+/// Returns kubectl's wait for all CRDs. It is repeated, because it fails on a CRD that has no conditions yet.
+fn wait_for_crds(kubectl: &Path) -> Command {
+    let wait = r#""$0" wait --for condition=Established --all customresourcedefinitions"#;
+    let mut command = Command::new("sh");
+    command.arg("-c").arg(format!("for _ in $(seq 100); do {wait} && exit; done; exit 1")).arg(kubectl);
+    command
 }
 
 /// Returns the folders and manifest files in a folder, by name.
