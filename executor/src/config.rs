@@ -3,16 +3,23 @@
 use std::{
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use switchyard_service::{config::ByteSize, program};
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 
-use crate::{helm::Helm, readiness::Rules};
+use crate::{
+    engine::history::{History, Role},
+    helm::Helm,
+    readiness::Rules,
+    store::{self, Store},
+};
 
 pub(crate) const MAX_RUNS: u16 = 64;
 pub(crate) const MAX_PLAN_BYTES: ByteSize = ByteSize(256 << 20);
 pub(crate) const PLAN_TIMEOUT: &str = "10m";
+pub(crate) const RETENTION: &str = "30d";
 pub(crate) const LOCK_NAMESPACE: &str = "kube-system";
 pub(crate) const RUN_LOCK: RunLock = RunLock::Lease;
 pub(crate) const IN_EVERY_NAMESPACE: &str = "configmaps/kube-root-ca.crt,configmaps/istio-ca-root-cert,serviceaccounts/default,\
@@ -61,6 +68,24 @@ pub(crate) fn health_rules(file: Option<&Path>) -> Result<Rules, program::Error>
     let text = std::fs::read_to_string(path).map_err(|error| format!("it cannot be read: {error}"));
     text.and_then(|text| Rules::parse(&text))
         .map_err(|why| program::Error::usage(format!("--health-rules {}: {why}", path.display())))
+}
+
+/// Opens the store at `url`, if there is one.
+pub(crate) async fn history(
+    url: Option<&str>,
+    key_file: Option<&Path>,
+    retention: Duration,
+    role: Role,
+) -> Result<Option<History>, program::Error> {
+    let Some(url) = url.filter(|url| *url != "none") else { return Ok(None) };
+    if retention.is_zero() {
+        return Err(program::Error::usage("--retention 0: runs would be deleted as they end; use a time such as 30d"));
+    }
+    match Store::open(url, key_file).await {
+        Ok(store) => Ok(Some(History::new(store, retention, role))),
+        Err(store::Error::Unavailable(why)) => Err(program::Error::failed(format!("--store: {why}"))),
+        Err(error) => Err(program::Error::usage(format!("--store: {error}"))),
+    }
 }
 
 /// Returns the TLS settings for connections to adapters; `None` means plaintext.

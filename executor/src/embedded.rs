@@ -3,7 +3,7 @@
 //! It opens no listening socket, and installs neither a tracing subscriber nor a signal handler. A program that installs
 //! charts calls [`become_helm`](crate::become_helm) first in its `main`.
 
-use std::{fmt, path::PathBuf, sync::Arc};
+use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 
 use switchyard_service::{
     Shutdown,
@@ -19,12 +19,12 @@ use crate::{
     addresses::Reach,
     cluster::{access::Access, plugin::User},
     config::{self, RunLock},
-    engine::{self, Engine},
+    engine::{self, Engine, history::Role},
     grpc, helm,
 };
 
 /// Settings of an [`Embedded`] executor. The defaults are those of the flags in [`Flags`](crate::Flags).
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 #[non_exhaustive]
 pub struct Settings {
     /// The kubeconfig, or several separated by colons, merged as kubectl does. Files that do not exist are skipped.
@@ -44,6 +44,13 @@ pub struct Settings {
     /// Whether exec plugins get this process's standard input and standard error, so that a person can log in. Set it only
     /// if standard input is a terminal that nothing else reads.
     pub interactive: bool,
+    /// URL of the store for runs that may change something; `None` keeps them in memory. Runs that another program has left there
+    /// are ended when runs are read, and never continued.
+    pub store: Option<String>,
+    /// File with the keys of the store; `None` is the one beside an SQLite database.
+    pub store_key_file: Option<PathBuf>,
+    /// How long the store keeps a run after its end.
+    pub retention: Duration,
 }
 
 /// An executor in this process. End it with [`finish`](Self::finish).
@@ -63,6 +70,9 @@ impl Default for Settings {
             adapter_ca: None,
             health_rules: None,
             interactive: false,
+            store: None,
+            store_key_file: None,
+            retention: duration(config::RETENTION).expect("the default is valid"),
         }
     }
 }
@@ -84,6 +94,9 @@ impl Embedded {
             adapter_ca,
             health_rules,
             interactive,
+            store,
+            store_key_file,
+            retention,
         } = settings;
         program::install_crypto();
         let lock_namespace = config::namespace(&lock_namespace)
@@ -106,6 +119,7 @@ impl Embedded {
             max_in_flight: None,
             budget: Budget::new(MAX_HELD_BYTES.bytes()),
             shutdown: Shutdown::new(),
+            history: config::history(store.as_deref(), store_key_file.as_deref(), retention, Role::Command).await?,
         });
         // In the background, because the folder for temporary files can be large.
         engine.tasks.spawn_blocking(helm::sweep);
@@ -147,6 +161,16 @@ impl Embedded {
         self.engine.shutdown.drain();
         self.engine.tasks.close();
         self.engine.tasks.wait().await;
+        if let Some(history) = &self.engine.history {
+            history.store.close().await;
+        }
+    }
+}
+
+impl fmt::Debug for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // The URL of the store may contain a password.
+        f.debug_struct("Settings").field("kubeconfig", &self.kubeconfig).finish_non_exhaustive()
     }
 }
 

@@ -1,29 +1,30 @@
 //! The life of a run, without a call: a plan is accepted ([`intake`]), its clusters are checked ([`checks`]) and locked
 //! ([`start`]), and the run becomes a task of its own ([`task`]). [`runs`] holds it for those who watch or cancel it.
+//!
+//! With a store ([`history`]), a run belongs to the executor that has its [`claim`], and can change hands ([`takeover`]).
 
 mod checks;
+mod claim;
 mod error;
+pub(crate) mod feed;
+pub(crate) mod history;
 pub(crate) mod intake;
 pub(crate) mod log;
+mod request;
 pub(crate) mod runs;
 mod start;
+mod takeover;
 mod task;
 
 use std::sync::Arc;
 
 use switchyard_service::{budget::Budget, shutdown::Shutdown};
 use tokio_util::task::TaskTracker;
-use tracing::{Instrument, Span};
 
 pub(crate) use self::{checks::Checks, error::Error};
-use self::{
-    intake::Accepted,
-    runs::{Caller, Runs},
-    start::start,
-};
+use self::{history::History, runs::Runs};
 use crate::{
     adapter::{Adapters, allow::AddressPattern},
-    attributes,
     cluster::{access::Access, discovery::Known},
     core::limit::Limits,
     helm::Helm,
@@ -50,8 +51,10 @@ pub(crate) struct Config {
     pub(crate) max_in_flight: Option<usize>,
     /// Memory budget of all requests.
     pub(crate) budget: Budget,
-    /// Its drain cancels all runs.
+    /// Its drain cancels all runs, or hands them over.
     pub(crate) shutdown: Shutdown,
+    /// `None` keeps runs in memory only.
+    pub(crate) history: Option<History>,
 }
 
 /// State shared by all runs.
@@ -65,6 +68,7 @@ pub(crate) struct Engine {
     pub(crate) tasks: TaskTracker,
     pub(crate) shutdown: Shutdown,
     pub(crate) ahead: checks::Ahead,
+    pub(crate) history: Option<Arc<History>>,
     /// Kinds of the clusters, as discovered by earlier runs.
     known: Known,
     everywhere: Arc<Everywhere>,
@@ -89,10 +93,12 @@ impl Engine {
             max_in_flight,
             budget,
             shutdown,
+            history,
         } = config;
         let tasks = TaskTracker::new();
         let locking = |namespace| Locking { namespace, tasks: tasks.clone(), left_behind: LeftBehind::default() };
-        Arc::new(Self {
+        let engine = Arc::new(Self {
+            history: history.map(Arc::new),
             access,
             helm: Arc::new(helm),
             runs: Runs::new(max_runs, budget.clone()),
@@ -108,39 +114,10 @@ impl Engine {
             budget,
             tasks,
             shutdown,
-        })
-    }
-
-    /// Starts the run of a plan, or joins the one that was started with the same request id. `is_gone` reports whether the
-    /// caller has stopped waiting. A refusal is logged and counted.
-    ///
-    /// A start with a request id is completed even if this future is dropped. Its locks on the clusters are then released before
-    /// the next start with this id, so that a repeated request does not conflict with itself.
-    pub(crate) async fn start(
-        self: &Arc<Self>,
-        accepted: Accepted,
-        checks: Checks,
-        is_gone: impl Fn() -> bool + Send + 'static,
-    ) -> Result<Caller, Error> {
-        let request_id = accepted.start.request_id.clone();
-        if request_id.is_empty() {
-            return start(self, accepted, checks, is_gone).await;
+        });
+        if let Some(history) = engine.history.clone() {
+            engine.tasks.spawn(takeover::serve(engine.clone(), history));
         }
-        let lock = self.runs.lock_request(&request_id).await;
-        if let Some(run) = self.runs.requested(&request_id) {
-            if run.plan_id != accepted.plan.id || run.compares != accepted.plan.compares {
-                let error = Error::OtherPlan { run_id: run.id.clone(), plan_id: run.plan_id.clone() };
-                error.record(&Span::none());
-                return Err(error);
-            }
-            tracing::info!({ attributes::RUN_ID } = run.id, { attributes::REQUEST_ID } = request_id, "joined the run");
-            return Ok(Caller::of(run));
-        }
-        let engine = self.clone();
-        let starting = async move {
-            let _lock = lock;
-            start(&engine, accepted, checks, is_gone).await
-        };
-        self.tasks.spawn(starting.in_current_span()).await.unwrap_or(Err(Error::Internal))
+        engine
     }
 }

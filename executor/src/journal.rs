@@ -3,7 +3,10 @@
 //! All events are kept during the run, so a reader that is slow or reconnects never delays it, and costs memory in proportion to
 //! the plan (cases 115, 117). Events are stored encoded, as they are sent, and counted in the memory budget of all requests. An
 //! event is never refused for lack of memory; new plans find less room instead (case 248).
+//!
+//! The journal of a stored run shows readers only what the store has committed ([`commit`]).
 
+mod commit;
 pub(crate) mod fit;
 
 use std::{
@@ -18,9 +21,13 @@ use switchyard_proto::{
     v1::{ExecuteResponse, RunSummary, execute_response::Event},
 };
 use switchyard_service::budget::Share;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
-use self::fit::{MAX_EVENT, brief, fit};
+pub(crate) use self::commit::{Lost, Uncommitted};
+use self::{
+    commit::Pending,
+    fit::{MAX_EVENT, brief, fit},
+};
 
 /// Maximum number of events in a batch for a reader, and the size in bytes from which no further event is added to it.
 pub(crate) const BATCH: usize = 64;
@@ -39,6 +46,10 @@ pub(crate) struct Journal {
     events: Mutex<Events>,
     /// Notifies readers of new events and of the end.
     progress: watch::Sender<Progress>,
+    /// Notifies the task that commits of something new.
+    offered: Notify,
+    /// Notifies it that the run waits for the commit.
+    awaited: Notify,
 }
 
 #[derive(Debug)]
@@ -52,12 +63,18 @@ struct Events {
     summaries: usize,
     /// Whether the summary is complete.
     complete: bool,
+    /// `None` unless the run is stored.
+    pending: Option<Pending>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Progress {
     length: usize,
     closed: bool,
+    /// Number of committed checkpoints.
+    checkpoints: u64,
+    /// Whether the journal was closed because this executor no longer has the run.
+    lost: bool,
 }
 
 /// Reads a journal from a position to its end.
@@ -73,8 +90,9 @@ pub(crate) struct Reader {
 impl Journal {
     /// Creates a journal whose events take their memory from `share`.
     pub(crate) fn new(share: Share) -> Arc<Self> {
-        let events = Events { kept: Vec::new(), share, detail: 0, summaries: 0, complete: false };
-        Arc::new(Self { events: Mutex::new(events), progress: watch::Sender::default() })
+        let events = Events { kept: Vec::new(), share, detail: 0, summaries: 0, complete: false, pending: None };
+        let (offered, awaited) = Default::default();
+        Arc::new(Self { events: Mutex::new(events), progress: watch::Sender::default(), offered, awaited })
     }
 
     /// Adds an event, cut to a size that every client accepts. Readers see it after the next [`publish`](Self::publish). Sequence
@@ -103,25 +121,41 @@ impl Journal {
     /// Makes new events visible to readers and wakes them. Separate from [`append`](Self::append), so that events of one moment are
     /// read as one batch: waking, sending and receiving for each event costs more than the event itself.
     pub(crate) fn publish(&self) {
-        let events = self.events();
+        let mut events = self.events();
         let length = events.kept.len();
+        if let Some(pending) = &mut events.pending {
+            pending.published = length;
+            return self.offered.notify_one();
+        }
         // Sent while the lock is held, so that readers never see the length shrink.
         self.progress.send_if_modified(|progress| std::mem::replace(&mut progress.length, length) != length);
     }
 
     /// Reports whether there are events that readers do not see yet.
     pub(crate) fn has_unpublished(&self) -> bool {
-        self.progress.borrow().length < self.events().kept.len()
+        let events = self.events();
+        let published = events.pending.as_ref().map_or_else(|| self.progress.borrow().length, |it| it.published);
+        published < events.kept.len()
     }
 
     /// Publishes all events and marks the journal as complete.
     pub(crate) fn close(&self) {
+        if let Some(pending) = &mut self.events().pending {
+            pending.ends = true;
+            return self.hurry();
+        }
         self.publish();
         self.progress.send_modify(|progress| progress.closed = true);
     }
 
-    /// Returns the sequence number of the newest event, or 0 if there is none.
+    /// Returns the sequence number of the newest event, of a stored run the newest committed one, or 0 if there is none.
     pub(crate) fn last_sequence(&self) -> u64 {
+        let events = self.events();
+        (if events.pending.is_some() { self.progress.borrow().length } else { events.kept.len() }) as u64
+    }
+
+    /// Returns the number of events, committed or not.
+    pub(crate) fn appended(&self) -> u64 {
         self.events().kept.len() as u64
     }
 
@@ -159,8 +193,8 @@ impl Journal {
     /// Returns a reader for the events after sequence number `after`, or `None` if the journal has fewer events. At the end of a
     /// closed journal, the reader returns the last event once more (case 362).
     pub(crate) fn read(self: &Arc<Self>, after: u64) -> Option<Reader> {
-        let after = usize::try_from(after).ok()?;
-        (after <= self.events().kept.len()).then(|| Reader { next: after, ..self.read_all() })
+        let next = usize::try_from(after).ok()?;
+        (after <= self.last_sequence()).then(|| Reader { next, ..self.read_all() })
     }
 
     /// Returns a reader for all events.
@@ -180,7 +214,7 @@ impl Reader {
         let progress = *self.progress.wait_for(|progress| progress.length > next || progress.closed).await.ok()?;
         let next = match progress.length {
             length if length > next => next,
-            _ if self.has_read => return None,
+            _ if self.has_read || progress.lost => return None,
             // A reader that starts at the end gets the last event, to learn how the run ended.
             length => length.checked_sub(1)?,
         };
@@ -202,6 +236,16 @@ impl Reader {
     /// Reports whether the journal holds a complete summary.
     pub(crate) fn is_complete(&self) -> bool {
         self.journal.is_complete()
+    }
+
+    /// Returns why the journal has ended before the run, if it has.
+    pub(crate) fn lost(&self) -> Option<Lost> {
+        self.journal.lost()
+    }
+
+    /// Returns the sequence number of the last event that was read or skipped.
+    pub(crate) fn position(&self) -> u64 {
+        self.next as u64
     }
 }
 

@@ -28,7 +28,9 @@ pub mod proof;
 mod readiness;
 mod record;
 mod report;
+mod resume;
 mod run;
+mod store;
 mod together;
 mod user_agent;
 mod wire;
@@ -51,7 +53,12 @@ use tokio::net::TcpListener;
 pub use crate::adapter::allow::AddressPattern;
 pub use crate::config::RunLock;
 pub use crate::helm::become_helm;
-use crate::{adapter::Adapters, addresses::Reach, cluster::access::Access, engine::Engine};
+use crate::{
+    adapter::Adapters,
+    addresses::Reach,
+    cluster::access::Access,
+    engine::{Engine, history::Role},
+};
 
 /// Path of the method whose plan may carry the call's trace context.
 const EXECUTE: &str = "/switchyard.v1.ExecutorService/Execute";
@@ -157,6 +164,34 @@ pub struct Flags {
     /// take precedence over the shipped rules. Read at the start. Default: none.
     #[arg(long, env = "SWITCHYARD_HEALTH_RULES", value_name = "FILE")]
     pub health_rules: Option<PathBuf>,
+    /// Database for runs: sqlite://PATH on one machine, or postgres://… for any number of executors, which then answer for each
+    /// other's runs and take them over. Default: none; runs are kept in memory.
+    #[arg(long, env = "SWITCHYARD_STORE", value_name = "URL", hide_env_values = true)]
+    pub store: Option<StoreUrl>,
+    /// File with the keys that encrypt what is stored: 32 bytes in base64, one key a line; the first encrypts. Required for
+    /// PostgreSQL. Default for SQLite: PATH.key, which is created.
+    #[arg(long, env = "SWITCHYARD_STORE_KEY_FILE", value_name = "FILE", requires = "store")]
+    pub store_key_file: Option<PathBuf>,
+    /// How long the store keeps a run after its end.
+    #[arg(long, env = "SWITCHYARD_RETENTION", value_name = "DURATION", default_value = config::RETENTION, value_parser = duration)]
+    pub retention: Duration,
+}
+
+/// URL of a store. It may contain a password, so `Debug` does not show it.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct StoreUrl(String);
+
+impl From<String> for StoreUrl {
+    fn from(url: String) -> Self {
+        Self(url)
+    }
+}
+
+impl std::fmt::Debug for StoreUrl {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("StoreUrl([redacted])")
+    }
 }
 
 impl AsRef<ServeArgs> for Flags {
@@ -171,7 +206,8 @@ impl AsRef<ServeArgs> for Flags {
 ///
 /// As [`run_with`].
 pub async fn run(args: Args, listener: TcpListener, shutdown: Shutdown) -> Result<Drained, program::Error> {
-    run_with(Flags { args, health_rules: None }, listener, shutdown).await
+    let retention = duration(config::RETENTION).map_err(program::Error::usage)?;
+    run_with(Flags { args, health_rules: None, store: None, store_key_file: None, retention }, listener, shutdown).await
 }
 
 /// Serves on `listener` until `shutdown` is requested and the drain has ended.
@@ -180,7 +216,7 @@ pub async fn run(args: Args, listener: TcpListener, shutdown: Shutdown) -> Resul
 ///
 /// Returns an error if a file named by a flag cannot be used, or if serving fails.
 pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -> Result<Drained, program::Error> {
-    let Flags { args, health_rules } = flags;
+    let Flags { args, health_rules, store, store_key_file, retention } = flags;
     let Args {
         serve,
         kubeconfig,
@@ -207,6 +243,9 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
     })?;
     let helm = config::helm(helm)?;
     let rules = config::health_rules(health_rules.as_deref())?;
+    let url = store.as_ref().map(|url| url.0.as_str());
+    let history = config::history(url, store_key_file.as_deref(), retention, Role::Server).await?;
+    let store = history.as_ref().map(|history| history.store.clone());
     // Failing to remove old folders must not prevent the start.
     tokio::task::spawn_blocking(helm::sweep).await.ok();
     for trouble in access.problems() {
@@ -225,6 +264,7 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
         max_in_flight: max_in_flight.map(usize::from),
         budget: server.budget(),
         shutdown,
+        history,
     });
     let limits = grpc::Limits {
         max_message_bytes: serve.max_message_bytes(),
@@ -235,5 +275,10 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
     let tasks = engine.tasks.clone();
     let service = grpc::Executor::server(engine, limits, tasks.clone());
     let server = ABOUT_RUNS.into_iter().fold(server, Server::to_the_end);
-    Ok(server.add(service).parent_in_first_message(EXECUTE).tasks(tasks).serve(listener).await?)
+    let drained = server.add(service).parent_in_first_message(EXECUTE).tasks(tasks).serve(listener).await?;
+    if let Some(store) = store {
+        // A database that does not answer must not delay the exit.
+        tokio::time::timeout(Duration::from_secs(1), store.close()).await.ok();
+    }
+    Ok(drained)
 }

@@ -4,7 +4,7 @@ use std::{sync::LazyLock, time::Duration};
 
 use opentelemetry::{
     KeyValue, global,
-    metrics::{Counter, Histogram, UpDownCounter},
+    metrics::{Counter, Gauge, Histogram, UpDownCounter},
 };
 use switchyard_proto::v1;
 use switchyard_service::{
@@ -48,6 +48,52 @@ static INSTRUMENTS: LazyLock<Instruments> = LazyLock::new(|| {
             .build(),
     }
 });
+
+/// Instruments of an executor with a store.
+pub(crate) struct OfStore {
+    up: Gauge<u64>,
+    errors: Counter<u64>,
+    commits: Histogram<f64>,
+    taken_over: Counter<u64>,
+}
+
+impl OfStore {
+    pub(crate) fn new() -> Self {
+        let meter = global::meter(METER);
+        let counter = |name: &'static str, what: &'static str| meter.u64_counter(name).with_description(what).build();
+        let commits = meter.f64_histogram("switchyard.store.commit.duration").with_unit("s");
+        let up = meter.u64_gauge("switchyard.store.up");
+        let own = Self {
+            up: up.with_description("Whether the store served the last request").build(),
+            errors: counter("switchyard.store.errors", "Requests to the store that failed"),
+            commits: commits
+                .with_description("Duration of commits of events")
+                .with_boundaries(SECONDS.to_vec())
+                .build(),
+            taken_over: counter("switchyard.runs.taken_over", "Runs that were taken over, by result"),
+        };
+        // An alert on an increase would miss the first value of a series.
+        own.errors.add(0, &[]);
+        for result in ["continued", "ended"] {
+            own.taken_over.add(0, &[KeyValue::new("result", result)]);
+        }
+        own.up.record(1, &[]);
+        own
+    }
+
+    pub(crate) fn requested(&self, is_up: bool, has_failed: bool) {
+        self.up.record(is_up.into(), &[]);
+        self.errors.add(has_failed.into(), &[]);
+    }
+
+    pub(crate) fn committed(&self, took: Duration) {
+        self.commits.record(took.as_secs_f64(), &[]);
+    }
+
+    pub(crate) fn taken_over(&self, continued: bool) {
+        self.taken_over.add(1, &[KeyValue::new("result", if continued { "continued" } else { "ended" })]);
+    }
+}
 
 /// Counts a run as active until it is dropped.
 pub(crate) struct ActiveRun(());

@@ -27,20 +27,21 @@ pub struct KeptWatchRunResponse {
 }
 
 impl<M> Kept<M> {
-    fn of(encoded: Bytes) -> Self {
+    /// Takes an encoded message as it is, with any fields that this version does not know. The bytes are not checked.
+    pub fn from_encoded(encoded: Bytes) -> Self {
         Self { encoded, message: PhantomData }
     }
 }
 
 impl<M> Default for Kept<M> {
     fn default() -> Self {
-        Self::of(Bytes::new())
+        Self::from_encoded(Bytes::new())
     }
 }
 
 impl<M: Message> From<&M> for Kept<M> {
     fn from(message: &M) -> Self {
-        Self::of(message.encode_to_vec().into())
+        Self::from_encoded(message.encode_to_vec().into())
     }
 }
 
@@ -49,7 +50,7 @@ impl<M: Message + Default> Kept<M> {
     ///
     /// # Errors
     ///
-    /// If the bytes are not such a message. This is possible only if the value itself was decoded from the wire.
+    /// If the bytes are not such a message. This is possible only if the value was not made from a message.
     pub fn message(&self) -> Result<M, DecodeError> {
         M::decode(self.encoded.clone())
     }

@@ -131,6 +131,7 @@ impl fmt::Debug for ExecuteRequest {
             Some(Part::Encoded(_)) => "encoded",
             Some(Part::Start(_)) => "start",
             Some(Part::Expect(_)) => "expect",
+            Some(Part::Stored(_)) => "stored",
         };
         f.debug_struct("ExecuteRequest").field("part", &part).finish()
     }

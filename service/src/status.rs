@@ -8,11 +8,11 @@ mod reason;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use tonic::Status;
+use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, FieldViolation, PreconditionViolation, QuotaViolation, StatusExt};
 
 pub use fit::{HEADER_LIST_BYTES, TEXT_BYTES, capped};
-pub use reason::Reason;
+pub use reason::{ExtendedReason, Reason};
 
 /// Returns the reason of a status and its message, including the descriptions of violated preconditions, for the log.
 pub fn reason_and_message(status: &Status) -> (String, String) {
@@ -35,6 +35,7 @@ pub const DOMAIN: &str = "switchyard";
 #[must_use]
 pub struct Refusal {
     reason: Reason,
+    extended: Option<ExtendedReason>,
     text: String,
     metadata: BTreeMap<String, String>,
     violations: Vec<FieldViolation>,
@@ -47,6 +48,7 @@ pub struct Refusal {
 pub fn refusal(reason: Reason, text: impl Into<String>) -> Refusal {
     Refusal {
         reason,
+        extended: None,
         text: text.into(),
         metadata: BTreeMap::new(),
         violations: Vec::new(),
@@ -54,6 +56,11 @@ pub fn refusal(reason: Reason, text: impl Into<String>) -> Refusal {
         quotas: Vec::new(),
         retry_after: None,
     }
+}
+
+/// Like [`refusal`], for an [`ExtendedReason`].
+pub fn extended_refusal(reason: ExtendedReason, text: impl Into<String>) -> Refusal {
+    Refusal { extended: Some(reason), ..refusal(Reason::Internal, text) }
 }
 
 impl Refusal {
@@ -106,9 +113,19 @@ impl Refusal {
         self
     }
 
-    /// Returns the reason of this refusal.
+    /// Returns the reason of this refusal; [`Reason::Internal`] if it has an [`ExtendedReason`].
     pub fn reason(&self) -> Reason {
         self.reason
+    }
+
+    /// Returns the name of its reason, of either kind.
+    pub fn name(&self) -> &'static str {
+        self.extended.map_or(self.reason.as_str(), ExtendedReason::as_str)
+    }
+
+    /// Returns its status code.
+    pub fn code(&self) -> Code {
+        self.extended.map_or(self.reason.code(), ExtendedReason::code)
     }
 
     /// Returns the text, including the descriptions of violated preconditions, for the log.
@@ -119,7 +136,8 @@ impl Refusal {
     /// Creates the status, cut to size: long texts end in an ellipsis, and the last violation gives the number of those
     /// omitted.
     pub fn into_status(self) -> Status {
-        let Self { reason, text, metadata, violations, preconditions, quotas, retry_after } = self;
+        let (name, code) = (self.name(), self.code());
+        let Self { reason: _, extended: _, text, metadata, violations, preconditions, quotas, retry_after } = self;
         let text = capped(&text, TEXT_BYTES);
         let mut room = fit::Room::beside_text(&text);
         let mut info: BTreeMap<String, String> = room.take_metadata(metadata);
@@ -134,7 +152,7 @@ impl Refusal {
         }
 
         let mut details = ErrorDetails::new();
-        details.set_error_info(reason.as_str(), DOMAIN, info.into_iter().collect::<std::collections::HashMap<_, _>>());
+        details.set_error_info(name, DOMAIN, info.into_iter().collect::<std::collections::HashMap<_, _>>());
         if !violations.is_empty() {
             details.set_bad_request(violations);
         }
@@ -147,7 +165,7 @@ impl Refusal {
         if retry_after.is_some() {
             details.set_retry_info(retry_after);
         }
-        Status::with_error_details(reason.code(), text, details)
+        Status::with_error_details(code, text, details)
     }
 }
 
@@ -190,7 +208,6 @@ pub(crate) fn chain(error: &(dyn std::error::Error + 'static)) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tonic::Code;
 
     fn header_list_bytes(status: &Status) -> usize {
         let response: http::Response<()> = status.clone().into_http();

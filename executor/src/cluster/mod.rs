@@ -81,6 +81,8 @@ pub(crate) struct Connection {
     baseline: Option<u64>,
     /// Unset if the run has no lock: it changes nothing, or it needs no lock, or it may not take one.
     fence: OnceLock<Arc<Fence>>,
+    /// The same for this executor's claim on the run; unset if the run is not stored.
+    claim: OnceLock<Arc<Fence>>,
 }
 
 /// Reason why a cluster cannot be used. The text contains no secrets.
@@ -173,6 +175,7 @@ impl Connection {
             schemas: Schemas::default(),
             baseline: None,
             fence: OnceLock::new(),
+            claim: OnceLock::new(),
         })
     }
 
@@ -223,6 +226,7 @@ impl Connection {
             schemas: Schemas::default(),
             baseline: self.baseline,
             fence: OnceLock::new(),
+            claim: OnceLock::new(),
         }
     }
 
@@ -324,9 +328,14 @@ impl Connection {
         self.fence.set(fence).expect("a run locks its clusters once");
     }
 
-    /// Reports whether the run may write to the cluster: it has no lock, or can prove that it holds it.
+    /// Sends writes only while this executor can prove that the run is its own, from now on.
+    pub(crate) fn guard_with_claim(&self, fence: Arc<Fence>) {
+        self.claim.set(fence).expect("a run is claimed once");
+    }
+
+    /// Reports whether the run may write to the cluster: it can prove that it holds its lock and its claim, if it has them.
     pub(crate) fn may_be_written(&self) -> bool {
-        self.fence.get().is_none_or(|fence| fence.left(fence::now()).is_some())
+        [&self.fence, &self.claim].into_iter().filter_map(OnceLock::get).all(|fence| fence.left(fence::now()).is_some())
     }
 
     /// Sends a request and reads the whole response, with a deadline and its own span. After a 429 it is sent again. Bodies are not

@@ -10,12 +10,12 @@ use std::{
 
 use futures::future::join_all;
 use http::header::USER_AGENT;
-use switchyard_proto::v1::{Operation, PlanHeader};
+use switchyard_proto::v1::{ClusterInfo, Operation, PlanHeader};
 use tokio::{sync::oneshot, time::Instant};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
-use super::{Engine, Error, intake::Outlook};
+use super::{Engine, Error, intake::Outlook, task::info};
 use crate::{
     cluster::{
         self, Connection,
@@ -48,6 +48,8 @@ pub(crate) struct Checks {
     /// Checks that have begun, by the cluster's name in the plan.
     begun: HashMap<String, Begun>,
     has_begun: bool,
+    /// The clusters that a stored plan was run on.
+    earlier: Vec<ClusterInfo>,
 }
 
 /// Checks that began before there was a plan. The next run takes them over.
@@ -78,7 +80,16 @@ impl Checks {
     pub(crate) fn new(engine: Arc<Engine>) -> Self {
         let ahead = engine.ahead.lock().take();
         let (run_id, begun) = ahead.unwrap_or_else(|| (uuid::Uuid::new_v4().to_string(), HashMap::new()));
-        Self { engine, run_id, begun, has_begun: false }
+        Self { begun, ..Self::of_run(engine, run_id) }
+    }
+
+    pub(super) fn of_run(engine: Arc<Engine>, run_id: String) -> Self {
+        Self { engine, run_id, begun: HashMap::new(), has_begun: false, earlier: Vec::new() }
+    }
+
+    /// Refuses other API servers than those of an earlier run, so that a stored plan and its secrets go nowhere else.
+    pub(crate) fn hold_to(&mut self, clusters: Vec<ClusterInfo>) {
+        self.earlier = clusters;
     }
 
     /// Begins the checks of the executor's own contexts for the next run. No exec plugin is started, since it may ask a person
@@ -164,7 +175,8 @@ impl Checks {
         sources: &Clusters<Source>,
         secrets: &Arc<OfDesign>,
     ) -> Result<Clusters<Arc<Cluster>>, Error> {
-        let Self { engine, run_id, mut begun, .. } = self;
+        let Self { engine, run_id, mut begun, earlier, .. } = self;
+        let earlier: HashMap<_, _> = earlier.into_iter().map(|cluster| (cluster.name, cluster.server)).collect();
         let mut clusters: Clusters<Arc<Cluster>> = Clusters::new();
         let mut by_server: HashMap<String, Vec<Arc<Cluster>>> = HashMap::new();
         let mut unusable = Vec::new();
@@ -203,6 +215,11 @@ impl Checks {
                         }
                     }
                 }
+            }
+        }
+        for ClusterInfo { name, server, .. } in clusters.iter().map(|cluster| info(cluster)) {
+            if let Some(then) = earlier.get(&name).filter(|then| !then.is_empty() && **then != server) {
+                unusable.push((name, format!("its API server is {server}, but the stored run used {then}")));
             }
         }
         if unusable.is_empty() { Ok(clusters) } else { Err(Error::Unusable(unusable)) }

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use switchyard_service::status::{self, Reason, Refusal, refusal};
+use switchyard_service::status::{self, ExtendedReason, Reason, Refusal, extended_refusal, refusal};
 use tracing::Span;
 
 use super::log;
 use crate::{
     fulfil::handover::NotAllowed,
     record::locks::{self, Conflict},
+    store,
 };
 
 /// Time after which a caller may retry if the executor is full or shutting down.
@@ -43,6 +44,13 @@ pub(crate) enum Error {
     Changed(Vec<(String, String)>),
     #[error("cannot check an expectation: {0}")]
     ExpectationUnchecked(String),
+    #[error(transparent)]
+    Store(#[from] store::Error),
+    #[error("another executor is starting the run of this request id; try again")]
+    RequestTaken,
+    /// Why a run that has lost its owner must not go on.
+    #[error("{0}")]
+    Superseded(String),
     #[error("the start of the run panicked")]
     Internal,
 }
@@ -91,6 +99,9 @@ impl Error {
                 })
             }
             Self::ExpectationUnchecked(_) => refusal(Reason::ClusterUnusable, text),
+            Self::Store(store::Error::Unreadable(_)) => extended_refusal(ExtendedReason::StoreUnreadable, text),
+            Self::Store(_) => extended_refusal(ExtendedReason::StoreUnavailable, text).retry_after(RETRY_AFTER),
+            Self::RequestTaken | Self::Superseded(_) => refusal(Reason::RunConflict, text).retry_after(RETRY_AFTER),
             Self::Internal => status::internal(),
         }
     }
@@ -98,7 +109,7 @@ impl Error {
     /// Logs and counts the error, and records it in `span`.
     pub(super) fn record(&self, span: &Span) {
         let refusal = self.refusal();
-        log::refused(refusal.reason().code(), refusal.reason().as_str(), &refusal.message(), span);
+        log::refused(refusal.code(), refusal.name(), &refusal.message(), span);
     }
 }
 

@@ -7,6 +7,7 @@
 mod bounds;
 mod restore;
 mod start;
+pub(crate) mod stored;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -78,6 +79,8 @@ pub(crate) struct Accepted {
     pub(crate) header: v1::PlanHeader,
     /// The plan's share of the memory budget of all requests. Keep it as long as the plan.
     pub(crate) share: Share,
+    /// The plan for the store, if the intake was [keeping](Intake::keeping) it.
+    pub(crate) parts: Option<stored::Parts>,
 }
 
 /// What is known of a plan once its first step has arrived. All parts that come before the steps are there.
@@ -113,6 +116,7 @@ pub(crate) struct Intake {
     access_bytes: usize,
     adapters: Addresses,
     expectations: Vec<v1::Expectation>,
+    keeper: Option<stored::Keeper>,
 }
 
 /// Addresses of the plan's adapters, without duplicates.
@@ -178,7 +182,17 @@ impl Intake {
             access_bytes: 0,
             adapters: Addresses::default(),
             expectations: Vec::new(),
+            keeper: None,
         }
+    }
+
+    /// Also keeps the parts as they arrive, for the store.
+    pub(crate) fn keeping(self) -> Self {
+        Self { keeper: Some(stored::Keeper::default()), ..self }
+    }
+
+    fn keep(&mut self, part: impl FnOnce(&mut stored::Keeper) -> usize) -> Result<(), Error> {
+        Ok(self.share.take(self.keeper.as_mut().map_or(0, part))?)
     }
 
     /// Takes the next message. Returns the plan once its trailer was received.
@@ -191,6 +205,7 @@ impl Intake {
             None => invalid("part", "the message is empty; send a header, step, trailer, cluster, expect or cancel")?,
             Some(Part::Header(header)) => {
                 let digest = PlanDigest::new(&header);
+                self.keep(|keeper| keeper.header(header.encode_to_vec()))?;
                 self.header(header, digest)?;
                 self.restored = self.header.as_ref().and_then(|(header, _)| restore::digest(header));
             }
@@ -206,6 +221,7 @@ impl Intake {
                 bounds::check_expectation(&expectation)?;
                 self.expectations.push(expectation);
             }
+            Some(Part::Stored(_)) => invalid("stored", "this executor has no store; start it with --store")?,
             Some(Part::Cancel(_)) => return Err(Error::Cancelled),
             Some(Part::Trailer(trailer)) => return self.trailer(&trailer).map(Some),
         }
@@ -236,6 +252,7 @@ impl Intake {
             v1::PlanPartKind::Header => {
                 let header = decode("switchyard.v1.PlanHeader", "header", bytes)?;
                 let digest = PlanDigest::of_encoded_header(bytes).or_else(|_| not_encoded("header"))?;
+                self.keep(|keeper| keeper.header(bytes.clone()))?;
                 self.header(header, digest)?;
                 Ok(None)
             }
@@ -276,6 +293,7 @@ impl Intake {
 
     /// Takes a step. `encoded` is set if the step was sent as bytes.
     fn step(&mut self, mut step: v1::PlanStep, encoded: Option<&[u8]>) -> Result<(), Error> {
+        self.keep(|keeper| keeper.step(&step, encoded))?;
         let Some((header, digest)) = &mut self.header else {
             return invalid("step", "a step was sent before the header");
         };
@@ -342,6 +360,7 @@ impl Intake {
 
     fn cluster(&mut self, access: v1::ClusterAccess) -> Result<(), Error> {
         let bytes = bounds::check_access(&access)?;
+        self.keep(|keeper| keeper.access(&access))?;
         self.access_bytes += bytes;
         let comes_before_header = self.header.is_none();
         if comes_before_header {
@@ -411,7 +430,8 @@ impl Intake {
         plan.link_references();
         let expected = self.expected(&plan)?;
         let start = std::mem::take(&mut self.start);
-        Ok(Accepted { plan, access, start, expected, header: kept, share: self.share.hand_over() })
+        let parts = self.keeper.take().map(stored::Keeper::finish);
+        Ok(Accepted { plan, access, start, expected, header: kept, share: self.share.hand_over(), parts })
     }
 
     /// Resolves the names of the expectations.
@@ -582,6 +602,13 @@ fn direct(clusters: &HashMap<String, ClusterIx>, route: v1::DirectRoute, field: 
     })
 }
 
+fn check_managers(managers: &[String], field: &str) -> Result<(), Error> {
+    if managers.len() > 32 || managers.iter().any(|name| name.len() > 128) {
+        return invalid(field, "must be at most 32 names of at most 128 bytes");
+    }
+    Ok(())
+}
+
 fn options(options: v1::RunOptions) -> Result<Options, Error> {
     let on_disconnect: v1::OnDisconnect = known(options.on_disconnect, "header.options.on_disconnect")?;
     let step_timeout = match options.step_timeout {
@@ -606,9 +633,7 @@ fn options(options: v1::RunOptions) -> Result<Options, Error> {
         v1::OnFailure::Unspecified => v1::OnFailure::Continue,
         on_failure => on_failure,
     };
-    if options.take_over_managers.len() > 32 || options.take_over_managers.iter().any(|name| name.len() > 128) {
-        return invalid("header.options.take_over_managers", "must be at most 32 names of at most 128 bytes");
-    }
+    check_managers(&options.take_over_managers, "header.options.take_over_managers")?;
     Ok(Options {
         on_failure,
         require_ready: options.require_ready,

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Instant};
 
-use switchyard_proto::v1::{CancelledBy, Verdict};
+use switchyard_proto::v1::{CancelledBy, RunInfo, Verdict};
 use switchyard_service::attributes as common;
 use tonic::Code;
 use tracing::Span;
@@ -10,7 +10,7 @@ use tracing::Span;
 use crate::{
     attributes,
     core::plan::Plan,
-    journal::fit::listed,
+    journal::{Lost, fit::listed},
     metrics,
     report::{Counts, Finished},
 };
@@ -22,6 +22,8 @@ const NAMED: usize = 20;
 pub(crate) struct Names {
     pub(crate) labels: String,
     pub(crate) request_id: String,
+    /// Number of the run's owner; 0 if it is not stored.
+    pub(crate) epoch: u32,
 }
 
 /// A run whose start was logged.
@@ -45,10 +47,17 @@ impl Logged {
                 dry_run = plan.dry_run,
                 steps = plan.steps.len(),
                 clusters = listed(&plan.clusters.raw, NAMED).join(","),
-                "run started"
+                epoch = (names.epoch > 0).then_some(names.epoch),
+                "{}",
+                if names.epoch > 1 { "run resumed" } else { "run started" }
             );
         });
         Self { run_id: run_id.to_owned(), plan: plan.clone(), began: Instant::now() }
+    }
+
+    /// Logs that this executor no longer has the run, which has not ended.
+    pub(crate) fn left(self, why: &Lost) {
+        tracing::warn!({ attributes::RUN_ID } = self.run_id, %why, "run left to another executor");
     }
 
     /// Logs the end of the run. `finished` is `None` if the run ended with an internal error.
@@ -91,13 +100,25 @@ impl Logged {
     }
 }
 
+/// Logs and counts a run that was ended because its executor is gone.
+pub(crate) fn concluded(run: &RunInfo, finished: &Finished, why: &str) {
+    metrics::run_ended(Some(finished.verdict), run.operation(), run.dry_run, finished.elapsed);
+    tracing::warn!(
+        { attributes::RUN_ID } = run.run_id,
+        { attributes::PLAN_ID } = run.plan_id,
+        verdict = finished.verdict.as_str_name(),
+        why,
+        "run ended"
+    );
+}
+
 /// Logs and counts a refused plan, and records it in `span`. Logs a warning if the executor's operator can fix the cause.
 pub(crate) fn refused(code: Code, reason: &str, why: &str, span: &Span) {
     span.record(common::OTEL_STATUS_CODE, "error");
     span.record(common::OTEL_STATUS_DESCRIPTION, why);
     span.record(common::ERROR_TYPE, reason);
     metrics::run_refused(reason.to_owned());
-    if matches!(code, Code::FailedPrecondition | Code::ResourceExhausted | Code::Internal) {
+    if matches!(code, Code::FailedPrecondition | Code::ResourceExhausted | Code::Internal | Code::DataLoss) {
         tracing::warn!(?code, reason, why, "run refused");
     } else {
         tracing::info!(?code, reason, why, "run refused");

@@ -21,13 +21,13 @@ use super::Error;
 use crate::{
     core::plan::{self, Plan},
     in_use::InUse,
-    journal::{Journal, fit::listed},
+    journal::Journal,
     record::locks::Conflict,
     report::Finished,
     run::Control,
 };
 
-pub(crate) use self::page::page;
+pub(crate) use self::page::Page;
 
 /// Maximum number of finished runs that are kept.
 const KEPT_RUNS: usize = 100;
@@ -36,7 +36,7 @@ const KEPT_FOR: Duration = Duration::from_secs(60 * 60);
 /// Maximum size of the events of all finished runs that are kept, in bytes (case 248).
 const KEPT_BYTES: usize = 64 * 1024 * 1024;
 /// Longest reason for a cancel, in bytes. Everything that is not attempted repeats it.
-const MAX_REASON: usize = 256;
+pub(super) const MAX_REASON: usize = 256;
 /// Memory of a run besides its names, labels and header, in bytes.
 const OVERHEAD: usize = size_of::<Run>() + 512;
 
@@ -60,6 +60,15 @@ pub(crate) struct Entry<'a> {
     /// Request id and labels from the caller.
     pub(crate) start: v1::Start,
     pub(crate) header: v1::PlanHeader,
+    /// What the store has of the run; `None` if it is not stored.
+    pub(crate) stored: Option<Stored>,
+}
+
+/// What the store has of a run when this executor gets it.
+#[derive(Default)]
+pub(crate) struct Stored {
+    pub(crate) events: Vec<Kept<v1::ExecuteResponse>>,
+    pub(crate) checkpoints: u64,
 }
 
 /// One run.
@@ -108,7 +117,7 @@ impl Runs {
 
     /// Adds a run, unless another run of the same design works on one of its clusters.
     pub(crate) fn begin(&self, entry: Entry<'_>) -> Result<(Arc<Run>, mpsc::Receiver<Control>), Error> {
-        let Entry { id, plan, servers, trace_id, start, header } = entry;
+        let Entry { id, plan, servers, trace_id, start, header, stored } = entry;
         let mut runs = self.runs();
         evict(&mut runs);
         let going = runs.values().filter(|run| run.is_going());
@@ -151,12 +160,29 @@ impl Runs {
             dry_run: plan.dry_run,
             compares: plan.compares,
             started: SystemTime::now(),
-            journal: Journal::new(share),
+            journal: match stored {
+                Some(Stored { events, checkpoints }) => Journal::stored(share, events, checkpoints),
+                None => Journal::new(share),
+            },
             control,
             ended: Mutex::default(),
         });
         runs.insert(number, run.clone());
         Ok((run, controls))
+    }
+
+    /// Drops a run that the store answers for.
+    pub(crate) fn forget(&self, run: &Run) {
+        self.runs().remove(&run.number);
+    }
+
+    /// Returns how many more runs may begin.
+    pub(crate) fn room(&self) -> usize {
+        self.most.saturating_sub(self.runs().values().filter(|run| run.is_going()).count())
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.room() == self.most
     }
 
     /// Returns the run with this id, if it is in progress or still kept.
@@ -184,7 +210,7 @@ fn evict(runs: &mut BTreeMap<u64, Arc<Run>>) {
     let mut gone = Vec::new();
     for run in runs.values().rev() {
         let ended = *run.ended();
-        let Some((_, ended, _)) = ended else { continue };
+        let Some((_, ended, _)) = ended.filter(|_| !run.journal.is_stored()) else { continue };
         kept += 1;
         bytes += run.journal.bytes();
         if kept > KEPT_RUNS || bytes > KEPT_BYTES || ended.elapsed() > KEPT_FOR {
@@ -199,19 +225,26 @@ fn evict(runs: &mut BTreeMap<u64, Arc<Run>>) {
 /// One who started or joined a run. Dropping it means that the caller is gone: if it was the last one, the run is
 /// cancelled unless it may continue without a client.
 pub(crate) struct Caller {
-    pub(crate) run: Arc<Run>,
+    pub(crate) run_id: String,
+    /// `None` if only the store has the run.
+    pub(crate) run: Option<Arc<Run>>,
     has_left: bool,
 }
 
 impl Caller {
     pub(crate) fn of(run: Arc<Run>) -> Self {
         run.callers.fetch_add(1, Ordering::SeqCst);
-        Self { run, has_left: false }
+        Self { run_id: run.id.clone(), run: Some(run), has_left: false }
+    }
+
+    /// Returns a caller of a run that has ended or is in another executor.
+    pub(crate) fn elsewhere(run_id: String) -> Self {
+        Self { run_id, run: None, has_left: false }
     }
 
     /// Reports whether the run continues without this caller.
     pub(crate) fn run_continues(&self) -> bool {
-        self.run.continues_without_client || self.run.callers.load(Ordering::SeqCst) > 1
+        self.run.as_ref().is_none_or(|run| run.continues_without_client || run.callers.load(Ordering::SeqCst) > 1)
     }
 
     /// Leaves without affecting the run.
@@ -222,11 +255,11 @@ impl Caller {
 
 impl Drop for Caller {
     fn drop(&mut self) {
-        let others = self.run.callers.fetch_sub(1, Ordering::SeqCst) - 1;
-        if self.has_left || self.run.continues_without_client || others > 0 {
+        let Some(run) = self.run.take() else { return };
+        let others = run.callers.fetch_sub(1, Ordering::SeqCst) - 1;
+        if self.has_left || run.continues_without_client || others > 0 {
             return;
         }
-        let run = self.run.clone();
         tokio::spawn(async move { run.cancel(v1::CancelledBy::Disconnect, "the client went away").await });
     }
 }
@@ -256,14 +289,14 @@ impl Run {
         self.journal.close();
     }
 
-    /// Returns the run as a message, with the names of at most `most_clusters` clusters.
-    pub(crate) fn info(&self, most_clusters: usize) -> v1::RunInfo {
+    /// Returns the run as a message, with all of its clusters. Of a stored run, the store has the true one.
+    pub(crate) fn info(&self) -> v1::RunInfo {
         let ended = *self.ended();
         v1::RunInfo {
             run_id: self.id.clone(),
             plan_id: self.plan_id.clone(),
             design: Some(self.design.clone()),
-            clusters: listed(&self.clusters, most_clusters),
+            clusters: self.clusters.clone(),
             operation: self.operation.into(),
             dry_run: self.dry_run,
             started: Some(Timestamp::from(self.started)),
@@ -273,6 +306,7 @@ impl Run {
             trace_id: self.trace_id.clone(),
             labels: self.labels.clone(),
             comparison: self.compares,
+            epoch: 0,
         }
     }
 

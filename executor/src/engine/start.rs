@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::future::join_all;
-use switchyard_proto::v1;
+use switchyard_proto::{Kept, v1};
 use switchyard_service::{attributes as common, telemetry};
 use tokio::time::Instant;
 use tracing::{Instrument, Span, field::Empty};
@@ -11,14 +11,19 @@ use tracing::{Instrument, Span, field::Empty};
 use super::{
     Engine, Error,
     checks::{Checks, PATIENCE},
-    intake::Accepted,
+    claim::{self, Claim},
+    history::History,
+    intake::{Accepted, stored::Parts},
     log::Names,
-    runs::{self, Caller},
+    runs::{self, Caller, Run, Stored},
     task::Task,
 };
 use crate::{
     attributes,
-    cluster::access::{Access, Reader},
+    cluster::{
+        access::{Access, Reader},
+        fence,
+    },
     core::{plan::Plan, schedule::Mode, target::Clusters},
     fulfil::{
         Site,
@@ -31,15 +36,48 @@ use crate::{
         lease::{LastRun, Leave},
     },
     record::locks::{ForRun, Locks},
-    user_agent,
+    resume::Earlier,
+    store, user_agent,
 };
+
+/// A run that this executor has taken over.
+pub(super) struct Resumed {
+    pub(super) claim: Claim,
+    pub(super) earlier: Arc<Earlier>,
+    pub(super) events: Vec<Kept<v1::ExecuteResponse>>,
+    pub(super) checkpoints: u64,
+    pub(super) trace_id: String,
+    /// Reason of a cancel that it has received.
+    pub(super) cancel: Option<String>,
+}
 
 /// Checks the clusters and starts the run, or returns why it was not started.
 pub(crate) async fn start(
-    engine: &Engine,
+    engine: &Arc<Engine>,
     accepted: Accepted,
     checks: Checks,
     is_gone: impl Fn() -> bool,
+) -> Result<Caller, Error> {
+    begin(engine, accepted, checks, is_gone, &mut None).await
+}
+
+/// Like [`start`], for a run that another executor has begun. Takes `resumed` unless it fails.
+pub(super) async fn resume(
+    engine: &Arc<Engine>,
+    accepted: Accepted,
+    checks: Checks,
+    resumed: &mut Option<Resumed>,
+) -> Result<(), Error> {
+    let begun = begin(engine, accepted, checks, || false, resumed).await.map(Caller::leave);
+    begun.map_err(|error| if engine.shutdown.is_draining() { Error::ShuttingDown } else { error })
+}
+
+async fn begin(
+    engine: &Arc<Engine>,
+    accepted: Accepted,
+    checks: Checks,
+    is_gone: impl Fn() -> bool,
+    resumed: &mut Option<Resumed>,
 ) -> Result<Caller, Error> {
     let plan = &accepted.plan;
     let not_allowed = handover::not_allowed(plan, &accepted.access, &engine.adapter_allow);
@@ -74,10 +112,15 @@ pub(crate) async fn start(
         span.record(attributes::LABELS, &labels);
     }
     let started = match checked {
-        Ok(checked) => lock_and_begin(engine, accepted, checked, is_gone, &span).await,
+        Ok(checked) => lock_and_begin(engine, accepted, checked, is_gone, resumed, &span).await,
         Err(error) => Err(error),
     };
-    started.inspect_err(|error| span.in_scope(|| error.record(&span)))
+    match &started {
+        Err(Error::RequestTaken) | Ok(_) => {}
+        Err(_) if resumed.is_some() => {}
+        Err(error) => span.in_scope(|| error.record(&span)),
+    }
+    started
 }
 
 /// What the checks before a run have found.
@@ -90,21 +133,32 @@ struct Checked {
 }
 
 async fn lock_and_begin(
-    engine: &Engine,
+    engine: &Arc<Engine>,
     accepted: Accepted,
     Checked { run_id, secrets, not_allowed, clusters }: Checked,
     is_gone: impl Fn() -> bool,
+    resumed: &mut Option<Resumed>,
     span: &Span,
 ) -> Result<Caller, Error> {
-    let Accepted { plan, access: _, start, expected, header, share } = accepted;
+    let Accepted { plan, access: _, start, expected, header, share, parts } = accepted;
     let for_adapters = for_adapters(&plan, &clusters).await?;
     // Taken before the check, so that a drain either waits for this run or prevents it.
     let _awaited = engine.tasks.token();
     if engine.shutdown.is_draining() {
         return Err(Error::ShuttingDown);
     }
-    let trace_id = telemetry::trace_id_of(span).unwrap_or_default();
-    let mut locks = lock(engine, &plan, &run_id, &clusters).instrument(span.clone()).await?;
+    let history = engine.history_for(&plan);
+    let (trace_id, epoch) = match resumed {
+        Some(resumed) => (resumed.trace_id.clone(), resumed.claim.stored.epoch),
+        None => (telemetry::trace_id_of(span).unwrap_or_default(), history.is_some().into()),
+    };
+    let mut locks = lock(engine, &plan, (&run_id, epoch), &clusters).instrument(span.clone()).await?;
+    if resumed.is_some()
+        && let Some(why) = locks.superseded(&run_id, plan.undeploys()).await
+    {
+        locks.release(Duration::MAX, Leave::NotBegun).await;
+        return Err(Error::Superseded(why));
+    }
     locks.warnings.extend(clusters.iter().flat_map(|cluster| of_kubeconfig(&engine.access, &plan, cluster)));
     if is_gone() && !plan.options.continues_without_client {
         locks.release(Duration::MAX, Leave::NotBegun).await;
@@ -126,22 +180,81 @@ async fn lock_and_begin(
     }
     let options = header.options.clone();
     let (labels, request_id) = (labels(&start), start.request_id.clone());
-    let entry = runs::Entry { id: run_id, plan: &plan, servers: &servers, trace_id, start, header };
+    let stored = match resumed {
+        Some(Resumed { events, checkpoints, .. }) => Some(Stored { events: events.clone(), checkpoints: *checkpoints }),
+        None => history.map(|_| Stored::default()),
+    };
+    let entry = runs::Entry { id: run_id, plan: &plan, servers: &servers, trace_id, start, header, stored };
     let (run, controls) = engine.runs.begin(entry)?;
-    let names = Names { labels, request_id };
+    let (claim, earlier) = match (resumed.take(), history) {
+        (Some(Resumed { claim, earlier, cancel, .. }), _) => {
+            if let Some(reason) = cancel {
+                run.cancel(v1::CancelledBy::Caller, reason).await;
+            }
+            (Some(claim), earlier)
+        }
+        (None, Some(history)) => match create(engine, history, &run, &request_id, parts).await {
+            Ok(claim) => (Some(claim), Arc::default()),
+            Err(error) => {
+                engine.runs.forget(&run);
+                locks.release(Duration::MAX, Leave::NotBegun).await;
+                return Err(error);
+            }
+        },
+        (None, None) => (None, Arc::default()),
+    };
+    if let Some(claim) = &claim {
+        sites.iter().for_each(|site| site.cluster.guard_with_claim(claim.fence.clone()));
+    }
+    let names = Names { labels, request_id, epoch };
     let caller = Caller::of(run.clone());
-    let task = Task { run, plan, sites, names, options, controls, locks, share, span: span.clone() };
+    let task = Task { run, plan, sites, names, options, controls, locks, share, claim, earlier, span: span.clone() };
     task.spawn(engine, direct, secrets, not_allowed);
     Ok(caller)
 }
 
+/// Stores a new run with its plan, and returns the claim on it.
+async fn create(
+    engine: &Engine,
+    history: &Arc<History>,
+    run: &Run,
+    request_id: &str,
+    parts: Option<Parts>,
+) -> Result<Claim, Error> {
+    let Parts { head, steps, secrets } = parts.ok_or(Error::Internal)?;
+    let (plan, header) = (store::Plan { head, steps }, run.header().unwrap_or_default());
+    let new = store::NewRun { info: run.info(), request_id: request_id.to_owned(), header, plan, secrets };
+    let asked = fence::now();
+    match history.counted(history.store.create(&new, &history.owner, claim::term()).await) {
+        Ok(Some(stored)) => Ok(Claim::new(history.clone(), stored, asked)),
+        Ok(None) => Err(Error::RequestTaken),
+        Err(error) => {
+            // The commit may have happened, and a run that was refused must not be carried out by a takeover.
+            let (history, run_id) = (history.clone(), run.id.clone());
+            let cancelling = async move {
+                while history.store.cancel(&run_id, "its start was refused").await.is_err() {
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                }
+            };
+            let cancelling = tokio::time::timeout(claim::term() * 4, cancelling);
+            engine.tasks.spawn(engine.shutdown.token().run_until_cancelled_owned(cancelling));
+            Err(error.into())
+        }
+    }
+}
+
 /// Locks the design on its clusters. A run that writes nothing only reads what the Leases record.
-async fn lock(engine: &Engine, plan: &Plan, run_id: &str, clusters: &Clusters<Arc<Cluster>>) -> Result<Locks, Error> {
+async fn lock(
+    engine: &Engine,
+    plan: &Plan,
+    owner: (&str, u32),
+    clusters: &Clusters<Arc<Cluster>>,
+) -> Result<Locks, Error> {
     let Some(locking) = &engine.locking else { return Ok(Locks::none(engine.tasks.clone(), Vec::new())) };
     match plan.mode() {
         Mode::CarryOut => {
             read_ahead(engine, plan, clusters);
-            Ok(locking.lock(for_run(plan, run_id), &clusters.raw).await?)
+            Ok(locking.lock(for_run(engine, plan, owner), &clusters.raw).await?)
         }
         Mode::Rehearse => {
             let kinds = plan.clusters.keys().map(|cluster| plan.kinds_on(cluster).collect()).collect();
@@ -185,10 +298,12 @@ fn read_ahead(engine: &Engine, plan: &Plan, clusters: &Clusters<Arc<Cluster>>) {
 }
 
 /// Returns the description of the run for its locks.
-fn for_run<'a>(plan: &'a Plan, run_id: &str) -> ForRun<'a> {
+fn for_run<'a>(engine: &Engine, plan: &'a Plan, (run_id, epoch): (&str, u32)) -> ForRun<'a> {
     ForRun {
         design: plan.design_key(),
         run: LastRun::begin(run_id, &plan.id, &plan.design.version, plan.operation, user_agent::executor()),
+        epoch,
+        stop: engine.shutdown.token(),
         removes: plan.operation == v1::Operation::Undeploy,
         kinds: plan.clusters.keys().map(|cluster| plan.kinds_on(cluster).collect()).collect(),
     }

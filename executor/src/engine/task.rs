@@ -4,12 +4,17 @@ use std::{convert::Infallible, panic::AssertUnwindSafe, sync::Arc, time::Duratio
 
 use futures::FutureExt;
 use switchyard_proto::v1::{self, CancelledBy, execute_response::Event};
-use switchyard_service::{budget::Share, shutdown::Shutdown, status::capped};
-use tokio::sync::mpsc;
+use switchyard_service::{budget::Share, shutdown::Shutdown, status::capped, telemetry};
+use tokio::{
+    sync::mpsc,
+    time::{sleep, timeout},
+};
 use tracing::{Instrument, Span};
 
 use super::{
     Engine,
+    claim::Claim,
+    history::Role,
     log::{Logged, Names},
     runs::Run,
 };
@@ -22,16 +27,20 @@ use crate::{
         direct::{self, Direct},
         handover,
     },
+    journal::Lost,
     mask::OfDesign,
     metrics::ActiveRun,
     objects::{Cluster, lease::Leave},
     record::locks::Locks,
     report::{Identity, RunEnding},
+    resume::Earlier,
     run,
 };
 
 /// Longest URL and version of a cluster in `RunStarted`, in bytes.
 const MAX_INFO: usize = 255;
+/// Time that the last commit, and then writes in flight, may take when a run leaves this executor.
+const LEAVING: Duration = Duration::from_secs(2);
 
 /// A run that is admitted, on clusters that are checked and locked.
 pub(super) struct Task {
@@ -45,6 +54,10 @@ pub(super) struct Task {
     pub(super) locks: Locks,
     /// The plan's share of the memory budget of all requests.
     pub(super) share: Share,
+    /// What earlier owners of the run have recorded.
+    pub(super) earlier: Arc<Earlier>,
+    /// `None` if the run is not stored.
+    pub(super) claim: Option<Claim>,
     pub(super) span: Span,
 }
 
@@ -53,12 +66,14 @@ impl Task {
     /// empty unless this is a dry run.
     pub(super) fn spawn(
         self,
-        engine: &Engine,
-        direct: Direct,
+        engine: &Arc<Engine>,
+        mut direct: Direct,
         secrets: Arc<OfDesign>,
         not_allowed: Vec<handover::NotAllowed>,
     ) {
         let (plan, sites) = (self.plan.clone(), self.sites.clone());
+        let recorder = crate::report::recorder(&self.run.journal);
+        direct.resume(self.earlier.clone(), recorder.clone());
         let charts = Charts::new(
             plan.clone(),
             sites.clone(),
@@ -68,6 +83,7 @@ impl Task {
             engine.locking.clone(),
             direct.state.clone(),
         );
+        charts.resume(&self.earlier);
         match plan.mode() {
             Mode::Rehearse if plan.compares => {
                 let direct = direct::Compare::new(direct);
@@ -86,6 +102,8 @@ impl Task {
                     secrets,
                     everywhere: engine.everywhere.clone(),
                     state: direct.state.clone(),
+                    earlier: self.earlier.clone(),
+                    recorder,
                 };
                 let direct = direct::Write::new(direct);
                 let is_first_run = self.locks.is_first_run();
@@ -95,10 +113,15 @@ impl Task {
     }
 
     /// Starts the task. `fulfil` carries out the steps.
-    fn spawn_with(self, engine: &Engine, fulfil: impl Fulfil) {
-        let Self { run, plan, sites, names, options, controls, locks, share, span } = self;
+    fn spawn_with(self, engine: &Arc<Engine>, fulfil: impl Fulfil) {
+        let Self { run, plan, sites, names, options, controls, locks, share, claim, earlier, span } = self;
         let logged = Logged::begin(&run.id, &plan, &names, &span);
-        run.journal.append(Event::RunStarted(v1::RunStarted {
+        let resumed = || v1::RunResumed {
+            epoch: names.epoch,
+            warnings: locks.warnings.clone(),
+            trace_id: telemetry::trace_id_of(&span).unwrap_or_default(),
+        };
+        let started = || v1::RunStarted {
             run_id: run.id.clone(),
             plan_id: plan.id.clone(),
             trace_id: run.trace_id.clone(),
@@ -112,7 +135,9 @@ impl Task {
             options,
             target_count: plan.steps.iter().map(|step| plan.targets(step).len() as u32).sum(),
             labels: run.labels.clone(),
-        }));
+        };
+        let has_begun = run.journal.last_sequence() > 0;
+        run.journal.append(if has_begun { Event::RunResumed(resumed()) } else { Event::RunStarted(started()) });
         // The smaller limit of request and executor, and never more than the run's share.
         let most = [plan.options.max_in_flight, engine.max_in_flight].into_iter().flatten().min();
         let limit = |Site { cluster, .. }: &Site| {
@@ -125,41 +150,104 @@ impl Task {
         let shutdown = engine.shutdown.clone();
         let of_run = span.clone();
         let removes_all = plan.operation == v1::Operation::Undeploy && !plan.partial;
+        let has_successors = claim.as_ref().is_some_and(|claim| claim.history.role == Role::Server);
+        let handover = Handover::of(&plan, has_successors);
         locks.begun();
-        engine.tasks.spawn(
+        let committing = claim.map(|claim| {
+            let journal = journal.clone();
+            engine.tasks.spawn(async move {
+                claim.commit(&journal).await;
+                claim
+            })
+        });
+        let engine = engine.clone();
+        engine.tasks.clone().spawn(
             async move {
                 let _active = ActiveRun::begin();
                 let _held = share;
                 // Released before the summary, so that a client can deploy again as soon as it has read that.
                 let release = async |ending: RunEnding| {
                     let within = shutdown.time_left().map_or(Duration::MAX, |left| left / 2);
-                    let leave = leave(removes_all, &ending);
-                    if leave != Leave::AllGone {
+                    let leave = if run.journal.lost().is_some() { Leave::Unknown } else { leave(removes_all, &ending) };
+                    if matches!(leave, Leave::Ended(_)) {
                         locks.note(&ending.inventories, within / 2).await;
                     }
                     locks.release(within, leave).await;
                 };
-                let driver = run::run(plan, Arc::new(fulfil), limits, identity, journal, controls, release);
+                let driver = run::run(plan, Arc::new(fulfil), limits, identity, journal, controls, earlier, release);
                 let finished = tokio::select! {
                     // A panic must not look like a normal end: without a verdict, readers get an error.
                     finished = AssertUnwindSafe(driver).catch_unwind() => finished,
-                    never = stop_on_shutdown(&run, &shutdown) => match never {},
+                    never = stop_on_shutdown(&run, &shutdown, handover) => match never {},
+                    never = stop_on_lost_claim(&run) => match never {},
                     never = stop_on_lost_lock(&run, &locks) => match never {},
                 };
-                logged.end(&of_run, finished.as_ref().ok());
-                run.end(finished.ok());
+                let finished = finished.ok();
+                let Some(committing) = committing else {
+                    logged.end(&of_run, finished.as_ref());
+                    return run.end(finished);
+                };
+                run.end(finished);
+                let claim = committing.await;
+                engine.runs.forget(&run);
+                match (run.journal.lost(), claim) {
+                    (None, _) => logged.end(&of_run, finished.as_ref()),
+                    (Some(why), claim) => {
+                        logged.left(&why);
+                        // Otherwise the claim expires, so that a run that cannot be stored counts its takeovers.
+                        if let (true, Ok(claim)) = (shutdown.is_draining(), claim) {
+                            claim.release().await;
+                        }
+                    }
+                }
             }
             .instrument(span),
         );
     }
 }
 
+/// When a draining executor leaves a run to another one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Handover {
+    AtOnce,
+    /// If it has not ended when time is up, since it may be in the middle of a rollback.
+    AtLastCall,
+    Never,
+}
+
+impl Handover {
+    fn of(plan: &Plan, has_successors: bool) -> Self {
+        match has_successors {
+            true if plan.options.continues_without_client => Self::AtOnce,
+            true if plan.rolls_back() => Self::AtLastCall,
+            _ => Self::Never,
+        }
+    }
+}
+
 /// Cancels the run when a drain begins. Shortly before the process ends, makes it write its summary without waiting for work in
-/// flight.
-async fn stop_on_shutdown(run: &Run, shutdown: &Shutdown) -> Infallible {
+/// flight. Instead of either, it may be handed over.
+async fn stop_on_shutdown(run: &Run, shutdown: &Shutdown, handover: Handover) -> Infallible {
     shutdown.draining().await;
-    run.cancel(CancelledBy::Shutdown, "the executor is shutting down").await;
-    shutdown.last_call().await;
+    if handover == Handover::AtOnce {
+        timeout(LEAVING, run.journal.flush()).await.ok();
+    } else {
+        run.cancel(CancelledBy::Shutdown, "the executor is shutting down").await;
+        shutdown.last_call().await;
+    }
+    if handover != Handover::Never {
+        run.journal.lose(Lost("this executor is shutting down".into()));
+        shutdown.last_call().await;
+    }
+    run.abandon().await;
+    std::future::pending().await
+}
+
+/// Stops the run once nothing more of it is stored. Its fence is shut by then, and nobody sees its results.
+async fn stop_on_lost_claim(run: &Run) -> Infallible {
+    run.journal.closed().await;
+    run.cancel(CancelledBy::LockLost, "this executor no longer has the run").await;
+    sleep(LEAVING).await;
     run.abandon().await;
     std::future::pending().await
 }
@@ -171,7 +259,7 @@ async fn stop_on_lost_lock(run: &Run, locks: &Locks) -> Infallible {
     }
 }
 
-fn info(cluster: &Cluster) -> v1::ClusterInfo {
+pub(super) fn info(cluster: &Cluster) -> v1::ClusterInfo {
     v1::ClusterInfo {
         name: cluster.name.clone(),
         server: capped(&cluster.server, MAX_INFO),

@@ -1,17 +1,23 @@
 //! Limits for the plans being received: their number, memory and time (cases 247, 323).
 
 use std::{
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::Duration,
 };
 
-use switchyard_proto::v1::ExecuteRequest;
+use switchyard_proto::v1::{self, ExecuteRequest, execute_request::Part};
 use switchyard_service::{budget::Budget, received::Received};
 use tokio::time::{Instant, timeout_at};
 use tonic::{Status, Streaming};
 
 use crate::{
-    engine::intake::{self, Accepted, Intake, Outlook},
+    engine::{
+        history::History,
+        intake::{self, Accepted, Intake, Outlook},
+    },
     grpc::refuse,
 };
 
@@ -27,13 +33,13 @@ const MOST: usize = 1024;
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 
 /// The plans being received.
-#[derive(Debug)]
 pub(crate) struct Incoming {
     pub(crate) budget: Budget,
     /// Bytes that one plan may hold.
     pub(crate) max_plan_bytes: usize,
     /// Time limit for receiving a plan, up to its trailer.
     pub(crate) timeout: Duration,
+    history: Option<Arc<History>>,
     number: AtomicUsize,
 }
 
@@ -47,21 +53,24 @@ impl Drop for Place<'_> {
 }
 
 impl Incoming {
-    pub(crate) fn new(budget: Budget, max_plan_bytes: usize, timeout: Duration) -> Self {
-        Self { budget, max_plan_bytes, timeout, number: AtomicUsize::new(0) }
+    pub(crate) fn new(budget: Budget, history: Option<Arc<History>>, max_plan_bytes: usize, timeout: Duration) -> Self {
+        Self { budget, history, max_plan_bytes, timeout, number: AtomicUsize::new(0) }
     }
 
     /// Reads messages until the plan is complete. `deadline` is the caller's. `begun` is called after each message from the
-    /// first step on.
+    /// first step on. A stored plan comes with the clusters that its run was on.
     pub(crate) async fn receive(
         &self,
         requests: &mut Streaming<ExecuteRequest>,
         waiting: Option<&Received>,
         deadline: Option<Instant>,
         mut begun: impl FnMut(&Outlook<'_>),
-    ) -> Result<Accepted, Status> {
+    ) -> Result<(Accepted, Vec<v1::ClusterInfo>), Status> {
         let _place = self.enter()?;
         let mut intake = Intake::new(self.budget.share(self.max_plan_bytes));
+        if self.history.is_some() {
+            intake = intake.keeping();
+        }
         let end = Instant::now() + self.timeout;
         loop {
             let message = self.next(requests, end, deadline).await?;
@@ -69,13 +78,16 @@ impl Incoming {
                 waiting.taken_out();
             }
             let Some(message) = message else { return Err(refuse::intake(&intake.cut_short())) };
+            if let (Some(Part::Stored(stored)), Some(history)) = (&message.part, &self.history) {
+                return load(history, stored, intake).await;
+            }
             match intake.take(message.part) {
                 Ok(None) => {
                     if let Some(outlook) = intake.outlook() {
                         begun(&outlook);
                     }
                 }
-                Ok(Some(accepted)) => return Ok(accepted),
+                Ok(Some(accepted)) => return Ok((accepted, Vec::new())),
                 Err(error) => return Err(refuse::intake(&error)),
             }
         }
@@ -121,4 +133,22 @@ impl Incoming {
             return Err(refuse::intake(&intake::Error::Incomplete(late)));
         }
     }
+}
+
+/// Completes a request with the plan of an earlier run.
+async fn load(
+    history: &History,
+    stored: &v1::StoredPlan,
+    mut intake: Intake,
+) -> Result<(Accepted, Vec<v1::ClusterInfo>), Status> {
+    let _place = history.loads.acquire().await;
+    let plan = history.counted(history.store.plan(&stored.run_id).await)?;
+    let plan = plan.ok_or_else(|| refuse::unknown_run(&stored.run_id))?;
+    let clusters = history.clusters_of(&stored.run_id).await?;
+    let accepted = intake.take_stored(stored, &plan.head, &plan.steps).map_err(|error| refuse::intake(&error))?;
+    if accepted.plan.clusters.len() > clusters.iter().filter(|cluster| !cluster.server.is_empty()).count() {
+        let what = "the API servers of that run are not recorded; plan its design again".to_owned();
+        return Err(refuse::intake(&intake::Error::Invalid { field: "stored.run_id".into(), what }));
+    }
+    Ok((accepted, clusters))
 }

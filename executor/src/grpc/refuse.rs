@@ -3,12 +3,37 @@
 use switchyard_service::status::{self, Reason, refusal};
 use tonic::Status;
 
-use crate::engine::{self, intake};
+use crate::{
+    engine::{self, feed::End, intake},
+    store,
+};
 
 impl From<engine::Error> for Status {
     fn from(error: engine::Error) -> Self {
         error.refusal().into_status()
     }
+}
+
+impl From<store::Error> for Status {
+    fn from(error: store::Error) -> Self {
+        engine::Error::Store(error).into()
+    }
+}
+
+/// Returns how a stream of a run's events ends.
+pub(crate) fn ended(run_id: &str, end: End) -> Result<(), Status> {
+    Err(match end {
+        End::Complete => return Ok(()),
+        End::Broken => broken_run(run_id),
+        End::Elsewhere => {
+            let text = format!("this executor is shutting down; run {run_id} goes on, use WatchRun to read it");
+            let refusal = refusal(Reason::ShuttingDown, text).metadata("run_id", run_id);
+            refusal.retry_after(std::time::Duration::from_secs(1)).into_status()
+        }
+        End::UnknownRun => unknown_run(run_id),
+        End::UnknownSequence { after, last } => unknown_sequence(run_id, after, last),
+        End::Store(error) => error.into(),
+    })
 }
 
 fn plain(reason: Reason, text: impl Into<String>) -> Status {
@@ -60,7 +85,7 @@ pub(crate) fn request(field: &str, what: &str) -> Status {
 }
 
 /// Refuses to read a run from beyond its last event.
-pub(crate) fn unknown_sequence(run_id: &str, after: u64, last: u64) -> Status {
+fn unknown_sequence(run_id: &str, after: u64, last: u64) -> Status {
     let text = format!("cannot read after event {after}: run {run_id} has only {last} events");
     refusal(Reason::SequenceUnknown, text)
         .metadata("run_id", run_id)
@@ -69,7 +94,7 @@ pub(crate) fn unknown_sequence(run_id: &str, after: u64, last: u64) -> Status {
 }
 
 /// Reports a run that ended without a summary.
-pub(crate) fn broken_run(run_id: &str) -> Status {
+fn broken_run(run_id: &str) -> Status {
     plain(Reason::Internal, format!("run {run_id} ended with an internal error"))
 }
 

@@ -16,11 +16,11 @@ use tonic::{Request, Response, Status, Streaming, codec::CompressionEncoding};
 use tracing::Instrument;
 
 use crate::{
-    engine::{Engine, runs},
+    engine::{Engine, feed::Feed, runs::Page},
     grpc::{
         incoming::Incoming,
         refuse,
-        session::{End, Session, hand_on},
+        session::{Session, hand_on},
     },
     journal::{BATCH, fit::MAX_LISTED},
 };
@@ -46,6 +46,9 @@ const FEATURES: [&str; 15] = [
     "allow_prune_all",
     "kept",
 ];
+
+/// Further features, with a store.
+const WITH_STORE: [&str; 2] = ["store", "stored_plan"];
 
 /// Limits for the plans that the service receives.
 pub(crate) struct Limits {
@@ -76,7 +79,11 @@ impl Executor {
         contexts.truncate(MAX_LISTED);
         let capabilities = v1::ExecutorServiceGetCapabilitiesResponse {
             version: env!("CARGO_PKG_VERSION").into(),
-            features: FEATURES.map(String::from).into(),
+            features: FEATURES
+                .into_iter()
+                .chain(engine.history.iter().flat_map(|_| WITH_STORE))
+                .map(String::from)
+                .collect(),
             max_message_bytes: max_message_bytes as u64,
             max_plan_bytes: max_plan_bytes as u64,
             max_runs: engine.runs.most as u32,
@@ -85,7 +92,8 @@ impl Executor {
             takes_kubeconfigs: engine.access.takes_kubeconfigs(),
             contexts,
         };
-        let incoming = Arc::new(Incoming::new(engine.budget.clone(), max_plan_bytes, plan_timeout));
+        let incoming =
+            Arc::new(Incoming::new(engine.budget.clone(), engine.history.clone(), max_plan_bytes, plan_timeout));
         ExecutorServiceServer::new(Self { engine, incoming, streams, capabilities })
             .accept_compressed(CompressionEncoding::Gzip)
             .max_decoding_message_size(max_message_bytes)
@@ -132,17 +140,16 @@ impl ExecutorService for Executor {
 
     async fn watch_run(&self, request: Request<v1::WatchRunRequest>) -> Result<Response<Self::WatchRunStream>, Status> {
         let v1::WatchRunRequest { run_id, after_sequence } = request.into_inner();
-        let run = self.engine.runs.find(&run_id).ok_or_else(|| refuse::unknown_run(&run_id))?;
+        let feed = Feed::after(self.engine.clone(), run_id.clone(), after_sequence).await;
+        let feed =
+            feed.map_err(|end| refuse::ended(&run_id, end).err().unwrap_or_else(|| refuse::unknown_run(&run_id)))?;
         let (answers, batches) = mpsc::channel(ANSWERS);
-        let reader = run.journal.read(after_sequence);
-        let beyond = || refuse::unknown_sequence(&run_id, after_sequence, run.journal.last_sequence());
-        let reader = reader.ok_or_else(beyond)?;
         let reading = async move {
             tokio::select! {
-                end = hand_on(reader, &answers) => match end {
-                    End::Complete => {}
-                    End::Broken => _ = answers.send(Err(refuse::broken_run(&run_id))).await,
-                    End::Stuck => tracing::warn!(run_id, "the client stopped reading; closing its WatchRun stream"),
+                end = hand_on(feed, &answers) => match end {
+                    Some(Ok(())) => {}
+                    Some(Err(status)) => _ = answers.send(Err(status)).await,
+                    None => tracing::warn!(run_id, "the client stopped reading; closing its WatchRun stream"),
                 },
                 () = answers.closed() => {}
             }
@@ -153,15 +160,13 @@ impl ExecutorService for Executor {
     }
 
     async fn list_runs(&self, request: Request<v1::ListRunsRequest>) -> Result<Response<v1::ListRunsResponse>, Status> {
-        let page = runs::page(&self.engine.runs.list(), request.get_ref());
-        page.map(Response::new).map_err(|(field, what)| refuse::request(field, what))
+        let page = Page::of(request.get_ref()).map_err(|(field, what)| refuse::request(field, what))?;
+        Ok(Response::new(self.engine.list(&page).await?))
     }
 
     async fn get_run(&self, request: Request<v1::GetRunRequest>) -> Result<Response<v1::GetRunResponse>, Status> {
         let v1::GetRunRequest { run_id } = request.into_inner();
-        let run = self.engine.runs.find(&run_id).ok_or_else(|| refuse::unknown_run(&run_id))?;
-        let (header, summary) = (run.header(), run.journal.summary());
-        Ok(Response::new(v1::GetRunResponse { run: Some(run.info(MAX_LISTED)), header, summary }))
+        self.engine.get(&run_id).await?.map(Response::new).ok_or_else(|| refuse::unknown_run(&run_id))
     }
 
     async fn get_capabilities(
@@ -178,10 +183,9 @@ impl ExecutorService for Executor {
         request: Request<v1::CancelRunRequest>,
     ) -> Result<Response<v1::CancelRunResponse>, Status> {
         let v1::CancelRunRequest { run_id, reason } = request.into_inner();
-        let run = self.engine.runs.find(&run_id).ok_or_else(|| refuse::unknown_run(&run_id))?;
         let reason = if reason.is_empty() { "cancelled by CancelRun".into() } else { reason };
-        run.cancel(v1::CancelledBy::Caller, reason).await;
-        Ok(Response::new(v1::CancelRunResponse { run: Some(run.info(MAX_LISTED)) }))
+        let run = self.engine.cancel(&run_id, &reason).await?.ok_or_else(|| refuse::unknown_run(&run_id))?;
+        Ok(Response::new(v1::CancelRunResponse { run: Some(run) }))
     }
 }
 

@@ -15,7 +15,7 @@ use tonic::{Status, Streaming};
 use tracing::{Instrument, Span};
 
 use self::follow::follow;
-pub(crate) use self::follow::{End, hand_on};
+pub(crate) use self::follow::hand_on;
 use super::{incoming::Incoming, refuse};
 use crate::engine::{
     self, Checks, Engine,
@@ -68,9 +68,11 @@ impl Session {
                 return;
             }
         };
-        if let Ok(accepted) = &received {
+        let received = received.map(|(accepted, earlier_clusters)| {
             set_parent(&accepted.plan.traceparent);
-        }
+            checks.hold_to(earlier_clusters);
+            accepted
+        });
         self.carry_out(received, checks).instrument(span).await;
     }
 
@@ -91,7 +93,7 @@ impl Session {
         };
         let ended = match started {
             Ok(caller) => {
-                let followed = follow(caller, (requests, waiting), &answers, deadline, &engine.shutdown).await;
+                let followed = follow(caller, (requests, waiting), &answers, deadline, &engine).await;
                 followed.inspect_err(|status| {
                     tracing::info!(code = ?status.code(), why = status.message(), "the stream of a run ended early");
                 })

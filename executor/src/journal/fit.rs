@@ -39,6 +39,7 @@ pub(crate) fn listed(names: &[String], most: usize) -> Vec<String> {
 pub(crate) fn fit(event: Event) -> Event {
     let mut event = brief(event);
     match &mut event {
+        Event::RunResumed(resumed) => resumed.warnings = listed(&resumed.warnings, MAX_LISTED),
         Event::RunStarted(started) => {
             keep_within(&mut started.clusters, MAX_EVENT / 2);
             started.warnings = listed(&started.warnings, MAX_LISTED);
@@ -80,7 +81,11 @@ pub(crate) fn brief(mut event: Event) -> Event {
             result.prerequisites.iter_mut().for_each(|need| shorten(&mut need.error, MAX_REPEATED));
         }
         Event::LeftOver(left_over) => shorten(&mut left_over.error, MAX_REPEATED),
-        Event::RunStarted(_) | Event::StepStarted(_) | Event::StepProgress(_) | Event::Summary(_) => {}
+        Event::RunStarted(_)
+        | Event::RunResumed(_)
+        | Event::StepStarted(_)
+        | Event::StepProgress(_)
+        | Event::Summary(_) => {}
     }
     event
 }

@@ -32,7 +32,7 @@ use crate::{
 
 const API_VERSION: &str = "coordination.k8s.io/v1";
 /// Time after which a Lease expires without a renewal. Long enough for an API server to restart.
-const TERM: Duration = Duration::from_secs(30);
+pub(crate) const TERM: Duration = Duration::from_secs(30);
 /// Time for which the holder relies on the Lease after it has sent a renewal. Shorter than the term, to allow for clock skew
 /// between the API servers of a cluster and for writes in flight.
 pub(crate) const HELD_FOR: Duration = Duration::from_secs(25);
@@ -73,6 +73,8 @@ pub(crate) struct Claim {
     /// Purpose of the Lease, for people who read it.
     pub(crate) purpose: String,
     pub(crate) holder: String,
+    /// Time after which others may take the Lease unless it is renewed.
+    pub(crate) term: Duration,
     /// Data to keep between runs. A Lease without it is deleted on release.
     pub(crate) record: Option<Record>,
     pub(crate) left_behind: LeftBehind,
@@ -212,7 +214,7 @@ impl Claim {
     fn spec(&self) -> Value {
         json!({
             "holderIdentity": self.holder,
-            "leaseDurationSeconds": TERM.as_secs(),
+            "leaseDurationSeconds": self.term.as_secs(),
             "renewTime": now(),
         })
     }
@@ -256,7 +258,7 @@ impl Claim {
         let (Lease { metadata, spec }, _) = self.holder_now(cluster, deadline).await.ok()??;
         let key = match spec.holder_identity.as_str() {
             "" => LAST_RUN,
-            holder if holder == self.holder => RUN_BEFORE,
+            holder if holder.split('.').next() == Some(&self.holder) => RUN_BEFORE,
             _ => return None,
         };
         LastRun::parse(metadata.annotations.get(key)?)

@@ -23,7 +23,7 @@ use tokio::{
     sync::Mutex,
     time::{Duration, Instant, sleep},
 };
-use tokio_util::task::TaskTracker;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::Instrument;
 
 use crate::{
@@ -34,26 +34,30 @@ use crate::{
     objects::{
         Cluster,
         lease::{
-            self, Claim, HELD_FOR, Inventory, Kinds, LastRun, Leave, LeftBehind, RENEWAL, RENEWAL_AGAIN, Record, Taken,
+            self, Claim, HELD_FOR, Inventory, Kinds, LastRun, Leave, LeftBehind, RENEWAL, RENEWAL_AGAIN, Record, TERM,
+            Taken,
         },
     },
 };
 
 /// How long a run relies on a renewal of its Lease, and the pause between renewals.
-struct Times {
-    held_for: Duration,
-    renewal: Duration,
+pub(crate) struct Times {
+    /// Time after which others may take over.
+    pub(crate) term: Duration,
+    pub(crate) held_for: Duration,
+    pub(crate) renewal: Duration,
 }
 
 /// Tests set these by variables, in seconds, so as not to wait for the real times. They can only be shortened, so that no
 /// setting lets a run write after its Lease has expired.
-static TIMES: LazyLock<Times> = LazyLock::new(|| {
+pub(crate) static TIMES: LazyLock<Times> = LazyLock::new(|| {
     let at_most = |variable: &str, most: Duration| {
         let seconds = std::env::var(variable).ok().and_then(|text| text.parse().ok()).filter(|seconds| *seconds > 0);
         seconds.map_or(most, |seconds| Duration::from_secs(seconds).min(most))
     };
     let held_for = at_most("SWITCHYARD_TEST_LEASE_HELD_FOR", HELD_FOR);
-    Times { held_for, renewal: at_most("SWITCHYARD_TEST_LEASE_RENEWAL", RENEWAL.min(held_for / 2)) }
+    let term = if held_for < HELD_FOR { held_for + Duration::from_secs(1) } else { TERM };
+    Times { term, held_for, renewal: at_most("SWITCHYARD_TEST_LEASE_RENEWAL", RENEWAL.min(held_for / 2)) }
 });
 
 /// Longest text that is quoted from a Lease, in bytes.
@@ -103,6 +107,10 @@ pub(crate) struct ForRun<'a> {
     /// Id of the design.
     pub(crate) design: &'a str,
     pub(crate) run: LastRun,
+    /// Number of the run's owner; 0 if the run is not stored.
+    pub(crate) epoch: u32,
+    /// Ends the wait for the Lease of an earlier owner.
+    pub(crate) stop: CancellationToken,
     /// Whether the run only removes objects.
     pub(crate) removes: bool,
     /// Kinds that the run may create, for each cluster.
@@ -174,19 +182,20 @@ impl Locking {
     /// without a Lease if a webhook that does not answer keeps the Lease from being written: the webhook may be part of
     /// the design (case 286).
     pub(crate) async fn lock(&self, what: ForRun<'_>, clusters: &[Arc<Cluster>]) -> Result<Locks, Error> {
-        let ForRun { design, run, removes, kinds } = what;
+        let ForRun { design, run, epoch, stop, removes, kinds } = what;
         let name = name_of(design);
         let claim = |kinds| Claim {
             namespace: self.namespace.clone(),
             name: name.clone(),
             purpose: format!("one run of design {design} at a time"),
-            holder: run.run.clone(),
+            holder: holder(&run.run, epoch),
+            term: TIMES.term,
             record: Some(Record { run: run.clone(), kinds }),
             left_behind: self.left_behind.clone(),
         };
         let claims: Vec<_> = clusters.iter().cloned().zip(kinds.into_iter().map(claim)).collect();
         let taking = async move {
-            let acquired = acquire_all(claims, removes).await;
+            let acquired = acquire_all(claims, removes, &stop).await;
             let (mut held, mut warnings, mut errors) = (Vec::new(), Vec::new(), Vec::new());
             let mut past = Vec::new();
             for Acquired { cluster, claim, until, taken, usable } in acquired {
@@ -201,7 +210,8 @@ impl Locking {
                 });
                 match taken {
                     Ok(taken) => {
-                        warnings.extend(taken.before.as_ref().and_then(|before| without_end(&cluster.name, before)));
+                        let other = taken.before.as_ref().filter(|before| before.run != run_of(&claim.holder));
+                        warnings.extend(other.and_then(|before| without_end(&cluster.name, before)));
                         cluster.ahead.locked_after(taken.before.as_deref());
                         let held_now = hold(State::Ours(taken));
                         cluster.guard_with(held_now.fence.clone());
@@ -272,6 +282,7 @@ impl Locking {
             name: name_of(design),
             purpose: String::new(),
             holder: holder.to_owned(),
+            term: TIMES.term,
             record: None,
             left_behind: self.left_behind.clone(),
         }
@@ -281,7 +292,8 @@ impl Locking {
         let (mut unusable, mut conflicts) = (Vec::new(), Vec::new());
         for (cluster, error) in errors {
             let why = match error {
-                lease::Error::Held { holder: run_id, free_in } => {
+                lease::Error::Held { holder, free_in } => {
+                    let run_id = run_of(&holder).to_owned();
                     conflicts.push(Conflict { design: design.to_owned(), cluster, run_id, free_in: Some(free_in) });
                     continue;
                 }
@@ -313,6 +325,26 @@ impl Locks {
     /// Reports whether it is known of every cluster that the design had no Lease there.
     pub(crate) fn is_first_run(&self) -> bool {
         !self.past.is_empty() && self.past.iter().all(|past| *past == Past::Nothing)
+    }
+
+    /// Returns what shows that another run of the design may have worked on a cluster since an earlier owner of `run_id` did.
+    pub(crate) async fn superseded(&self, run_id: &str, removes: bool) -> Option<String> {
+        for Held { cluster, lease, .. } in self.held.iter() {
+            let State::Ours(taken) = &*lease.lock().await else { continue };
+            let cluster = &cluster.name;
+            match &taken.before {
+                Some(before) if before.run != run_id => {
+                    return Some(format!(
+                        "run {} has worked on cluster {cluster} since",
+                        capped(&before.run, MAX_QUOTED)
+                    ));
+                }
+                // An undeploy deletes the Lease.
+                None if !removes => return Some(format!("the design's Lease on cluster {cluster} was deleted since")),
+                Some(_) | None => {}
+            }
+        }
+        None
     }
 
     /// Marks the run as begun: from now on it may have done something.
@@ -359,14 +391,37 @@ impl Drop for Locks {
 }
 
 /// Acquires the Leases of all clusters at the same time.
-async fn acquire_all(claims: Vec<(Arc<Cluster>, Claim)>, removes: bool) -> Vec<Acquired> {
+async fn acquire_all(claims: Vec<(Arc<Cluster>, Claim)>, removes: bool, stop: &CancellationToken) -> Vec<Acquired> {
     let began = Instant::now();
-    let all = join_all(claims.into_iter().map(|(cluster, claim)| Acquired::take(cluster, claim, removes))).await;
-    // While one cluster was throttling, the Leases of all may have come close to their end.
-    if began.elapsed() < RENEWAL { all } else { join_all(all.into_iter().map(Acquired::renewed)).await }
+    let all = claims.into_iter().map(|(cluster, claim)| Acquired::after_earlier_owner(cluster, claim, removes, stop));
+    let all = join_all(all).await;
+    // While one cluster kept the run waiting, the Leases of all may have come close to their end.
+    if began.elapsed() < TIMES.renewal { all } else { join_all(all.into_iter().map(Acquired::renewed)).await }
+}
+
+/// Returns the holder of a run's Leases. Each owner of a stored run is another one, so that two never hold a Lease together.
+fn holder(run_id: &str, epoch: u32) -> String {
+    if epoch == 0 { run_id.to_owned() } else { format!("{run_id}.{epoch}") }
+}
+
+fn run_of(holder: &str) -> &str {
+    holder.rsplit_once('.').filter(|(_, epoch)| epoch.parse::<u32>().is_ok()).map_or(holder, |(run_id, _)| run_id)
 }
 
 impl Acquired {
+    /// Takes the Lease. If an earlier owner of the same run has it, waits until it expires.
+    async fn after_earlier_owner(cluster: Arc<Cluster>, claim: Claim, removes: bool, stop: &CancellationToken) -> Self {
+        let end = Instant::now() + 2 * TERM;
+        loop {
+            let acquired = Self::take(cluster.clone(), claim.clone(), removes).await;
+            let Err(lease::Error::Held { holder, .. }) = &acquired.taken else { return acquired };
+            let waits = run_of(holder) == run_of(&claim.holder) && Instant::now() < end;
+            if !waits || stop.run_until_cancelled(sleep(Duration::from_millis(500))).await.is_none() {
+                return acquired;
+            }
+        }
+    }
+
     async fn take(cluster: Arc<Cluster>, claim: Claim, removes: bool) -> Self {
         let mut deadline = lease::deadline();
         // Read before the request is sent, so that the server's clock starts no earlier.
@@ -507,7 +562,7 @@ impl Held {
             }
             Err(lease::Error::Held { holder, .. }) => {
                 *state = State::Over;
-                Err(Unproven::Lost(format!("run {holder} has taken over cluster {}", cluster.name)))
+                Err(Unproven::Lost(format!("run {} has taken over cluster {}", run_of(&holder), cluster.name)))
             }
             Err(lease::Error::Gone) => {
                 *state = State::Unknown;

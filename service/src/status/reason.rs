@@ -118,6 +118,38 @@ impl FromStr for Reason {
     }
 }
 
+/// Further reasons for refusing an RPC. They are not in [`Reason`], because programs may match that exhaustively.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum ExtendedReason {
+    /// The store of runs cannot be used at the moment.
+    StoreUnavailable,
+    /// A stored run is damaged, or its key is missing.
+    StoreUnreadable,
+}
+
+const EXTENDED: [(ExtendedReason, &str, Code); 2] = [
+    (ExtendedReason::StoreUnavailable, "STORE_UNAVAILABLE", Code::Unavailable),
+    (ExtendedReason::StoreUnreadable, "STORE_UNREADABLE", Code::DataLoss),
+];
+
+impl ExtendedReason {
+    /// Returns all of these reasons.
+    pub fn all() -> impl Iterator<Item = Self> {
+        EXTENDED.iter().map(|(reason, ..)| *reason)
+    }
+
+    /// Returns the name that the `ErrorInfo` has.
+    pub fn as_str(self) -> &'static str {
+        EXTENDED[self as usize].1
+    }
+
+    /// Returns the status code.
+    pub fn code(self) -> Code {
+        EXTENDED[self as usize].2
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use switchyard_proto::v1::ErrorReason;
@@ -132,6 +164,7 @@ mod tests {
             assert_eq!((reason.as_str(), reason.code()), (name, code));
         }
         assert_eq!(Reason::all().count(), Reason::Internal as usize + 1);
+        assert!(ExtendedReason::all().enumerate().all(|(index, reason)| reason as usize == index));
     }
 
     #[test]
@@ -139,6 +172,7 @@ mod tests {
         let names = (1..).map_while(|value| ErrorReason::try_from(value).ok());
         let mut names: Vec<_> = names.filter_map(|code| code.as_str_name().strip_prefix("ERROR_REASON_")).collect();
         let mut reasons: Vec<_> = Reason::all().map(Reason::as_str).collect();
+        reasons.extend(ExtendedReason::all().map(ExtendedReason::as_str));
         names.sort_unstable();
         reasons.sort_unstable();
         assert_eq!(reasons, names);

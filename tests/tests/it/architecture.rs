@@ -127,7 +127,7 @@ const FORBIDDEN: &[(&str, &[&str], &[&str])] = &[
         &["core", "proof", "mask", "wire", "readiness"],
         &["cluster", "adapter", "helm", "journal", "metrics"],
     ),
-    ("executor", &["answers", "present", "deletion", "ownership", "fields"], &["cluster"]),
+    ("executor", &["answers", "present", "deletion", "ownership", "fields", "resume"], &["cluster"]),
     // The clients of the outside know nothing of runs.
     (
         "executor",
@@ -145,8 +145,9 @@ const FORBIDDEN: &[(&str, &[&str], &[&str])] = &[
 
 #[test]
 fn no_module_uses_what_it_must_not() {
+    let mut crates = BTreeMap::new();
     for (krate, modules, forbidden) in FORBIDDEN {
-        let known = known(krate);
+        let known: &Known = crates.entry(krate).or_insert_with(|| known(krate));
         let uses = |module: &str| known.get(&format!("{krate}::{module}")).unwrap_or_else(|| panic!("no {module}"));
         for module in *modules {
             let (mut reached, mut open) = (BTreeSet::new(), vec![*module]);

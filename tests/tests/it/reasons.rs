@@ -2,7 +2,7 @@
 
 use std::{env, fs, mem};
 
-use switchyard_service::status::Reason;
+use switchyard_service::status::{ExtendedReason, Reason};
 
 use crate::readme::{read, root};
 
@@ -59,7 +59,8 @@ fn table_of_refusals_follows_the_contract() {
     let mut page = Vec::new();
     for (name, comment) in values("ErrorReason", "ERROR_REASON_") {
         let (status, rest) = comment.split_once(": ").unwrap();
-        let code = format!("{:?}", name.parse::<Reason>().unwrap().code()).to_uppercase();
+        let extended = ExtendedReason::all().find(|reason| reason.as_str() == name).map(ExtendedReason::code);
+        let code = format!("{:?}", extended.unwrap_or_else(|| name.parse::<Reason>().unwrap().code())).to_uppercase();
         assert_eq!(status.split(',').next().unwrap().replace('_', ""), code, "{name}: {comment}");
         let (meaning, word, how) = split(rest, &["Retry", "Report", "Give up"]);
         page.push(format!("| `{name}` | {status} | {meaning} | *{}*: {how} |", word.to_lowercase()));

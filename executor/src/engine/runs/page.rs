@@ -6,7 +6,7 @@ use prost::Message;
 use switchyard_proto::v1;
 
 use super::Run;
-use crate::journal::fit::{MAX_EVENT, MAX_LISTED, fitting};
+use crate::journal::fit::{MAX_EVENT, MAX_LISTED, fitting, listed};
 
 /// Maximum number of runs per page.
 const MOST: usize = 1000;
@@ -16,35 +16,54 @@ const FEW: usize = 10;
 /// An invalid field of a request, and what is wrong with it.
 pub(crate) type Mistake = (&'static str, &'static str);
 
-/// Returns the page that `request` asks for. `runs` are sorted newest first.
-pub(crate) fn page(runs: &[Arc<Run>], request: &v1::ListRunsRequest) -> Result<v1::ListRunsResponse, Mistake> {
-    let verdict = v1::Verdict::try_from(request.verdict).map_err(|_| ("verdict", "unknown verdict"))?;
-    let before = match request.page_token.as_str() {
-        "" => u64::MAX,
-        token => token.parse().map_err(|_| ("page_token", "not a page token from ListRuns"))?,
-    };
-    let size = if request.page_size == 0 { MOST } else { MOST.min(request.page_size as usize) };
-    let mut wanted = runs.iter().filter(|run| run.number < before && fits(run, request, verdict));
-    let listed: Vec<_> = wanted.by_ref().take(size).collect();
-    let mut response = respond(&listed, MAX_LISTED);
-    if response.encoded_len() > MAX_EVENT {
-        response = respond(&listed, FEW);
-    }
-    let kept = fitting(&response.runs, MAX_EVENT);
-    let are_all = kept == listed.len() && wanted.next().is_none();
-    response.runs.truncate(kept);
-    if let Some(last) = kept.checked_sub(1).filter(|_| !are_all) {
-        response.next_page_token = listed[last].number.to_string();
-    }
-    Ok(response)
+/// A valid request for a page.
+pub(crate) struct Page<'a> {
+    pub(crate) request: &'a v1::ListRunsRequest,
+    /// The page has runs with lower numbers than this.
+    pub(crate) before: u64,
+    pub(crate) size: usize,
 }
 
-fn respond(runs: &[&Arc<Run>], clusters: usize) -> v1::ListRunsResponse {
-    let runs = runs.iter().map(|run| run.info(clusters)).collect();
-    v1::ListRunsResponse { runs, next_page_token: String::new() }
+impl<'a> Page<'a> {
+    pub(crate) fn of(request: &'a v1::ListRunsRequest) -> Result<Self, Mistake> {
+        v1::Verdict::try_from(request.verdict).map_err(|_| ("verdict", "unknown verdict"))?;
+        let before = match request.page_token.as_str() {
+            "" => u64::MAX,
+            token => token.parse().map_err(|_| ("page_token", "not a page token from ListRuns"))?,
+        };
+        let size = if request.page_size == 0 { MOST } else { MOST.min(request.page_size as usize) };
+        Ok(Self { request, before, size })
+    }
+
+    /// Returns the first `most` runs that match, with their numbers. `runs` are sorted newest first.
+    pub(crate) fn select(&self, runs: &[Arc<Run>], most: usize) -> Vec<(u64, v1::RunInfo)> {
+        let wanted = runs.iter().filter(|run| run.number < self.before && fits(run, self.request));
+        wanted.take(most).map(|run| (run.number, run.info())).collect()
+    }
+
+    /// Returns the page of the runs that match. If there is a next page, `wanted` has more runs than this one takes.
+    pub(crate) fn respond(&self, wanted: &[(u64, v1::RunInfo)]) -> v1::ListRunsResponse {
+        let taken = &wanted[..wanted.len().min(self.size)];
+        let mut response = with_clusters(taken, MAX_LISTED);
+        if response.encoded_len() > MAX_EVENT {
+            response = with_clusters(taken, FEW);
+        }
+        let kept = fitting(&response.runs, MAX_EVENT);
+        response.runs.truncate(kept);
+        if let Some(last) = kept.checked_sub(1).filter(|_| kept < wanted.len()) {
+            response.next_page_token = taken[last].0.to_string();
+        }
+        response
+    }
 }
 
-fn fits(run: &Run, request: &v1::ListRunsRequest, verdict: v1::Verdict) -> bool {
+fn with_clusters(runs: &[(u64, v1::RunInfo)], most: usize) -> v1::ListRunsResponse {
+    let runs = runs.iter().map(|(_, run)| v1::RunInfo { clusters: listed(&run.clusters, most), ..run.clone() });
+    v1::ListRunsResponse { runs: runs.collect(), next_page_token: String::new() }
+}
+
+fn fits(run: &Run, request: &v1::ListRunsRequest) -> bool {
+    let verdict = request.verdict();
     let v1::ListRunsRequest { design_id, cluster, labels, going_on, .. } = request;
     let ended = *run.ended();
     (design_id.is_empty() || run.design.id == *design_id)

@@ -72,6 +72,7 @@ async fn lock(
         name: format!("switchyard-chart-{}", &hex::encode(Sha256::digest(chart))[..16]),
         purpose: format!("one run at a time works on chart {chart}"),
         holder: Uuid::new_v4().to_string(),
+        term: lease::TERM,
         record: None,
         left_behind: locking.left_behind.clone(),
     };

@@ -1,21 +1,17 @@
 //! Streams the events of a run to its client, and passes the client's cancel on to the run.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use switchyard_proto::v1::{CancelledBy, ExecuteRequest, execute_request::Part};
-use switchyard_service::{received::Received, shutdown::Shutdown};
+use switchyard_service::received::Received;
 use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
 use super::{Answers, why_closed};
 use crate::{
     attributes,
-    engine::{
-        intake,
-        runs::{Caller, Run},
-    },
+    engine::{Engine, feed::Feed, intake, runs::Caller},
     grpc::refuse,
-    journal,
 };
 
 /// Time after which a client that does not read loses its stream.
@@ -31,23 +27,23 @@ pub(super) async fn follow(
     (requests, waiting): (Streaming<ExecuteRequest>, Option<Received>),
     answers: &Answers,
     deadline: Option<Instant>,
-    shutdown: &Shutdown,
+    engine: &Arc<Engine>,
 ) -> Result<(), Status> {
-    let run = &*caller.run.clone();
+    let (run_id, run) = (caller.run_id.clone(), caller.run.clone());
+    let feed = Feed::of(engine.clone(), run_id.clone(), run.as_deref());
     let mut late = false;
     let mut due = deadline;
-    let mut outgoing = std::pin::pin!(hand_on(run.journal.read_all(), answers));
-    let mut incoming = std::pin::pin!(listen(run, requests, waiting));
+    let mut outgoing = std::pin::pin!(hand_on(feed, answers));
+    let mut incoming = std::pin::pin!(listen(engine, &run_id, requests, waiting));
     loop {
         tokio::select! {
             end = &mut outgoing => {
                 caller.leave();
                 return match end {
-                    End::Complete if late => Err(refuse::late("the run was stopped")),
-                    End::Complete => Ok(()),
-                    End::Broken => Err(refuse::broken_run(&run.id)),
-                    End::Stuck => {
-                        tracing::warn!({ attributes::RUN_ID } = run.id, "the client stopped reading; closing its stream");
+                    Some(Ok(())) if late => Err(refuse::late("the run was stopped")),
+                    Some(end) => end,
+                    None => {
+                        tracing::warn!({ attributes::RUN_ID } = run_id, "the client stopped reading; closing its stream");
                         Ok(())
                     }
                 };
@@ -59,23 +55,25 @@ pub(super) async fn follow(
             }
             () = answers.closed() => {
                 let run_continues = caller.run_continues();
-                tracing::info!({ attributes::RUN_ID } = run.id, run_continues, "{}", why_closed(shutdown));
+                tracing::info!({ attributes::RUN_ID } = run_id, run_continues, "{}", why_closed(&engine.shutdown));
                 return Ok(());
             }
             () = at(due) => {
                 if caller.run_continues() {
                     caller.leave();
-                    let text = format!("run {} continues; use WatchRun to read it", run.id);
+                    let text = format!("run {} continues; use WatchRun to read it", run_id);
                     return Err(refuse::late(&text));
                 }
                 if late {
                     caller.leave();
-                    let text = format!("run {} was stopped and waits for writes in flight; use WatchRun to read it", run.id);
+                    let text = format!("run {} was stopped and waits for writes in flight; use WatchRun to read it", run_id);
                     return Err(refuse::late(&text));
                 }
                 late = true;
                 due = Some(Instant::now() + AFTER_DEADLINE);
-                run.cancel(CancelledBy::Deadline, "the caller's deadline has passed").await;
+                if let Some(run) = &run {
+                    run.cancel(CancelledBy::Deadline, "the caller's deadline has passed").await;
+                }
             }
         }
     }
@@ -88,31 +86,28 @@ async fn at(deadline: Option<Instant>) {
     }
 }
 
-/// Result of streaming a journal.
-pub(crate) enum End {
-    /// The journal was sent, including the summary.
-    Complete,
-    /// The journal ended without a summary.
-    Broken,
-    /// The client stopped reading.
-    Stuck,
-}
-
-/// Sends the events of `reader`. If the client disconnects, this never returns; the caller must watch for that.
-pub(crate) async fn hand_on(mut reader: journal::Reader, answers: &Answers) -> End {
-    while let Some(events) = reader.next().await {
-        match tokio::time::timeout(PATIENCE_WITH_READER, answers.send(Ok(events))).await {
-            Ok(Ok(())) => {}
-            // The client has disconnected, which the caller notices.
-            Ok(Err(_)) => std::future::pending().await,
-            Err(_) => return End::Stuck,
+/// Sends the events of `feed`, and returns how the stream ends; `None` if the client has stopped reading. If the client disconnects,
+/// this never returns; the caller must watch for that.
+pub(crate) async fn hand_on(mut feed: Feed, answers: &Answers) -> Option<Result<(), Status>> {
+    loop {
+        let events = match feed.next().await {
+            Ok(events) => events,
+            Err(end) => return Some(refuse::ended(&feed.run_id, end)),
+        };
+        // The client has disconnected, which the caller notices.
+        if tokio::time::timeout(PATIENCE_WITH_READER, answers.send(Ok(events))).await.ok()?.is_err() {
+            return std::future::pending().await;
         }
     }
-    if reader.is_complete() { End::Complete } else { End::Broken }
 }
 
 /// Passes cancels on to the run. Returns only if the client violates the protocol. If it stops sending, the run continues.
-async fn listen(run: &Run, mut requests: Streaming<ExecuteRequest>, waiting: Option<Received>) -> Status {
+async fn listen(
+    engine: &Engine,
+    run_id: &str,
+    mut requests: Streaming<ExecuteRequest>,
+    waiting: Option<Received>,
+) -> Status {
     let mut cancelled = false;
     while let Ok(Some(message)) = requests.message().await {
         if let Some(waiting) = &waiting {
@@ -122,7 +117,10 @@ async fn listen(run: &Run, mut requests: Streaming<ExecuteRequest>, waiting: Opt
             Some(Part::Cancel(cancel)) => {
                 cancelled = true;
                 let reason = if cancel.reason.is_empty() { "cancelled by the client".into() } else { cancel.reason };
-                run.cancel(CancelledBy::Caller, reason).await;
+                // The client must not believe that a run in another executor was stopped.
+                if let (Err(error), None) = (engine.cancel(run_id, &reason).await, engine.runs.find(run_id)) {
+                    return error.into();
+                }
             }
             _ => {
                 let after = if cancelled { "a cancel" } else { "the trailer" };
@@ -131,7 +129,7 @@ async fn listen(run: &Run, mut requests: Streaming<ExecuteRequest>, waiting: Opt
                     what: format!(
                         "only cancel may follow {after}; a stream carries one plan. Run {} continues: use WatchRun to read it, \
                          CancelRun to stop it",
-                        run.id
+                        run_id
                     ),
                 });
             }

@@ -1,0 +1,155 @@
+//! This executor's claim on a stored run: renews it, and commits the run's journal under it.
+//!
+//! The store knows the claim's term by its own clock. This executor relies on a shorter time, counted from when it sent the last
+//! renewal that succeeded. After that the fence is shut: nothing more is written to a cluster or to the store.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
+use tracing::Instrument;
+
+use super::history::History;
+use crate::{
+    attributes,
+    cluster::fence::{self, Fence},
+    journal::{Journal, Lost, Uncommitted},
+    record::locks::TIMES,
+    store::{self, Batch, End},
+};
+
+/// Time after which other executors may take the run over.
+const TERM: Duration = Duration::from_secs(15);
+/// Time for which the owner relies on a renewal. The rest of the term is for writes in flight.
+const HELD_FOR: Duration = Duration::from_secs(12);
+/// Pause before a request that failed is repeated.
+const AGAIN: Duration = Duration::from_millis(250);
+/// Pause between commits unless the run waits for one, so that a fast run needs few of them.
+const BETWEEN_COMMITS: Duration = Duration::from_millis(25);
+
+pub(super) fn term() -> Duration {
+    TERM.min(TIMES.term)
+}
+
+fn held_for() -> Duration {
+    HELD_FOR.min(TIMES.held_for)
+}
+
+/// A claim that is renewed until it is lost or dropped.
+pub(super) struct Claim {
+    pub(super) history: Arc<History>,
+    pub(super) stored: store::Claim,
+    pub(super) fence: Arc<Fence>,
+    lost: CancellationToken,
+    _renewing: AbortOnDropHandle<()>,
+}
+
+impl Claim {
+    /// `asked` is the time, by the clock of fences, when the claim was requested.
+    pub(super) fn new(history: Arc<History>, stored: store::Claim, asked: Duration) -> Self {
+        let (fence, lost) = (Arc::new(Fence::open_until(asked + held_for())), CancellationToken::new());
+        let renewing = {
+            let (history, stored, fence, lost) = (history.clone(), stored.clone(), fence.clone(), lost.clone());
+            async move {
+                renew(&history, &stored, &fence).await;
+                fence.shut();
+                lost.cancel();
+            }
+        };
+        let _renewing = AbortOnDropHandle::new(tokio::spawn(renewing.in_current_span()));
+        Self { history, stored, fence, lost, _renewing }
+    }
+
+    /// Returns when the claim can no longer be relied on.
+    pub(super) async fn lost(&self) {
+        self.lost.cancelled().await;
+    }
+
+    /// Commits the journal up to its end. If that is not possible, the journal is lost and the fence shut.
+    pub(super) async fn commit(&self, journal: &Journal) {
+        let committing = async {
+            loop {
+                let Uncommitted { first_sequence, events, first_checkpoint, checkpoints, ends } =
+                    journal.uncommitted().await;
+                let end = ends.then(|| {
+                    let summary = journal.summary();
+                    End { verdict: summary.as_ref().map(|it| it.verdict()).unwrap_or_default(), summary }
+                });
+                let batch = Batch { first_sequence, events, first_checkpoint, checkpoints, end };
+                self.append(&batch).await?;
+                journal.committed(batch.events.len(), batch.checkpoints.len(), ends);
+                if ends {
+                    return Ok(());
+                }
+                timeout(BETWEEN_COMMITS, journal.awaited()).await.ok();
+            }
+        };
+        let committed = tokio::select! {
+            biased;
+            committed = committing => committed,
+            () = journal.closed() => Ok(()),
+            () = self.lost() => Err(expired()),
+        };
+        self.fence.shut();
+        if let Err(why) = committed {
+            journal.lose(why);
+        }
+    }
+
+    async fn append(&self, batch: &Batch) -> Result<(), Lost> {
+        let first = Instant::now();
+        loop {
+            // What happens behind a shut fence is no result of the run.
+            self.fence.left(fence::now()).ok_or_else(expired)?;
+            let sent = Instant::now();
+            match self.history.counted(self.history.store.append(&self.stored, batch).await) {
+                Ok(()) => {
+                    self.history.metrics.committed(sent.elapsed());
+                    return Ok(());
+                }
+                Err(store::Error::Fenced) => return Err(Lost("another executor has taken it over".into())),
+                // Renewals may go on succeeding, as on a full disk.
+                Err(error) if first.elapsed() >= held_for() - held_for() / 3 => return Err(Lost(error.to_string())),
+                Err(_) => sleep(AGAIN).await,
+            }
+        }
+    }
+
+    /// Lets another executor claim the run at once. If that fails, the claim expires.
+    pub(super) async fn release(self) {
+        let Self { history, stored, fence, _renewing: renewing, .. } = self;
+        drop(renewing);
+        fence.shut();
+        history.counted(history.store.release(&stored).await).ok();
+    }
+}
+
+fn expired() -> Lost {
+    Lost("its claim in the store was not renewed in time".into())
+}
+
+/// Renews a claim until it is lost.
+async fn renew(history: &History, claim: &store::Claim, fence: &Fence) {
+    let mut pause = held_for() / 4;
+    loop {
+        sleep(pause).await;
+        let sent = fence::now();
+        let Some(left) = fence.left(sent) else { return };
+        // What remains is enough for another attempt, if the connection is dead.
+        let renewed = timeout((left * 2 / 3).max(AGAIN), history.store.renew(claim, term())).await;
+        match renewed.map(|renewed| history.counted(renewed)) {
+            Ok(Ok(())) => {
+                fence.extend(sent + held_for(), fence::now());
+                pause = held_for() / 4;
+            }
+            Ok(Err(store::Error::Fenced)) => return,
+            Ok(Err(error)) => {
+                if pause != AGAIN {
+                    tracing::warn!({ attributes::RUN_ID } = claim.run_id, %error, "cannot renew the claim on the run");
+                }
+                pause = AGAIN;
+            }
+            Err(_) => pause = AGAIN,
+        }
+    }
+}
