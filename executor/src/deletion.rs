@@ -8,6 +8,7 @@
 
 mod judge;
 mod keep;
+mod recorded;
 mod state;
 
 use std::collections::BTreeSet;

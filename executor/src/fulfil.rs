@@ -28,6 +28,7 @@ use crate::{
     answers::{classify::Verdict, failure::Failure},
     cluster::access::Reader,
     core::{
+        plan::Plan,
         schedule::{Standing, UnitOutcome},
         target::{ClusterIx, StepIx, Target},
     },
@@ -312,6 +313,24 @@ pub(crate) struct NeedFailed {
 }
 
 impl Need {
+    /// Returns a result that an earlier owner of the run has recorded.
+    pub(crate) fn recorded(plan: &Plan, recorded: &v1::PrerequisiteResult) -> Option<Self> {
+        let outcome = match recorded.outcome() {
+            v1::Outcome::Cancelled => UnitOutcome::Cancelled,
+            v1::Outcome::Indeterminate => UnitOutcome::Indeterminate,
+            _ => UnitOutcome::Failed,
+        };
+        Some(Self {
+            cluster: plan.clusters.position(|name| *name == recorded.cluster)?,
+            namespace: recorded.chart.as_ref().map(|chart| chart.namespace.clone()).unwrap_or_default(),
+            release: recorded.release.clone(),
+            result: match &recorded.error {
+                None => Ok(NeedDone { change: recorded.change(), note: recorded.note.clone() }),
+                Some(error) => Err(NeedFailed { outcome, failure: Failure::recorded(error) }),
+            },
+        })
+    }
+
     /// Returns a failure without further details.
     pub(crate) fn failed(cluster: ClusterIx, outcome: UnitOutcome, failure: Failure) -> Self {
         let result = Err(NeedFailed { outcome, failure });

@@ -5,6 +5,8 @@
 //!
 //! If a component has failed and the plan asks for it, the same loop then reverts what the run has changed, by a schedule of
 //! the inverse order (L9).
+//!
+//! A run that another executor began is first replayed to the schedule from its record, and then goes on like any other.
 
 mod cut_short;
 mod progress;
@@ -41,15 +43,16 @@ use crate::{
     },
     core::{
         limit::{Answer, Limit},
-        plan::{Plan, Step},
-        schedule::{Command, End, Ending, Event, Node, Schedule, Standing, UnitOutcome},
+        plan::Plan,
+        schedule::{Command, End, Ending, Event, Schedule, Standing, UnitOutcome},
         target::{Clusters, StepIx, Target, Targets},
     },
     deletion::Kept,
     fulfil::{Attempt, Checked, Done, Fulfil, Need, Needs, Observed, Order, Progress, Search, Update},
     journal::Journal,
     metrics,
-    report::{Account, Finished, Identity, RunEnding, UnitEnd},
+    report::{self, Account, Finished, Identity, RunEnding, UnitEnd},
+    resume::{Checkpoint, Earlier, checkpoint},
     together::Together,
 };
 
@@ -65,34 +68,68 @@ pub(crate) enum Control {
     Abandon,
 }
 
-/// Runs `plan` to its end and writes every event to `journal`, the summary last. `before_summary` is called with the result when all
-/// work is done, and completes before the summary is written, so clients that have read the summary can rely on it.
+/// Runs `plan` to its end, from where `earlier` owners have left it, and writes every event to `journal`, the summary last.
+/// `before_summary` is called with the result when all work is done, and completes before the summary is written, so clients that
+/// have read the summary can rely on it.
+#[expect(clippy::too_many_arguments, reason = "the parts of a run, which have nothing else in common")]
 pub(crate) async fn run<F: Fulfil>(
     plan: Arc<Plan>,
     fulfil: Arc<F>,
     limits: Clusters<Limit>,
     identity: Identity,
     journal: Arc<Journal>,
+    controls: mpsc::Receiver<Control>,
+    earlier: Arc<Earlier>,
+    before_summary: impl AsyncFnOnce(RunEnding),
+) -> Finished {
+    let account = Account::new(plan.clone(), identity, journal.clone(), earlier, report::recorder(&journal));
+    run_with(account, plan, fulfil, limits, &journal, controls, before_summary).await
+}
+
+async fn run_with<F: Fulfil>(
+    account: Account,
+    plan: Arc<Plan>,
+    fulfil: Arc<F>,
+    limits: Clusters<Limit>,
+    journal: &Journal,
     mut controls: mpsc::Receiver<Control>,
     before_summary: impl AsyncFnOnce(RunEnding),
 ) -> Finished {
     let (updates, mut updated) = mpsc::channel(UPDATES);
-    let account = Account::new(plan.clone(), identity, journal.clone());
-    let mut driver = Driver::new(plan, fulfil, limits, account, updates);
-    if driver.plan.undeploys() && driver.plan.prunes() {
-        driver.search(driver.fulfil.clone().before_steps(driver.stop.clone()), &mut controls, &journal).await;
+    if fulfil.is_first_run() && !account.earlier.is_resumed {
+        account.recorder.note(|| Checkpoint::FirstRun(()));
     }
-    driver.feed(if driver.stop.is_cancelled() { Event::Cancel } else { Event::Begin });
-    drive(&mut driver, &mut updated, &mut controls, &journal).await;
-    if driver.begin_rollback() {
-        drive(&mut driver, &mut updated, &mut controls, &journal).await;
+    let mut driver = Driver::new(plan, fulfil, limits, account, updates);
+    // A cancel that came while the run had no owner comes before any write.
+    while driver.account.earlier.is_resumed
+        && let Ok(control) = controls.try_recv()
+    {
+        driver.control(control);
+    }
+    if driver.plan.undeploys() && driver.plan.prunes() {
+        driver.search(driver.fulfil.clone().before_steps(driver.stop.clone()), &mut controls, journal).await;
+    }
+    if driver.is_cancelled {
+        driver.feed(Event::Cancel);
+    }
+    driver.feed(Event::Begin);
+    drive(&mut driver, &mut updated, &mut controls, journal).await;
+    if let Some(failed) = driver.cause_of_rollback() {
+        // Without the checkpoint the run has a new owner, which decides for itself.
+        let recorder = driver.account.recorder.clone();
+        if recorder.commit(|| Checkpoint::RollingBack(failed.0)).await.is_err() {
+            driver.abandoned.cancel();
+        }
+        driver.begin_rollback(failed);
+        drive(&mut driver, &mut updated, &mut controls, journal).await;
         if driver.begin_awaiting_restored() {
-            drive(&mut driver, &mut updated, &mut controls, &journal).await;
+            drive(&mut driver, &mut updated, &mut controls, journal).await;
         }
     } else {
         // After a rollback the plan says nothing about what is left over.
         let search = driver.fulfil.clone().left_overs(driver.account.verdict(), driver.stop.clone());
-        driver.search(search, &mut controls, &journal).await;
+        driver.search(search, &mut controls, journal).await;
+        driver.account.search_ended();
     }
     before_summary(driver.account.ending()).await;
     driver.account.run_ended(driver.fulfil.is_first_run())
@@ -233,6 +270,8 @@ struct Driver<F> {
     preparing: HashMap<(StepIx, Target), Wait>,
     /// Stops preparations, and interrupts the waits of attempts.
     stop: CancellationToken,
+    /// Whether a command from outside has stopped the run.
+    is_cancelled: bool,
     /// Ends all work at once.
     abandoned: CancellationToken,
     /// Units that the run may have changed; recorded only if it may have to revert them.
@@ -248,22 +287,28 @@ impl<F: Fulfil> Driver<F> {
         plan: Arc<Plan>,
         fulfil: Arc<F>,
         limits: Clusters<Limit>,
-        account: Account,
+        mut account: Account,
         updates: mpsc::Sender<Update>,
     ) -> Self {
         // One call at a time per adapter (D27).
         let limits = Targets { clusters: limits, adapters: plan.adapters.iter().map(|_| Limit::Fixed(1)).collect() };
-        let schedule = Schedule::new(plan.mode(), &nodes(&plan), &lanes(&plan, &limits));
+        let schedule = Schedule::new(plan.mode(), &plan.nodes(), &lanes(&plan, &limits));
+        let schedule = account.resume(schedule.stopping_on_failure(plan.stops_on_failure()));
+        let stop = CancellationToken::new();
+        if account.earlier.stopped.is_some() || (account.is_stopped() && !plan.undeploys()) {
+            stop.cancel();
+        }
         Self {
-            schedule: schedule.stopping_on_failure(plan.stops_on_failure()),
+            schedule,
             limits,
             at_work: Together::new(),
             timers: BinaryHeap::new(),
             units: HashMap::new(),
             preparing: HashMap::new(),
-            stop: CancellationToken::new(),
+            stop,
+            is_cancelled: false,
             abandoned: CancellationToken::new(),
-            changed: HashSet::new(),
+            changed: account.earlier.changed.clone(),
             stage: Stage::Forward,
             reverted: HashMap::new(),
             finished: false,
@@ -329,6 +374,7 @@ impl<F: Fulfil> Driver<F> {
                 self.abandoned.cancel();
             }
         }
+        self.is_cancelled = true;
         self.stop.cancel();
         Some(Event::Cancel)
     }
@@ -377,6 +423,10 @@ impl<F: Fulfil> Driver<F> {
         let began = Instant::now();
         let span = self.account.began(step);
         self.preparing.insert((step, target), Wait::new(began));
+        if self.account.earlier.charts.contains_key(&(step, target)) {
+            let done = Worked { attempt: None, began, needs: Vec::new() };
+            return self.work(step, target, Work::Preparation, std::future::ready(done));
+        }
         let preparation = self.fulfil.clone().prepare(step, target, self.stop.clone());
         let cut_short = self.cut_short(step, target);
         let work = async move {
@@ -392,7 +442,7 @@ impl<F: Fulfil> Driver<F> {
 
     fn start(&mut self, step: StepIx, target: Target, attempt: u32, answer_deadline: Instant, deadline: Instant) {
         let now = Instant::now();
-        if self.stage != Stage::Forward && !self.changed.contains(&(step, target)) {
+        if self.stage != Stage::Forward && !self.is_to_revert(step, target) {
             return self.nothing_to_revert(step, target);
         }
         let span = if self.stage == Stage::Forward { self.account.began(step) } else { self.account.reverts(step) };
@@ -407,6 +457,7 @@ impl<F: Fulfil> Driver<F> {
         let fulfil = self.fulfil.clone();
         let cut_short = self.cut_short(step, target);
         let stage = self.stage;
+        let clears_up = stage == Stage::Forward && !self.account.earlier.charts.contains_key(&(step, target));
         let work = async move {
             let attempt = async {
                 match stage {
@@ -421,7 +472,7 @@ impl<F: Fulfil> Driver<F> {
                 unknown = cut_short.attempt() => unknown,
             };
             let needs = match attempt.result {
-                Ok(_) if stage == Stage::Forward => tokio::select! {
+                Ok(_) if clears_up => tokio::select! {
                     biased;
                     needs = fulfil.clear_up(ended) => needs,
                     unknown = cut_short.needs() => unknown,
@@ -452,7 +503,7 @@ impl<F: Fulfil> Driver<F> {
     fn worked(&mut self, (step, target, work, worked): AtWork) -> Event {
         let Worked { attempt, began, needs } = worked.unwrap_or_else(|| self.panicked(step, target, work));
         if self.stage == Stage::Forward {
-            self.account.needed(step, needs);
+            self.account.needed(step, target, needs);
         }
         let Some(attempt) = attempt else {
             self.preparing.remove(&(step, target));
@@ -528,27 +579,17 @@ impl<F: Fulfil> Driver<F> {
             kept: unit.kept,
         });
         match self.stage {
-            Stage::Forward => self.account.unit_ended(step, target, outcome, unit),
-            _ if !self.changed.contains(&(step, target)) => {}
+            Stage::Forward => {
+                if self.plan.rolls_back() && self.changed.contains(&(step, target)) {
+                    self.account.recorder.note(|| Checkpoint::Changed(checkpoint::Unit::new(step, target)));
+                }
+                self.account.unit_ended(step, target, outcome, unit);
+            }
+            _ if !self.is_to_revert(step, target) => {}
             Stage::Reverting => self.account.unit_reverted(step, target, outcome, unit),
             Stage::AwaitingRestored => self.account.unit_awaited(step, target, unit),
         }
     }
-}
-
-/// Returns the steps of a plan as the schedule sees them.
-fn nodes(plan: &Plan) -> Vec<Node> {
-    let node = |step: &Step| match plan.compares {
-        // Nothing is created, so nothing has to come first.
-        true => Node { targets: plan.targets(step), ..Node::default() },
-        false => Node {
-            targets: plan.targets(step),
-            depends_on: step.depends_on.clone(),
-            runs_after: step.runs_after.clone(),
-            is_prepared: plan.is_prepared(step),
-        },
-    };
-    plan.steps.iter().map(node).collect()
 }
 
 /// Returns the bound of each target, and the time that a step may take there.

@@ -13,7 +13,6 @@ macro_rules! reasons {
     ($($reason:ident $name:literal $retryable:ident;)*) => {
         /// Reason of a failure. The closed list of `Failure.reason` in the contract.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        #[cfg_attr(not(test), expect(dead_code, reason = "the contract keeps reasons that only older executors give"))]
         pub(crate) enum Reason {
             $($reason,)*
         }
@@ -23,6 +22,14 @@ macro_rules! reasons {
             pub(crate) fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$reason => $name,)*
+                }
+            }
+
+            /// Returns the reason with this name in the contract.
+            fn named(name: &str) -> Option<Self> {
+                match name {
+                    $($name => Some(Self::$reason),)*
+                    _ => None,
                 }
             }
 
@@ -119,6 +126,12 @@ pub(crate) struct Cause {
 impl Failure {
     pub(crate) fn new(reason: Reason, message: impl Into<String>) -> Self {
         Self { reason, message: message.into(), retryable: reason.is_retryable(), causes: Vec::new() }
+    }
+
+    /// Returns a failure that was reported earlier, without its causes.
+    pub(crate) fn recorded(failure: &switchyard_proto::v1::Failure) -> Self {
+        let reason = Reason::named(&failure.reason).unwrap_or(Reason::Internal);
+        Self { retryable: failure.retryable, ..Self::new(reason, &failure.message) }
     }
 }
 

@@ -8,7 +8,7 @@ use switchyard_proto::v1;
 
 use crate::core::{
     kind,
-    schedule::Mode,
+    schedule::{Mode, Node},
     target::{AdapterIx, Adapters, ClusterIx, Clusters, StepIx, Steps, Target},
 };
 
@@ -266,6 +266,21 @@ impl Plan {
                 clusters.iter().copied().map(Target::Cluster).collect()
             }
         }
+    }
+
+    /// Returns the steps as the schedule sees them.
+    pub(crate) fn nodes(&self) -> Vec<Node> {
+        let node = |step: &Step| match self.compares {
+            // Nothing is created, so nothing has to come first.
+            true => Node { targets: self.targets(step), ..Node::default() },
+            false => Node {
+                targets: self.targets(step),
+                depends_on: step.depends_on.clone(),
+                runs_after: step.runs_after.clone(),
+                is_prepared: self.is_prepared(step),
+            },
+        };
+        self.steps.iter().map(node).collect()
     }
 
     pub(crate) fn undeploys(&self) -> bool {

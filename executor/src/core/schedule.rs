@@ -52,7 +52,9 @@ pub(crate) struct Node {
 /// Something that happened in the run.
 #[derive(Clone, Debug)]
 pub(crate) enum Event {
-    /// The run begins. Sent once, first.
+    /// A unit ended under an earlier owner of the run. Sent before `Begin`, in the order of that time.
+    Recorded { step: StepIx, target: Target, outcome: UnitOutcome },
+    /// The run begins, or continues. Sent once; only `Recorded` and `Cancel` may come before it.
     Begin,
     /// A preparation ended, successfully or not.
     Prepared { step: StepIx, target: Target },
@@ -209,6 +211,8 @@ struct Unit {
     /// The last attempts, if they ended the same way.
     row: Option<Row>,
     lost: bool,
+    /// Whether an earlier owner of the run had it in flight, so that it gets one attempt even after a stop.
+    is_inherited: bool,
     /// Units that wait for this one.
     followers: Vec<u32>,
 }
@@ -271,6 +275,8 @@ pub(crate) struct Schedule {
     stops_on_failure: bool,
     /// The first step that held others back, and not merely because of a cancel.
     failed: Option<StepIx>,
+    /// Whether the record of earlier owners is being replayed. Nothing starts meanwhile.
+    is_replaying: bool,
     cancelled: bool,
     finished: bool,
 }
@@ -304,6 +310,25 @@ impl Schedule {
         Self { stops_on_failure: stops, ..self }
     }
 
+    /// Prepares the schedule to continue a run. The units that have `ended` follow as [`Event::Recorded`]. Those `in_flight` are
+    /// attempted again even if a failure stops the run. A cancel ends them, but for calls of adapters, which are only checked.
+    #[must_use]
+    pub(crate) fn resuming(
+        mut self,
+        ended: impl Iterator<Item = (StepIx, Target)>,
+        in_flight: &[(StepIx, Target)],
+    ) -> Self {
+        for (step, target) in ended {
+            let unit = self.unit(step, target) as usize;
+            (self.units[unit].state, self.units[unit].attempts) = (UnitState::Running { in_flight: false }, 1);
+        }
+        for &(step, target) in in_flight {
+            let unit = self.unit(step, target) as usize;
+            self.units[unit].is_inherited = true;
+        }
+        Self { is_replaying: true, ..self }
+    }
+
     /// Creates a schedule. `last_first` has the positions of all nodes, each before those that it waits for.
     fn with(
         mode: Mode,
@@ -330,6 +355,7 @@ impl Schedule {
                     last_started: None,
                     row: None,
                     lost: false,
+                    is_inherited: false,
                     followers: Vec::new(),
                 });
             }
@@ -386,6 +412,7 @@ impl Schedule {
             lanes,
             stops_on_failure: false,
             failed: None,
+            is_replaying: false,
             cancelled: false,
             finished: false,
         }
@@ -409,7 +436,16 @@ impl Schedule {
     pub(crate) fn handle(&mut self, event: Event, now: Instant) -> Vec<Command> {
         let mut commands = Vec::new();
         match event {
+            Event::Recorded { step, target, outcome } => {
+                if outcome == UnitOutcome::Failed {
+                    self.failed.get_or_insert(step);
+                }
+                self.conclude(self.unit(step, target), outcome, &mut commands);
+                // The first command is to report the unit, which has been done.
+                commands.remove(0);
+            }
             Event::Begin => {
+                self.is_replaying = false;
                 for unit in 0..self.units.len() as u32 {
                     self.make_ready(unit, &mut commands);
                 }
@@ -439,7 +475,7 @@ impl Schedule {
             Event::Cancel => self.cancel(&mut commands),
         }
         self.dispatch(now, &mut commands);
-        if self.unsettled == 0 && !self.finished {
+        if self.unsettled == 0 && !self.finished && !self.is_replaying {
             self.finished = true;
             commands.push(Command::Finish);
         }
@@ -493,6 +529,9 @@ impl Schedule {
         if state.state != UnitState::Blocked || state.waits > 0 || step.waits > 0 || step.ending.is_some() {
             return;
         }
+        if self.is_replaying {
+            return;
+        }
         if step.is_prepared && !self.cancelled {
             state.state = UnitState::Preparing;
             commands.push(Command::Prepare { step: state.step, target: state.target });
@@ -505,7 +544,7 @@ impl Schedule {
         if self.units[unit as usize].state != UnitState::Preparing {
             return;
         }
-        if self.cancelled {
+        if self.cancelled && !self.units[unit as usize].is_inherited {
             self.conclude(unit, UnitOutcome::Cancelled, commands);
         } else {
             self.enqueue(unit);
@@ -536,9 +575,7 @@ impl Schedule {
             self.open.sort_unstable_by(|one, other| other.cmp(one));
         }
         // Giving up a unit may make others ready, also on targets that were visited before.
-        while !self.cancelled
-            && let Some(target) = self.open.pop()
-        {
+        while let Some(target) = self.open.pop() {
             self.lanes[target].is_open = false;
             self.start_what_may(target, now, commands);
         }
@@ -553,9 +590,10 @@ impl Schedule {
             }
             let Some((_, _, Reverse(unit))) = lane.ready.pop() else { break };
             let state = &mut self.units[unit as usize];
-            if state.state != UnitState::Ready {
+            if state.state != UnitState::Ready || (self.cancelled && !state.is_inherited) {
                 continue;
             }
+            state.is_inherited = false;
             let deadline = *state.first_started.get_or_insert(now) + lane.timeout;
             let left = deadline.saturating_duration_since(now);
             let shortest = shortest_attempt(lane.timeout);
@@ -746,12 +784,17 @@ impl Schedule {
         }
         self.cancelled = true;
         commands.push(Command::Stop { failed });
+        // A unit that still waits for another cannot have been in flight.
+        self.units.iter_mut().for_each(|unit| unit.is_inherited &= unit.waits == 0);
         self.withhold_dependents(failed, commands);
         self.cancel_the_rest(commands);
     }
 
     fn cancel(&mut self, commands: &mut Vec<Command>) {
-        if !std::mem::replace(&mut self.cancelled, true) {
+        let writes =
+            self.units.iter_mut().filter(|unit| unit.is_inherited && matches!(unit.target, Target::Cluster(_)));
+        let inherited = writes.fold(false, |_, unit| std::mem::take(&mut unit.is_inherited));
+        if !std::mem::replace(&mut self.cancelled, true) || inherited {
             self.cancel_the_rest(commands);
         }
     }
@@ -763,7 +806,7 @@ impl Schedule {
                 continue;
             }
             let units = self.steps[ix].units.clone();
-            let is_begun = |unit: &Unit| unit.attempts > 0 || unit.state == UnitState::Preparing;
+            let is_begun = |unit: &Unit| unit.attempts > 0 || unit.is_inherited || unit.state == UnitState::Preparing;
             if !units.clone().any(|unit| is_begun(&self.units[unit as usize])) {
                 self.settle(ix, Ending::Cancelled, commands);
                 self.end_units(ix, commands);
@@ -771,6 +814,7 @@ impl Schedule {
             }
             for unit in units {
                 match self.units[unit as usize].state {
+                    _ if self.units[unit as usize].is_inherited => {}
                     UnitState::Blocked | UnitState::Ready if self.units[unit as usize].attempts == 0 => {
                         self.conclude(unit, UnitOutcome::Cancelled, commands);
                     }

@@ -165,6 +165,7 @@ impl Judge<'_> {
     /// Records that the object is gone.
     pub(crate) fn removed(&self, object: Live<'_>) {
         self.state.lock()[self.at].gone.extend(object.keys());
+        self.state.note_gone(self.at, object.keys());
     }
 
     /// Records what an object needs that a decision keeps. Objects that were not the instance's need nothing of it.
@@ -214,7 +215,9 @@ impl Judge<'_> {
             }
             None => keys.extend(depends_on.map(Key::Component)),
         }
-        self.state.lock()[self.at].need(keys, &Need { by: format!("{}, {why}", object.label()), stay });
+        let need = Need { by: format!("{}, {why}", object.label()), stay };
+        self.state.note_needed(self.at, &keys, &need);
+        self.state.lock()[self.at].need(keys, &need);
     }
 }
 

@@ -15,6 +15,7 @@ use crate::{
         target::{ClusterIx, Clusters, StepIx},
     },
     ownership::{COMPONENT_ID, Instance, tracking::Tracking},
+    resume::Recorder,
 };
 
 /// The state of a run, as far as deletions depend on it.
@@ -24,6 +25,7 @@ pub(crate) struct State {
     clusters: Mutex<Clusters<OnCluster>>,
     /// Steps by the name of their object and by their id. Most runs never need it.
     steps: OnceLock<HashMap<String, Vec<StepIx>>>,
+    pub(super) recorder: OnceLock<Recorder>,
 }
 
 #[derive(Default)]
@@ -64,7 +66,7 @@ pub(super) enum Key {
 impl State {
     pub(crate) fn new(plan: Arc<Plan>) -> Self {
         let clusters = Mutex::new(plan.clusters.iter().map(|_| OnCluster::default()).collect());
-        Self { instance: Instance::of(&plan), plan, clusters, steps: OnceLock::new() }
+        Self { instance: Instance::of(&plan), plan, clusters, steps: OnceLock::new(), recorder: OnceLock::new() }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Clusters<OnCluster>> {
@@ -77,7 +79,7 @@ impl State {
         let used: HashSet<_> =
             plan.steps.iter().filter_map(plan::Step::object).map(|it| plan.namespace_of(it)).collect();
         let state = &mut self.lock()[at];
-        state.origins = origins;
+        state.origins.extend(origins);
         for object in dropped {
             let namespace = &object.metadata.namespace;
             if namespace.is_empty() || used.contains(namespace.as_str()) {
@@ -140,7 +142,10 @@ impl State {
 
     /// Prunes nothing more on a cluster. The first reason counts.
     pub(crate) fn hold(&self, at: ClusterIx, why: Kept) {
-        self.lock()[at].hold.get_or_insert(why);
+        self.lock()[at].hold.get_or_insert_with(|| {
+            self.note_hold(at, &why);
+            why
+        });
     }
 
     /// Returns the number of objects that are needed on a cluster, which only grows.

@@ -16,18 +16,18 @@ use switchyard_proto::v1::{self, Operation};
 use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
-use self::judge::Judged;
+use self::{before::Before, judge::Judged};
 use super::{Attempt, Checked, Done, ObjectId, Order, Ready, Site};
 use crate::{
     adapter::{Adapters, Call, Error, oam},
-    answers::classify::{self, Subject},
+    answers::classify::{self, Subject, Verdict},
     core::{
         plan::{self, Plan},
         schedule::UnitOutcome,
         target::{ClusterIx, Clusters},
     },
     deletion::{Judge, Live, State},
-    mask::{OfDesign, Secrets},
+    mask::{OfDesign, Secrets, Unmasked},
     objects::{
         Cluster,
         contents::Everywhere,
@@ -36,6 +36,7 @@ use crate::{
         readiness::{self, Awaited},
     },
     readiness::Written,
+    resume::{Checkpoint, Earlier, Recorder, checkpoint},
     wire::Metadata,
 };
 
@@ -53,6 +54,9 @@ pub(crate) struct ByAdapter {
     /// Objects that controllers create in every namespace.
     pub(crate) everywhere: Arc<Everywhere>,
     pub(crate) state: Arc<State>,
+    /// The record of the run's earlier owners.
+    pub(crate) earlier: Arc<Earlier>,
+    pub(crate) recorder: Recorder,
 }
 
 /// One attempt at a component.
@@ -70,6 +74,9 @@ impl ByAdapter {
         let adapter = self.adapters.at(&work.host, work.port);
         let removes = self.plan.operation == Operation::Undeploy;
         let task = Task { work, order, address: adapter.address(), removes };
+        if let Some(recorded) = self.earlier.calls.get(&order.step) {
+            return self.check_earlier_call(task, recorded).await;
+        }
         let left = order.deadline.saturating_duration_since(Instant::now());
         let deadline = order.deadline - (left / LOOK_SHARE).min(LONGEST_LOOK);
         let mut turn = match adapter.turn(deadline, &order.stop).await {
@@ -78,7 +85,7 @@ impl ByAdapter {
         };
         let note = turn.note.take();
         // During our turn no other call of this executor comes between the check and the call.
-        let before = self.look_before(task, deadline.min(Instant::now() + LONGEST_LOOK)).await;
+        let before = self.look_before(task, &work.clusters, deadline.min(Instant::now() + LONGEST_LOOK)).await;
         if let Some(judged) = before::without_call(task, &before) {
             let checked = before.iter().map(|(at, before)| before.account(*at, removes)).collect();
             let mut attempt = self.attempt(task, judged, 0, checked);
@@ -100,14 +107,54 @@ impl ByAdapter {
             deadline,
             hindrance: &|| self.hindrance(work, &order.stop),
         };
+        let announced = || {
+            let clusters = called.iter().map(|(at, before)| before.stored(*at)).collect();
+            Checkpoint::Call(checkpoint::Call { step: order.step.0, clusters })
+        };
+        if let Err(failure) = self.recorder.commit(announced).await {
+            return Attempt::ended(Verdict::Refused(failure));
+        }
         let answer = turn.call(&call).await;
         if let Err(error) = &answer
             && !error.may_have_acted()
         {
+            self.recorder.note(|| Checkpoint::NotCalled(order.step.0));
             return self.attempt(task, judge::not_called(error), 0, Vec::new());
         }
-        let looks = self.look_after(task, &answer, &called).await;
-        let mut judged = judge::judge(task, &answer, &looks);
+        self.conclude(task, &answer, (&called, &idle), note).await
+    }
+
+    /// Finds out from the clusters what became of a call that an earlier owner of the run has made. The adapter may still be at
+    /// work, so it is not called again.
+    async fn check_earlier_call(&self, task: Task<'_>, recorded: &[checkpoint::BeforeCall]) -> Attempt {
+        let restored = |&at: &ClusterIx| {
+            let recorded = recorded.iter().find(|it| it.cluster == u32::from(at.0));
+            recorded.map(|it| (at, Before::restored(it))).ok_or(at)
+        };
+        let (mut called, mut others) = (Vec::new(), Vec::new());
+        for cluster in task.work.clusters.iter().map(restored) {
+            match cluster {
+                Ok(before) => called.push(before),
+                Err(at) => others.push(at),
+            }
+        }
+        let idle = self.look_before(task, &others, task.order.deadline.min(Instant::now() + LONGEST_LOOK)).await;
+        let why = "the executor that called it recorded no answer".into();
+        let answer = Err(Error::Lost { address: task.address.into(), why });
+        self.conclude(task, &answer, (&Vec::from_iter(&called), &Vec::from_iter(&idle)), None).await
+    }
+
+    /// Checks the clusters after a call, and returns its result.
+    async fn conclude(
+        &self,
+        task: Task<'_>,
+        answer: &Result<Unmasked, Error>,
+        (called, idle): (&[&(ClusterIx, Before)], &[&(ClusterIx, Before)]),
+        note: Option<String>,
+    ) -> Attempt {
+        let Task { work, order, removes, .. } = task;
+        let looks = self.look_after(task, answer, called).await;
+        let mut judged = judge::judge(task, answer, &looks);
         judged.warnings.extend(note);
         let otherwise =
             if matches!(answer, Err(Error::Failed { .. })) { UnitOutcome::Failed } else { UnitOutcome::Indeterminate };
@@ -118,15 +165,15 @@ impl ByAdapter {
             && attempt.result.is_ok()
             && let Some(plan::Direct { head, .. }) = &work.object
         {
-            for (at, before) in &called {
-                let before::Before::There { uid, .. } = before else { continue };
+            for (at, before) in called {
+                let Before::There { uid, .. } = before else { continue };
                 let metadata = &Metadata { uid: uid.clone(), name: head.metadata.name.clone(), ..Metadata::default() };
                 let object = Live { api_version: &head.api_version, kind: &head.kind, plural: "", metadata };
                 Judge { state: &self.state, at: *at, step: Some(order.step) }.removed(object);
             }
         }
         if !removes && attempt.result.is_ok() {
-            attempt.warnings.extend(looks.iter().filter_map(|look| look.taken(&before)));
+            attempt.warnings.extend(looks.iter().filter_map(|look| look.taken(called)));
             if self.plan.options.wait_until_ready {
                 order.progress.written();
                 join_all(attempt.checked.iter_mut().map(|checked| self.until_ready(work, checked, order))).await;

@@ -47,6 +47,7 @@ use crate::{
     mask::OfDesign,
     objects::{Cluster, contents::Everywhere},
     record::locks::Locking,
+    resume::Earlier,
 };
 
 /// Time limit for the work on one chart on one cluster, unless the plan limits the time of a step. It is helm's own
@@ -231,6 +232,19 @@ impl Charts {
             everywhere,
             locking,
             state,
+        }
+    }
+
+    /// Takes over the results that earlier owners of the run have recorded, so that their work is not repeated.
+    pub(crate) fn resume(&self, earlier: &Earlier) {
+        for (&(step, target), results) in &earlier.charts {
+            let needs = results.iter().filter_map(|it| Need::recorded(&self.plan, it));
+            for (key, need) in keys(&self.plan, step, target).iter().zip(needs) {
+                if self.plan.undeploys() {
+                    self.without(key, step);
+                }
+                once(&self.results, key).set(need).ok();
+            }
         }
     }
 

@@ -14,6 +14,7 @@ mod migrate;
 mod ready;
 mod recreate;
 mod rehearse;
+mod resumed;
 mod roll_back;
 mod search;
 mod stamped;
@@ -67,6 +68,7 @@ use crate::{
         observed,
     },
     proof::Stamp,
+    resume::{Earlier, Recorder},
 };
 
 /// Largest number of altered fields that are reported, and that a warning names.
@@ -89,6 +91,9 @@ pub(crate) struct Direct {
     lists: Lists,
     scaled: adjust::Scaled,
     pub(crate) state: Arc<State>,
+    /// The record of the run's earlier owners.
+    earlier: Arc<Earlier>,
+    recorder: Recorder,
     /// Objects that must still be as the caller observed them (L7).
     expected: expected::Objects,
     /// Refines a verdict by what other components provide.
@@ -145,6 +150,8 @@ impl Direct {
         let scaled = adjust::scaled(&plan);
         Self {
             state,
+            earlier: Arc::default(),
+            recorder: Recorder::default(),
             scaled,
             manager,
             plan,

@@ -1,9 +1,10 @@
 //! The account of one run: records what happens, and writes it to the journal as messages of the contract.
 
+mod resumed;
 mod rolled_back;
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
     time::Duration,
 };
@@ -13,6 +14,7 @@ use switchyard_proto::v1::{self, execute_response::Event, step_progress, target_
 use tokio::time::Instant;
 use tracing::Span;
 
+pub(crate) use self::resumed::{conclude, recorder};
 use self::rolled_back::RolledBack;
 use super::{
     briefly, duration, failure, field_diff, kept_object, missing, named, object, outcome_name, prerequisite,
@@ -36,6 +38,7 @@ use crate::{
     },
     metrics,
     objects::lease::Inventory,
+    resume::{Checkpoint, Earlier, Recorder, checkpoint},
 };
 
 /// Maximum size of all `StepProgress` events of a run, in bytes.
@@ -125,12 +128,37 @@ struct Open {
     diff_bytes: usize,
 }
 
+impl Open {
+    /// Keeps a result for that of the step.
+    fn keep(&mut self, at: Option<ClusterIx>, result: &v1::TargetResult) {
+        let mut copy = v1::TargetResult { altered: Vec::new(), ..result.clone() };
+        self.diff_bytes += copy.diff.iter().map(Message::encoded_len).sum::<usize>();
+        // What cannot fit into the step's result need not be held until then.
+        if self.diff_bytes > MAX_EVENT {
+            copy.diff_left_out += std::mem::take(&mut copy.diff).len() as u32;
+        }
+        self.targets.push((at, copy));
+    }
+}
+
 /// The state of a run, as reported so far.
 pub(crate) struct Account {
     plan: Arc<Plan>,
     identity: Identity,
     journal: Arc<Journal>,
+    pub(crate) earlier: Arc<Earlier>,
+    pub(crate) recorder: Recorder,
     began: Instant,
+    /// How long the run had lasted when this owner began.
+    before: Duration,
+    /// Why the run is ended instead of continued.
+    lost: Option<String>,
+    /// Whether the verdict is FAILED whatever was done.
+    gives_up: bool,
+    /// Whether a unit that was cancelled is indeterminate, because an earlier owner may have written it.
+    has_doubted: bool,
+    /// Left-overs that have been reported, by cluster and uid; only in a run with earlier owners.
+    reported: HashSet<(String, String)>,
     open: HashMap<StepIx, Open>,
     ended: Steps<Option<Ended>>,
     /// Failures of steps, for the results of those that are withheld because of them.
@@ -153,9 +181,22 @@ pub(crate) struct Account {
 }
 
 impl Account {
-    /// Creates the account of a run that begins now.
-    pub(crate) fn new(plan: Arc<Plan>, identity: Identity, journal: Arc<Journal>) -> Self {
+    /// Creates the account of a run that begins or continues now.
+    pub(crate) fn new(
+        plan: Arc<Plan>,
+        identity: Identity,
+        journal: Arc<Journal>,
+        earlier: Arc<Earlier>,
+        recorder: Recorder,
+    ) -> Self {
         Self {
+            before: resumed::age(&earlier),
+            earlier,
+            recorder,
+            lost: None,
+            gives_up: false,
+            has_doubted: false,
+            reported: HashSet::new(),
             ended: plan.steps.iter().map(|_| None).collect(),
             plan,
             identity,
@@ -196,7 +237,13 @@ impl Account {
     }
 
     /// Records results for the charts that a step needs.
-    pub(crate) fn needed(&mut self, step: StepIx, needs: Needs) {
+    pub(crate) fn needed(&mut self, step: StepIx, target: Target, needs: Needs) {
+        if !needs.is_empty() {
+            self.recorder.note(|| {
+                let results = needs.iter().map(|need| prerequisite(&self.plan, step, need)).collect();
+                Checkpoint::Charts(checkpoint::Charts { unit: checkpoint::Unit::new(step, target), results })
+            });
+        }
         self.opened(step).needs.extend(needs);
     }
 
@@ -222,6 +269,18 @@ impl Account {
 
     /// Records that the run was cancelled. Only the first cancellation counts.
     pub(crate) fn stopped(&mut self, by: v1::CancelledBy, reason: String) {
+        self.recorder.note(|| {
+            let (after, by_first_owner) = (self.journal.appended(), !self.earlier.is_resumed);
+            Checkpoint::Stopped(checkpoint::Stopped { by: by.into(), reason: reason.clone(), after, by_first_owner })
+        });
+        self.stop(by, reason);
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.stopped.is_some()
+    }
+
+    fn stop(&mut self, by: v1::CancelledBy, reason: String) {
         tracing::info!(
             { attributes::RUN_ID } = self.identity.run_id,
             by = by.as_str_name(),
@@ -236,7 +295,7 @@ impl Account {
         let why = self.failures.get(&failed);
         let is_retryable = why.is_some_and(|why| why.retryable);
         let reason = format!("component {} {}", repeated(&self.plan.steps[failed].component.name), did_not(why));
-        self.stopped(v1::CancelledBy::Failure, reason);
+        self.stop(v1::CancelledBy::Failure, reason);
         if let Some(stopped) = &mut self.stopped {
             stopped.is_retryable = is_retryable;
         }
@@ -257,6 +316,12 @@ impl Account {
         };
         let mut checked = Vec::new();
         match unit {
+            None if let Some(why) = self.doubt_about(step, target) => {
+                result.outcome = v1::Outcome::Indeterminate.into();
+                result.error = Some(failure(&why));
+                self.has_doubted = true;
+                self.failed(step, why);
+            }
             None => result.error = self.stopped.as_ref().map(|stopped| failure(&stopped.failure())),
             Some(UnitEnd { sent, elapsed, warnings, checked: seen, last, observed, kept }) => {
                 result.kept = kept.map(|kept| self.kept(&kept));
@@ -281,12 +346,7 @@ impl Account {
                         }
                         result.error = Some(failure(&why));
                         // Without the causes: results of withheld steps repeat only the message.
-                        let why = Failure { causes: Vec::new(), ..why };
-                        let known = self.failures.entry(step).or_insert_with(|| why.clone());
-                        // The outcome of the step is that of its write.
-                        if known.reason == Reason::NotReady {
-                            *known = why;
-                        }
+                        self.failed(step, Failure { causes: Vec::new(), ..why });
                     }
                     None => {}
                 }
@@ -295,27 +355,33 @@ impl Account {
                 }
             }
         }
-        let Self { open, plan, journal, identity, .. } = self;
+        let Self { open, plan, journal, identity, recorder, .. } = self;
         let open = open.get_mut(&step).expect("a step is open until it is settled");
         if !plan.compares {
             open.span.in_scope(|| {
                 telemetry::log_target(&identity.run_id, &plan.steps[step], &result, "component did not succeed");
             });
         }
-        let own = match target {
-            Target::Cluster(cluster) => Some(cluster),
-            Target::Adapter(_) => None,
-        };
+        let own = own_cluster(target);
+        if own.is_none() {
+            recorder.note(|| {
+                let results = std::iter::once(&result).chain(checked.iter().map(|(_, it)| it)).cloned().collect();
+                Checkpoint::Called(checkpoint::Called { step: step.0, results })
+            });
+        }
         let checked = checked.into_iter().map(|(cluster, result)| (Some(cluster), result));
         for (at, result) in std::iter::once((own, result)).chain(checked) {
-            let mut copy = v1::TargetResult { altered: Vec::new(), ..result.clone() };
-            open.diff_bytes += copy.diff.iter().map(Message::encoded_len).sum::<usize>();
-            // What cannot fit into the step's result need not be held until then.
-            if open.diff_bytes > MAX_EVENT {
-                copy.diff_left_out += std::mem::take(&mut copy.diff).len() as u32;
-            }
-            open.targets.push((at, copy));
+            open.keep(at, &result);
             journal.append(Event::TargetResult(result));
+        }
+    }
+
+    /// Keeps the first failure of a step.
+    fn failed(&mut self, step: StepIx, why: Failure) {
+        let known = self.failures.entry(step).or_insert_with(|| why.clone());
+        // The outcome of the step is that of its write.
+        if known.reason == Reason::NotReady {
+            *known = why;
         }
     }
 
@@ -391,8 +457,16 @@ impl Account {
     }
 
     /// Records the result of a step. `would_be_withheld` is set in a dry run if a real run would have withheld the step.
-    pub(crate) fn step_ended(&mut self, ix: StepIx, ending: Ending, would_be_withheld: Option<Hold>) {
-        let plan = self.plan.clone();
+    pub(crate) fn step_ended(&mut self, ix: StepIx, mut ending: Ending, would_be_withheld: Option<Hold>) {
+        if ending == Ending::Cancelled {
+            self.end_units_in_doubt(ix);
+            let mut targets = self.open.get(&ix).into_iter().flat_map(|open| &open.targets);
+            if targets.any(|(_, it)| it.outcome() == v1::Outcome::Indeterminate) {
+                ending = Ending::Indeterminate;
+            }
+        }
+        let (plan, earlier) = (self.plan.clone(), self.earlier.clone());
+        let recorded = earlier.steps.get(&ix);
         let step = &plan.steps[ix];
         let outcome = v1::Outcome::from(ending);
         let mut result = v1::StepResult {
@@ -412,7 +486,12 @@ impl Account {
             Ending::Withheld(hold) => {
                 let (withheld, because) = self.withheld(hold);
                 result.withheld = Some(withheld);
-                because
+                match self.is_in_doubt(ix) {
+                    true => {
+                        format!("{because}; the run's earlier executor may have carried it out before that failure")
+                    }
+                    false => because,
+                }
             }
         };
         match self.open.remove(&ix) {
@@ -440,25 +519,35 @@ impl Account {
                     Ending::Withheld(Hold { root, .. }) => Some(root),
                     _ => None,
                 };
-                self.roots.not_attempted(step, outcome, &because, root);
+                if recorded.is_none() {
+                    self.roots.not_attempted(step, outcome, &because, root);
+                }
             }
         }
         let path = if step.route() == v1::Route::Adapter { "adapter" } else { "direct" };
-        metrics::step_ended(outcome_name(outcome), path);
+        if recorded.is_none() {
+            metrics::step_ended(outcome_name(outcome), path);
+        }
         self.ended[ix] = Some(Ended {
-            outcome,
+            outcome: recorded.map_or(outcome, |(it, _)| it.outcome()),
             because,
             fulfilled_by: summary::fulfilled_by(&plan, step, &result),
             prerequisites: result.prerequisites.clone(),
             targets_failed: summary::targets_failed(&result),
             readiness: summary::readiness(&result),
             warnings: result.targets.iter().map(|target| target.warnings.len()).sum(),
-            at: self.began.elapsed(),
+            at: recorded.map_or_else(|| self.elapsed(), |(_, at)| *at),
         });
         if self.plan.rolls_back() {
-            self.rolled_back.keep(ix, &result);
+            self.rolled_back.keep(ix, recorded.map_or(&result, |(it, _)| it));
         }
-        self.journal.append(Event::StepResult(result));
+        if recorded.is_none() {
+            self.journal.append(Event::StepResult(result));
+        }
+    }
+
+    fn elapsed(&self) -> Duration {
+        self.before + self.began.elapsed()
     }
 
     fn prerequisite(&self, step: StepIx, mut need: Need) -> v1::PrerequisiteResult {
@@ -490,8 +579,12 @@ impl Account {
 
     /// Returns the verdict on the steps that have ended so far.
     pub(crate) fn verdict(&self) -> v1::Verdict {
+        if self.gives_up {
+            return v1::Verdict::Failed;
+        }
         let was_stopped = self.cancelled_by() == v1::CancelledBy::Failure;
         let outcomes = self.ended.iter().flatten().map(|ended| ended.outcome);
+        let outcomes = outcomes.chain(self.has_doubted.then_some(v1::Outcome::Cancelled));
         let lacks_readiness = self.plan.options.require_ready
             && self.ended.iter().flatten().any(|it| summary::is_not_ready(it.readiness));
         let is_cut_short = self.plan.prunes() && self.stopped.is_some() && !self.is_searched;
@@ -507,6 +600,10 @@ impl Account {
         (self.is_searched, self.inventories) = (search.is_done, search.inventories);
         self.left_overs.warnings = search.warnings;
         for LeftOver { cluster, object: left, component, fate, kept } in search.found {
+            if self.earlier.is_resumed && !self.reported.insert((self.plan.clusters[cluster].clone(), left.uid.clone()))
+            {
+                continue;
+            }
             let mut message = v1::LeftOver {
                 object: Some(object(left)),
                 component_id: component,
@@ -532,6 +629,14 @@ impl Account {
         }
     }
 
+    /// Records that all left-overs have been reported.
+    pub(crate) fn search_ended(&mut self) {
+        self.report_pruned(self.is_searched && self.left_overs.warnings.is_empty());
+        let searched =
+            || checkpoint::Searched { is_done: self.is_searched, warnings: self.left_overs.warnings.clone() };
+        self.recorder.note(|| Checkpoint::Searched(searched()));
+    }
+
     /// Returns the result of the run, as known before its summary.
     pub(crate) fn ending(&self) -> RunEnding {
         let none_left = self.is_searched && self.left_overs.warnings.is_empty() && self.left_overs.left == 0;
@@ -541,17 +646,18 @@ impl Account {
     /// Writes the summary, which is the last event. Every step must have ended. `is_first_run` means that the design had no
     /// Lease on any cluster.
     pub(crate) fn run_ended(mut self, is_first_run: bool) -> Finished {
+        self.report_pruned(false);
+        let is_first_run = is_first_run || self.earlier.is_first_run;
         // A prune or an undeploy does not rely on the absence of a Lease, which may have been lost.
         let may_have_left_overs = !is_first_run || self.plan.prunes() || self.plan.undeploys();
         if may_have_left_overs && !self.is_searched && self.plan.options.prune != v1::Prune::Never {
             let text = "the run failed or was stopped before the search for left-overs, so some may remain";
             self.left_overs.warnings.push(text.into());
         }
-        let (verdict, cancelled_by) = (self.verdict(), self.cancelled_by());
+        let (verdict, cancelled_by, elapsed) = (self.verdict(), self.cancelled_by(), self.elapsed());
         let ended: Steps<_> = self.ended.into_iter().map(|ended| ended.expect("every step has ended")).collect();
         let Identity { run_id, trace_id } = &self.identity;
         let (left_overs, standings) = (&self.left_overs, &self.standings);
-        let elapsed = self.began.elapsed();
         let about = About { run_id, trace_id, elapsed, cancelled_by, left_overs, standings, verdict };
         let messages = summary::summary(&self.plan, &ended, &about);
         for message in messages {
@@ -563,6 +669,14 @@ impl Account {
 
     fn opened(&mut self, step: StepIx) -> &mut Open {
         self.open.get_mut(&step).expect("a step is open while it is worked on")
+    }
+}
+
+/// Returns the cluster of a unit's own result; `None` for an adapter.
+fn own_cluster(target: Target) -> Option<ClusterIx> {
+    match target {
+        Target::Cluster(cluster) => Some(cluster),
+        Target::Adapter(_) => None,
     }
 }
 

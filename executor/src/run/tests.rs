@@ -1,5 +1,7 @@
 //! Tests of the driver with scripted results, in virtual time.
 
+mod resumed;
+
 use std::{sync::Mutex, time::Duration};
 
 use switchyard_proto::v1::{Outcome, Verdict as RunVerdict, execute_response::Event as Entry};
@@ -216,7 +218,7 @@ async fn carry_out_within(
         });
     }
     let limits = plan.clusters.iter().map(|_| Limit::Fixed(bound)).collect();
-    run(plan, fulfil.clone(), limits, identity, journal.clone(), controls, async |_| {}).await;
+    run(plan, fulfil.clone(), limits, identity, journal.clone(), controls, Arc::default(), async |_| {}).await;
     journal.close();
     let started = fulfil.started.lock().unwrap().clone();
     (read(journal.read_all()).await, started)

@@ -26,6 +26,7 @@ use crate::{
         remove::{self, Removal, Removed},
     },
     ownership::{self, Owner},
+    resume::checkpoint::BeforeCall,
     wire::Metadata,
 };
 
@@ -90,6 +91,25 @@ impl Before {
         Checked { kept, cluster, outcome, change, failure, object: None, readiness: None }
     }
 
+    /// Returns the state of a cluster that the adapter is called for, as a successor needs it.
+    pub(super) fn stored(&self, at: ClusterIx) -> BeforeCall {
+        let cluster = at.0.into();
+        let Self::There { uid, resource_version, taken } = self else {
+            return BeforeCall { cluster, ..BeforeCall::default() };
+        };
+        let taken_from = taken.as_ref().map(|taken| match taken {
+            Taken::Unmarked => String::new(),
+            Taken::From(other) => other.clone(),
+        });
+        BeforeCall { cluster, uid: uid.clone(), resource_version: resource_version.clone(), taken_from }
+    }
+
+    pub(super) fn restored(stored: &BeforeCall) -> Self {
+        let BeforeCall { uid, resource_version, taken_from, .. } = stored.clone();
+        let taken = taken_from.map(|other| if other.is_empty() { Taken::Unmarked } else { Taken::From(other) });
+        if uid.is_empty() { Self::Absent } else { Self::There { uid, resource_version, taken } }
+    }
+
     fn there(metadata: Metadata, taken: Option<Taken>) -> Self {
         let Metadata { uid, resource_version, .. } = metadata;
         Self::There { uid, resource_version, taken }
@@ -116,9 +136,14 @@ pub(super) fn without_call(task: Task<'_>, before: &[(ClusterIx, Before)]) -> Op
 }
 
 impl ByAdapter {
-    /// Checks the state of each cluster before the adapter is called.
-    pub(super) async fn look_before(&self, task: Task<'_>, deadline: Instant) -> Vec<(ClusterIx, Before)> {
-        let looks = task.work.clusters.iter().map(|&at| async move {
+    /// Checks the state of these clusters before the adapter is called.
+    pub(super) async fn look_before(
+        &self,
+        task: Task<'_>,
+        clusters: &[ClusterIx],
+        deadline: Instant,
+    ) -> Vec<(ClusterIx, Before)> {
+        let looks = clusters.iter().map(|&at| async move {
             let before = match &task.work.object {
                 None => Before::NoObject,
                 Some(object) if task.removes => self.before_removal(at, object, task, deadline).await,

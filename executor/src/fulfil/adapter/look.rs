@@ -129,7 +129,7 @@ impl Look {
     }
 
     /// Returns a warning if an existing object has become the design's (L1).
-    pub(super) fn taken(&self, before: &[(ClusterIx, Before)]) -> Option<String> {
+    pub(super) fn taken(&self, before: &[&(ClusterIx, Before)]) -> Option<String> {
         self.as_declared()?;
         let (_, before) = before.iter().find(|(at, _)| *at == self.at)?;
         let Before::There { taken: Some(taken), .. } = before else { return None };

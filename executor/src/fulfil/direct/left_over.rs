@@ -31,6 +31,7 @@ use crate::{
         Cluster,
         remove::{self, Outcome, Removal, Removed},
     },
+    resume::{Checkpoint, checkpoint::Pruning},
     wire::Metadata,
 };
 
@@ -214,6 +215,9 @@ impl Direct {
         objects.retain(|it| self.plan.prunes() || !self.state.went_with_another(at, it.live()));
         let mut all = Vec::new();
         for wave in waves(&self.plan.design.id, objects.into_iter()) {
+            if self.plan.prunes() && !self.plan.dry_run {
+                self.announce(at, &wave).boxed().await;
+            }
             let fates: Vec<_> = wave.iter().map(|found| self.fate::<P>(at, found, stop).boxed()).collect();
             let fates: Vec<_> = stream::iter(fates).buffered(AT_ONCE).collect().await;
             for (found, (fate, kept)) in wave.into_iter().zip(fates) {
@@ -251,6 +255,27 @@ impl Direct {
             });
         }
         all
+    }
+
+    /// Records which objects are about to be deleted, since a successor would not find them any more.
+    async fn announce(&self, at: ClusterIx, wave: &[&Found]) {
+        let goes = |it: &Live<'_>| {
+            matches!(self.judge(at, None).decide(*it, None), Decision::Delete(_) | Decision::ListContents)
+        };
+        let left_over = |it: Live<'_>| {
+            let Metadata { namespace, name, uid, resource_version, .. } = it.metadata.clone();
+            let (api_version, kind) = (it.api_version.into(), it.kind.into());
+            v1::LeftOver {
+                object: Some(v1::ObjectRef { api_version, kind, namespace, name, uid, resource_version }),
+                component_id: it.component(&self.plan.design.id).0,
+                cluster: self.plan.clusters[at].clone(),
+                ..Default::default()
+            }
+        };
+        let objects: Vec<_> = wave.iter().map(|it| it.live()).filter(goes).map(left_over).collect();
+        if !objects.is_empty() && self.recorder.commit(|| Checkpoint::Pruning(Pruning { objects })).await.is_err() {
+            self.state.hold(at, Kept::not_attempted(KeepReason::RunIncomplete, "the run can no longer be recorded"));
+        }
     }
 
     async fn fate<P: Prune>(&self, at: ClusterIx, found: &Found, stop: &CancellationToken) -> (Fate, Option<Kept>) {

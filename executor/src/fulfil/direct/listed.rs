@@ -46,6 +46,7 @@ use crate::{
     proof::{DESIGN_LABEL, DESIGN_VERSION, TRACKING, Unproven, Wanted, prove, schemas},
     readiness,
     record::locks::Past,
+    resume::{Checkpoint, checkpoint},
     wire::{Identity, Item, definition},
 };
 
@@ -274,6 +275,12 @@ impl Direct {
                 list.of_all_namespaces
             });
             listed.kinds.insert(kind, result);
+        }
+        // The writes give all objects one origin, and a prune has to know the others.
+        if listed.origins.len() > 1 && plan.prunes() && !plan.undeploys() && !plan.dry_run {
+            let origins = listed.origins.iter().cloned().collect();
+            let before = checkpoint::Listed { cluster: at.0.into(), origins, ..Default::default() };
+            self.recorder.commit(|| Checkpoint::Listed(before)).boxed().await.ok();
         }
         listed
     }

@@ -17,31 +17,34 @@ use std::{
 
 use bytes::Bytes;
 use serde_json::{Value, value::RawValue};
-use switchyard_proto::v1;
+use switchyard_proto::v1::{self, Existing};
 
-use super::{Task, done, removal_attempt, write::Write};
+use super::{Direct, Task, absent, done, removal_attempt, write::Write};
 use crate::{
     answers::{
         classify::{self, Subject, Verdict},
         failure::{Failure, Reason},
     },
+    cluster::discovery::Absence,
     core::{
         plan,
-        target::{ClusterIx, StepIx},
+        target::{ClusterIx, StepIx, Target},
     },
+    fields,
     fulfil::{Attempt, Done, Order},
     objects::{
         apply::Applied,
+        look::Place,
         object::{self, Found},
         remove,
     },
-    ownership::tracking::User,
+    ownership::{Owner, tracking::User},
     proof::revert,
-    wire::Metadata,
+    resume::{Checkpoint, checkpoint},
+    wire::{Bare, Metadata},
 };
 
 /// The objects that the run has written, as they were before.
-#[derive(Default)]
 pub(super) struct Former(Mutex<HashMap<(StepIx, ClusterIx), Arc<Before>>>);
 
 /// An object before the run's first write to it.
@@ -56,6 +59,8 @@ struct Before {
     written: OnceLock<Written>,
     /// Whether the object is of another design, and the run at most recorded that it uses it.
     is_shared: AtomicBool,
+    /// Whether an earlier owner of the run has read it, and may have written or reverted it since.
+    is_inherited: bool,
 }
 
 struct Written {
@@ -64,6 +69,35 @@ struct Written {
 }
 
 impl Former {
+    /// Returns the states that earlier owners of the run have recorded.
+    pub(super) fn recorded(Direct { earlier, state, plan, .. }: &Direct) -> Self {
+        let results: HashMap<_, _> = earlier.units.iter().map(|unit| (unit.at, unit.own())).collect();
+        let mut all = HashMap::new();
+        for (&(step, target), checkpoint::Former { object, in_planned_version, .. }) in &earlier.formers {
+            let Target::Cluster(at) = target else { continue };
+            let result = results.get(&(step, target)).filter(|it| it.outcome() == v1::Outcome::Succeeded);
+            // After several attempts, an earlier one may have created what the last one found.
+            let known = result.filter(|it| object.is_some() || it.change() == v1::Change::Created || it.attempts == 1);
+            let written =
+                known.and_then(|it| Some(Written { change: it.change(), uid: it.object.as_ref()?.uid.clone() }));
+            let is_of_another = || {
+                let former = object.as_ref().and_then(|it| serde_json::from_slice::<Bare>(it).ok());
+                let owner = former.as_ref().map(|it| state.instance.owner_of_planned(&it.metadata));
+                matches!(owner, Some(Owner::Design(_))) && plan.options.existing != Existing::TakeOver
+            };
+            let before = Before {
+                object: object.clone(),
+                in_planned_version: in_planned_version.clone(),
+                restored: OnceLock::new(),
+                written: written.map(OnceLock::from).unwrap_or_default(),
+                is_shared: result.map_or_else(is_of_another, |it| !it.shared_with.is_empty()).into(),
+                is_inherited: true,
+            };
+            all.insert((step, at), Arc::new(before));
+        }
+        Self(Mutex::new(all))
+    }
+
     fn of(&self, at: (StepIx, ClusterIx)) -> Option<Arc<Before>> {
         self.0.lock().expect("nothing panics while it holds the lock").get(&at).cloned()
     }
@@ -77,30 +111,68 @@ impl Former {
 
     fn keep(&self, at: (StepIx, ClusterIx), [object, in_planned_version]: [Option<Bytes>; 2]) -> Arc<Before> {
         let (written, restored, is_shared) = Default::default();
-        let before = Arc::new(Before { object, in_planned_version, restored, written, is_shared });
+        let before = Arc::new(Before { object, in_planned_version, restored, written, is_shared, is_inherited: false });
         self.0.lock().expect("nothing panics while it holds the lock").entry(at).or_insert(before).clone()
     }
 }
 
 impl Write {
-    /// Applies the object, after remembering what it was. If that cannot be read, nothing is written.
+    /// Applies the object, after remembering what it was. If that cannot be read or recorded, nothing is written.
     pub(super) async fn apply_reversibly(&self, task: &Task<'_>) -> Attempt {
         let at = (task.order.step, task.at);
         let before = match self.former.of(at) {
             Some(before) => before,
             None => match self.read_before(task).await {
-                Ok(object) => self.former.keep(at, object),
+                Ok(read) => {
+                    let [object, in_planned_version] = read.clone();
+                    let unit = checkpoint::Unit::new(at.0, task.order.target);
+                    let former = || Checkpoint::Former(checkpoint::Former { unit, object, in_planned_version });
+                    if let Err(failure) = self.direct.recorder.commit(former).await {
+                        return Attempt::ended(Verdict::Refused(failure));
+                    }
+                    self.former.keep(at, read)
+                }
                 Err(verdict) => return Attempt::ended(verdict),
             },
         };
         let attempt = self.apply(task).await;
         // After a lost answer, the object may have been created by an earlier attempt.
         if let Ok(Done { change, object: Some(object), .. }) = &attempt.result
-            && (*change == v1::Change::Created || task.order.lost_since.is_none())
+            && (*change == v1::Change::Created || (task.order.lost_since.is_none() && !before.is_inherited))
         {
             before.written.get_or_init(|| Written { change: *change, uid: object.uid.clone() });
         }
         attempt
+    }
+
+    /// Corrects a result by the state that an earlier owner of the run had found. Reports whether that was possible.
+    pub(super) async fn compare_with_former(
+        &self,
+        at: ClusterIx,
+        order: &Order,
+        Place { subject, resource }: &Place<'_>,
+        done: &mut Done,
+    ) -> bool {
+        let Some(before) = self.former.of((order.step, at)) else { return true };
+        let (cluster, manager) = (&*self.direct.sites[at].cluster, &self.direct.manager);
+        let found = object::read::<Value>(cluster, subject, resource, "application/json", order.deadline).await;
+        let Ok(Found::There(now)) = found else { return false };
+        let former = before.in_planned_version.as_ref().or(before.object.as_ref());
+        match former.map(|it| serde_json::from_slice::<Value>(it).unwrap_or_default()) {
+            _ if revert::applied_in(&now, manager).is_none() => return true,
+            None => done.change = v1::Change::Created,
+            Some(former) if former["metadata"]["uid"] != now["metadata"]["uid"] => {
+                (done.change, done.recreated) = (v1::Change::Configured, true);
+            }
+            Some(former) if fields::applied_content(&former, manager) != fields::applied_content(&now, manager) => {
+                done.change = v1::Change::Configured;
+            }
+            Some(_) => {}
+        }
+        if done.change != v1::Change::Unchanged {
+            before.written.get_or_init(|| Written { change: done.change, uid: Metadata::of(&now).uid });
+        }
+        true
     }
 
     /// Returns the object as it is before the run's first write to it: in the version in which it was applied and, if that is
@@ -137,8 +209,31 @@ impl Write {
     /// Reverts what the run has changed in an object on a cluster.
     pub(crate) async fn roll_back(&self, object: &plan::Direct, cluster: ClusterIx, order: &Order) -> Attempt {
         let Some(before) = self.former.of((order.step, cluster)) else { return Attempt::nothing_to_revert() };
+        let may_be_reverted = before.is_inherited && self.direct.earlier.rolling_back.is_some();
+        let was_written = before.written.get().is_some_and(|it| it.change != v1::Change::Unchanged);
+        // An earlier owner may have gone on to delete the definition of the kind.
+        if may_be_reverted && before.object.is_none() && object.kind_by.is_some() {
+            let site = &*self.direct.sites[cluster].cluster;
+            let subject = self.direct.subject(object, site);
+            let absence = Box::pin(site.absence(subject.api_version, subject.kind, order.answer_deadline)).await;
+            match absence {
+                Ok(Absence::Proven) if was_written => {
+                    return Attempt::done(Done { change: v1::Change::Removed, ..absent(&subject) }, 0);
+                }
+                Ok(Absence::Proven) => return Attempt::nothing_to_revert(),
+                _ => {}
+            }
+        }
         let act = async |task: Task<'_>| Box::pin(self.revert(&task, &before)).await;
-        self.direct.attempt((object, cluster), order, act).await
+        let mut attempt = self.direct.attempt((object, cluster), order, act).await;
+        if let Ok(done) = &mut attempt.result
+            && done.change == v1::Change::Unchanged
+            && may_be_reverted
+            && was_written
+        {
+            done.change = v1::Change::Configured;
+        }
+        attempt
     }
 
     /// Waits until an object that was restored is ready.

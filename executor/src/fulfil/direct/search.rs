@@ -34,6 +34,7 @@ use crate::{
     },
     proof::DESIGN_LABEL,
     record::locks::Past,
+    resume::{Checkpoint, checkpoint},
     wire::Metadata,
 };
 
@@ -203,6 +204,19 @@ impl Direct {
             dropped.inventory = Some(inventory);
         }
 
+        // Deleting the plan's objects destroys what the lists have shown of them.
+        if !plan.dry_run && plan.undeploys() {
+            let listed = || checkpoint::Listed {
+                cluster: at.0.into(),
+                origins: listed.origins.iter().cloned().collect(),
+                uids: listed.seen.iter().map(|(step, seen)| (step.0, seen.uid.clone())).collect(),
+                is_complete: listed.kinds.values().all(Result::is_ok),
+            };
+            // If this fails the run has lost its locks too, and writes nothing more.
+            self.recorder.commit(|| Checkpoint::Listed(listed())).boxed().await.ok();
+        }
+        let recorded = self.earlier.left_overs.iter().filter(|it| it.cluster == plan.clusters[at]);
+        dropped.reported = Mutex::new(recorded.filter_map(|it| Some(it.object.as_ref()?.uid.clone())).collect());
         state.listed(at, listed.origins.clone(), dropped.objects.iter().map(Found::live));
         for (step, found) in listed.seen.iter().filter_map(|(step, seen)| Some((*step, seen.found.as_ref()?))) {
             let judge = self.judge(at, Some(step));

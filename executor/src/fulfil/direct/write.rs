@@ -73,12 +73,12 @@ pub(crate) struct Write {
 impl Write {
     pub(crate) fn new(direct: Direct) -> Self {
         Self {
+            former: Former::recorded(&direct),
             direct,
             created: Mutex::default(),
             removed: Mutex::default(),
             earlier: Mutex::default(),
             touched: Mutex::default(),
-            former: Former::default(),
         }
     }
 
@@ -100,7 +100,11 @@ impl Write {
                 false => self.mark_and_apply(&task).await,
             }
         };
-        self.direct.attempt((object, cluster), order, act).await
+        let mut attempt = self.direct.attempt((object, cluster), order, act).await;
+        if self.direct.earlier.in_doubt.contains(&(order.step, order.target)) {
+            Box::pin(self.include_earlier_owner((object, cluster), order, &mut attempt)).await;
+        }
+        attempt
     }
 
     /// Applies the object, unless it exists without a design's mark and the plan refuses to adopt such objects.
@@ -320,11 +324,15 @@ impl Write {
             let mut removed = self.removed.lock().expect("nothing panics while it holds the lock");
             removed.entry((order.step, task.at)).or_default().clone()
         };
+        if let Some(uid) = self.direct.uid_before(order.step, task.at) {
+            first_seen.get_or_init(|| uid.clone());
+        }
         let removal = self.direct.removal(task, &first_seen);
         self.direct.search_for(task.at, order).await;
         // Later attempts read the object, since an earlier one may have changed it.
         let listed = self.direct.seen_before(order.step, task.at).filter(|_| order.attempt == 1);
         let listed = listed.and_then(|seen| seen.found.as_ref()).map(|found| &found.metadata);
+        let listed = listed.filter(|it| first_seen.get().is_none_or(|uid| *uid == it.uid));
         let accepted = || order.progress.written();
         let (answer_deadline, deadline) = (order.answer_deadline, order.deadline);
         let outcome = remove::remove(task.cluster, &removal, listed, answer_deadline, deadline, accepted).await;

@@ -50,6 +50,31 @@ impl Account {
         let component = repeated(&self.plan.steps[failed].component.name);
         self.rolled_back.because = format!("{component} {}", did_not(self.failures.get(&failed)));
         tracing::info!({ attributes::RUN_ID } = self.identity.run_id, component, "rolling the run back");
+        self.rolled_back.targets.clone_from(&self.earlier.reverted);
+    }
+
+    /// Reports the rollback of a run that is not continued, for `reason`. Returns whether the rollback was finished.
+    pub(super) fn end_rollback(&mut self, failed: StepIx, reason: &str) -> bool {
+        self.rolls_back(failed);
+        let (plan, earlier, mut is_finished) = (self.plan.clone(), self.earlier.clone(), true);
+        for (step, of_plan) in plan.steps.iter_enumerated().rev() {
+            let is_open = |it: &Target| earlier.changed.contains(&(step, *it)) && !earlier.reverted.contains_key(&step);
+            for target in plan.targets(of_plan).into_iter().filter(is_open) {
+                let mut result = self.not_reverted(step, target, reason);
+                if earlier.rolling_back.is_some() {
+                    let text = format!("it is unknown whether it was rolled back: {reason}");
+                    result.error = Some(failure(&Failure::new(Reason::AnswerLost, text)));
+                    (result.outcome, result.elapsed) = (v1::Outcome::Indeterminate.into(), None);
+                }
+                self.rolled_back.targets.entry(step).or_default().insert(target, result);
+                is_finished = false;
+            }
+            self.step_reverted(step, Ending::Succeeded, &[]);
+        }
+        if !is_finished {
+            self.left_overs.warnings.push("the rollback was not finished, so changes of the run may remain".into());
+        }
+        is_finished
     }
 
     /// Reports whether a step failed only because the run was stopped or has lost its lock.
@@ -130,6 +155,7 @@ impl Account {
         let plan = self.plan.clone();
         let step = &plan.steps[ix];
         let mut targets = self.rolled_back.targets.remove(&ix).unwrap_or_default();
+        let is_recorded = self.earlier.reverted.contains_key(&ix);
         let why_not = match ending {
             Ending::Withheld(Hold { by, .. }) => {
                 let by = repeated(&plan.steps[by].component.name);
@@ -138,7 +164,7 @@ impl Account {
             Ending::Cancelled => Some(SHUTTING_DOWN.to_owned()),
             Ending::Succeeded | Ending::NotReady | Ending::Failed | Ending::Indeterminate => None,
         };
-        if let Some(why) = why_not {
+        if let Some(why) = why_not.filter(|_| !is_recorded) {
             for &target in changed {
                 targets.entry(target).or_insert_with(|| self.not_reverted(ix, target, &why));
             }
@@ -150,13 +176,16 @@ impl Account {
             let text = stays.error.as_ref().map(|error| error.message.as_str()).unwrap_or_default();
             notes.push(match stays.outcome() {
                 v1::Outcome::Cancelled => text.to_owned(),
+                _ if stays.elapsed.is_none() => text.to_owned(),
                 _ => format!("could not be rolled back: {text}"),
             });
         } else if !targets.is_empty() && ended.outcome == v1::Outcome::Succeeded {
             ended.outcome = v1::Outcome::RolledBack;
             notes.push(format!("rolled back, because {}", self.rolled_back.because));
             let path = if step.route() == v1::Route::Adapter { "adapter" } else { "direct" };
-            metrics::step_ended(outcome_name(ended.outcome), path);
+            if !is_recorded {
+                metrics::step_ended(outcome_name(ended.outcome), path);
+            }
         }
         if let Some(late) = targets.values().find(|target| is_not_ready(target.readiness())) {
             notes.push(format!("after the rollback: {}", late.warnings.last().map_or("not ready", String::as_str)));
@@ -180,6 +209,8 @@ impl Account {
         }
         result.outcome = ended.outcome.into();
         result.rolled_back = targets.into_values().collect();
-        self.journal.append(Event::StepResult(result));
+        if !is_recorded {
+            self.journal.append(Event::StepResult(result));
+        }
     }
 }

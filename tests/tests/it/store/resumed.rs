@@ -1,0 +1,174 @@
+//! What a successor reports of work that its predecessor did and could not record: calls of adapters, writes and deletions.
+
+use switchyard_proto::v1::{
+    AdapterProtocol, Change, OnDisconnect, OnFailure, Operation, Outcome, PlanRequest, Prune, RunOptions, Start,
+    Verdict, execute_request::Part, execute_response::Event,
+};
+use switchyard_tests::{
+    adapter::{self, Adapter},
+    client,
+    fault::{Fault, Gate, Rule},
+    plan::Draft,
+};
+
+use super::stage::{App, Stage, Store, TERM, begin, eventually, resumed};
+use crate::{adapter::ThroughAdapter as _, design::Design, pair::Pair, world::LIMIT};
+
+/// Returns the ConfigMaps `first` and `second` of an adapter, and `last` of the direct path. Each depends on the one before.
+fn design(app: &App) -> Design {
+    let configuration = format!("{{metadata: {{namespace: {}}}, data: {{key: blue}}}}", app.namespace);
+    Design::new()
+        .mesh("first", ("v1", "ConfigMap"), &[], &configuration)
+        .mesh("second", ("v1", "ConfigMap"), &["first"], &configuration)
+        .component("last", ("v1", "ConfigMap"), &["second"], &configuration)
+}
+
+/// Plans a design for east, and starts a run that goes on without its caller. Returns its id.
+async fn start(stage: &Stage, design: &Design, adapter: &Adapter, operation: Operation) -> String {
+    let request = PlanRequest {
+        registry: Some(adapter::registry(adapter.address(), AdapterProtocol::Provision)),
+        operation: operation.into(),
+        options: Some(RunOptions { on_disconnect: OnDisconnect::Continue.into(), ..RunOptions::default() }),
+        ..client::deploy(design.text(), &["east"])
+    };
+    let plan = Pair::shared().await.client().await.plan(request).await.unwrap();
+    let access = Part::Cluster(client::kubeconfig("east", stage.proxies[0].kubeconfig().to_string()));
+    let parts = [Part::Start(Start::default()), access].into_iter().chain(plan.into_parts());
+    begin(&stage.fleet.url(), parts.collect()).await.0
+}
+
+/// Returns the change that the first target of a component reports, which is its adapter if it has one.
+fn change(outcome: &client::Outcome, component: &str) -> Change {
+    outcome.result(component).unwrap().targets[0].change()
+}
+
+fn called(adapter: &Adapter) -> Vec<String> {
+    adapter.calls().into_iter().flat_map(|call| call.names).collect()
+}
+
+/// Holds the response to the next DELETE of the ConfigMap `name` on east.
+fn hold_deletion(stage: &Stage, name: &str) {
+    stage.proxies[0].add(Rule::delete(&format!("/configmaps/{name}"), Fault::Hold(Gate::shut_for_answers())).times(1));
+}
+
+#[tokio::test]
+async fn adapter_call_without_a_result_is_checked_on_the_cluster_and_not_repeated() {
+    let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let (app, adapter) = (App::new().await, Adapter::prepare().start().await.unwrap());
+    let design = design(&app);
+    let creation = format!("/api/v1/namespaces/{}/configmaps", app.namespace);
+    stage.proxies[0].add(Rule::any(&creation, Fault::Hold(Gate::shut_for_answers())).whole().after(1).times(1));
+    let id = start(&stage, &design, &adapter, Operation::Deploy).await;
+    eventually("the second object", async || app.values().await.len() == 2).await;
+    stage.replace_owner(&id).await;
+
+    let outcome = stage.watch(&id).await;
+    assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
+    assert!(!resumed(&outcome).is_empty());
+    assert_eq!(["first", "second"].map(|name| change(&outcome, name)), [Change::Created; 2]);
+    assert!(outcome.result("second").unwrap().targets[0].warnings[0].contains("recorded no answer"));
+    assert_eq!((called(&adapter), app.values().await.len()), (vec!["first".into(), "second".into()], 3));
+
+    hold_deletion(&stage, "second");
+    let id = start(&stage, &design, &adapter, Operation::Undeploy).await;
+    eventually("the second deletion", async || app.values().await.len() == 1).await;
+    stage.replace_owner(&id).await;
+
+    let outcome = stage.watch(&id).await;
+    assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
+    assert_eq!(["first", "second", "last"].map(|name| change(&outcome, name)), [Change::Removed; 3]);
+    assert_eq!(called(&adapter), ["first", "second", "second", "first"]);
+    assert!(app.values().await.is_empty());
+}
+
+#[tokio::test]
+async fn adapter_call_that_left_no_trace_is_indeterminate() {
+    let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let (app, adapter) = (App::new().await, Adapter::prepare().knob("--hang").start().await.unwrap());
+    let id = start(&stage, &design(&app), &adapter, Operation::Deploy).await;
+    adapter.wait_for(LIMIT, |entry| entry.event == "call").await.unwrap();
+    stage.replace_owner(&id).await;
+
+    let outcome = stage.watch(&id).await;
+    let outcomes = ["first", "second", "last"].map(|name| outcome.outcomes()[name]);
+    assert_eq!(outcomes, [Outcome::Indeterminate, Outcome::Withheld, Outcome::Withheld]);
+    assert_eq!(called(&adapter), ["first"]);
+}
+
+#[tokio::test]
+async fn repeated_write_does_not_claim_that_nothing_changed() {
+    let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let app = App::new().await;
+    let (id, _execution) = stage.start_until(&app.chain(2, "1"), "map-1", &Gate::shut_for_answers()).await;
+    eventually("the write", async || app.values().await.len() == 2).await;
+    stage.replace_owner(&id).await;
+    let outcome = stage.watch(&id).await;
+    let target = outcome.target("map-1", "east").unwrap();
+    // Times decide, and they are in whole seconds.
+    assert!(target.change() == Change::Created || target.warnings[0].contains("may have changed it"), "{target:?}");
+
+    let draft = app.chain(2, "2").options(|options| options.set_on_failure(OnFailure::RollBack));
+    let (id, _execution) = stage.start_until(&draft, "map-1", &Gate::shut_for_answers()).await;
+    eventually("the write", async || app.values().await == ["2"; 2]).await;
+    stage.replace_owner(&id).await;
+    assert_eq!(change(&stage.watch(&id).await, "map-1"), Change::Configured, "the former state shows it");
+}
+
+#[tokio::test]
+async fn object_that_the_predecessor_has_deleted_again_is_rolled_back() {
+    let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let app = App::new().await;
+    let draft = app.chain(3, "1").apply("wrong", &["map-2"], &app.wrong());
+    hold_deletion(&stage, "map-1");
+    let (id, _execution) = stage.start(&draft.options(|options| options.set_on_failure(OnFailure::RollBack))).await;
+    stage.proxies[0].wait_for(1, |seen| seen.method == "DELETE" && seen.path.ends_with("/map-1")).await.unwrap();
+    eventually("the deletion", async || app.values().await.len() == 1).await;
+    stage.replace_owner(&id).await;
+
+    let outcome = stage.watch(&id).await;
+    assert_eq!(outcome.summary.counts["rolled_back"], 3, "{:#?}", outcome.summary);
+    assert!(app.values().await.is_empty());
+}
+
+#[tokio::test]
+async fn prune_reports_what_the_predecessor_has_deleted() {
+    let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let app = App::new().await;
+    stage.run(&app.chain(3, "1")).await;
+    hold_deletion(&stage, "map-2");
+    let (id, _execution) = stage.start(&app.chain(1, "1").options(|options| options.set_prune(Prune::Delete))).await;
+    eventually("the deletion", async || !app.state().await.contains_key("east configmaps map-2")).await;
+    stage.replace_owner(&id).await;
+
+    let outcome = stage.watch(&id).await;
+    let left_overs = outcome.events.iter().filter_map(|it| match &it.event {
+        Some(Event::LeftOver(it)) => Some((it.object.as_ref()?.name.as_str(), it.change())),
+        _ => None,
+    });
+    let mut left_overs: Vec<_> = left_overs.collect();
+    left_overs.sort();
+    assert_eq!(left_overs, [("map-1", Change::Removed), ("map-2", Change::Removed)], "{:#?}", outcome.summary);
+    assert_eq!((outcome.verdict(), outcome.summary.left_overs, app.values().await.len()), (Verdict::Succeeded, 2, 1));
+}
+
+#[tokio::test]
+async fn undeploy_keeps_what_an_object_needs_that_the_predecessor_has_kept() {
+    let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let app = App::new().await;
+    let add = |draft: Draft, name: &str, after: &[&str]| draft.apply(name, after, &app.config_map(name, name));
+    let up = add(add(add(app.on(&["east"]), "base", &[]), "other", &["base"]), "kept", &["base"]);
+    stage.run(&up).await;
+    // Only the plan has the annotation, so the successor's lists do not show why the object is still there.
+    let mut kept = app.config_map("kept", "kept");
+    kept["metadata"]["annotations"]["helm.sh/resource-policy"] = "keep".into();
+    let down = add(app.on(&["east"]).undeploy().apply("kept", &[], &kept), "other", &[]).runs_after(&["kept"]);
+    hold_deletion(&stage, "other");
+    let (id, mut execution) = stage.start(&add(down, "base", &["kept", "other"])).await;
+    while !matches!(execution.next().await.unwrap().unwrap().event, Some(Event::StepResult(_))) {}
+    eventually("the deletion", async || app.values().await.len() == 2).await;
+    stage.replace_owner(&id).await;
+
+    let outcome = stage.watch(&id).await;
+    assert_eq!(app.values().await, ["base", "kept"]);
+    assert_eq!((change(&outcome, "other"), outcome.summary.kept), (Change::Removed, 2), "{:#?}", outcome.summary);
+}
