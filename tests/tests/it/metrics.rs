@@ -21,7 +21,7 @@ async fn start(program: Program) -> Running {
 }
 
 /// Returns the address of the metrics, from the program's log.
-fn address(program: &Running) -> String {
+pub(crate) fn address(program: &Running) -> String {
     // The log line comes with a delay.
     let began = std::time::Instant::now();
     let log = loop {
@@ -36,7 +36,7 @@ fn address(program: &Running) -> String {
     line["address"].as_str().unwrap().to_owned()
 }
 
-fn get(address: &str, path: &str) -> String {
+pub(crate) fn get(address: &str, path: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(LIMIT)).unwrap();
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").unwrap();

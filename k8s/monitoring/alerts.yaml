@@ -1,0 +1,92 @@
+# Prometheus rules for executors with a store, as in ../overlays/ha. Other programs have metrics named `process_*` and
+# `rpc_*` too; `otel_scope_name` selects Switchyard's.
+groups:
+  - name: switchyard
+    rules:
+      - alert: SwitchyardNoExecutor
+        expr: absent(switchyard_store_up)
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: No executor reports metrics.
+          description: Nothing can be deployed, or Prometheus cannot reach the pods. An executor that cannot open its store logs why and exits.
+      - alert: SwitchyardNoPlanner
+        expr: absent(target_info{service_name="switchyard-planner"})
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: No planner reports metrics.
+          description: Nothing can be planned, or Prometheus cannot reach the pods. Check their events and logs.
+      - alert: SwitchyardSingleExecutor
+        expr: count by (job) (switchyard_store_up) < 2
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: Only one executor of {{ $labels.job }} is running.
+          description: If it fails, nobody takes over its runs. Find out why the other pods do not start.
+      - alert: SwitchyardStoreDown
+        expr: switchyard_store_up == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: Executor {{ $labels.instance }} cannot reach its store.
+          description: It refuses new runs, and its running ones start nothing. Check the database, its disk and its connection limit.
+      - alert: SwitchyardStoreErrors
+        expr: increase(switchyard_store_errors_total[5m]) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: Requests of executor {{ $labels.instance }} to its store keep failing.
+          description: The executor's log has the errors.
+      - alert: SwitchyardStoreSlow
+        expr: histogram_quantile(0.99, sum by (job, le) (rate(switchyard_store_commit_duration_seconds_bucket[5m]))) > 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: Commits of {{ $labels.job }} take {{ $value | humanizeDuration }} (99th percentile).
+          description: Events are late, and runs that can roll back wait for these commits. Check the database's disk and load.
+      - alert: SwitchyardRunsEndedByTakeover
+        expr: sum by (job) (increase(switchyard_runs_taken_over_total{result="ended"}[15m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: Runs of {{ $labels.job }} lost their executor and were not continued.
+          description: Their designs may be deployed in part. Find them with ListRuns, and deploy again.
+      - alert: SwitchyardAtCapacity
+        expr: sum by (job, reason) (rate(switchyard_runs_refused_total{reason=~"TOO_MANY_RUNS|TOO_BUSY"}[5m])) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: Executors of {{ $labels.job }} keep refusing runs with {{ $labels.reason }}.
+          description: Add replicas, or raise --max-runs or --max-held-bytes.
+      - alert: SwitchyardInternalErrors
+        # INTERNAL and DATA_LOSS. A series begins with its first error, which `increase` alone would miss.
+        expr: |
+          sum by (job, rpc_method) (
+            increase(rpc_server_call_duration_seconds_count{otel_scope_name="switchyard", rpc_grpc_status_code=~"13|15"}[15m]) > 0
+            or (
+              rpc_server_call_duration_seconds_count{otel_scope_name="switchyard", rpc_grpc_status_code=~"13|15"}
+              unless rpc_server_call_duration_seconds_count{otel_scope_name="switchyard", rpc_grpc_status_code=~"13|15"} offset 15m
+            )
+          )
+        labels:
+          severity: warning
+        annotations:
+          summary: Calls of {{ $labels.rpc_method }} end with INTERNAL or DATA_LOSS.
+          description: A bug, a damaged store, or a key that is missing from the key file. The log has the details.
+      - alert: SwitchyardExecutorMemory
+        # Three quarters of the limit in ../base/executor.yaml.
+        expr: process_memory_usage_bytes{otel_scope_name="switchyard"} > 1.5 * 1024 * 1024 * 1024
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} holds {{ $value | humanize1024 }}B of memory."
+          description: Raise the pod's memory limit, or lower --max-held-bytes or --max-runs.

@@ -1,0 +1,22 @@
+# Nodes are drained so that each service loses one pod at a time.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: switchyard-planner
+spec:
+  maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: switchyard-planner
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: switchyard-executor
+spec:
+  maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: switchyard-executor
