@@ -26,6 +26,8 @@ mod redeploy;
 mod report;
 mod samples;
 mod scaling;
+mod soak;
+mod store;
 mod svg;
 mod table;
 mod width;
@@ -67,11 +69,15 @@ pub(crate) enum Part {
     Command,
 }
 
-/// A part that needs input, and is measured only if it is named.
+/// A part that has flags of its own, and is measured only if it is named.
 #[derive(Debug, Clone, clap::Subcommand)]
 pub(crate) enum Named {
     /// The command beside kubectl, Helm and Flux for the applications in a folder, as whole processes.
     Apps(apps::Args),
+    /// Three executors on PostgreSQL under load and with kills; fails if a run is lost or memory grows.
+    Soak(soak::Args),
+    /// Deployments with SQLite and PostgreSQL beside no store, and pages of ListRuns by the length of the history.
+    Store(store::Args),
 }
 
 /// The command line of `cargo compare`.
@@ -129,6 +135,15 @@ async fn run(args: Args) -> anyhow::Result<()> {
     if let Some(Named::Apps(apps)) = &args.named {
         println!("{}written to {}", apps::measure(apps, &out).await?, out.display());
         return Ok(());
+    }
+    if let Some(Named::Soak(soak)) = &args.named {
+        print!("{}", soak::run(soak).await?);
+        return Ok(());
+    }
+    if let Some(Named::Store(store)) = &args.named {
+        let text = store::measure(store).await?;
+        println!("{text}");
+        return Ok(fs::write(out.join("store.md"), text)?);
     }
     let floor = programs::floor().await?;
     let wanted = |part| args.parts.is_empty() || args.parts.contains(&part);
