@@ -7,7 +7,7 @@ use std::{
     os::fd::AsFd as _,
 };
 
-use switchyard_proto::v1::{Change, Expectation, PlanStep, Prune, RunOptions, plan_step::Route};
+use switchyard_proto::v1::{Change, Expectation, Prune, Route, RunOptions};
 
 use crate::{
     error::Error,
@@ -42,9 +42,9 @@ impl Terminal {
 }
 
 /// Returns the states that the preview is based on. The executor refuses the run if an object has left its state.
-pub(crate) fn expectations(steps: &[PlanStep], preview: Events<'_>) -> Vec<Expectation> {
-    let direct = steps.iter().filter(|step| matches!(step.route, Some(Route::Direct(_))));
-    let direct: HashSet<_> = direct.map(|step| &step.id).collect();
+pub(crate) fn expectations(preview: Events<'_>) -> Vec<Expectation> {
+    let direct = preview.steps().into_iter().filter(|step| step.route() == Route::Direct);
+    let direct: HashSet<_> = direct.map(|step| &step.step_id).collect();
     let observed = preview.targets().filter(|it| !it.observed.is_empty() && direct.contains(&it.step_id));
     let expectations = observed.map(|it| Expectation {
         step_id: it.step_id.clone(),

@@ -20,6 +20,8 @@ Examples:
   switchyard deploy -f shop.yaml
   switchyard deploy -f manifests/ --name monitoring --context east,west --prune --yes
   helm template web ./chart | switchyard diff -f - --name web
+  switchyard runs --name monitoring
+  switchyard rollback --to 3f2a91c0
 
 Exit codes: 0 done or no difference, 1 differs, 2 invalid input or usage, 3 refused, 4 failed or partial,
 5 indeterminate, 130 interrupted.";
@@ -66,31 +68,33 @@ pub(crate) enum Command {
         #[command(flatten)]
         approval: Approval,
     },
-    /// List the runs of an executor, newest first
+    /// Show what would change, ask, and deploy the plan of an earlier run again
+    Rollback(Rollback),
+    /// List runs, newest first
     Runs {
         #[command(flatten)]
-        server: Server,
-        /// Only runs with these labels
-        #[arg(short = 'l', long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = pair)]
-        selector: Vec<(String, String)>,
-        /// Only runs on this cluster
-        #[arg(long, value_name = "NAME")]
-        context: Option<String>,
-        /// Only runs that are in progress
-        #[arg(long)]
-        active: bool,
-        /// Maximum number of runs
-        #[arg(long, value_name = "N", default_value_t = 50)]
-        max: usize,
+        filters: Filters,
+        #[command(flatten)]
+        history: History,
         #[command(flatten)]
         output: Output,
     },
+    /// Write the report of a run as one HTML page, once the run has ended
+    Report {
+        /// Id of the run, or its first characters
+        run: String,
+        /// The file to write [default: run-ID.html]
+        #[arg(short, long, alias = "report", value_name = "FILE.html")]
+        output: Option<PathBuf>,
+        #[command(flatten)]
+        history: History,
+    },
     /// Show the events of a run from its start, until it ends
     Watch {
-        /// Id of the run
+        /// Id of the run, or its first characters
         run: String,
         #[command(flatten)]
-        server: Server,
+        history: History,
         /// Write a report of the run as one HTML page
         #[arg(long, value_name = "FILE.html")]
         report: Option<PathBuf>,
@@ -99,13 +103,13 @@ pub(crate) enum Command {
     },
     /// Stop a run: writes in flight finish, nothing new starts
     Cancel {
-        /// Id of the run
+        /// Id of the run, or its first characters
         run: String,
         /// Reason, which everybody who can read the run sees
         #[arg(long, value_name = "TEXT")]
         reason: Option<String>,
         #[command(flatten)]
-        server: Server,
+        history: History,
         #[command(flatten)]
         output: Output,
     },
@@ -296,14 +300,105 @@ pub(crate) struct Executor {
     /// PEM file with the authorities that adapters are verified with [default: plaintext]
     #[arg(long, value_name = "PATH", help_heading = "Services")]
     pub(crate) adapter_ca: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) store: Store,
 }
 
-/// An executor that runs as a server.
+/// The store of the executor in this process.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Server {
-    /// The executor that has the runs
-    #[arg(long = "executor", env = "SWITCHYARD_EXECUTOR", value_name = "URL")]
-    pub(crate) url: String,
+pub(crate) struct Store {
+    /// Where runs are kept: sqlite://PATH, postgres://… or none [env: SWITCHYARD_STORE] [default: switchyard/runs.db in
+    /// $XDG_STATE_HOME or ~/.local/state]
+    #[arg(long, value_name = "URL", conflicts_with = "url", help_heading = "History")]
+    pub(crate) store: Option<String>,
+    /// File with the keys that encrypt the store [default: for SQLite PATH.key, which is created]
+    #[arg(long, env = "SWITCHYARD_STORE_KEY_FILE", value_name = "FILE", help_heading = "History")]
+    pub(crate) store_key_file: Option<PathBuf>,
+    /// How long the store keeps a run that has ended [default: 30d]
+    #[arg(long, env = "SWITCHYARD_RETENTION", value_name = "DURATION", value_parser = duration, help_heading = "History")]
+    pub(crate) retention: Option<Duration>,
+}
+
+/// Who has the runs: a server, or a store.
+#[derive(Debug, clap::Args)]
+pub(crate) struct History {
+    /// Use the runs of this executor instead of those in the store
+    #[arg(long = "executor", env = "SWITCHYARD_EXECUTOR", value_name = "URL", help_heading = "Services")]
+    pub(crate) url: Option<String>,
+    #[command(flatten)]
+    pub(crate) tls: Tls,
+    #[command(flatten)]
+    pub(crate) store: Store,
+}
+
+/// Which runs are listed.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Filters {
+    /// Only runs of the deployment or design with this name or id
+    #[arg(long)]
+    pub(crate) name: Option<String>,
+    /// Only runs with these labels
+    #[arg(short = 'l', long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = pair)]
+    selector: Vec<(String, String)>,
+    /// Only runs on this cluster
+    #[arg(long, value_name = "NAME")]
+    context: Option<String>,
+    /// Only runs that are in progress
+    #[arg(long)]
+    active: bool,
+    /// Only runs that have ended like this
+    #[arg(long, value_enum, conflicts_with = "active")]
+    verdict: Option<Verdict>,
+    /// Only runs that are older than this one; gives the next page
+    #[arg(long, value_name = "RUN")]
+    pub(crate) before: Option<String>,
+    /// Maximum number of runs
+    #[arg(long, value_name = "N", default_value_t = 50)]
+    pub(crate) max: usize,
+}
+
+/// A new run of an earlier run's plan.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Rollback {
+    /// Id of the run to return to, or its first characters
+    #[arg(long, value_name = "RUN")]
+    pub(crate) to: String,
+    #[command(flatten)]
+    pub(crate) approval: Approval,
+    /// Delete the objects of this deployment that the run did not have
+    #[arg(long)]
+    prune: bool,
+    /// Delete none of them if there are more than N
+    #[arg(long, value_name = "N", requires = "prune", value_parser = clap::value_parser!(u32).range(1..))]
+    prune_at_most: Option<u32>,
+    /// Take over fields that other field managers own
+    #[arg(long)]
+    force_conflicts: bool,
+    /// Take over the fields of these field managers, besides those that the run named
+    #[arg(long, value_name = "MANAGER", value_delimiter = ',')]
+    take_over_managers: Vec<String>,
+    /// Delete and create objects in which an immutable field changes, except volumes, claims, Namespaces and CRDs
+    #[arg(long)]
+    recreate_immutable: bool,
+    /// Wait until objects are ready; what is not fails the run [default: as in that run]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    wait: Option<bool>,
+    /// What the other steps do once one has failed [default: as in that run]
+    #[arg(long, value_enum, value_name = "HOW")]
+    on_failure: Option<OnFailure>,
+    /// Write a report of the run as one HTML page
+    #[arg(long, value_name = "FILE.html")]
+    pub(crate) report: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) executor: Executor,
+    /// What the executor of --executor does if the connection is lost; only `continue` can be resumed in full
+    #[arg(long, value_enum, default_value_t, value_name = "HOW", help_heading = "Services")]
+    on_disconnect: OnDisconnect,
+    /// Labels to find the run by
+    #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = pair, help_heading = "Services")]
+    pub(crate) labels: Vec<(String, String)>,
     #[command(flatten)]
     pub(crate) tls: Tls,
 }
@@ -375,6 +470,71 @@ enum OnDisconnect {
     Stop,
 }
 
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Verdict {
+    Succeeded,
+    Partial,
+    Failed,
+    Cancelled,
+}
+
+impl OnFailure {
+    fn option(self) -> v1::OnFailure {
+        match self {
+            Self::Continue => v1::OnFailure::Continue,
+            Self::Stop => v1::OnFailure::Stop,
+            Self::RollBack => v1::OnFailure::RollBack,
+        }
+    }
+}
+
+impl OnDisconnect {
+    fn option(self, executor: &Executor) -> v1::OnDisconnect {
+        match self {
+            Self::Continue if executor.url.is_some() => v1::OnDisconnect::Continue,
+            Self::Continue | Self::Stop => v1::OnDisconnect::Stop,
+        }
+    }
+}
+
+impl Filters {
+    /// Returns the filters that the executor applies.
+    pub(crate) fn request(&self) -> v1::ListRunsRequest {
+        let verdict = match self.verdict {
+            None => v1::Verdict::Unspecified,
+            Some(Verdict::Succeeded) => v1::Verdict::Succeeded,
+            Some(Verdict::Partial) => v1::Verdict::Partial,
+            Some(Verdict::Failed) => v1::Verdict::Failed,
+            Some(Verdict::Cancelled) => v1::Verdict::Cancelled,
+        };
+        v1::ListRunsRequest {
+            labels: self.selector.iter().cloned().collect(),
+            cluster: self.context.clone().unwrap_or_default(),
+            going_on: self.active.then_some(true),
+            verdict: verdict.into(),
+            ..v1::ListRunsRequest::default()
+        }
+    }
+}
+
+impl Rollback {
+    /// Returns the part for a run. That an earlier run was allowed to prune, force or recreate does not allow it to this one.
+    pub(crate) fn stored(&self, run_id: String) -> v1::StoredPlan {
+        v1::StoredPlan {
+            run_id,
+            dry_run: false,
+            force_conflicts: Some(self.force_conflicts),
+            recreate_immutable: Some(self.recreate_immutable),
+            take_over_managers: self.take_over_managers.clone(),
+            prune: if self.prune { v1::Prune::Delete } else { v1::Prune::Report }.into(),
+            prune_at_most: Some(self.prune_at_most.unwrap_or_default()),
+            wait: self.wait,
+            on_failure: self.on_failure.map(OnFailure::option).unwrap_or_default().into(),
+            on_disconnect: self.on_disconnect.option(&self.executor).into(),
+        }
+    }
+}
+
 impl Output {
     pub(crate) fn is_json(self) -> bool {
         self.format == Format::Json
@@ -428,16 +588,8 @@ impl Run {
             Existing::TakeOver => v1::Existing::TakeOver,
             Existing::RefuseUnmarked => v1::Existing::RefuseUnmarked,
         };
-        let on_failure = match self.on_failure {
-            _ if apply.rollback_on_failure => v1::OnFailure::RollBack,
-            OnFailure::Continue => v1::OnFailure::Continue,
-            OnFailure::Stop => v1::OnFailure::Stop,
-            OnFailure::RollBack => v1::OnFailure::RollBack,
-        };
-        let on_disconnect = match self.on_disconnect {
-            OnDisconnect::Continue if self.executor.url.is_some() => v1::OnDisconnect::Continue,
-            OnDisconnect::Continue | OnDisconnect::Stop => v1::OnDisconnect::Stop,
-        };
+        let on_failure = if apply.rollback_on_failure { OnFailure::RollBack } else { self.on_failure }.option();
+        let on_disconnect = self.on_disconnect.option(&self.executor);
         let prune = match (self.prune || is_by_name, self.ignore_left_overs) {
             (true, _) => v1::Prune::Delete,
             (false, true) => v1::Prune::Never,
@@ -500,6 +652,22 @@ mod tests {
     fn helms_atomic_waits_and_rolls_back() {
         let options = options("switchyard deploy -f a --atomic");
         assert_eq!((options.require_ready, options.on_failure()), (true, v1::OnFailure::RollBack));
+    }
+
+    #[test]
+    fn rollback_inherits_no_permission_to_destroy() {
+        let stored = |flags: &str| match Args::try_parse_from(format!("switchyard rollback --to a{flags}").split(' '))
+            .unwrap()
+            .command
+        {
+            Command::Rollback(rollback) => rollback.stored("a".into()),
+            other => panic!("{other:?}"),
+        };
+        let told = |it: v1::StoredPlan| (it.prune(), it.force_conflicts, it.recreate_immutable, it.wait);
+        assert_eq!(told(stored("")), (v1::Prune::Report, Some(false), Some(false), None));
+        let all = stored(" --prune --force-conflicts --recreate-immutable --wait");
+        assert_eq!(told(all), (v1::Prune::Delete, Some(true), Some(true), Some(true)));
+        assert_eq!(stored(" --wait=false").wait, Some(false));
     }
 
     #[test]

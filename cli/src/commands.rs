@@ -1,5 +1,6 @@
 //! The subcommands.
 
+mod rollback;
 mod runs;
 mod session;
 
@@ -10,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use self::session::{Session, Task};
 use crate::{
     args::{self, Apply, Args, Command, PlanFormat, Remove},
-    connect::{self, Planner},
+    connect::{self, Executor, Planner},
     error::{Error, Exit},
     input, picture,
     plan::{self, Plan, Refusal},
@@ -53,21 +54,26 @@ pub(crate) async fn run(command: Command, screen: &Screen, stop: &CancellationTo
         Command::Undeploy { run, remove, approval } => {
             Session::run(&run, (&Apply::default(), &remove), Task::Undeploy(approval), screen, stop).await
         }
-        Command::Runs { server, selector, context, active, max, output } => {
-            let request = v1::ListRunsRequest {
-                labels: selector.into_iter().collect(),
-                cluster: context.unwrap_or_default(),
-                going_on: active.then_some(true),
-                ..v1::ListRunsRequest::default()
-            };
-            interruptible(stop, runs::list(&server, request, max, output, screen)).await
+        Command::Rollback(flags) => rollback::run(&flags, screen, stop).await,
+        Command::Runs { filters, history, output } => {
+            let executor = interruptible(stop, Executor::history(&history, screen)).await?;
+            let ended = interruptible(stop, runs::list(&executor, &filters, output, screen)).await;
+            executor.finish(ended).await
         }
-        Command::Watch { run, server, report, output } => {
-            runs::watch(&server, run, report.as_deref(), output, screen, stop).await
+        Command::Report { run, output, history } => {
+            let executor = interruptible(stop, Executor::history(&history, screen)).await?;
+            let ended = runs::report(&executor, &run, output, screen, stop).await;
+            executor.finish(ended).await
         }
-        Command::Cancel { run, reason, server, output } => {
-            let request = v1::CancelRunRequest { run_id: run, reason: reason.unwrap_or_default() };
-            runs::cancel(&server, request, output, screen).await
+        Command::Watch { run, history, report, output } => {
+            let executor = interruptible(stop, Executor::history(&history, screen)).await?;
+            let ended = runs::watch(&executor, &run, report.as_deref(), output, screen, stop).await;
+            executor.finish(ended).await
+        }
+        Command::Cancel { run, reason, history, output } => {
+            let executor = interruptible(stop, Executor::history(&history, screen)).await?;
+            let ended = runs::cancel(&executor, &run, reason.unwrap_or_default(), output, screen).await;
+            executor.finish(ended).await
         }
         Command::Completion { shell } => {
             let mut script = Vec::new();

@@ -18,9 +18,16 @@ use tonic::{
     body::Body,
     transport::{Certificate, ClientTlsConfig, Endpoint, Identity},
 };
+use tonic_types::StatusExt as _;
 use tower::{BoxError, Service, ServiceExt as _, util::BoxCloneSyncService};
 
-use crate::{args, error::Error, input::MAX_BYTES};
+use crate::{
+    args,
+    error::Error,
+    input::MAX_BYTES,
+    render::Screen,
+    store::{self, Need},
+};
 
 type Transport = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, tonic::Status>;
 pub(crate) type Client = ExecutorServiceClient<Transport>;
@@ -50,13 +57,37 @@ pub(crate) async fn planner(input: &args::Input) -> Result<Planner, Error> {
 }
 
 impl Executor {
-    pub(crate) async fn server(url: &str, tls: &args::Tls) -> Result<Self, Error> {
+    async fn server(url: &str, tls: &args::Tls) -> Result<Self, Error> {
         Ok(Self::new(dial(url, tls).await?, None))
     }
 
-    pub(crate) async fn start(flags: &args::Executor, tls: &args::Tls) -> Result<Self, Error> {
-        let args::Executor { url, kubeconfig, lock_namespace, run_lock, helm, health_rules, adapter_allow, adapter_ca } =
-            flags;
+    /// Returns an executor for reading and cancelling runs. It reads no kubeconfig.
+    pub(crate) async fn history(flags: &args::History, screen: &Screen) -> Result<Self, Error> {
+        if let Some(url) = &flags.url {
+            return Self::server(url, &flags.tls).await;
+        }
+        let mut settings = Settings::default();
+        store::configure(&mut settings, &flags.store, Need::History, screen)?;
+        Self::embed(settings).await
+    }
+
+    pub(crate) async fn start(
+        flags: &args::Executor,
+        tls: &args::Tls,
+        need: Need,
+        screen: &Screen,
+    ) -> Result<Self, Error> {
+        let args::Executor {
+            url,
+            kubeconfig,
+            lock_namespace,
+            run_lock,
+            helm,
+            health_rules,
+            adapter_allow,
+            adapter_ca,
+            store,
+        } = flags;
         if let Some(url) = url {
             return Self::server(url, tls).await;
         }
@@ -69,7 +100,15 @@ impl Executor {
         settings.adapter_allow.clone_from(adapter_allow);
         settings.adapter_ca.clone_from(adapter_ca);
         settings.interactive = io::stdin().is_terminal();
-        let embedded = Embedded::start(settings).await.map_err(not_started)?;
+        store::configure(&mut settings, store, need, screen)?;
+        Self::embed(settings).await
+    }
+
+    async fn embed(settings: Settings) -> Result<Self, Error> {
+        let embedded = Embedded::start(settings).await.map_err(|error| match chain(&error) {
+            text if text.starts_with("--store") => Error::Store(text),
+            text => Error::Usage(text),
+        })?;
         Ok(Self::new(transport(embedded.routes()), Some(embedded)))
     }
 
@@ -120,11 +159,16 @@ impl Executor {
         }
     }
 
-    /// Waits until an executor in this process has released its locks.
-    pub(crate) async fn finish(self) {
-        if let Some(embedded) = self.embedded {
-            embedded.finish().await;
-        }
+    /// Waits until an executor in this process has released its locks, and returns how the command has `ended`.
+    pub(crate) async fn finish<T>(self, ended: Result<T, Error>) -> Result<T, Error> {
+        let Some(embedded) = self.embedded else { return ended };
+        embedded.finish().await;
+        let is_of_store =
+            |status: &tonic::Status| status.get_details_error_info().is_some_and(|it| it.reason.starts_with("STORE_"));
+        ended.map_err(|error| match error {
+            Error::Refused(status) if is_of_store(&status) => Error::Store(status.message().to_owned()),
+            other => other,
+        })
     }
 }
 

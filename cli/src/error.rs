@@ -30,6 +30,9 @@ pub(crate) enum Error {
     Unreachable { url: String, cause: String },
     #[error("{}", .0.message())]
     Refused(Status),
+    /// The store of the executor in this process cannot be used.
+    #[error("{}. `--store none` deploys without a history", .0.trim_end_matches('.'))]
+    Store(String),
     #[error("not approved; nothing was changed")]
     Declined,
     #[error("what would be deleted has changed since the preview; nothing was changed. Run the command again")]
@@ -55,9 +58,12 @@ impl Error {
         match self {
             Self::Usage(_) | Self::Unreadable { .. } | Self::Problems(_) => Exit::Invalid,
             Self::Refused(status) if status.code() == Code::InvalidArgument => Exit::Invalid,
-            Self::Unreachable { .. } | Self::Refused(_) | Self::Declined | Self::Outdated | Self::System(_) => {
-                Exit::Refused
-            }
+            Self::Unreachable { .. }
+            | Self::Refused(_)
+            | Self::Store(_)
+            | Self::Declined
+            | Self::Outdated
+            | Self::System(_) => Exit::Refused,
             Self::Report { .. } | Self::Output(_) => Exit::Failed,
             Self::Lost { .. } => Exit::Indeterminate,
             Self::Interrupted | Self::Detached | Self::Aborted => Exit::Interrupted,

@@ -14,7 +14,10 @@ pub(crate) struct Events<'a>(pub(crate) &'a [ExecuteResponse]);
 
 /// What people call each step.
 #[derive(Debug, Default)]
-pub(crate) struct Labels(HashMap<String, String>);
+pub(crate) struct Labels {
+    names: HashMap<String, String>,
+    has_plan: bool,
+}
 
 impl<'a> Events<'a> {
     pub(crate) fn all(self) -> impl DoubleEndedIterator<Item = &'a Event> {
@@ -23,6 +26,11 @@ impl<'a> Events<'a> {
 
     pub(crate) fn started(self) -> Option<&'a RunStarted> {
         self.all().find_map(|event| if let Event::RunStarted(it) = event { Some(it) } else { None })
+    }
+
+    /// Returns the takeovers and handovers after which the run went on.
+    pub(crate) fn resumptions(self) -> impl Iterator<Item = &'a v1::RunResumed> {
+        self.all().filter_map(|event| if let Event::RunResumed(it) = event { Some(it) } else { None })
     }
 
     pub(crate) fn targets(self) -> impl Iterator<Item = &'a TargetResult> {
@@ -74,7 +82,7 @@ impl Labels {
                 None => label(&component.kind, "", &component.name),
             }
         };
-        Self(steps.iter().map(|step| (step.id.clone(), label(step))).collect())
+        Self { names: steps.iter().map(|step| (step.id.clone(), label(step))).collect(), has_plan: !steps.is_empty() }
     }
 
     pub(crate) fn with(mut self, events: Events<'_>) -> Self {
@@ -87,16 +95,19 @@ impl Labels {
         match event {
             Event::StepStarted(v1::StepStarted { step_id, component: name })
             | Event::StepResult(StepResult { step_id, component: Some(v1::Component { name, .. }), .. })
-                if !self.0.contains_key(step_id) =>
+                if !self.names.contains_key(step_id) =>
             {
-                self.0.insert(step_id.clone(), name.clone());
+                self.names.insert(step_id.clone(), name.clone());
+            }
+            Event::TargetResult(TargetResult { step_id, object: Some(object), .. }) if !self.has_plan => {
+                self.names.insert(step_id.clone(), object_label(Some(object)));
             }
             _ => {}
         }
     }
 
     pub(crate) fn of<'a>(&'a self, step_id: &'a str) -> &'a str {
-        self.0.get(step_id).map_or(step_id, String::as_str)
+        self.names.get(step_id).map_or(step_id, String::as_str)
     }
 }
 

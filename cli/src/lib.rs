@@ -7,9 +7,11 @@ mod commands;
 mod connect;
 mod error;
 mod events;
+mod history;
 mod input;
 mod plan;
 mod run;
+mod store;
 
 pub mod picture;
 pub mod render;

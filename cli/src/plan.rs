@@ -5,7 +5,8 @@ use std::sync::Arc;
 use futures::{StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
 use switchyard_proto::v1::{
-    EncodedPart, PlanHeader, PlanPartKind, PlanRequest, PlanStep, Problem, plan_response::Part, plan_step::Route,
+    EncodedPart, PlanHeader, PlanPartKind, PlanRequest, PlanStep, Problem, StoredPlan, plan_response::Part,
+    plan_step::Route,
 };
 use tonic::Status;
 
@@ -16,9 +17,18 @@ use crate::connect::Planner;
 pub(crate) struct Plan {
     /// As the planner sent them, so that fields of a newer planner reach the executor.
     pub(crate) parts: Arc<Vec<EncodedPart>>,
+    /// Stands for the parts if the executor has them.
+    pub(crate) stored: Option<StoredPlan>,
     pub(crate) header: PlanHeader,
     /// Without manifests, declarations and credentials, so that no output can show a secret.
     pub(crate) steps: Vec<PlanStep>,
+}
+
+impl Plan {
+    /// Returns the plan of an earlier run, whose steps only the executor knows.
+    pub(crate) fn stored(stored: StoredPlan, header: PlanHeader) -> Self {
+        Self { stored: Some(stored), header, ..Self::default() }
+    }
 }
 
 #[derive(Debug)]

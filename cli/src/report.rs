@@ -124,12 +124,17 @@ fn notices(run: &Run) -> Vec<String> {
     if run.changes_nothing() {
         notices.push("This run changed nothing. It shows what a real run would do.".into());
     }
+    for at in &run.resumptions {
+        let when = at.map(|at| format!(" after {}", timeline::time(at))).unwrap_or_default();
+        notices.push(format!("Another executor took over the run{when}."));
+    }
     let cause = match run.summary.map(|it| it.cancelled_by()).unwrap_or_default() {
         CancelledBy::Unspecified => return notices,
         CancelledBy::Caller => "it was cancelled",
         CancelledBy::Disconnect => "its client disconnected",
         CancelledBy::Deadline => "its deadline passed",
         CancelledBy::Shutdown => "the executor shut down",
+        CancelledBy::ExecutorLost => "its executor was lost",
         CancelledBy::LockLost => "it lost the lock of a cluster",
         CancelledBy::Failure => "a component did not succeed",
     };

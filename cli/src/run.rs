@@ -12,10 +12,16 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-use crate::{connect::Executor, error::Error, render::Screen};
+use crate::{
+    connect::Executor,
+    error::Error,
+    render::{self, Screen},
+};
 
-/// How long a lost connection is tried again: long enough for a rolling update of a proxy.
-const RECONNECT: Duration = Duration::from_secs(60);
+/// How long a lost connection is tried again: long enough for another executor to take the run over.
+const RECONNECT: Duration = Duration::from_secs(120);
+/// A stream that was open for this long has worked, even if the run was silent.
+const STEADY: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(500);
 const CANCELLED: &str = "interrupted on the command line";
 
@@ -23,12 +29,13 @@ const CANCELLED: &str = "interrupted on the command line";
 pub(crate) struct Call {
     pub(crate) compares: bool,
     pub(crate) parts: Arc<Vec<EncodedPart>>,
+    pub(crate) stored: Option<v1::StoredPlan>,
     pub(crate) labels: HashMap<String, String>,
     pub(crate) expectations: Vec<Expectation>,
 }
 
 pub(crate) enum Source {
-    Start(Call),
+    Start(Box<Call>),
     Watch { run_id: String },
 }
 
@@ -38,9 +45,11 @@ struct Follower<'a> {
     executor: &'a Executor,
     stop: &'a CancellationToken,
     /// The call and its request id, with which a repeated call joins the run instead of starting another.
-    call: Option<(Call, String)>,
+    call: Option<(Box<Call>, String)>,
     run_id: Option<String>,
     sequence: u64,
+    /// When the executor began to answer the current call.
+    opened: Option<Instant>,
 }
 
 /// Passes each event to `each` once and in order, up to the complete summary. `stop` cancels a run that this call started,
@@ -56,7 +65,7 @@ pub(crate) async fn follow(
         Source::Start(call) => (Some((call, uuid::Uuid::new_v4().to_string())), None),
         Source::Watch { run_id } => (None, Some(run_id)),
     };
-    let mut follower = Follower { executor, stop, call, run_id, sequence: 0 };
+    let mut follower = Follower { executor, stop, call, run_id, sequence: 0, opened: None };
     let mut lost_since = None;
     loop {
         let before = follower.sequence;
@@ -64,12 +73,13 @@ pub(crate) async fn follow(
         if follower.call.is_none() && stop.is_cancelled() {
             return Err(Error::Detached);
         }
-        let is_lost = is_lost(&status);
+        let is_lost = is_lost(&status) || (executor.is_server() && is_passing(&status));
         // A refusal of the first call proves that nothing has started; one of a repeated call does not.
         if !is_lost && follower.sequence == 0 && lost_since.is_none() {
             return Err(if stop.is_cancelled() { Error::Interrupted } else { Error::Refused(status) });
         }
-        lost_since = lost_since.filter(|_| follower.sequence == before);
+        let was_steady = follower.opened.take().is_some_and(|opened| opened.elapsed() > STEADY);
+        lost_since = lost_since.filter(|_| follower.sequence == before && !was_steady);
         if !is_lost || !executor.is_server() || lost_since.is_some_and(|since: Instant| since.elapsed() > RECONNECT) {
             let advice = match follower.run_id.filter(|_| is_lost && executor.is_server()) {
                 Some(id) => format!("`switchyard watch {id}` shows how the run ends"),
@@ -78,7 +88,10 @@ pub(crate) async fn follow(
             return Err(Error::Lost { status, advice });
         }
         if lost_since.is_none() {
-            screen.note("the connection to the executor was lost; connecting again");
+            match is_passing(&status) {
+                true => screen.note(&render::remark(&format!("{}; connecting again", status.message()))),
+                false => screen.note("the connection to the executor was lost; connecting again"),
+            }
             lost_since = Some(Instant::now());
         }
         sleep(PAUSE).await;
@@ -91,9 +104,15 @@ fn is_lost(status: &Status) -> bool {
     codes.contains(&status.code()) && status.get_details_error_info().is_none()
 }
 
+/// Reports whether the executor is shutting down or without its store, so that a later call or another replica may succeed.
+fn is_passing(status: &Status) -> bool {
+    status.code() == Code::Unavailable && status.get_details_error_info().is_some()
+}
+
 impl Follower<'_> {
     async fn read(&mut self, each: &mut impl FnMut(ExecuteResponse)) -> Result<(), Status> {
         let mut events = self.open().await?;
+        self.opened = Some(Instant::now());
         // The stream of a call that starts a run carries the cancel itself.
         let mut has_told = self.run_id.is_none();
         loop {
@@ -139,6 +158,7 @@ impl Follower<'_> {
         let mut plan = (0..parts.len()).map(move |ix| Part::Encoded(parts[ix].clone()));
         let expectations = call.expectations.clone().into_iter().map(Part::Expect);
         let all = [start].into_iter().chain(plan.next()).chain(expectations).chain(plan);
+        let all = all.chain(call.stored.clone().map(Part::Stored));
         let stop = self.stop.clone();
         let cancel = stream::once(async move {
             stop.cancelled().await;

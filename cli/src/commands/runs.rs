@@ -1,21 +1,22 @@
-//! `runs`, `watch` and `cancel`, and the report of a run.
+//! `runs`, `report`, `watch` and `cancel`, and the file of a report.
 
 use std::{
     io::{self, Write as _},
     path::{Path, PathBuf},
 };
 
-use switchyard_proto::v1::{CancelRunRequest, ExecuteResponse, ListRunsRequest, PlanStep};
+use switchyard_proto::v1::{CancelRunRequest, ExecuteResponse, PlanStep};
 use tempfile::NamedTempFile;
 use tokio_util::sync::CancellationToken;
 
 use super::interruptible;
 use crate::{
-    args::{Output, Server},
+    args::{Filters, Output},
     changes::Changes,
     connect::Executor,
     error::{Error, Exit},
     events::Events,
+    history,
     render::{self, Live, Screen, json},
     report,
     run::{self, Source},
@@ -57,46 +58,58 @@ impl ReportFile {
 }
 
 pub(super) async fn list(
-    server: &Server,
-    mut request: ListRunsRequest,
-    max: usize,
+    executor: &Executor,
+    filters: &Filters,
     output: Output,
     screen: &Screen,
 ) -> Result<Exit, Error> {
-    let mut client = Executor::server(&server.url, &server.tls).await?.client;
-    let mut runs = Vec::new();
-    while runs.len() < max {
-        request.page_size = u32::try_from(max - runs.len()).unwrap_or(u32::MAX);
-        let page = client.list_runs(request.clone()).await.map_err(Error::Refused)?.into_inner();
-        runs.extend(page.runs);
-        request.page_token = page.next_page_token;
-        if request.page_token.is_empty() {
-            break;
-        }
-    }
+    let (runs, has_more) = history::list(executor, filters).await?;
     match (output.is_json(), runs.is_empty()) {
         (true, _) => runs.iter().for_each(|run| screen.result(&json::line("run", run))),
         (false, true) => screen.note("no runs"),
         (false, false) => screen.result(&render::runs(&runs)),
     }
-    if !request.page_token.is_empty() {
-        screen.note("there are older runs; --max shows more");
+    if let Some(last) = runs.last().filter(|_| has_more) {
+        screen.note(&render::remark(&format!("there are older runs; --max shows more, or --before {}", last.run_id)));
     }
     Ok(Exit::Done)
 }
 
+/// Writes the report of a run. The exit code says whether that worked, whatever the verdict of the run.
+pub(super) async fn report(
+    executor: &Executor,
+    run: &str,
+    path: Option<PathBuf>,
+    screen: &Screen,
+    stop: &CancellationToken,
+) -> Result<Exit, Error> {
+    let run = interruptible(stop, history::get(executor, run)).await?.run.unwrap_or_default();
+    // The id comes from a server, so it must not choose the folder.
+    let name: String = run.run_id.chars().filter(|c| c.is_ascii_alphanumeric() || *c == '-').collect();
+    let path = path.unwrap_or_else(|| format!("run-{name}.html").into());
+    let file = ReportFile::prepare(&path)?;
+    if run.finished.is_none() {
+        screen.note("the run is in progress; waiting for its end");
+    }
+    let mut events = Vec::new();
+    run::follow(executor, Source::Watch { run_id: run.run_id }, (screen, stop), |event| events.push(event)).await?;
+    file.write(&[], &[], &events)?;
+    screen.result(&render::remark(&path.display().to_string()));
+    Ok(Exit::Done)
+}
+
 pub(super) async fn watch(
-    server: &Server,
-    run_id: String,
+    executor: &Executor,
+    run: &str,
     report: Option<&Path>,
     output: Output,
     screen: &Screen,
     stop: &CancellationToken,
 ) -> Result<Exit, Error> {
     let report = report.map(ReportFile::prepare).transpose()?;
-    let executor = interruptible(stop, Executor::server(&server.url, &server.tls)).await?;
+    let run_id = interruptible(stop, history::resolve(executor, run)).await?;
     let mut live = Live::new(&[], screen).json(output.is_json());
-    run::follow(&executor, Source::Watch { run_id }, (screen, stop), |event| live.show(event)).await?;
+    run::follow(executor, Source::Watch { run_id }, (screen, stop), |event| live.show(event)).await?;
     let events = live.finish();
     let (is_dry, compares) = Events(&events).started().map(|it| (it.dry_run, it.comparison)).unwrap_or_default();
     if !output.is_json() {
@@ -107,12 +120,14 @@ pub(super) async fn watch(
 }
 
 pub(super) async fn cancel(
-    server: &Server,
-    request: CancelRunRequest,
+    executor: &Executor,
+    run: &str,
+    reason: String,
     output: Output,
     screen: &Screen,
 ) -> Result<Exit, Error> {
-    let mut client = Executor::server(&server.url, &server.tls).await?.client;
+    let request = CancelRunRequest { run_id: history::resolve(executor, run).await?, reason };
+    let mut client = executor.client.clone();
     let run = client.cancel_run(request).await.map_err(Error::Refused)?.into_inner().run.unwrap_or_default();
     screen.result(&if output.is_json() { json::line("run", &run) } else { render::runs(&[run]) });
     Ok(Exit::Done)

@@ -1,8 +1,10 @@
-//! `diff`, `deploy` and `undeploy`: from the files to the summary.
+//! `diff`, `deploy` and `undeploy`, and what `rollback` shares with them: from the plan to the summary.
 
 use std::io::IsTerminal as _;
 
-use switchyard_proto::v1::{ExecuteResponse, Expectation, Operation, PlanRequest};
+use switchyard_proto::v1::{
+    ExecuteResponse, Expectation, Operation, Outcome, PlanHeader, PlanRequest, RunOptions, StoredPlan,
+};
 use tokio_util::sync::CancellationToken;
 
 use super::{interruptible, runs::ReportFile};
@@ -17,6 +19,7 @@ use crate::{
     plan::{self, Plan, Refusal},
     render::{self, Live, Screen},
     run::{self, Call, Source},
+    store::Need,
 };
 
 pub(super) enum Task {
@@ -26,20 +29,77 @@ pub(super) enum Task {
 }
 
 /// What the command does with the plan.
-enum Mode {
+pub(super) enum Mode {
     Compare,
     DryRun,
     Ask(Terminal),
     Run,
 }
 
+/// Where the plan comes from.
+pub(super) enum Origin {
+    Files {
+        planner: Planner,
+        request: PlanRequest,
+        is_by_name: bool,
+    },
+    /// An earlier run, and the header of its plan.
+    Run(StoredPlan, PlanHeader),
+}
+
 pub(super) struct Session<'a> {
-    flags: &'a args::Run,
-    planner: Planner,
-    executor: &'a Executor,
-    screen: &'a Screen,
-    stop: &'a CancellationToken,
-    report: Option<ReportFile>,
+    pub(super) origin: Origin,
+    pub(super) executor: &'a Executor,
+    pub(super) labels: Vec<(String, String)>,
+    pub(super) is_json: bool,
+    pub(super) screen: &'a Screen,
+    pub(super) stop: &'a CancellationToken,
+    pub(super) report: Option<ReportFile>,
+}
+
+impl Mode {
+    pub(super) fn of(approval: &Approval, is_stdin_taken: bool) -> Result<Self, Error> {
+        Ok(match approval {
+            Approval { dry_run: true, .. } => Self::DryRun,
+            Approval { yes: true, .. } => Self::Run,
+            Approval { .. } => Self::Ask(Terminal::open(is_stdin_taken)?),
+        })
+    }
+}
+
+impl Origin {
+    /// Returns the first plan, and shows what the planner has found.
+    async fn plan(&mut self, dry_run: bool, is_json: bool, screen: &Screen) -> Result<Plan, Error> {
+        match self {
+            Self::Files { planner, request, .. } => {
+                request.dry_run = dry_run;
+                super::plan(planner, request, is_json, screen).await
+            }
+            Self::Run(stored, header) => Ok(Plan::stored(StoredPlan { dry_run, ..stored.clone() }, header.clone())),
+        }
+    }
+
+    /// Returns the plan that follows a preview, and whether it withholds a prune that was asked for.
+    async fn approved(&mut self, preview: Events<'_>) -> Result<(Plan, bool), Error> {
+        match self {
+            Self::Files { planner, request, .. } => {
+                let withholds_prune = approval::limit_prune(request.options.get_or_insert_default(), preview);
+                request.dry_run = false;
+                let plan = plan::plan(planner, std::mem::take(request)).await.map_err(|refusal| match refusal {
+                    Refusal::Status(status) => Error::Refused(status),
+                    Refusal::Problems(problems) => Error::Problems(problems.len()),
+                })?;
+                Ok((plan, withholds_prune))
+            }
+            Self::Run(stored, header) => {
+                let mut options =
+                    RunOptions { prune: stored.prune, prune_at_most: stored.prune_at_most(), ..RunOptions::default() };
+                let withholds_prune = approval::limit_prune(&mut options, preview);
+                (stored.prune, stored.prune_at_most) = (options.prune, Some(options.prune_at_most));
+                Ok((Plan::stored(stored.clone(), header.clone()), withholds_prune))
+            }
+        }
+    }
 }
 
 impl Session<'_> {
@@ -59,32 +119,31 @@ impl Session<'_> {
         };
         let mode = match task {
             Task::Diff => Mode::Compare,
-            Task::Deploy(approval) | Task::Undeploy(approval) => match approval {
-                Approval { dry_run: true, .. } => Mode::DryRun,
-                Approval { yes: true, .. } => Mode::Run,
-                Approval { .. } => Mode::Ask(Terminal::open(input.files.iter().any(|it| input::is_stdin(it)))?),
-            },
+            Task::Deploy(approval) | Task::Undeploy(approval) => {
+                Mode::of(&approval, input.files.iter().any(|it| input::is_stdin(it)))?
+            }
         };
         let report = flags.report.as_deref().map(ReportFile::prepare).transpose()?;
         let planner = interruptible(stop, connect::planner(input)).await?;
-        let executor = interruptible(stop, Executor::start(&flags.executor, &input.tls)).await?;
+        let need = if matches!(mode, Mode::Compare | Mode::DryRun) { Need::Nothing } else { Need::Record };
+        let executor = interruptible(stop, Executor::start(&flags.executor, &input.tls, need, screen)).await?;
         let ended = async {
             let (clusters, namespace) = executor.destination(input)?;
             executor.connect(&clusters);
             let mut request = input.request(files, clusters, namespace);
             flags.configure(&mut request, apply, remove);
             request.set_operation(if undeploys { Operation::Undeploy } else { Operation::Deploy });
-            request.dry_run = !matches!(mode, Mode::Run | Mode::Compare);
-            Session { flags, planner, executor: &executor, screen, stop, report }.conduct(request, mode).await
+            let origin = Origin::Files { planner, request, is_by_name: input.files.is_empty() };
+            let (labels, is_json) = (flags.labels.clone(), flags.output.is_json());
+            Session { origin, executor: &executor, labels, is_json, screen, stop, report }.conduct(mode).await
         };
         let ended = ended.await;
-        executor.finish().await;
-        ended
+        executor.finish(ended).await
     }
 
-    async fn conduct(self, mut request: PlanRequest, mode: Mode) -> Result<Exit, Error> {
-        let is_json = self.flags.output.is_json();
-        let plan = interruptible(self.stop, super::plan(&self.planner, &request, is_json, self.screen)).await?;
+    pub(super) async fn conduct(mut self, mode: Mode) -> Result<Exit, Error> {
+        let (is_json, dry_run) = (self.is_json, !matches!(mode, Mode::Run | Mode::Compare));
+        let plan = interruptible(self.stop, self.origin.plan(dry_run, is_json, self.screen)).await?;
         let terminal = match mode {
             Mode::Ask(terminal) => terminal,
             Mode::Run => return self.execute(&plan, &[], Vec::new()).await,
@@ -113,20 +172,15 @@ impl Session<'_> {
             interruptible(self.stop, terminal.ask(&render::question(&plan.header), self.screen)).await?;
         }
         let deletions = approval::deletions(Events(&preview));
-        if request.operation() == Operation::Undeploy || !deletions.is_empty() {
+        if plan.header.operation() == Operation::Undeploy || !deletions.is_empty() {
             let again = self.preview(&plan, false, false).await?;
             if !approval::deletions(Events(&again)).is_subset(&deletions) {
                 return Err(Error::Outdated);
             }
         }
-        let withholds_prune = approval::limit_prune(request.options.get_or_insert_default(), Events(&preview));
-        request.dry_run = false;
-        let plan = plan::plan(&self.planner, request).await.map_err(|refusal| match refusal {
-            Refusal::Status(status) => Error::Refused(status),
-            Refusal::Problems(problems) => Error::Problems(problems.len()),
-        })?;
+        let (plan, withholds_prune) = self.origin.approved(Events(&preview)).await?;
         let screen = self.screen;
-        let exit = self.execute(&plan, &preview, approval::expectations(&plan.steps, Events(&preview))).await?;
+        let exit = self.execute(&plan, &preview, approval::expectations(Events(&preview))).await?;
         if withholds_prune && exit == Exit::Done {
             screen.note("nothing was pruned, because the preview could not; run the command again");
             return Ok(Exit::Failed);
@@ -148,7 +202,7 @@ impl Session<'_> {
         preview: &[ExecuteResponse],
         expectations: Vec<Expectation>,
     ) -> Result<Exit, Error> {
-        let is_json = self.flags.output.is_json();
+        let is_json = self.is_json;
         let mut live = Live::new(&plan.steps, self.screen).json(is_json);
         let source = self.source(plan, false, expectations);
         let ended = run::follow(self.executor, source, (self.screen, self.stop), |event| live.show(event)).await;
@@ -160,15 +214,34 @@ impl Session<'_> {
         let written = report.map(|report| report.write(&plan.steps, preview, &events)).transpose();
         ended.and(written)?;
         let exit = Events(&events).exit(self.stop.is_cancelled());
-        if exit == Exit::Done && self.flags.input.files.is_empty() {
-            return Ok(removed_by_name(Events(&events), self.screen));
+        match self.origin {
+            Origin::Files { is_by_name: true, .. } if exit == Exit::Done => {
+                return Ok(removed_by_name(Events(&events), self.screen));
+            }
+            Origin::Files { .. } => {}
+            Origin::Run(..) => note_left_overs(Events(&events), self.screen),
         }
         Ok(exit)
     }
 
     fn source(&self, plan: &Plan, compares: bool, expectations: Vec<Expectation>) -> Source {
-        let labels = self.flags.labels.iter().cloned().collect();
-        Source::Start(Call { compares, parts: plan.parts.clone(), labels, expectations })
+        let labels = self.labels.iter().cloned().collect();
+        Source::Start(Box::new(Call {
+            compares,
+            parts: plan.parts.clone(),
+            stored: plan.stored.clone(),
+            labels,
+            expectations,
+        }))
+    }
+}
+
+/// Says that a rollback has not restored the earlier state in full.
+fn note_left_overs(events: Events<'_>, screen: &Screen) {
+    match events.left_overs().filter(|it| it.outcome() == Outcome::Unspecified && it.kept.is_none()).count() {
+        0 => {}
+        1 => screen.note("1 object that other runs have added stays; --prune deletes it"),
+        count => screen.note(&format!("{count} objects that other runs have added stay; --prune deletes them")),
     }
 }
 

@@ -7,7 +7,7 @@ use switchyard_proto::v1::{File, PlanHeader, Position, Problem, Warning};
 use tonic::Status;
 use tonic_types::StatusExt as _;
 
-use super::text::{ALARM, GOOD, escape, is_unsafe, paint};
+use super::text::{ALARM, GOOD, WARY, escape, is_unsafe, paint};
 use crate::error::Error;
 
 pub(crate) fn problem(problem: &Problem, files: &[File]) -> String {
@@ -31,6 +31,16 @@ pub(crate) fn valid(header: &PlanHeader) -> String {
     let count = |n: usize, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
     let (steps, warnings) = (count(header.step_count as usize, "component"), count(header.warnings.len(), "warning"));
     format!("{}: {steps}, {warnings}", paint(GOOD, "valid"))
+}
+
+/// Returns a warning of the command itself.
+pub(crate) fn caution(text: &str) -> String {
+    format!("{}: {}", paint(WARY, "warning"), escape(text))
+}
+
+/// Returns a plain line that quotes a server or a path.
+pub(crate) fn remark(text: &str) -> String {
+    escape(text)
 }
 
 pub(crate) fn error(error: &Error) -> String {

@@ -75,6 +75,10 @@ impl<'a> Live<'a> {
         self.labels.learn(event);
         match event {
             Event::RunStarted(started) => self.started(started),
+            Event::RunResumed(_) => {
+                self.running.clear();
+                self.screen.note("another executor has taken over the run, and continues it");
+            }
             Event::StepStarted(started) => _ = self.running.insert(started.step_id.clone(), BTreeMap::new()),
             Event::StepProgress(progress) => self.progress(progress),
             Event::TargetResult(result) => {

@@ -9,7 +9,7 @@ use switchyard_proto::v1::{
 
 use super::{
     live::word,
-    text::{ALARM, GOOD, STRONG, WARY, elapsed, escape, paint, some_of, words},
+    text::{ALARM, FAINT, GOOD, STRONG, WARY, elapsed, escape, paint, some_of, words},
 };
 use crate::{
     changes::without_cluster,
@@ -25,6 +25,7 @@ pub fn summary(steps: &[PlanStep], events: &[ExecuteResponse]) -> String {
     let labels = Labels::new(steps).with(events);
     let mut lines = warnings(events, &labels);
     lines.extend(failures(events, &labels));
+    lines.extend(events.started().map(|it| paint(FAINT, &format!("run {}", it.run_id))));
     lines.push(verdict(events));
     format!("\n{}", lines.join("\n"))
 }
@@ -41,6 +42,7 @@ pub(super) fn warnings(events: Events<'_>, labels: &Labels) -> Vec<String> {
         }
     }
     let of_run = events.started().into_iter().flat_map(|it| &it.warnings);
+    let of_run = of_run.chain(events.resumptions().flat_map(|it| &it.warnings));
     let of_run = of_run.chain(events.summary().into_iter().flat_map(|it| &it.warnings)).cloned();
     let of_objects = about.into_iter().map(|(text, mut labels)| {
         labels.sort_unstable();
@@ -132,6 +134,7 @@ fn verdict(events: Events<'_>) -> String {
     parts.extend(parts.is_empty().then(|| "nothing to do".to_owned()));
     let stopped = match summary.cancelled_by() {
         CancelledBy::Unspecified => String::new(),
+        CancelledBy::ExecutorLost => "; stopped by: the loss of its executor".into(),
         by => format!("; stopped by: {}", words(&by.as_str_name().replace("_BY", ""))),
     };
     let style = if summary.verdict() == Verdict::Succeeded { GOOD.bold() } else { ALARM };

@@ -6,7 +6,7 @@ use comfy_table::{Table, presets::NOTHING};
 use switchyard_proto::v1::{PlanHeader, PlanStep, RunInfo, plan_step::Route};
 
 use super::text::{FAINT, escape, paint, some_of, words};
-use crate::events::Labels;
+use crate::{events::Labels, history::ROLLBACK_TO};
 
 /// Number of names in one cell.
 const IN_CELL: usize = 4;
@@ -38,10 +38,12 @@ pub(crate) fn runs(runs: &[RunInfo]) -> String {
         let started =
             run.started.and_then(|it| SystemTime::try_from(it).ok()).filter(|it| *it >= SystemTime::UNIX_EPOCH);
         let design = run.design.clone().unwrap_or_default();
+        let rollback = run.labels.get(ROLLBACK_TO).map(|to| format!("rollback to {to:.8}"));
+        let operation = rollback.unwrap_or_else(|| words(run.operation().as_str_name()));
         let operation = match (run.comparison, run.dry_run) {
             (true, _) => "diff".to_owned(),
-            (false, true) => words(run.operation().as_str_name()) + " (dry run)",
-            (false, false) => words(run.operation().as_str_name()),
+            (false, true) => operation + " (dry run)",
+            (false, false) => operation,
         };
         [
             run.run_id.clone(),

@@ -116,6 +116,8 @@ pub(super) struct Run<'a> {
     pub(super) summary: Option<&'a RunSummary>,
     /// Warnings about the run as a whole.
     pub(super) warnings: Vec<&'a String>,
+    /// For each executor that took the run over, the time from the first event, if that is known.
+    pub(super) resumptions: Vec<Option<Duration>>,
     positions: HashMap<&'a str, usize>,
 }
 
@@ -145,6 +147,10 @@ impl<'a> Run<'a> {
                 self.warnings.extend(&started.warnings);
             }
             Event::StepStarted(started) => _ = self.component(&started.step_id, &started.component),
+            Event::RunResumed(resumed) => {
+                self.resumptions.push(at);
+                self.warnings.extend(&resumed.warnings);
+            }
             Event::StepProgress(_) => {}
             Event::TargetResult(result) => {
                 self.component(&result.step_id, "").units.insert(target(result), Unit { result, ended: at });

@@ -3,6 +3,7 @@
 mod applications;
 mod approval;
 mod files;
+mod history;
 mod servers;
 mod traces;
 
@@ -70,6 +71,7 @@ impl User {
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", line]).current_dir(self.folder.path()).kill_on_drop(true).env_clear();
         shell.env("HOME", self.folder.path()).env("TERM", "xterm").env("SHELL", "/bin/sh");
+        shell.env("XDG_STATE_HOME", self.folder.path().join("state"));
         shell.env("PATH", format!("{}:/usr/bin:/bin", program.parent().unwrap().display()));
         shell
     }

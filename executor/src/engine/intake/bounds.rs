@@ -49,7 +49,7 @@ pub(super) fn held_for(part: &Part) -> usize {
         // The decoded message.
         Part::Encoded(part) => OF_A_STEP + part.bytes.len(),
         Part::Header(_) | Part::Cluster(_) | Part::Cancel(_) | Part::Trailer(_) | Part::Start(_) => OF_A_STEP,
-        Part::Expect(_) => OF_A_UNIT,
+        Part::Expect(_) | Part::Stored(_) => OF_A_UNIT,
     };
     part.encoded_len() + beside
 }

@@ -5,7 +5,7 @@ use switchyard_service::budget::Budget;
 
 use super::*;
 
-fn step(id: &str, depends_on: &[&str]) -> v1::PlanStep {
+pub(super) fn step(id: &str, depends_on: &[&str]) -> v1::PlanStep {
     v1::PlanStep {
         id: id.into(),
         depends_on: depends_on.iter().map(|id| (*id).into()).collect(),
@@ -23,7 +23,7 @@ fn plan(steps: Vec<v1::PlanStep>) -> Vec<Part> {
 }
 
 /// Does the same for a plan whose header was changed.
-fn plan_with(steps: Vec<v1::PlanStep>, change: impl FnOnce(&mut v1::PlanHeader)) -> Vec<Part> {
+pub(super) fn plan_with(steps: Vec<v1::PlanStep>, change: impl FnOnce(&mut v1::PlanHeader)) -> Vec<Part> {
     let mut header = v1::PlanHeader {
         operation: v1::Operation::Deploy.into(),
         clusters: vec!["east".into()],
@@ -39,7 +39,7 @@ fn plan_with(steps: Vec<v1::PlanStep>, change: impl FnOnce(&mut v1::PlanHeader))
     parts
 }
 
-fn intake() -> Intake {
+pub(super) fn intake() -> Intake {
     Intake::new(Budget::new(1 << 30).share(1 << 29))
 }
 
@@ -54,7 +54,7 @@ fn feed(parts: Vec<Part>) -> Result<Accepted, Error> {
 }
 
 #[track_caller]
-fn assert_invalid(result: Result<Accepted, Error>, wanted: &str) {
+pub(super) fn assert_invalid(result: Result<Accepted, Error>, wanted: &str) {
     match result {
         Err(Error::Invalid { field, .. }) => assert_eq!(field, wanted),
         other => panic!("expected {wanted} to be refused, got {other:?}"),

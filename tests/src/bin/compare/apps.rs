@@ -121,7 +121,7 @@ async fn turn(who: Contestant, application: &Application) -> anyhow::Result<Figu
                 command.env_remove(name);
             }
         }
-        command.env("KUBECONFIG", &kubeconfig).env("HOME", home.path());
+        command.env("KUBECONFIG", &kubeconfig).env("HOME", home.path()).env("XDG_STATE_HOME", home.path());
         let name = Path::new(command.get_program()).file_name().unwrap_or_default().to_string_lossy();
         entrant::whole_process(&name, &command, &log, LOOK).await
     };

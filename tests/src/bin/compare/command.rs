@@ -37,6 +37,7 @@ pub(super) async fn measure(rounds: usize) -> anyhow::Result<String> {
                 let mut process = Command::new(program);
                 process.args(arguments).arg("-f").arg(folder.write("one.yaml", &object)?).stdin(Stdio::null());
                 process.env("KUBECONFIG", &kubeconfig).env("HOME", folder.path());
+                process.env("XDG_STATE_HOME", folder.path()).env_remove("SWITCHYARD_STORE");
                 // The API server answers consistent lists of one kind at most every 100 ms, and people type more slowly.
                 tokio::time::sleep(std::time::Duration::from_millis(150)).await;
                 let start = Instant::now();

@@ -41,7 +41,8 @@ async fn run_is_resumed_over_tls_listed_cancelled_and_watched() {
 
     let ran = going.end().await;
     assert_eq!(ran.ends(4, &["stopped by: caller"]).out.matches(&format!("{ns}/one")).count(), 1, "{}", ran.out);
-    user.run(&format!("switchyard watch {id} {remote}")).await.ends(4, &["created one", "stopped by: caller"]);
+    let created = format!("created ConfigMap {ns}/one");
+    user.run(&format!("switchyard watch {id} {remote}")).await.ends(4, &[&created, "stopped by: caller"]);
     user.run(&format!("switchyard runs {remote}")).await.ends(0, &["deploy servers"]);
     user.run(&format!("switchyard watch no-such-run {remote}")).await.ends(3, &[]).notes(&["run not found"]);
 }

@@ -1,0 +1,74 @@
+//! Finds runs in an executor's history.
+
+use std::{future::ready, pin::pin};
+
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use switchyard_proto::v1::{GetRunRequest, GetRunResponse, ListRunsRequest, RunInfo};
+
+use crate::{args::Filters, connect::Executor, error::Error};
+
+/// Label of a run of `rollback`. Its value is the id of the run whose plan was deployed.
+pub(crate) const ROLLBACK_TO: &str = "switchyard.dev/rollback-to";
+
+/// Number of runs that are named if a prefix matches several.
+const NAMED: usize = 4;
+
+/// Returns the id of the run that `prefix` stands for. An unknown one is returned as it is, for the executor to refuse.
+pub(crate) async fn resolve(executor: &Executor, prefix: &str) -> Result<String, Error> {
+    if prefix.is_empty() {
+        return Err(Error::Usage("the id of the run is empty; `switchyard runs` lists the runs".into()));
+    }
+    if prefix.len() >= uuid::fmt::Hyphenated::LENGTH {
+        return Ok(prefix.to_owned());
+    }
+    let ids = all(executor, ListRunsRequest::default()).map_ok(|run| run.run_id);
+    let mut ids: Vec<_> = ids.try_filter(|id| ready(id.starts_with(prefix))).take(NAMED).try_collect().await?;
+    if ids.len() > 1 {
+        return Err(Error::Usage(format!(
+            "several runs begin with {prefix}, such as {}; give more of the id",
+            ids.join(", ")
+        )));
+    }
+    Ok(ids.pop().unwrap_or_else(|| prefix.to_owned()))
+}
+
+pub(crate) async fn get(executor: &Executor, prefix: &str) -> Result<GetRunResponse, Error> {
+    let request = GetRunRequest { run_id: resolve(executor, prefix).await? };
+    Ok(executor.client.clone().get_run(request).await.map_err(Error::Refused)?.into_inner())
+}
+
+/// Returns the newest runs that pass the filters, and whether there are more.
+pub(crate) async fn list(executor: &Executor, filters: &Filters) -> Result<(Vec<RunInfo>, bool), Error> {
+    let mut request = filters.request();
+    let before = match &filters.before {
+        Some(run) => get(executor, run).await?.run,
+        None => None,
+    };
+    if before.is_none() && filters.name.is_none() {
+        request.page_size = u32::try_from(filters.max).unwrap_or(u32::MAX).saturating_add(1);
+    }
+    let start = |run: &RunInfo| run.started.map(|it| (it.seconds, it.nanos));
+    // The run of --before is not in the list if it does not pass the filters.
+    let is_newer = |run: &RunInfo| before.as_ref().is_some_and(|it| it.run_id != run.run_id && start(run) >= start(it));
+    let is_wanted = |run: &RunInfo| {
+        let is_named = |name: &String| run.design.as_ref().is_some_and(|it| it.name == *name || it.id == *name);
+        filters.name.as_ref().is_none_or(is_named) && before.as_ref().is_none_or(|it| it.run_id != run.run_id)
+    };
+    let older = all(executor, request).try_skip_while(|run| ready(Ok(is_newer(run))));
+    let mut wanted = pin!(older.try_filter(|run| ready(is_wanted(run))));
+    let runs: Vec<_> = wanted.by_ref().take(filters.max).try_collect().await?;
+    let has_more = runs.len() == filters.max && wanted.try_next().await?.is_some();
+    Ok((runs, has_more))
+}
+
+/// Returns the runs of all pages, newest first.
+fn all(executor: &Executor, request: ListRunsRequest) -> impl Stream<Item = Result<RunInfo, Error>> {
+    let pages = stream::try_unfold(Some(request), move |request| async move {
+        let Some(request) = request else { return Ok::<_, Error>(None) };
+        let page = executor.client.clone().list_runs(request.clone()).await.map_err(Error::Refused)?.into_inner();
+        let next = ListRunsRequest { page_token: page.next_page_token, ..request };
+        let runs = stream::iter(page.runs).map(Ok::<_, Error>);
+        Ok(Some((runs, Some(next).filter(|next| !next.page_token.is_empty()))))
+    });
+    pages.try_flatten()
+}

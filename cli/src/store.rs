@@ -1,0 +1,102 @@
+//! Chooses the store of the executor in this process.
+
+use std::{
+    env,
+    ffi::OsString,
+    fs::{DirBuilder, File},
+    io,
+    os::unix::fs::DirBuilderExt as _,
+    path::{Path, PathBuf},
+};
+
+use switchyard_executor::embedded::Settings;
+
+use crate::{args, error::Error, render::Screen};
+
+const FILE: &str = "runs.db";
+const NONE: &str = "none";
+
+/// What a command needs the store for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Need {
+    Nothing,
+    /// To record its run, which is worth doing without a history too.
+    Record,
+    /// To read earlier runs.
+    History,
+}
+
+/// Sets the store that the flags ask for.
+pub(crate) fn configure(
+    settings: &mut Settings,
+    flags: &args::Store,
+    need: Need,
+    screen: &Screen,
+) -> Result<(), Error> {
+    // Not read by clap, for which the variable would conflict with --executor.
+    let named = flags.store.clone().or_else(|| env::var("SWITCHYARD_STORE").ok()).filter(|url| !url.is_empty());
+    let no_history = |why: &str| Error::Usage(format!("there is no history: {why}; name --store or --executor"));
+    let url = match (named, need) {
+        (_, Need::Nothing) => return Ok(()),
+        (Some(url), Need::Record) if url == NONE => return Ok(()),
+        (Some(url), Need::History) if url == NONE => return Err(no_history("the store is `none`")),
+        (Some(url), _) => url,
+        (None, Need::History) => default_url().map_err(|why| no_history(&why))?,
+        (None, Need::Record) => match default_url() {
+            Ok(url) => url,
+            Err(why) => {
+                let text = format!("this run is not recorded: {why}. Name a store with --store, or use --store none");
+                screen.note(&crate::render::caution(&text));
+                return Ok(());
+            }
+        },
+    };
+    settings.store = Some(url);
+    settings.store_key_file.clone_from(&flags.store_key_file);
+    settings.retention = flags.retention.unwrap_or(settings.retention);
+    Ok(())
+}
+
+/// Creates the folder of the default store, and returns the store's URL or why it cannot be used.
+fn default_url() -> Result<String, String> {
+    let folder = folder(env::var_os("XDG_STATE_HOME"), env::var_os("HOME"));
+    let folder = folder.ok_or("neither XDG_STATE_HOME nor HOME is an absolute path")?;
+    let file = folder.join(FILE);
+    let path = file.to_str().ok_or_else(|| format!("the path {} is not UTF-8", file.display()))?;
+    prepare(&folder, &file).map_err(|error| format!("cannot write {path}: {}", error.kind()))?;
+    Ok(format!("sqlite://{path}"))
+}
+
+/// Follows the XDG Base Directory Specification, which ignores relative paths.
+fn folder(state_home: Option<OsString>, home: Option<OsString>) -> Option<PathBuf> {
+    let absolute = |path: Option<OsString>| path.map(PathBuf::from).filter(|path| path.is_absolute());
+    Some(absolute(state_home).or_else(|| Some(absolute(home)?.join(".local/state")))?.join("switchyard"))
+}
+
+fn prepare(folder: &Path, file: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+    // SQLite also creates files beside the database.
+    tempfile::tempfile_in(folder)?;
+    match File::options().write(true).open(file) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn state_folder_is_found_as_xdg_specifies() {
+        for (state_home, home, expected) in [
+            (Some("/state"), Some("/me"), Some("/state/switchyard")),
+            (None, Some("/me"), Some("/me/.local/state/switchyard")),
+            (Some(""), Some("/me"), Some("/me/.local/state/switchyard")),
+            (Some("relative"), Some(""), None),
+            (None, None, None),
+        ] {
+            assert_eq!(folder(state_home.map(Into::into), home.map(Into::into)), expected.map(PathBuf::from));
+        }
+    }
+}

@@ -1,0 +1,423 @@
+//! A plan as the store keeps it, and the way back: for an executor that takes its run over, and for a new run of it.
+//!
+//! The messages below are a stored format, so fields may only be added. A stored plan passes the same checks as one that
+//! arrives in a stream.
+
+use std::fmt;
+
+use bytes::Bytes;
+use prost::{
+    Message,
+    encoding::{self, WireType},
+};
+use switchyard_proto::{
+    digest::PlanDigest,
+    v1::{self, cluster_access, execute_request::Part, plan_step::Route},
+};
+use switchyard_service::budget::Share;
+
+use super::{Accepted, Error, Intake, decode, invalid, known, restore};
+
+/// The field that refusals of a stored plan name.
+const FIELD: &str = "stored.run_id";
+
+/// A plan for the store. All three parts may hold secrets.
+#[derive(Clone)]
+pub(crate) struct Parts {
+    /// What belongs to one run: an encoded [`Head`].
+    pub(crate) head: Bytes,
+    /// Encoded [`Steps`]; the same for equal plans.
+    pub(crate) steps: Bytes,
+    /// Encoded [`Secrets`], which are needed only until the run ends.
+    pub(crate) secrets: Bytes,
+}
+
+/// There is no trailer, since it only repeats the header.
+#[derive(Message)]
+#[prost(skip_debug)]
+struct Head {
+    /// The `PlanHeader`, as it arrived.
+    #[prost(bytes = "vec", tag = "1")]
+    header: Vec<u8>,
+    /// The accesses that name a context.
+    #[prost(message, repeated, tag = "2")]
+    contexts: Vec<v1::ClusterAccess>,
+    /// Names of the clusters that came with a kubeconfig.
+    #[prost(string, repeated, tag = "3")]
+    with_kubeconfig: Vec<String>,
+}
+
+#[derive(Message)]
+#[prost(skip_debug)]
+struct Steps {
+    /// Each `PlanStep`, as it arrived.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    steps: Vec<Bytes>,
+}
+
+#[derive(Message)]
+#[prost(skip_debug)]
+struct Secrets {
+    #[prost(message, repeated, tag = "1")]
+    kubeconfigs: Vec<v1::ClusterAccess>,
+}
+
+/// The parts that have arrived so far. Each method returns the bytes of memory that it adds.
+#[derive(Default)]
+pub(super) struct Keeper {
+    head: Head,
+    /// Encoded step by step, so that the plan is not in memory once more at its end.
+    steps: Vec<u8>,
+    secrets: Secrets,
+}
+
+impl Keeper {
+    pub(super) fn header(&mut self, header: Vec<u8>) -> usize {
+        self.head.header = header;
+        self.head.header.len()
+    }
+
+    pub(super) fn step(&mut self, step: &v1::PlanStep, encoded: Option<&[u8]>) -> usize {
+        let before = self.steps.len();
+        match encoded {
+            None => encoding::message::encode(1, step, &mut self.steps),
+            Some(bytes) => {
+                encoding::encode_key(1, WireType::LengthDelimited, &mut self.steps);
+                encoding::encode_varint(bytes.len() as u64, &mut self.steps);
+                self.steps.extend_from_slice(bytes);
+            }
+        }
+        // An encoded step has been counted twice, and the direct path keeps it only once.
+        let is_counted = encoded.is_some() && matches!(step.route, Some(Route::Direct(_)));
+        if is_counted { 0 } else { self.steps.len() - before }
+    }
+
+    pub(super) fn access(&mut self, access: &v1::ClusterAccess) -> usize {
+        if matches!(access.source, Some(cluster_access::Source::Kubeconfig(_))) {
+            self.head.with_kubeconfig.push(access.name.clone());
+            self.secrets.kubeconfigs.push(access.clone());
+        } else {
+            self.head.contexts.push(access.clone());
+        }
+        access.encoded_len()
+    }
+
+    pub(super) fn finish(mut self) -> Parts {
+        self.steps.shrink_to_fit();
+        Parts {
+            head: self.head.encode_to_vec().into(),
+            steps: self.steps.into(),
+            secrets: self.secrets.encode_to_vec().into(),
+        }
+    }
+}
+
+/// Returns the plan of a run that is taken over, with the same id and access. It has no start and no expectations.
+pub(crate) fn restore(share: Share, head: &[u8], steps: &Bytes, secrets: &[u8]) -> Result<Accepted, Error> {
+    let (mut head, header, steps) = read(head, steps)?;
+    let mut intake = Intake::new(share);
+    intake.take(encoded(v1::PlanPartKind::Header, std::mem::take(&mut head.header)))?;
+    // The id of a plan from a client with old protos covers fields that the client has dropped.
+    intake.restored = restore::digest(&header);
+    for access in Secrets::decode(secrets).or_else(|_| damaged())?.kubeconfigs {
+        intake.take(Some(Part::Cluster(access)))?;
+    }
+    intake.rest_of_stored(head, &header, &steps)
+}
+
+impl Intake {
+    /// Takes the part that stands for the plan of an earlier run. `head` and `steps` are that run's [`Parts`].
+    pub(crate) fn take_stored(
+        &mut self,
+        stored: &v1::StoredPlan,
+        head: &[u8],
+        steps: &Bytes,
+    ) -> Result<Accepted, Error> {
+        if self.header.is_some() {
+            return invalid("stored", "a stored plan was sent after a header; a stream carries one plan");
+        }
+        let (head, header, steps) = read(head, steps)?;
+        let mut header = again(header, stored)?;
+        let mut digest = PlanDigest::new(&header);
+        steps.iter().for_each(|step| digest.encoded_step(step));
+        header.plan_id = digest.plan_id();
+        self.take(encoded(v1::PlanPartKind::Header, header.encode_to_vec()))?;
+        self.rest_of_stored(head, &header, &steps)
+    }
+
+    /// Takes what follows the header. An access that has arrived replaces the stored one.
+    fn rest_of_stored(&mut self, head: Head, header: &v1::PlanHeader, steps: &[Bytes]) -> Result<Accepted, Error> {
+        if let Some(name) = head.with_kubeconfig.iter().find(|name| !self.access.contains_key(*name)) {
+            let what = format!("that run reached `{name}` with a kubeconfig, which is not kept; send it again");
+            return invalid("cluster", what);
+        }
+        for access in head.contexts {
+            if !self.access.contains_key(&access.name) {
+                self.take(Some(Part::Cluster(access)))?;
+            }
+        }
+        for step in steps {
+            self.take(encoded(v1::PlanPartKind::Step, step.to_vec()))?;
+        }
+        self.trailer(&v1::PlanTrailer { plan_id: header.plan_id.clone(), step_count: header.step_count })
+    }
+}
+
+/// Returns the header for a new run of a plan, without an id.
+fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::PlanHeader, Error> {
+    if header.dry_run {
+        return invalid(FIELD, "that run was a dry run, so its plan was never deployed; name a run that deployed");
+    }
+    if header.operation() != v1::Operation::Deploy {
+        return invalid(FIELD, "that run was an undeploy; name a run that deployed");
+    }
+    let prune: v1::Prune = known(stored.prune, "stored.prune")?;
+    if header.partial && prune == v1::Prune::Delete {
+        let what = "that run deployed only some components, so nothing can be pruned; leave prune out, or name a run \
+                    of the whole design";
+        return invalid("stored.prune", what);
+    }
+    let options = header.options.get_or_insert_default();
+    if prune != v1::Prune::Unspecified {
+        options.set_prune(prune);
+    }
+    if known::<v1::OnFailure>(stored.on_failure, "stored.on_failure")? != v1::OnFailure::Unspecified {
+        options.on_failure = stored.on_failure;
+    }
+    if known::<v1::OnDisconnect>(stored.on_disconnect, "stored.on_disconnect")? != v1::OnDisconnect::Unspecified {
+        options.on_disconnect = stored.on_disconnect;
+    }
+    options.prune_at_most = stored.prune_at_most.unwrap_or(options.prune_at_most);
+    options.force_conflicts = stored.force_conflicts.unwrap_or(options.force_conflicts);
+    options.recreate_immutable = stored.recreate_immutable.unwrap_or(options.recreate_immutable);
+    if let Some(wait) = stored.wait {
+        (options.require_ready, options.wait_until_ready) = (wait, wait);
+    }
+    for manager in &stored.take_over_managers {
+        if !options.take_over_managers.contains(manager) {
+            options.take_over_managers.push(manager.clone());
+        }
+        super::check_managers(&options.take_over_managers, "stored.take_over_managers")?;
+    }
+    Ok(v1::PlanHeader { plan_id: String::new(), traceparent: String::new(), dry_run: stored.dry_run, ..header })
+}
+
+fn read(head: &[u8], steps: &Bytes) -> Result<(Head, v1::PlanHeader, Vec<Bytes>), Error> {
+    let head = Head::decode(head).or_else(|_| damaged())?;
+    let header = decode("switchyard.v1.PlanHeader", "header", &head.header)?;
+    Ok((head, header, Steps::decode(steps.clone()).or_else(|_| damaged())?.steps))
+}
+
+fn encoded(kind: v1::PlanPartKind, bytes: Vec<u8>) -> Option<Part> {
+    Some(Part::Encoded(v1::EncodedPart { kind: kind.into(), bytes }))
+}
+
+fn damaged<T>() -> Result<T, Error> {
+    invalid(FIELD, "the stored plan of that run cannot be decoded")
+}
+
+impl fmt::Debug for Parts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Parts").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use switchyard_proto::{derived, digest};
+    use switchyard_service::budget::Budget;
+
+    use super::*;
+    use crate::{
+        cluster::access::Source,
+        engine::intake::tests::{assert_invalid, intake, plan_with, step},
+    };
+
+    fn share() -> Share {
+        Budget::new(1 << 30).share(1 << 29)
+    }
+
+    fn access(name: &str, source: cluster_access::Source) -> Part {
+        Part::Cluster(v1::ClusterAccess { name: name.into(), source: Some(source) })
+    }
+
+    fn kubeconfig(name: &str) -> Part {
+        access(name, cluster_access::Source::Kubeconfig("canary".into()))
+    }
+
+    fn context(name: &str, context: &str) -> Part {
+        access(name, cluster_access::Source::Context(context.into()))
+    }
+
+    fn plan(change: impl FnOnce(&mut v1::PlanHeader)) -> Vec<Part> {
+        plan_with(vec![step("a", &[]), step("b", &["a"])], |header| {
+            header.clusters = ["east", "west", "north"].map(String::from).into();
+            header.traceparent = "00-1-2-01".into();
+            change(header);
+        })
+    }
+
+    fn as_bytes(part: Part) -> Part {
+        match part {
+            Part::Header(header) => encoded(v1::PlanPartKind::Header, header.encode_to_vec()).unwrap(),
+            Part::Step(step) => encoded(v1::PlanPartKind::Step, step.encode_to_vec()).unwrap(),
+            other => other,
+        }
+    }
+
+    fn accept(mut intake: Intake, parts: impl IntoIterator<Item = Part>) -> Accepted {
+        parts.into_iter().find_map(|part| intake.take(Some(part)).unwrap()).unwrap()
+    }
+
+    fn keep(parts: impl IntoIterator<Item = Part>) -> Parts {
+        accept(intake().keeping(), parts).parts.unwrap()
+    }
+
+    fn restored(parts: &Parts) -> Result<Accepted, Error> {
+        restore(share(), &parts.head, &parts.steps, &parts.secrets)
+    }
+
+    fn run_again(parts: &Parts, before: Vec<Part>, stored: &v1::StoredPlan) -> Result<Accepted, Error> {
+        let mut intake = intake().keeping();
+        before.into_iter().for_each(|part| assert!(intake.take(Some(part)).unwrap().is_none()));
+        intake.take_stored(stored, &parts.head, &parts.steps)
+    }
+
+    #[test]
+    fn restored_plan_has_the_same_id_steps_and_access() {
+        let parts = || [kubeconfig("east"), context("west", "prod")].into_iter().chain(plan(|_| ()));
+        let first = accept(intake().keeping(), parts());
+        let kept = first.parts.unwrap();
+        let second = restored(&kept).unwrap();
+        assert_eq!((&second.header, second.plan.steps.len()), (&first.header, 2));
+        assert_eq!(
+            second.access.raw,
+            [Source::Kubeconfig("canary".into()), Source::Context("prod".into()), Source::Name]
+        );
+        let has_canary = |bytes: &Bytes| bytes.windows(6).any(|it| it == b"canary");
+        assert_eq!([&kept.head, &kept.steps, &kept.secrets].map(has_canary), [false, false, true]);
+        assert_eq!(keep(parts().map(as_bytes)).steps, kept.steps);
+        assert!(accept(intake(), parts()).parts.is_none());
+        assert_invalid(restored(&Parts { secrets: Bytes::new(), ..kept }), "cluster");
+    }
+
+    #[test]
+    fn format_is_that_of_stored_runs() {
+        let parts = [kubeconfig("e"), context("w", "p")];
+        let mut keeper = Keeper::default();
+        for part in parts {
+            let Part::Cluster(access) = part else { unreachable!() };
+            keeper.access(&access);
+        }
+        keeper.header(b"H".into());
+        keeper.step(&v1::PlanStep::default(), Some(b"S"));
+        let Parts { head, steps, secrets } = keeper.finish();
+        assert_eq!(head, &b"\x0a\x01H\x12\x06\x0a\x01w\x1a\x01p\x1a\x01e"[..]);
+        assert_eq!(steps, &b"\x0a\x01S"[..]);
+        assert_eq!(secrets, &b"\x0a\x0b\x0a\x01e\x12\x06canary"[..]);
+    }
+
+    #[test]
+    fn plan_of_a_client_that_dropped_fields_is_restored() {
+        let mut options = v1::RunOptions::default();
+        derived::fill_defaults(&mut options);
+        let mut parts = plan(|header| header.options = Some(options));
+        let Part::Header(header) = &mut parts[0] else { unreachable!() };
+        header.options.as_mut().unwrap().prune = 0;
+        let id = header.plan_id.clone();
+        assert_eq!(restored(&keep(parts)).unwrap().plan.id, id);
+    }
+
+    #[test]
+    fn kept_parts_are_charged_once() {
+        let held = |intake, parts: Vec<Part>| accept(intake, parts).share.held();
+        let Parts { steps, .. } = keep(plan(|_| ()));
+        assert!(held(intake().keeping(), plan(|_| ())) > held(intake(), plan(|_| ())) + steps.len());
+        let bytes = || plan(|_| ()).into_iter().map(as_bytes).collect();
+        assert!(held(intake().keeping(), bytes()) < held(intake(), bytes()) + steps.len());
+    }
+
+    #[test]
+    fn parts_that_are_cut_or_of_another_plan_are_refused() {
+        let kept = keep(plan(|_| ()));
+        for length in 0..kept.steps.len() {
+            assert!(restored(&Parts { steps: kept.steps.slice(..length), ..kept.clone() }).is_err());
+        }
+        for length in 0..kept.head.len() {
+            assert!(restored(&Parts { head: kept.head.slice(..length), ..kept.clone() }).is_err());
+        }
+        let steps = keep(plan_with(vec![step("a", &[]), step("c", &[])], |_| ())).steps;
+        assert!(matches!(restored(&Parts { steps, ..kept }), Err(Error::Digest { .. })));
+    }
+
+    #[test]
+    fn new_run_has_the_stored_options_unless_it_names_others() {
+        let options = v1::RunOptions {
+            force_conflicts: true,
+            require_ready: true,
+            prune: v1::Prune::Delete.into(),
+            take_over_managers: vec!["helm".into()],
+            ..Default::default()
+        };
+        let first = accept(intake().keeping(), plan(|header| header.options = Some(options)));
+        let kept = first.parts.unwrap();
+        let same = run_again(&kept, vec![], &v1::StoredPlan::default()).unwrap();
+        assert_eq!(same.header, v1::PlanHeader { traceparent: String::new(), ..first.header });
+
+        let stored = v1::StoredPlan {
+            dry_run: true,
+            force_conflicts: Some(false),
+            recreate_immutable: Some(true),
+            take_over_managers: vec!["helm".into(), "kubectl".into()],
+            prune: v1::Prune::Report.into(),
+            prune_at_most: Some(3),
+            wait: Some(false),
+            on_failure: v1::OnFailure::Stop.into(),
+            on_disconnect: v1::OnDisconnect::Continue.into(),
+            ..Default::default()
+        };
+        let other = run_again(&kept, vec![], &stored).unwrap();
+        let expected = v1::RunOptions {
+            recreate_immutable: true,
+            take_over_managers: stored.take_over_managers,
+            prune: stored.prune,
+            prune_at_most: 3,
+            on_failure: stored.on_failure,
+            on_disconnect: stored.on_disconnect,
+            ..Default::default()
+        };
+        assert_eq!((other.plan.dry_run, &other.header.options), (true, &Some(expected)));
+        assert_eq!(other.plan.id, digest::plan_id(&other.header, &[step("a", &[]), step("b", &["a"])]));
+        let parts = other.parts.unwrap();
+        assert_eq!((&parts.steps, restored(&parts).unwrap().plan.id), (&kept.steps, other.plan.id));
+    }
+
+    #[test]
+    fn new_run_needs_the_kubeconfigs_again_and_may_name_other_contexts() {
+        let before = [kubeconfig("east"), context("west", "prod"), context("north", "old")];
+        let kept = keep(before.into_iter().chain(plan(|_| ())));
+        let stored = v1::StoredPlan::default();
+        assert_invalid(run_again(&kept, vec![], &stored), "cluster");
+        assert_invalid(run_again(&kept, vec![kubeconfig("east"), kubeconfig("south")], &stored), "cluster.name");
+        let accepted = run_again(&kept, vec![kubeconfig("east"), context("north", "new")], &stored).unwrap();
+        assert_eq!(accepted.access.raw[1..], [Source::Context("prod".into()), Source::Context("new".into())]);
+        assert_eq!(restored(&accepted.parts.unwrap()).unwrap().access, accepted.access);
+    }
+
+    #[test]
+    fn run_that_is_no_state_to_return_to_is_refused() {
+        let stored = v1::StoredPlan::default();
+        assert_invalid(run_again(&keep(plan(|header| header.dry_run = true)), vec![], &stored), FIELD);
+        let undeploy = keep(plan(|header| header.set_operation(v1::Operation::Undeploy)));
+        assert_invalid(run_again(&undeploy, vec![], &stored), FIELD);
+        let partial = keep(plan(|header| header.partial = true));
+        assert!(run_again(&partial, vec![], &stored).unwrap().plan.partial);
+        let prunes = v1::StoredPlan { prune: v1::Prune::Delete.into(), ..Default::default() };
+        assert_invalid(run_again(&partial, vec![], &prunes), "stored.prune");
+        assert_invalid(run_again(&partial, plan(|_| ())[..1].to_vec(), &stored), "stored");
+        let many =
+            v1::StoredPlan { take_over_managers: (0..33).map(|n| n.to_string()).collect(), ..Default::default() };
+        assert_invalid(run_again(&partial, vec![], &many), "stored.take_over_managers");
+        assert!(matches!(intake().take(Some(Part::Stored(stored))), Err(Error::Invalid { .. })));
+    }
+}

@@ -1,0 +1,213 @@
+//! Runs that outlive their command: `runs`, `report`, `watch`, `cancel` and `rollback`.
+
+use std::{
+    fs,
+    os::unix::fs::PermissionsExt as _,
+    path::PathBuf,
+    time::{Duration, Instant},
+};
+
+use futures::future::join_all;
+use kube::api::{Patch, PatchParams};
+use serde_json::{Value, json};
+use switchyard_tests::programs::Program;
+
+use super::{LIMIT, NEVER_READY, User, config_map, config_maps};
+use crate::world::World;
+
+impl User {
+    fn state(&self) -> PathBuf {
+        self.folder.path().join("state/switchyard")
+    }
+
+    /// Runs a line that deploys, and returns the id that its summary shows.
+    async fn deployed(&self, line: &str) -> String {
+        let ran = self.run(line).await;
+        ran.ends(0, &[]).out.lines().find_map(|line| line.strip_prefix("run ")).expect("the id of the run").to_owned()
+    }
+
+    async fn runs(&self, flags: &str) -> Vec<Value> {
+        let ran = self.run(&format!("switchyard runs -o json {flags}")).await;
+        ran.ends(0, &[]).json().into_iter().map(|mut line| line["run"].take()).collect()
+    }
+
+    async fn ids(&self, flags: &str) -> Vec<String> {
+        self.runs(flags).await.iter().map(|run| run["runId"].as_str().unwrap().to_owned()).collect()
+    }
+}
+
+#[tokio::test]
+async fn runs_are_listed_and_reported_later_and_no_file_has_their_secrets() {
+    let (user, ns) = User::of(World::shared().await.cluster(), "command-history").await;
+    let secret = "---\napiVersion: v1\nkind: Secret\nmetadata: {name: login}\nstringData: {pin: planted-secret}\n";
+    user.write("a.yaml", &(config_map("one", "a") + secret));
+    user.write("bad.yaml", "apiVersion: v1\nkind: Service\nmetadata: {name: web}\nspec: {ports: [{port: 80000}]}\n");
+    let deploy = "switchyard deploy -f a.yaml --name history";
+    user.run(&format!("{deploy} --dry-run")).await.ends(0, &[]);
+    user.run("switchyard diff -f a.yaml --name history").await.ends(1, &[]);
+    user.run(&format!("{deploy} -y --store none")).await.ends(0, &["2 created"]);
+    assert!(!user.state().exists());
+
+    let first = user.deployed(&format!("{deploy} -y --labels team=web")).await;
+    user.run("switchyard deploy -f bad.yaml --name history-bad -y").await.ends(4, &[]);
+    let third = user.deployed(&format!("{deploy} -y")).await;
+    user.write(".kube/config", "users: [broken");
+
+    let all = user.ids("").await;
+    assert_eq!((all.len(), &all[0], &all[2]), (3, &third, &first));
+    assert_eq!(user.ids("-l team=web").await, all[2..]);
+    assert_eq!(user.ids("--name history").await, [&*third, &*first]);
+    assert_eq!(user.ids("--verdict failed").await, all[1..2]);
+    assert_eq!(user.ids(&format!("--name history --before {}", all[1])).await, all[2..]);
+    assert_eq!(user.ids(&format!("--before {third:.8}")).await, all[1..]);
+    user.run("switchyard runs --max 1").await.ends(0, &["deploy history"]).notes(&[&format!("--before {third}")]);
+
+    let failed = &all[1];
+    user.run(&format!("switchyard watch {failed:.8}")).await.ends(4, &[&format!("Service {ns}/web"), "1 failed"]);
+    user.run(&format!("switchyard report {failed:.8}")).await.ends(0, &[&format!("run-{failed}.html")]);
+    let page = fs::read_to_string(user.folder.path().join(format!("run-{failed}.html"))).unwrap();
+    assert!(page.contains(failed) && page.contains("spec.ports[0].port"), "{page}");
+    user.run(&format!("switchyard report {first} -o a.yaml")).await.ends(2, &[]).notes(&["not an .html file"]);
+    user.run("switchyard report no-such-run").await.ends(3, &[]).notes(&["run not found"]);
+    user.run("switchyard cancel ''").await.ends(2, &[]);
+
+    assert_eq!(user.state().metadata().unwrap().permissions().mode() & 0o777, 0o700);
+    let files: Vec<_> = fs::read_dir(user.state()).unwrap().map(|it| fs::read(it.unwrap().path()).unwrap()).collect();
+    let is_anywhere = |text: &str| files.iter().any(|file| file.windows(text.len()).any(|it| it == text.as_bytes()));
+    assert!(is_anywhere(&first) && !is_anywhere("planted-secret") && !is_anywhere("cGxhbnRlZC1zZWNyZXQ"));
+}
+
+#[tokio::test]
+async fn rollback_previews_asks_and_prunes_only_on_request() {
+    let cluster = World::shared().await.cluster();
+    let (user, ns) = User::of(cluster, "command-rollback").await;
+    let maps = config_maps(cluster, &ns).await;
+    let mode = async || maps.get("one").await.unwrap().data.unwrap()["mode"].clone();
+    let deploy = "switchyard deploy -f a.yaml --name rollback -y --prune --force-conflicts";
+    user.write("a.yaml", &config_map("one", "a"));
+    let first = user.deployed(deploy).await;
+    user.write("a.yaml", &(config_map("one", "b") + &config_map("two", "b")));
+    user.deployed(deploy).await;
+    let rollback = format!("switchyard rollback --to {first:.8}");
+
+    user.run(&rollback).await.ends(2, &[]).notes(&["--yes"]);
+    let change = format!("~ change ConfigMap {ns}/one");
+    user.run(&format!("{rollback} --dry-run")).await.ends(0, &[&change, r#""b" → "a""#, "1 left over"]);
+    assert_eq!(mode().await, "b");
+
+    let mut going = user.on_terminal(&format!("{rollback} --force-conflicts")).await;
+    going.until("[y/N]").await;
+    maps.patch("one", &PatchParams::default(), &Patch::Merge(json!({"data": {"mode": "hotfix"}}))).await.unwrap();
+    going.types("y\n").await;
+    going.end().await.ends(3, &["hotfix"]);
+    user.run(&format!("{rollback} -y")).await.ends(4, &["[CONFLICT]"]);
+    let forced = user.run(&format!("{rollback} -y --force-conflicts")).await;
+    forced.ends(0, &["1 configured"]).notes(&["1 object that other runs have added stays"]);
+    assert!(mode().await == "a" && maps.get_opt("two").await.unwrap().is_some());
+
+    let mut going = user.on_terminal(&format!("{rollback} --prune")).await;
+    going.until("[y/N]").await;
+    going.types("y\n").await;
+    going.end().await.ends(0, &["1 to DELETE", "1 deleted"]);
+    assert!(maps.get_opt("two").await.unwrap().is_none());
+    user.run("switchyard runs").await.ends(0, &[&format!("rollback to {first:.8}")]);
+
+    let gone = user.deployed("switchyard undeploy --name rollback -y").await;
+    user.run(&format!("switchyard rollback --to {gone} -y")).await.ends(2, &[]).notes(&["was an undeploy"]);
+    user.run(&format!("{rollback} -y")).await.ends(0, &["1 created"]);
+}
+
+#[tokio::test]
+async fn rollback_works_through_an_executor_that_has_a_store() {
+    let cluster = World::shared().await.cluster();
+    let (user, ns) = User::of(cluster, "command-rollback-server").await;
+    let executor = || Program::Executor.prepare().arg("--kubeconfig").arg(user.folder.path().join(".kube/config"));
+    let store = format!("sqlite://{}/server.db", user.folder.path().display());
+    let (with, without) =
+        (executor().arg("--store").arg(store).start().await.unwrap(), executor().start().await.unwrap());
+    let remote = format!("--executor {}", with.address());
+    let deploy = format!("switchyard deploy -f a.yaml --name remote -n {ns} --context {} -y {remote}", cluster.name());
+    user.write("a.yaml", &config_map("one", "a"));
+    let first = user.deployed(&deploy).await;
+    user.write("a.yaml", &config_map("one", "b"));
+    user.deployed(&deploy).await;
+
+    let rollback = format!("switchyard rollback --to {first:.8} -y");
+    user.run(&format!("{rollback} --executor {}", without.address())).await.ends(2, &[]).notes(&["--store"]);
+    user.run(&format!("{rollback} {remote}")).await.ends(0, &[&format!("configured ConfigMap {ns}/one")]);
+
+    assert_eq!(config_maps(cluster, &ns).await.get("one").await.unwrap().data.unwrap()["mode"], "a");
+    assert_eq!(user.ids(&remote).await.len(), 3);
+    assert!(!user.state().exists());
+}
+
+#[tokio::test]
+async fn commands_share_a_new_store_and_one_cancels_the_run_of_another() {
+    let (user, ns) = User::of(World::shared().await.cluster(), "command-at-once").await;
+    let lines: Vec<_> = (0..5)
+        .map(|n| {
+            user.write(&format!("{n}.yaml"), &config_map(&format!("map-{n}"), "a"));
+            format!("switchyard deploy -f {n}.yaml --name at-once-{n} -y")
+        })
+        .collect();
+    user.write("a.yaml", NEVER_READY);
+    let mut going = user.start("switchyard deploy -f a.yaml --name at-once --wait --timeout 1h -y").await;
+    let mut ids = join_all(lines.iter().map(|line| user.deployed(line))).await;
+    going.until(&format!("Deployment {ns}/web on ")).await;
+
+    let mut listed = user.ids("--verdict succeeded").await;
+    ids.sort();
+    listed.sort();
+    assert_eq!(listed, ids);
+    let [active] = &user.ids("--active").await[..] else { panic!("one run is in progress") };
+    let mut watcher = user.start(&format!("switchyard watch {active}")).await;
+    watcher.until(&format!("run {active}")).await;
+    user.run(&format!("switchyard cancel {active:.8}")).await.ends(0, &[active]);
+    going.end().await.ends(4, &["stopped by: caller"]);
+    watcher.end().await.ends(4, &["stopped by: caller"]);
+}
+
+#[tokio::test]
+async fn run_of_a_killed_command_is_ended_by_a_later_one_and_never_continued() {
+    let cluster = World::shared().await.cluster();
+    let (user, ns) = User::of(cluster, "command-killed").await;
+    let depends = format!("  annotations: {{config.kubernetes.io/depends-on: apps/namespaces/{ns}/Deployment/web}}");
+    let after = config_map("after", "a").replace("\ndata:", &format!("\n{depends}\ndata:"));
+    user.write("a.yaml", &(config_map("one", "a") + NEVER_READY + &after));
+    let mut going = user.start("switchyard deploy -f a.yaml --name killed --wait --timeout 1h -y").await;
+    going.until(&format!("{ns}/one")).await;
+    going.until(&format!("Deployment {ns}/web on ")).await;
+    going.child.kill().await.unwrap();
+
+    let begun = Instant::now();
+    while !user.ids("--active").await.is_empty() {
+        assert!(begun.elapsed() < LIMIT, "the run stays in progress");
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+
+    let [id] = &user.ids("").await[..] else { panic!("there is one run") };
+    let watched = user.run(&format!("switchyard watch {id}")).await;
+    watched.ends(5, &["indeterminate web", ": 1 created, ", "the loss of its executor"]);
+    assert!(config_maps(cluster, &ns).await.get_opt("after").await.unwrap().is_none());
+}
+
+#[tokio::test]
+async fn default_store_may_be_missing_but_not_damaged() {
+    let (user, _) = User::of(World::shared().await.cluster(), "command-no-store").await;
+    user.write("a.yaml", &config_map("one", "a"));
+    let deploy = "switchyard deploy -f a.yaml --name no-store -y --kubeconfig .kube/config";
+
+    user.run(&format!("{deploy} --store sqlite://$PWD/a.yaml/runs.db")).await.ends(3, &[]).notes(&["--store none"]);
+    let ran = user.run(&format!("{deploy} --store mysql://me:hunter2@localhost/runs")).await;
+    assert!(!ran.ends(3, &[]).notes(&["--store none"]).err.contains("hunter2"), "{ran:?}");
+    user.run(&format!("env -u HOME -u XDG_STATE_HOME {deploy}")).await.ends(0, &["1 created"]).notes(&["not recorded"]);
+    user.run(&format!("XDG_STATE_HOME=$PWD/a.yaml {deploy}")).await.ends(0, &[]).notes(&["not recorded"]);
+    user.run("XDG_STATE_HOME=$PWD/a.yaml switchyard runs").await.ends(2, &[]).notes(&["no history"]);
+
+    let damaged = "not a database ".repeat(500);
+    fs::create_dir_all(user.state()).unwrap();
+    fs::write(user.state().join("runs.db"), &damaged).unwrap();
+    user.run(deploy).await.ends(3, &[]).notes(&["runs.db", "--store none"]);
+    assert_eq!(fs::read_to_string(user.state().join("runs.db")).unwrap(), damaged);
+    user.run(&format!("SWITCHYARD_STORE=none {deploy}")).await.ends(0, &["1 unchanged"]);
+}
