@@ -10,6 +10,7 @@ pub mod client;
 pub mod clients;
 pub mod embedded;
 pub mod fault;
+pub mod fleet;
 pub mod plan;
 pub mod programs;
 pub mod relay;

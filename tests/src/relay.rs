@@ -1,4 +1,4 @@
-//! A TCP relay in front of one of the programs, whose connections can be cut.
+//! A TCP relay in front of one program, or a balancer in front of several, whose connections can be cut.
 
 use std::net::SocketAddr;
 
@@ -15,30 +15,45 @@ pub struct Relay {
     address: SocketAddr,
     /// Number of cuts.
     cuts: watch::Sender<u64>,
+    targets: watch::Sender<Vec<SocketAddr>>,
     _end: DropGuard,
 }
 
 impl Relay {
     /// Starts a relay in front of an address.
     pub async fn before(target: SocketAddr) -> anyhow::Result<Self> {
+        Self::balancing(vec![target]).await
+    }
+
+    /// Starts a relay that gives each new connection to the next of these addresses.
+    pub async fn balancing(targets: Vec<SocketAddr>) -> anyhow::Result<Self> {
+        let (targets, current) = watch::channel(targets);
         let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
         let (address, cuts, end) = (listener.local_addr()?, watch::Sender::new(0), CancellationToken::new());
         let accepting = {
             let (cuts, end) = (cuts.clone(), end.clone());
             async move {
+                let mut turn = 0;
                 // Accepting on loopback does not fail.
                 while let Ok((caller, _)) = listener.accept().await {
+                    let Some(target) = current.borrow().iter().copied().cycle().nth(turn) else { continue };
+                    turn += 1;
                     tokio::spawn(end.clone().run_until_cancelled_owned(pass(caller, target, cuts.subscribe())));
                 }
             }
         };
         tokio::spawn(end.clone().run_until_cancelled_owned(accepting));
-        Ok(Self { address, cuts, _end: end.drop_guard() })
+        Ok(Self { address, cuts, targets, _end: end.drop_guard() })
     }
 
     /// Returns the address it listens on.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Replaces the addresses that new connections go to. While there are none, new connections are closed.
+    pub fn set_targets(&self, targets: Vec<SocketAddr>) {
+        self.targets.send_replace(targets);
     }
 
     /// Closes all open connections.
@@ -49,6 +64,8 @@ impl Relay {
 
 async fn pass(mut caller: TcpStream, target: SocketAddr, mut cuts: watch::Receiver<u64>) {
     let Ok(mut target) = TcpStream::connect(target).await else { return };
+    // Small messages would otherwise wait for delayed acknowledgements.
+    caller.set_nodelay(true).and(target.set_nodelay(true)).ok();
     tokio::select! {
         _ = copy_bidirectional(&mut caller, &mut target) => {}
         _ = cuts.changed() => {}

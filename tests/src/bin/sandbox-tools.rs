@@ -1,17 +1,18 @@
-//! Gets tools of the sandbox and prints their paths: `sandbox-tools buf grpcurl`. Three arguments stand for groups:
+//! Gets tools of the sandbox and prints their paths: `sandbox-tools buf grpcurl`. Four arguments stand for groups:
 //!
 //! - `tests`: everything that the tests need; prints no paths.
 //! - `demo`: the programs of the clusters of `cargo demo`, from conda-forge if possible.
 //! - `clients`: the test clients in other languages whose toolchains are installed.
+//! - `postgres`: the folder of PostgreSQL's programs, installed or from conda-forge.
 
 use std::process::ExitCode;
 
 use switchyard_tests::{
     clients::{Client, Language},
-    sandbox::{Tool, Toolbox, suite},
+    sandbox::{Postgres, Tool, Toolbox, suite},
 };
 
-const GROUPS: [&str; 3] = ["tests", "demo", "clients"];
+const GROUPS: [&str; 4] = ["tests", "demo", "clients", "postgres"];
 
 #[tokio::main]
 async fn main() -> ExitCode {
@@ -26,7 +27,7 @@ async fn main() -> ExitCode {
 
 async fn run() -> anyhow::Result<()> {
     let (groups, named): (Vec<_>, Vec<_>) = std::env::args().skip(1).partition(|name| GROUPS.contains(&name.as_str()));
-    let [tests, demo, clients] = GROUPS.map(|group| groups.iter().any(|name| name == group));
+    let [tests, demo, clients, postgres] = GROUPS.map(|group| groups.iter().any(|name| name == group));
     let named = named.iter().map(|name| name.parse()).collect::<anyhow::Result<Vec<Tool>>>()?;
     let tools = if named.is_empty() && groups.is_empty() { Tool::ALL.to_vec() } else { named };
     print(&tools, &Toolbox::get(&tools).await?)?;
@@ -35,6 +36,9 @@ async fn run() -> anyhow::Result<()> {
     }
     if demo {
         print(&Tool::DEMO, &Toolbox::prebuilt(&Tool::DEMO).await?)?;
+    }
+    if postgres {
+        println!("postgres={}", Postgres::programs()?.display());
     }
     for language in Language::OTHERS.into_iter().filter(|_| clients) {
         match language.client().await? {

@@ -30,6 +30,11 @@ impl Entry {
         Ok(Self(root.join("switchyard").join(format!("{name}-{}", hex::encode(&hash.finalize()[..6])))))
     }
 
+    /// Moves the entry from the user's cache to the system's, which only root can write and all users can read.
+    pub(crate) fn for_all_users(self) -> Self {
+        Self(Path::new("/var/cache/switchyard").join(self.0.file_name().unwrap_or_default()))
+    }
+
     pub(crate) fn path(&self) -> &Path {
         &self.0
     }

@@ -1,10 +1,10 @@
-//! Installs pinned builds of etcd, the Kubernetes servers and Helm 3 from conda-forge.
+//! Installs pinned builds of etcd, the Kubernetes servers, Helm 3 and PostgreSQL from conda-forge.
 
 use std::{env, path::PathBuf, process::Command};
 
 use anyhow::{Context as _, ensure};
 
-use super::{cache::Entry, progress};
+use super::{cache::Entry, postgres, progress};
 
 /// Packages with their versions, and their builds for linux-64. Other platforms have other build strings.
 const PACKAGES: [(&str, &str); 2] = [("kubernetes-server=1.34.3", "h6950dcc_0"), ("etcd=3.4.16", "ha8f183a_0")];
@@ -15,22 +15,36 @@ pub(crate) const PROGRAMS: [&str; 4] = ["etcd", "kube-apiserver", "kube-controll
 /// The version of Helm 3 that `sandbox/go/helm-3` pins too.
 const HELM_3: (&str, &str) = ("kubernetes-helm=3.19.0", "h519d9b9_0");
 
+const POSTGRES: (&str, &str) = ("postgresql=18.6", "hcb5e64f_3");
+
 /// Installs etcd and the Kubernetes servers unless they are cached, and returns the folder with their programs.
 pub(crate) fn install() -> anyhow::Result<PathBuf> {
-    environment("Kubernetes and etcd", PACKAGES, &PROGRAMS)
+    environment("Kubernetes and etcd", PACKAGES, &PROGRAMS, false)
 }
 
 /// Installs Helm 3 unless it is cached, and returns its path.
 pub(crate) fn helm_3() -> anyhow::Result<PathBuf> {
-    Ok(environment("Helm 3", [HELM_3], &["helm"])?.join("helm"))
+    Ok(environment("Helm 3", [HELM_3], &["helm"], false)?.join("helm"))
 }
 
-fn environment<const N: usize>(what: &str, packages: [(&str, &str); N], programs: &[&str]) -> anyhow::Result<PathBuf> {
+/// Installs PostgreSQL unless it is cached, and returns the folder with its programs.
+pub(crate) fn postgres() -> anyhow::Result<PathBuf> {
+    // The user that it runs as instead of root cannot read root's home folder.
+    environment("PostgreSQL", [POSTGRES], &postgres::PROGRAMS, postgres::unprivileged().is_some())
+}
+
+fn environment<const N: usize>(
+    what: &str,
+    packages: [(&str, &str); N],
+    programs: &[&str],
+    for_all_users: bool,
+) -> anyhow::Result<PathBuf> {
     let specs = packages.map(|(package, build)| match cfg!(all(target_os = "linux", target_arch = "x86_64")) {
         true => format!("{package}={build}"),
         false => package.to_owned(),
     });
     let entry = Entry::new("conda", &[], &specs.join(" "))?;
+    let entry = if for_all_users { entry.for_all_users() } else { entry };
     let bin = entry.path().join("bin");
     entry.fill(|prefix| {
         let path = env::var_os("PATH").unwrap_or_default();

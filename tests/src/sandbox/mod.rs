@@ -1,4 +1,4 @@
-//! Kubernetes and Jaeger on this machine, for the duration of a test binary.
+//! Kubernetes, Jaeger and PostgreSQL on this machine, for the duration of a test binary.
 
 use std::io::Write as _;
 
@@ -21,6 +21,7 @@ mod jaeger;
 mod kubeconfig;
 mod metrics;
 mod ports;
+mod postgres;
 mod process;
 pub(crate) mod progress;
 pub mod suite;
@@ -35,6 +36,7 @@ pub use gobuild::target_folder;
 pub use jaeger::Jaeger;
 pub use kubeconfig::{Credential, Kubeconfig};
 pub use metrics::Metrics;
+pub use postgres::Postgres;
 pub(crate) use process::START;
 pub use process::{Ended, Process, is_alive};
 pub use tools::{Tool, Toolbox};

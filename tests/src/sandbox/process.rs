@@ -46,6 +46,11 @@ impl Process {
     /// The child first waits for a line from us, and only then executes `command`. The line is sent after the guardian
     /// has its id, so that the command never runs without a guardian.
     pub fn start(name: &str, command: &Command, log: &Path) -> anyhow::Result<Self> {
+        Self::start_as(None, name, command, log)
+    }
+
+    /// Does the same as another user, if one is given, whose id is also that of the group.
+    pub(crate) fn start_as(user: Option<u32>, name: &str, command: &Command, log: &Path) -> anyhow::Result<Self> {
         let guardian = Guardian::get()?;
         let output = File::options()
             .create(true)
@@ -68,6 +73,9 @@ impl Process {
         }
         if let Some(dir) = command.get_current_dir() {
             gate.current_dir(dir);
+        }
+        if let Some(user) = user {
+            gate.uid(user).gid(user);
         }
         let mut child = gate.spawn().with_context(|| format!("failed to start {name}"))?;
         let stdin = child.stdin.take();

@@ -2,7 +2,7 @@
 
 use std::{env, sync::Once};
 
-use super::{Tool, Toolbox, report};
+use super::{Postgres, Tool, Toolbox, report};
 use crate::{
     clients::{Client, Language},
     programs,
@@ -16,6 +16,9 @@ pub fn build() -> anyhow::Result<()> {
     let tools: Vec<Tool> = Tool::ALL.into_iter().filter(|tool| !NOT_NEEDED.contains(tool)).collect();
     Toolbox::resolve(&tools)?;
     programs::build_for_tests()?;
+    if let Err(error) = Postgres::programs() {
+        report(&format!("sandbox: {error}"));
+    }
     for language in Language::OTHERS {
         if let Client::Missing(why) = language.build()? {
             report(&format!("sandbox: {why}"));

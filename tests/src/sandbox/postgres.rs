@@ -1,0 +1,205 @@
+//! PostgreSQL in a temporary folder, reachable only through a Unix socket.
+
+use std::{
+    env, fs,
+    os::unix::{fs::chown, process::CommandExt as _},
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    sync::{
+        OnceLock,
+        atomic::{AtomicU32, Ordering},
+    },
+    time::Instant,
+};
+
+use anyhow::{Context as _, bail, ensure};
+use rustix::process::{Signal, geteuid};
+use sqlx::{Connection as _, PgConnection};
+
+use super::{
+    Folder, conda,
+    process::{POLL, Process, START},
+    report, suite, tools,
+};
+
+/// The programs that are used, which must be in one folder.
+pub(super) const PROGRAMS: [&str; 4] = ["initdb", "postgres", "pg_dump", "psql"];
+
+const USER: &str = "switchyard";
+
+/// Id of the user `nobody`, and of its group. PostgreSQL refuses to run as root.
+const NOBODY: u32 = 65534;
+
+/// A PostgreSQL server. It ends when this value is dropped, or when this process ends.
+#[derive(Debug)]
+pub struct Postgres {
+    programs: &'static Path,
+    server: Option<Process>,
+    databases: AtomicU32,
+    is_durable: bool,
+    folder: Folder,
+}
+
+impl Postgres {
+    /// The password in every [URL](Self::url). The server checks it.
+    pub const PASSWORD: &str = "sandbox-database-password";
+
+    /// Starts an empty server. If PostgreSQL cannot be had, says so and returns `None`, or fails if `CI` is set.
+    pub async fn start() -> anyhow::Result<Option<Self>> {
+        let found = tokio::task::spawn_blocking(|| {
+            suite::wait();
+            Self::programs()
+        });
+        let programs = match found.await? {
+            Ok(programs) => programs,
+            Err(error) if env::var_os("CI").is_some() => return Err(error),
+            Err(error) => {
+                let thread = std::thread::current();
+                report(&format!("SKIPPED {}: {error}", thread.name().unwrap_or("a test")));
+                return Ok(None);
+            }
+        };
+        let folder = Folder::new("postgres")?;
+        let password = folder.write("password", Self::PASSWORD)?;
+        for path in [folder.path(), &password] {
+            chown(path, unprivileged(), unprivileged())?;
+        }
+        let mut postgres = Self { programs, server: None, databases: AtomicU32::new(0), is_durable: false, folder };
+        let mut initdb = postgres.command("initdb");
+        initdb.args(["--pgdata=data", "--username", USER, "--auth=password", "--pwfile=password"]);
+        initdb.args(["--encoding=UTF8", "--no-locale", "--no-sync"]);
+        output(initdb).await?;
+        postgres.restart().await?;
+        Ok(Some(postgres))
+    }
+
+    /// Returns the folder of PostgreSQL's programs: an installed one, or else conda-forge's.
+    pub fn programs() -> anyhow::Result<&'static Path> {
+        static FOUND: OnceLock<anyhow::Result<PathBuf>> = OnceLock::new();
+        match FOUND.get_or_init(|| installed().map_or_else(conda::postgres, Ok)) {
+            Ok(folder) => Ok(folder),
+            Err(error) => bail!(
+                "PostgreSQL is not installed, and could not be had from conda-forge ({error:#}). Install it with \
+                 `sudo apt-get install postgresql` or `sudo dnf install postgresql-server`"
+            ),
+        }
+    }
+
+    /// Creates an empty database and returns its URL.
+    pub async fn database(&self) -> anyhow::Result<String> {
+        let name = format!("runs_{}", self.databases.fetch_add(1, Ordering::Relaxed));
+        self.sql(&self.url("postgres"), &format!("CREATE DATABASE {name}")).await?;
+        Ok(self.url(&name))
+    }
+
+    /// Returns the URL of the database with this name, whether or not it exists.
+    pub fn url(&self, database: &str) -> String {
+        // The parameter `host` replaces the host, which a URL with a user must have.
+        let (password, socket) = (Self::PASSWORD, self.folder.path().display());
+        format!("postgres://{USER}:{password}@localhost:5432/{database}?host={socket}")
+    }
+
+    /// Runs SQL in the database at `url`. Returns a line for each row, with `|` between the columns.
+    pub async fn sql(&self, url: &str, sql: &str) -> anyhow::Result<String> {
+        let mut psql = self.command("psql");
+        psql.args(["--no-psqlrc", "--no-align", "--tuples-only", "--quiet", "--dbname", url, "--command", sql]);
+        Ok(output(psql).await?.trim_end().to_owned())
+    }
+
+    /// Returns the database at `url` as SQL, in which binary values are hexadecimal.
+    pub async fn dump(&self, url: &str) -> anyhow::Result<String> {
+        let mut dump = self.command("pg_dump");
+        dump.args(["--no-owner", "--inserts", "--dbname", url]);
+        output(dump).await
+    }
+
+    /// Shuts the server down, which closes all connections. The data stay.
+    pub async fn stop(&mut self) -> anyhow::Result<()> {
+        if let Some(mut server) = self.server.take() {
+            // With SIGTERM it would wait for its clients to disconnect.
+            server.signal(Signal::INT);
+            server.wait(START).await.with_context(|| format!("PostgreSQL did not stop:\n{}", server.log_tail()))?;
+        }
+        Ok(())
+    }
+
+    /// Restarts the server so that commits wait for the disk, which tests do not need and measurements do.
+    pub async fn make_durable(&mut self) -> anyhow::Result<()> {
+        self.is_durable = true;
+        self.restart().await
+    }
+
+    /// Stops the server if it runs, starts it, and waits until it accepts connections.
+    pub async fn restart(&mut self) -> anyhow::Result<()> {
+        self.stop().await?;
+        let mut command = self.command("postgres");
+        command.args(["-D", "data", "-k"]).arg(self.folder.path());
+        command.arg(if self.is_durable { "--fsync=on" } else { "--fsync=off" });
+        // With mmap, a killed server leaves nothing in /dev/shm.
+        command.args(["--listen_addresses=", "--dynamic_shared_memory_type=mmap"]);
+        let (url, log) = (self.url("postgres"), self.folder.path().join("log"));
+        let server = self.server.insert(Process::start_as(unprivileged(), "postgres", &command, &log)?);
+        let deadline = Instant::now() + START;
+        loop {
+            match PgConnection::connect(&url).await {
+                Ok(connection) => return Ok(connection.close().await?),
+                Err(error) if Instant::now() >= deadline => {
+                    bail!("PostgreSQL accepted no connection within {START:?} ({error}):\n{}", server.log_tail())
+                }
+                Err(_) => server.check_running()?,
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    fn command(&self, program: &str) -> Command {
+        let mut command = Command::new(self.programs.join(program));
+        // Variables such as PGHOSTADDR would lead to another server.
+        for (name, _) in env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"PG")) {
+            command.env_remove(name);
+        }
+        command.current_dir(self.folder.path()).env("HOME", self.folder.path());
+        command
+    }
+}
+
+impl Drop for Postgres {
+    fn drop(&mut self) {
+        // After SIGQUIT, unlike SIGKILL, the server waits for its children and frees its shared memory.
+        let Some(server) = &mut self.server else { return };
+        server.signal(Signal::QUIT);
+        let deadline = Instant::now() + START;
+        while server.exited().is_none() && Instant::now() < deadline {
+            std::thread::sleep(POLL);
+        }
+    }
+}
+
+/// Returns the user to run PostgreSQL as, if that cannot be the user of this process.
+pub(super) fn unprivileged() -> Option<u32> {
+    geteuid().is_root().then_some(NOBODY)
+}
+
+/// Looks in the folder that the user names, or else on `PATH` and where Debian keeps each version.
+fn installed() -> Option<PathBuf> {
+    if let Some(named) = tools::path_in(&tools::variable("postgres")) {
+        return named.parent().map(Path::to_owned);
+    }
+    let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    let mut versions: Vec<PathBuf> = versions.map(|version| version.path().join("bin")).collect();
+    versions.sort();
+    let path = env::var_os("PATH").unwrap_or_default();
+    let mut folders = env::split_paths(&path).chain(versions.into_iter().rev());
+    folders.find(|folder| PROGRAMS.iter().all(|program| folder.join(program).is_file()))
+}
+
+async fn output(mut command: Command) -> anyhow::Result<String> {
+    if let Some(user) = unprivileged() {
+        command.uid(user).gid(user);
+    }
+    let program = command.get_program().display().to_string();
+    let output = tokio::task::spawn_blocking(move || command.stdin(Stdio::null()).output()).await?;
+    let output = output.with_context(|| format!("failed to run {program}"))?;
+    ensure!(output.status.success(), "{program} failed: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8(output.stdout)?)
+}
