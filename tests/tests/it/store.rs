@@ -1,0 +1,11 @@
+//! Executors with a store: what callers see of runs, and runs that outlive their executor.
+//!
+//! The executors are separate processes, and the databases and API servers are real. A proxy before each API server holds a
+//! request, so that a run is at a known point when its executor or its database is disturbed.
+
+mod calls;
+mod disturbed;
+mod resumed;
+mod secrets;
+mod stage;
+mod takeover;

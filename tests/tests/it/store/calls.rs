@@ -1,0 +1,247 @@
+//! The calls about runs give the same answers without a store, with SQLite and with PostgreSQL, and from any executor.
+
+use futures::future::join_all;
+use switchyard_proto::v1::{
+    CancelRunRequest, CancelledBy, ExecuteResponse, ListRunsRequest, Outcome, Start, Verdict, WatchRunRequest,
+};
+use switchyard_service::status::{Reason, reason_and_message};
+use switchyard_tests::{fault::Gate, fleet::Watcher};
+use tonic::Status;
+use tonic_types::StatusExt as _;
+
+use super::stage::{App, Stage, Store, begin, check, connect, eventually, get, refused, within};
+
+#[tokio::test]
+async fn calls_without_a_store() {
+    suite(Store::None, 1).await;
+}
+
+#[tokio::test]
+async fn calls_with_sqlite() {
+    suite(Store::Sqlite, 3).await;
+}
+
+#[tokio::test]
+async fn calls_with_postgres() {
+    suite(Store::Postgres, 3).await;
+}
+
+async fn suite(store: Store, executors: usize) {
+    let Some(mut stage) = Stage::set(store, executors, None).await else { return };
+    // First, since it counts all runs.
+    runs_are_listed_by_filters_and_in_pages(&stage).await;
+    every_executor_answers_for_a_run_that_has_ended(&stage, store).await;
+    any_executor_watches_and_cancels_a_run_in_progress(&stage).await;
+    one_request_id_starts_one_run(&stage).await;
+    history_survives_a_restart_if_there_is_a_store(&mut stage, store).await;
+}
+
+fn requested(request_id: &str) -> Start {
+    Start { request_id: request_id.to_owned(), ..Start::default() }
+}
+
+/// Returns the ids of one page of runs, and the next page's token.
+async fn list(url: &str, request: ListRunsRequest) -> (Vec<String>, String) {
+    let page = connect(url).await.executor().list_runs(request).await.unwrap().into_inner();
+    (page.runs.into_iter().map(|run| run.run_id).collect(), page.next_page_token)
+}
+
+async fn events_after(url: &str, run_id: &str, after_sequence: u64) -> Result<Vec<ExecuteResponse>, Status> {
+    let request = WatchRunRequest { run_id: run_id.to_owned(), after_sequence };
+    let mut stream = connect(url).await.executor().watch_run(request).await?.into_inner();
+    let mut events = Vec::new();
+    while let Some(response) = within(stream.message()).await? {
+        events.extend(response.event);
+    }
+    Ok(events)
+}
+
+async fn runs_are_listed_by_filters_and_in_pages(stage: &Stage) {
+    let (one, other, urls) = (App::new().await, App::new().await, stage.urls());
+    // Characters that have a meaning in SQL or in its patterns.
+    let odd = r#"50%_'; --\ "ü""#;
+    let labels = |pairs: &[(&str, &str)]| pairs.iter().map(|&(key, value)| (key.into(), value.into())).collect();
+    let map = other.config_map("map", "1");
+    let runs = [
+        (one.chain(1, "1"), &[("team", "a"), ("ticket", odd)][..]),
+        (other.on(&["west"]).apply("map", &[], &map), &[("team", "b")]),
+        (one.on(&["east"]).apply("wrong", &[], &one.wrong()), &[("team", "a")]),
+        (other.on(&["east", "west"]).apply("map", &[], &map), &[]),
+    ];
+    let mut ids = Vec::new();
+    for ((draft, pairs), url) in runs.iter().zip(urls.iter().cycle()) {
+        let start = Start { labels: labels(pairs), ..Start::default() };
+        ids.push(stage.run_at(url, start, draft).await.unwrap().summary.run_id);
+    }
+    let gate = Gate::shut();
+    let (in_progress, execution) = stage.start_until(&one.chain(1, "2"), "map-0", &gate).await;
+    ids.push(in_progress);
+
+    let all = ListRunsRequest::default;
+    let filters = [
+        (all(), &[4, 3, 2, 1, 0][..]),
+        (ListRunsRequest { design_id: one.namespace.clone(), ..all() }, &[4, 2, 0]),
+        (ListRunsRequest { design_id: "%".into(), ..all() }, &[]),
+        (ListRunsRequest { design_id: "a\0b".into(), ..all() }, &[]),
+        (ListRunsRequest { cluster: "west".into(), ..all() }, &[3, 1]),
+        (ListRunsRequest { cluster: "east".into(), design_id: other.namespace.clone(), ..all() }, &[3]),
+        (ListRunsRequest { labels: labels(&[("team", "a")]), ..all() }, &[2, 0]),
+        (ListRunsRequest { labels: labels(&[("team", "a"), ("ticket", odd)]), ..all() }, &[0]),
+        (ListRunsRequest { labels: labels(&[("team", "b"), ("ticket", odd)]), ..all() }, &[]),
+        (ListRunsRequest { labels: labels(&[("team", "A")]), ..all() }, &[]),
+        (ListRunsRequest { verdict: Verdict::Failed.into(), ..all() }, &[2]),
+        (ListRunsRequest { going_on: Some(true), ..all() }, &[4]),
+        (ListRunsRequest { going_on: Some(false), ..all() }, &[3, 2, 1, 0]),
+    ];
+    for (filter, wanted) in filters {
+        let wanted: Vec<_> = wanted.iter().map(|&number: &usize| ids[number].clone()).collect();
+        let (mut listed, mut page_token) = (Vec::new(), String::new());
+        // Each page comes from another executor.
+        for url in urls.iter().cycle() {
+            let (page, next) = list(url, ListRunsRequest { page_size: 2, page_token, ..filter.clone() }).await;
+            assert!(page.len() <= 2 && listed.len() <= ids.len(), "{filter:?}");
+            listed.extend(page);
+            if next.is_empty() {
+                break;
+            }
+            page_token = next;
+        }
+        assert_eq!(listed, wanted, "{filter:?}");
+    }
+    gate.open();
+    within(execution.finish()).await.unwrap();
+}
+
+async fn every_executor_answers_for_a_run_that_has_ended(stage: &Stage, store: Store) {
+    let (app, urls) = (App::new().await, stage.urls());
+    let draft = app.chain(3, "1");
+    let outcome = stage.run_at(&urls[0], Start::default(), &draft).await.unwrap();
+    check(&outcome);
+    assert_eq!(app.values().await, ["1"; 3]);
+    let (id, last) = (&outcome.summary.run_id, outcome.events.len());
+
+    for url in &urls {
+        let got = get(url, id).await.unwrap();
+        assert_eq!((got.header, got.summary.as_ref()), (Some(draft.seal().header), Some(&outcome.summary)));
+        let run = got.run.unwrap();
+        assert_eq!((run.verdict(), run.last_sequence), (Verdict::Succeeded, last as u64));
+        assert_eq!((run.epoch, run.finished.is_some()), (u32::from(store != Store::None), true));
+        for (after, from) in [(0, 0), (3, 3), (last, last - 1)] {
+            assert_eq!(events_after(url, id, after as u64).await.unwrap(), outcome.events[from..]);
+        }
+        for beyond in [last as u64 + 1, u64::MAX] {
+            refused(&events_after(url, id, beyond).await.unwrap_err(), Reason::SequenceUnknown);
+        }
+        let mut executor = connect(url).await.executor();
+        let cancel = |id: &str| CancelRunRequest { run_id: id.to_owned(), reason: String::new() };
+        assert_eq!(executor.cancel_run(cancel(id)).await.unwrap().into_inner().run.unwrap().verdict(), run.verdict());
+        for unknown in ["00000000-0000-0000-0000-000000000000", "' OR ''='", "a\0b"] {
+            refused(&get(url, unknown).await.unwrap_err(), Reason::RunUnknown);
+            refused(&events_after(url, unknown, 0).await.unwrap_err(), Reason::RunUnknown);
+            refused(&executor.cancel_run(cancel(unknown)).await.unwrap_err(), Reason::RunUnknown);
+        }
+    }
+}
+
+async fn any_executor_watches_and_cancels_a_run_in_progress(stage: &Stage) {
+    let (app, urls, gate) = (App::new().await, stage.urls(), Gate::shut());
+    let path = stage.hold("map-1", &gate);
+    let (id, execution) = begin(&urls[0], stage.parts(Start::default(), &app.chain(4, "1"))).await;
+    stage.proxies[0].wait_for(1, |seen| seen.is_apply_of(&path)).await.unwrap();
+    let other = urls.last().unwrap();
+    let got = get(other, &id).await.unwrap();
+    assert_eq!((got.summary, got.run.unwrap().finished), (None, None));
+
+    let cancel = CancelRunRequest { run_id: id.clone(), reason: "wrong window".to_owned() };
+    assert_eq!(connect(other).await.executor().cancel_run(cancel).await.unwrap().into_inner().run.unwrap().run_id, id);
+    let mut watcher = Watcher::new(other, &id).unwrap();
+    while watcher.outcome().result("map-3").is_none() {
+        watcher.next().await.unwrap().unwrap();
+    }
+    gate.open();
+
+    let outcome = watcher.finish().await.unwrap();
+    check(&outcome);
+    assert_eq!(outcome.events[1..], within(execution.finish()).await.unwrap().events);
+    assert_eq!((outcome.verdict(), outcome.summary.cancelled_by()), (Verdict::Cancelled, CancelledBy::Caller));
+    assert_eq!(outcome.outcomes()["map-1"], Outcome::Succeeded);
+    assert!(outcome.summary.rows[3].because.contains("wrong window"), "{:?}", outcome.summary.rows);
+    assert_eq!(app.values().await, ["1"; 2]);
+}
+
+async fn one_request_id_starts_one_run(stage: &Stage) {
+    let (app, urls) = (App::new().await, stage.urls());
+    let draft = app.chain(3, "1");
+    stage.proxies[0].forget();
+    let calls = urls.iter().cycle().take(3).map(|url| stage.run_at(url, requested("once"), &draft));
+    let outcomes: Vec<_> = join_all(calls).await.into_iter().map(Result::unwrap).collect();
+    assert_eq!(outcomes[0].verdict(), Verdict::Succeeded);
+    assert!(outcomes.iter().all(|outcome| outcome.events == outcomes[0].events), "{outcomes:?}");
+    assert_eq!(stage.proxies[0].applies("/map-0"), 1);
+
+    for url in &urls {
+        assert_eq!(stage.run_at(url, requested("once"), &draft).await.unwrap().events, outcomes[0].events);
+        refused(&stage.run_at(url, requested("once"), &app.chain(3, "2")).await.unwrap_err(), Reason::RequestIdReused);
+    }
+    let of_design = ListRunsRequest { design_id: app.namespace.clone(), ..ListRunsRequest::default() };
+    assert_eq!(list(&urls[0], of_design).await.0, [outcomes[0].summary.run_id.clone()]);
+
+    // A call that is refused leaves its id free.
+    let gate = Gate::shut();
+    let (_, execution) = stage.start_until(&app.chain(3, "2"), "map-0", &gate).await;
+    refused(&stage.run_at(&urls[0], requested("free"), &draft).await.unwrap_err(), Reason::RunConflict);
+    gate.open();
+    within(execution.finish()).await.unwrap();
+    let again = stage.run_at(urls.last().unwrap(), requested("free"), &draft).await.unwrap();
+    assert_eq!(again.verdict(), Verdict::Succeeded);
+}
+
+async fn history_survives_a_restart_if_there_is_a_store(stage: &mut Stage, store: Store) {
+    let draft = App::new().await.chain(2, "1");
+    let outcome = stage.run_at(&stage.fleet.url(), requested("before"), &draft).await.unwrap();
+    let id = &outcome.summary.run_id;
+    let history = async |stage: &Stage| {
+        stage.client().await.executor().list_runs(ListRunsRequest::default()).await.unwrap().into_inner().runs
+    };
+    let (before, count) = (history(stage).await, stage.urls().len());
+    (0..count).for_each(|number| stage.fleet.kill(number));
+    stage.fleet.restart(0).await.unwrap();
+
+    if store == Store::None {
+        assert_eq!(history(stage).await, []);
+        return refused(&get(&stage.fleet.url(), id).await.unwrap_err(), Reason::RunUnknown);
+    }
+    assert_eq!(history(stage).await, before);
+    assert_eq!(stage.get(id).await.summary.as_ref(), Some(&outcome.summary));
+    assert_eq!(stage.watch(id).await.events, outcome.events);
+    assert_eq!(stage.run_at(&stage.fleet.url(), requested("before"), &draft).await.unwrap().events, outcome.events);
+}
+
+#[tokio::test]
+async fn new_runs_are_refused_while_the_database_is_away() {
+    let Some(mut stage) = Stage::set(Store::Postgres, 1, None).await else { return };
+    let (app, url) = (App::new().await, stage.fleet.url());
+    let draft = app.chain(2, "1");
+    stage.postgres.as_mut().unwrap().stop().await.unwrap();
+
+    let mut executor = stage.client().await.executor();
+    let (plain, with_id, listed, got) = tokio::join!(
+        stage.run_at(&url, Start::default(), &draft),
+        stage.run_at(&url, requested("later"), &draft),
+        executor.list_runs(ListRunsRequest::default()),
+        get(&url, "00000000-0000-0000-0000-000000000000"),
+    );
+    for status in [plain.unwrap_err(), with_id.unwrap_err(), listed.unwrap_err(), got.unwrap_err()] {
+        assert_eq!(
+            (status.code(), reason_and_message(&status).0.as_str()),
+            (tonic::Code::Unavailable, "STORE_UNAVAILABLE")
+        );
+        assert!(status.get_details_retry_info().unwrap().retry_delay.is_some_and(|delay| !delay.is_zero()));
+    }
+    assert!(app.state().await.is_empty());
+
+    stage.postgres.as_mut().unwrap().restart().await.unwrap();
+    eventually("the store", async || executor.list_runs(ListRunsRequest::default()).await.is_ok()).await;
+    assert_eq!(stage.run_at(&url, requested("later"), &draft).await.unwrap().verdict(), Verdict::Succeeded);
+    assert_eq!(list(&url, ListRunsRequest::default()).await.0.len(), 1);
+}

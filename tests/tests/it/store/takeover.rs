@@ -1,0 +1,204 @@
+//! What becomes of a run whose owner is gone: who continues it, and when it is ended instead.
+
+use switchyard_proto::v1::{CancelRunRequest, CancelledBy, Change, OnDisconnect, OnFailure, Outcome, Start, Verdict};
+use switchyard_service::status::Reason;
+use switchyard_tests::{
+    fault::{Fault, Gate, Rule},
+    fleet::Watcher,
+    programs::Program,
+};
+use tonic::Code;
+
+use super::stage::{App, Stage, Store, TERM, eventually, refused, resumed, within};
+
+/// Waits until the result of a component is stored.
+async fn stored(stage: &Stage, run_id: &str, component: &str) {
+    let mut watcher = Watcher::new(&stage.fleet.url(), run_id).unwrap();
+    while watcher.outcome().result(component).is_none() {
+        watcher.next().await.unwrap().unwrap();
+    }
+}
+
+/// The only test that waits for the real claim and the real Lease to expire.
+#[tokio::test]
+async fn restarted_executor_continues_its_run_with_default_settings() {
+    let mut stage = Stage::set(Store::Sqlite, 1, None).await.unwrap();
+    let app = App::new().await;
+    let (id, _execution) = stage.start_until(&app.chain(4, "1"), "map-2", &Gate::shut()).await;
+    stored(&stage, &id, "map-1").await;
+    stage.replace_owner(&id).await;
+
+    let outcome = stage.watch(&id).await;
+    assert_eq!((outcome.verdict(), resumed(&outcome)), (Verdict::Succeeded, vec![2]));
+    assert_eq!(stage.get(&id).await.run.unwrap().epoch, 2);
+    assert_eq!(app.values().await, ["1"; 4]);
+    let writes = [0, 1, 2, 3].map(|number| stage.proxies[0].applies(&format!("/map-{number}")));
+    assert_eq!(writes, [1, 1, 2, 1], "only the write in flight is repeated");
+}
+
+#[tokio::test]
+async fn run_that_stops_without_its_caller_is_ended_with_a_true_summary() {
+    let mut stage = Stage::set(Store::Sqlite, 2, Some(TERM)).await.unwrap();
+    let app = App::new().await;
+    let draft = app.chain(4, "1").options(|options| options.set_on_disconnect(OnDisconnect::Stop));
+    let (id, _execution) = stage.start_until(&draft, "map-1", &Gate::shut_for_answers()).await;
+    stored(&stage, &id, "map-0").await;
+    eventually("the write in flight", async || app.values().await.len() == 2).await;
+    stage.replace_owner(&id).await;
+
+    let outcome = stage.watch(&id).await;
+    assert_eq!(outcome.summary.cancelled_by(), CancelledBy::ExecutorLost);
+    assert_eq!((outcome.verdict(), resumed(&outcome)), (Verdict::Cancelled, vec![]));
+    let outcomes = outcome.outcomes();
+    assert_eq!((outcomes["map-0"], outcomes["map-1"]), (Outcome::Succeeded, Outcome::Indeterminate));
+    assert!(["map-2", "map-3"].iter().all(|name| outcomes[name] != Outcome::Succeeded), "{outcomes:?}");
+    assert_eq!(app.values().await, ["1"; 2]);
+    assert_eq!(stage.get(&id).await.summary, Some(outcome.summary));
+}
+
+#[tokio::test]
+async fn rollback_is_continued_even_if_the_run_stops_without_its_caller() {
+    let mut stage = Stage::set(Store::Sqlite, 2, Some(TERM)).await.unwrap();
+    let app = App::new().await;
+    stage.run(&app.chain(3, "1")).await;
+    let before = app.state().await;
+    let draft = app.chain(4, "2").apply("wrong", &["map-3"], &app.wrong()).options(|options| {
+        options.set_on_disconnect(OnDisconnect::Stop);
+        options.set_on_failure(OnFailure::RollBack);
+    });
+    let failure = Gate::shut();
+    let (id, _execution) = stage.start_until(&draft, "wrong", &failure).await;
+    let path = stage.hold("map-1", &Gate::shut());
+    failure.open();
+    stage.proxies[0].wait_for(1, |seen| seen.is_apply_of(&path)).await.unwrap();
+    stage.replace_owner(&id).await;
+
+    let outcome = stage.watch(&id).await;
+    assert_eq!(outcome.summary.counts["rolled_back"], 4, "{:#?}", outcome.summary);
+    assert_eq!(app.state().await, before);
+}
+
+#[tokio::test]
+async fn undeploy_is_continued_and_reports_what_either_owner_has_removed() {
+    let mut stage = Stage::set(Store::Sqlite, 2, Some(TERM)).await.unwrap();
+    let app = App::new().await;
+    stage.run(&app.chain(3, "1")).await;
+    stage.proxies[0].add(Rule::delete("/map-1", Fault::Hold(Gate::shut_for_answers())).times(1));
+    let (id, _execution) = stage.start(&app.chain(3, "1").undeploy()).await;
+    stored(&stage, &id, "map-0").await;
+    eventually("the deletion in flight", async || app.values().await.len() == 1).await;
+    stage.replace_owner(&id).await;
+
+    let outcome = stage.watch(&id).await;
+    assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
+    assert!(outcome.targets().all(|target| target.change() == Change::Removed), "{:#?}", outcome.results);
+    assert!(app.state().await.is_empty());
+}
+
+#[tokio::test]
+async fn cancel_of_a_run_without_an_owner_reaches_its_successor() {
+    let mut stage = Stage::set(Store::Sqlite, 2, Some(TERM)).await.unwrap();
+    let app = App::new().await;
+    let (id, _execution) = stage.start_until(&app.chain(3, "1"), "map-1", &Gate::shut()).await;
+    // However late the cancel comes, a successor gets no further than this.
+    let gate = Gate::shut();
+    stage.hold("map-1", &gate);
+    stage.fleet.kill(stage.fleet.owner(&id).await.unwrap());
+    let cancel = CancelRunRequest { run_id: id.clone(), reason: "wrong window".to_owned() };
+    stage.client().await.executor().cancel_run(cancel).await.unwrap();
+    stored(&stage, &id, "map-2").await;
+    gate.open();
+
+    let outcome = stage.watch(&id).await;
+    assert_eq!((outcome.verdict(), outcome.summary.cancelled_by()), (Verdict::Cancelled, CancelledBy::Caller));
+    assert!(outcome.summary.rows[2].because.contains("wrong window"), "{:?}", outcome.summary.rows);
+    assert_ne!(outcome.outcomes()["map-1"], Outcome::Cancelled, "its write was sent");
+    assert_eq!(stage.proxies[0].applies("/map-2"), 0);
+}
+
+#[tokio::test]
+async fn run_goes_on_across_a_restart_of_the_database() {
+    let Some(mut stage) = Stage::set(Store::Postgres, 2, None).await else { return };
+    let (app, gate) = (App::new().await, Gate::shut());
+    let (id, execution) = stage.start_until(&app.chain(4, "1"), "map-1", &gate).await;
+    let postgres = stage.postgres.as_mut().unwrap();
+    postgres.stop().await.unwrap();
+    gate.open();
+    postgres.restart().await.unwrap();
+
+    let outcome = stage.watch(&id).await;
+    assert_eq!(outcome.verdict(), Verdict::Succeeded);
+    assert_eq!(within(execution.finish()).await.unwrap().events, outcome.events[1..]);
+    assert_eq!(app.values().await, ["1"; 4]);
+}
+
+/// More handovers than the takeovers that a run may have: they do not count.
+#[tokio::test]
+async fn draining_executor_hands_its_run_over() {
+    let Some(mut stage) = Stage::set(Store::Postgres, 2, None).await else { return };
+    let app = App::new().await;
+    let mut gate = Gate::shut_for_answers();
+    let (id, execution) = stage.start_until(&app.chain(6, "1"), "map-0", &gate).await;
+    let watcher = tokio::spawn(Watcher::new(&stage.fleet.url(), &id).unwrap().finish());
+    let caller = tokio::spawn(execution.finish());
+    for number in 1..=4 {
+        let next = Gate::shut_for_answers();
+        let path = stage.hold(&format!("map-{number}"), &next);
+        let owner = stage.fleet.owner(&id).await.unwrap();
+        // The run cannot end here, since its write is held.
+        assert!(stage.fleet.drain(owner).await.unwrap().success());
+        stage.proxies[0].wait_for(1, |seen| seen.is_apply_of(&path)).await.unwrap();
+        stage.fleet.restart(owner).await.unwrap();
+        gate = next;
+    }
+    gate.open();
+
+    refused(&within(caller).await.unwrap().unwrap_err(), Reason::ShuttingDown);
+    let outcome = watcher.await.unwrap().unwrap();
+    assert_eq!(outcome.events, stage.watch(&id).await.events);
+    assert_eq!((outcome.verdict(), resumed(&outcome)), (Verdict::Succeeded, vec![2, 3, 4, 5]));
+    assert_eq!(app.values().await, ["1"; 6]);
+}
+
+#[tokio::test]
+async fn run_fails_when_it_loses_its_owner_after_three_takeovers() {
+    let Some(mut stage) = Stage::set(Store::Postgres, 2, Some(TERM)).await else { return };
+    let app = App::new().await;
+    let (id, _execution) = stage.start_until(&app.chain(3, "1"), "map-1", &Gate::shut()).await;
+    let has_ended = async |stage: &Stage| stage.get(&id).await.summary.is_some();
+    while !has_ended(&stage).await {
+        let path = stage.hold("map-1", &Gate::shut());
+        stage.replace_owner(&id).await;
+        eventually("a successor", async || stage.proxies[0].applies(&path) > 0 || has_ended(&stage).await).await;
+    }
+
+    let outcome = stage.watch(&id).await;
+    // The first owner, three that continued, and the one that ended it. A successor may be killed before its event is stored.
+    assert_eq!((outcome.verdict(), stage.get(&id).await.run.unwrap().epoch), (Verdict::Failed, 5));
+    assert!(resumed(&outcome).iter().all(|epoch| (2..=4).contains(epoch)), "{:?}", resumed(&outcome));
+    assert_eq!(outcome.summary.cancelled_by(), CancelledBy::ExecutorLost);
+    assert_eq!(outcome.outcomes()["map-1"], Outcome::Indeterminate);
+    assert_eq!(app.values().await, ["1"]);
+}
+
+#[tokio::test]
+async fn run_is_not_continued_after_another_run_of_its_design() {
+    let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let app = App::new().await;
+    let (id, _execution) = stage.start_until(&app.chain(3, "old"), "map-1", &Gate::shut()).await;
+    stage.fleet.kill(0);
+    // It knows nothing of the store, like a command on somebody's machine.
+    let other = Program::Executor.prepare().start().await.unwrap();
+    let newer = app.chain(3, "new");
+    eventually("the Lease to expire", async || match stage.run_at(&other.url(), Start::default(), &newer).await {
+        Err(status) if status.code() == Code::Aborted => false,
+        result => result.unwrap().verdict() == Verdict::Succeeded,
+    })
+    .await;
+    stage.fleet.restart(0).await.unwrap();
+
+    let outcome = stage.watch(&id).await;
+    assert_eq!((outcome.summary.cancelled_by(), resumed(&outcome)), (CancelledBy::ExecutorLost, vec![]));
+    assert_eq!(app.values().await, ["new"; 3]);
+    assert_eq!(stage.run(&newer).await.verdict(), Verdict::Succeeded, "the design is not left locked");
+}
