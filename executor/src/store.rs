@@ -1,0 +1,141 @@
+//! Runs in a database, SQLite or PostgreSQL: their plans and events, and which executor owns them.
+//!
+//! Of the executor, this module knows only the contract's messages. Every statement has a time limit. Dropping a call
+//! rolls its transaction back, unless the commit has been sent.
+
+mod claims;
+mod database;
+mod expire;
+mod keys;
+mod list;
+mod location;
+mod open;
+mod parts;
+mod plans;
+mod read;
+#[cfg(test)]
+mod tests;
+mod write;
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use switchyard_proto::{Kept, v1};
+
+use self::{database::Database, keys::Keys};
+
+/// An open store. Clones share its connections.
+#[derive(Clone)]
+pub(crate) struct Store {
+    database: Arc<Database>,
+    keys: Arc<Keys>,
+}
+
+/// Why a call failed. No text shows a password or a key.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Error {
+    /// The URL, the key file or the database is not the right one. Trying again does not help.
+    #[error("{0}")]
+    Config(String),
+    /// The database cannot be reached, is locked or is full. A write may have been committed all the same.
+    #[error("{0}")]
+    Unavailable(String),
+    /// A file or value is damaged, or its key is not in the key file.
+    #[error("{0}")]
+    Unreadable(String),
+    /// The run has another epoch, has been released or has ended.
+    #[error("this executor no longer owns the run")]
+    Fenced,
+}
+
+/// The right to append to a run.
+#[derive(Clone, Debug)]
+pub(crate) struct Claim {
+    pub(crate) run_id: String,
+    pub(crate) epoch: u32,
+    number: i64,
+}
+
+/// What is stored before a run starts.
+pub(crate) struct NewRun {
+    /// With all clusters. It is stored without encryption.
+    pub(crate) info: v1::RunInfo,
+    /// Empty if the caller sent none.
+    pub(crate) request_id: String,
+    /// The header that GetRun returns.
+    pub(crate) header: v1::PlanHeader,
+    pub(crate) plan: Plan,
+    /// Erased when the run ends.
+    pub(crate) secrets: Bytes,
+}
+
+/// An encoded plan.
+pub(crate) struct Plan {
+    /// What belongs to this run alone.
+    pub(crate) head: Bytes,
+    /// Stored once for all runs with equal steps and the same key.
+    pub(crate) steps: Bytes,
+}
+
+/// What is committed together.
+pub(crate) struct Batch {
+    /// Sequence number of the first of `events`.
+    pub(crate) first_sequence: u64,
+    pub(crate) events: Vec<Kept<v1::ExecuteResponse>>,
+    /// Number of checkpoints before `checkpoints`.
+    pub(crate) first_checkpoint: u64,
+    /// Erased when the run ends.
+    pub(crate) checkpoints: Vec<Bytes>,
+    pub(crate) end: Option<End>,
+}
+
+/// How a run ended.
+pub(crate) struct End {
+    pub(crate) verdict: v1::Verdict,
+    /// The summary that GetRun returns.
+    pub(crate) summary: Option<v1::RunSummary>,
+}
+
+/// A run that had no owner, or one whose claim had expired.
+pub(crate) struct Claimed {
+    pub(crate) claim: Claim,
+    /// How often it has been claimed without having been released, this time included.
+    pub(crate) takeovers: u32,
+    /// The reason, if it has been cancelled.
+    pub(crate) cancel: Option<String>,
+}
+
+/// Some events of a run, and its state at the same moment.
+pub(crate) struct Events {
+    /// About 1 MiB at most, and at least one if there is one.
+    pub(crate) events: Vec<Kept<v1::ExecuteResponse>>,
+    /// Present once the run has ended.
+    pub(crate) verdict: Option<v1::Verdict>,
+}
+
+/// What the owners of a run have stored.
+pub(crate) struct Progress {
+    pub(crate) secrets: Bytes,
+    pub(crate) events: Vec<Kept<v1::ExecuteResponse>>,
+    pub(crate) checkpoints: Vec<Bytes>,
+}
+
+/// Converts to the databases' integer, with room left for adding a time.
+fn integer(number: impl TryInto<i64>) -> i64 {
+    number.try_into().unwrap_or(i64::MAX).min(i64::MAX / 2)
+}
+
+fn millis(duration: Duration) -> i64 {
+    integer(duration.as_millis())
+}
+
+/// Stands for a caller's texts in an index, which takes neither every length nor every character.
+fn digest(texts: &[&str]) -> [u8; 16] {
+    let mut context = ring::digest::Context::new(&ring::digest::SHA256);
+    for text in texts {
+        context.update(&(text.len() as u64).to_be_bytes());
+        context.update(text.as_bytes());
+    }
+    let whole = context.finish();
+    std::array::from_fn(|index| whole.as_ref()[index])
+}

@@ -1,0 +1,110 @@
+//! Who owns a run or a request id, and the cancels that wait for a run's owner. All times are the database's.
+
+use std::time::Duration;
+
+use super::{
+    Claim, Claimed, Error, Store,
+    database::Value::{self, Blob, Int, Text},
+    digest,
+    keys::Place,
+    millis,
+};
+
+/// Selects the run of a claim, given [`Claim::values`], while the claim is valid.
+const HELD: &str = "number = $1 AND id = $2 AND epoch = $3 AND owner IS NOT NULL AND finished IS NULL";
+const EXPIRED: &str = "SELECT number FROM runs WHERE finished IS NULL AND expires <= {now} ORDER BY expires LIMIT 1";
+
+impl Claim {
+    /// The id is checked too: a database that was restored from a backup gives its numbers out again.
+    pub(super) fn values(&self) -> [Value<'_>; 3] {
+        [Int(self.number), Text(&self.run_id), Int(self.epoch.into())]
+    }
+}
+
+impl Store {
+    /// Reserves a request id for `term`. Returns false while it is reserved for another run id.
+    pub(crate) async fn reserve(&self, request_id: &str, run_id: &str, term: Duration) -> Result<bool, Error> {
+        let sql = "INSERT INTO reservations (request, run_id, expires) VALUES ($1, $2, {now} + $3) \
+                   ON CONFLICT (request) DO UPDATE SET run_id = excluded.run_id, expires = excluded.expires \
+                   WHERE reservations.run_id = excluded.run_id OR reservations.expires <= {now}";
+        Ok(self.change(sql, &[Blob(&request(request_id)), Text(run_id), Int(millis(term))]).await? > 0)
+    }
+
+    /// Removes a reservation, if it is that of `run_id`.
+    pub(crate) async fn unreserve(&self, request_id: &str, run_id: &str) -> Result<(), Error> {
+        let sql = "DELETE FROM reservations WHERE request = $1 AND run_id = $2";
+        self.change(sql, &[Blob(&request(request_id)), Text(run_id)]).await.map(drop)
+    }
+
+    /// Lets a claim expire `term` from now.
+    pub(crate) async fn renew(&self, claim: &Claim, term: Duration) -> Result<(), Error> {
+        let sql = format!("UPDATE runs SET expires = {{now}} + $4 WHERE {HELD}");
+        let [number, id, epoch] = claim.values();
+        held(self.change(&sql, &[number, id, epoch, Int(millis(term))]).await?)
+    }
+
+    /// Gives a run up. Any executor can claim it at once, which does not count as a takeover.
+    pub(crate) async fn release(&self, claim: &Claim) -> Result<(), Error> {
+        let sql = format!("UPDATE runs SET owner = NULL, expires = 0 WHERE {HELD}");
+        held(self.change(&sql, &claim.values()).await?)
+    }
+
+    /// Claims one run that is released or whose claim has expired. Only reads if there is none.
+    pub(crate) async fn claim_expired(&self, owner: &str, term: Duration) -> Result<Option<Claimed>, Error> {
+        if self.database.reader().await?.row::<(i64,)>(EXPIRED, &[]).await?.is_none() {
+            return Ok(None);
+        }
+        let sql = format!(
+            "UPDATE runs SET owner = $1, expires = {{now}} + $2, epoch = epoch + 1, \
+             takeovers = takeovers + CASE WHEN owner IS NULL THEN 0 ELSE 1 END \
+             WHERE number = ({EXPIRED} {{skip_locked}}) RETURNING number, id, epoch, takeovers, cancel"
+        );
+        let values = [Text(owner), Int(millis(term))];
+        let mut session = self.database.writer().await?;
+        let row = session.row::<(i64, String, i64, i64, Option<Vec<u8>>)>(&sql, &values).await?;
+        Ok(row.map(|(number, run_id, epoch, takeovers, cancel)| Claimed {
+            cancel: cancel.map(|reason| self.reason(&run_id, reason)),
+            takeovers: takeovers.try_into().unwrap_or(u32::MAX),
+            claim: Claim { run_id, epoch: epoch.try_into().unwrap_or(u32::MAX), number },
+        }))
+    }
+
+    /// Asks the owner of a run in progress to cancel it. The first reason stays.
+    pub(crate) async fn cancel(&self, run_id: &str, reason: &str) -> Result<(), Error> {
+        let reason = self.keys.encrypt(place_of_reason(run_id), reason.as_bytes());
+        let sql = "UPDATE runs SET cancel = $2 WHERE id = $1 AND cancel IS NULL AND finished IS NULL";
+        self.change(sql, &[Text(run_id), Blob(&reason)]).await.map(drop)
+    }
+
+    /// Returns id and reason for each run in progress that `owner` is asked to cancel.
+    pub(crate) async fn cancels(&self, owner: &str) -> Result<Vec<(String, String)>, Error> {
+        let sql = "SELECT id, cancel FROM runs WHERE finished IS NULL AND owner = $1 AND cancel IS NOT NULL";
+        let rows: Vec<(String, Vec<u8>)> = self.database.reader().await?.rows(sql, &[Text(owner)]).await?;
+        Ok(rows.into_iter().map(|(id, reason)| (id.clone(), self.reason(&id, reason))).collect())
+    }
+
+    /// A cancel counts even if its reason does not decrypt.
+    fn reason(&self, run_id: &str, encrypted: Vec<u8>) -> String {
+        match self.keys.decrypt(place_of_reason(run_id), encrypted) {
+            Ok(reason) => String::from_utf8_lossy(&reason).into_owned(),
+            Err(_) => "the reason cannot be read from the store".into(),
+        }
+    }
+
+    async fn change(&self, sql: &str, values: &[Value<'_>]) -> Result<u64, Error> {
+        self.database.writer().await?.execute(sql, values).await
+    }
+}
+
+/// Returns what is stored for a request id.
+pub(super) fn request(request_id: &str) -> [u8; 16] {
+    digest(&["request", request_id])
+}
+
+fn place_of_reason(run_id: &str) -> Place<'_> {
+    Place { of: run_id, kind: "cancel", position: 0 }
+}
+
+fn held(changed: u64) -> Result<(), Error> {
+    if changed == 0 { Err(Error::Fenced) } else { Ok(()) }
+}

@@ -1,0 +1,152 @@
+//! The key file, and the encryption of stored values.
+//!
+//! A value is stored as the id of its key, a random nonce, and the AES-256-GCM ciphertext with its tag. Its place in
+//! the store is the associated data, so a value that is copied to another place does not decrypt.
+
+use std::{
+    fs::File,
+    io::{self, Read, Write},
+    path::{Path, PathBuf},
+};
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use bytes::Bytes;
+use ring::{
+    aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey},
+    hmac,
+    rand::{SecureRandom, SystemRandom},
+};
+
+use super::Error;
+
+const KEY_LEN: usize = 32;
+const ID_LEN: usize = 8;
+/// Maximum size of a key file, in bytes.
+const MAX_FILE: u64 = 64 * 1024;
+
+/// The keys of a key file. The first encrypts.
+pub(super) struct Keys {
+    pub(super) file: PathBuf,
+    keys: Vec<Key>,
+}
+
+/// What is derived from a line of the key file.
+struct Key {
+    id: Vec<u8>,
+    cipher: LessSafeKey,
+    digests: hmac::Key,
+}
+
+/// Where a value is stored.
+#[derive(Clone, Copy)]
+pub(super) struct Place<'a> {
+    /// The id of a run or the digest of a plan.
+    pub(super) of: &'a str,
+    pub(super) kind: &'a str,
+    pub(super) position: i64,
+}
+
+/// Why a value does not decrypt.
+pub(super) enum Undecryptable {
+    UnknownKey,
+    Damaged,
+}
+
+impl Key {
+    fn derive(secret: &[u8]) -> Self {
+        let secret = hmac::Key::new(hmac::HMAC_SHA256, secret);
+        let derive = |purpose: &str| hmac::sign(&secret, purpose.as_bytes());
+        let cipher = UnboundKey::new(&AES_256_GCM, derive("cipher").as_ref()).expect("SHA-256 gives 256 bits");
+        Self {
+            id: derive("id").as_ref()[..ID_LEN].to_vec(),
+            cipher: LessSafeKey::new(cipher),
+            digests: hmac::Key::new(hmac::HMAC_SHA256, derive("digests").as_ref()),
+        }
+    }
+}
+
+impl Place<'_> {
+    fn associated_data(self) -> Aad<String> {
+        Aad::from(format!("{} {} {}", self.kind, self.position, self.of))
+    }
+}
+
+impl Keys {
+    pub(super) fn read(file: &Path) -> Result<Self, Error> {
+        let unusable = |why: String| {
+            Error::Config(format!(
+                "the key file {} {why}; it must have one key a line, each 32 bytes in base64, as \
+                 `openssl rand -base64 32` prints",
+                file.display()
+            ))
+        };
+        let mut text = Vec::new();
+        let read = File::open(file).and_then(|file| file.take(MAX_FILE).read_to_end(&mut text));
+        read.map_err(|error| unusable(format!("cannot be read: {error}")))?;
+        let mut keys = Vec::new();
+        for (line, number) in text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).zip(1_u32..) {
+            if !line.is_empty() && !line.starts_with(b"#") {
+                let secret = BASE64_STANDARD.decode(line).ok().filter(|secret| secret.len() == KEY_LEN);
+                keys.push(Key::derive(&secret.ok_or_else(|| unusable(format!("has no valid key in line {number}")))?));
+            }
+        }
+        if keys.is_empty() {
+            return Err(unusable("has no key".into()));
+        }
+        Ok(Self { file: file.into(), keys })
+    }
+
+    /// Creates a key file with mode 0600, unless it exists. It appears whole, and is on disk when this returns.
+    pub(super) fn create(file: &Path) -> io::Result<()> {
+        let folder = file.parent().unwrap_or(Path::new("."));
+        let mut new = tempfile::NamedTempFile::new_in(folder)?;
+        writeln!(new, "{}", BASE64_STANDARD.encode(random::<KEY_LEN>()))?;
+        new.as_file().sync_all()?;
+        match new.persist_noclobber(file) {
+            Err(failed) if failed.error.kind() != io::ErrorKind::AlreadyExists => Err(failed.error),
+            _ => File::open(folder)?.sync_all(),
+        }
+    }
+
+    /// Returns the id of the key that encrypts.
+    pub(super) fn first_id(&self) -> &[u8] {
+        &self.keys[0].id
+    }
+
+    pub(super) fn has(&self, id: &[u8]) -> bool {
+        self.keys.iter().any(|key| key.id == id)
+    }
+
+    /// Returns a digest that depends on the first key, so that it does not help to guess a secret in `bytes`.
+    pub(super) fn digest(&self, bytes: &[u8]) -> Vec<u8> {
+        hmac::sign(&self.keys[0].digests, bytes).as_ref().to_vec()
+    }
+
+    pub(super) fn encrypt(&self, place: Place<'_>, plain: &[u8]) -> Vec<u8> {
+        let (key, nonce) = (&self.keys[0], random::<NONCE_LEN>());
+        let mut value = Vec::with_capacity(ID_LEN + NONCE_LEN + plain.len() + AES_256_GCM.tag_len());
+        for part in [key.id.as_slice(), nonce.as_slice(), plain] {
+            value.extend_from_slice(part);
+        }
+        let (nonce, text) = (Nonce::assume_unique_for_key(nonce), &mut value[ID_LEN + NONCE_LEN..]);
+        let tag = key.cipher.seal_in_place_separate_tag(nonce, place.associated_data(), text);
+        value.extend_from_slice(tag.expect("a value is smaller than 64 GiB").as_ref());
+        value
+    }
+
+    pub(super) fn decrypt(&self, place: Place<'_>, mut value: Vec<u8>) -> Result<Bytes, Undecryptable> {
+        let (front, text) = value.split_at_mut_checked(ID_LEN + NONCE_LEN).ok_or(Undecryptable::Damaged)?;
+        let (id, nonce) = front.split_at(ID_LEN);
+        let key = self.keys.iter().find(|key| key.id == id).ok_or(Undecryptable::UnknownKey)?;
+        let plain = Nonce::try_assume_unique_for_key(nonce)
+            .and_then(|nonce| key.cipher.open_in_place(nonce, place.associated_data(), text));
+        let length = plain.map_err(|_| Undecryptable::Damaged)?.len();
+        Ok(Bytes::from(value).slice(ID_LEN + NONCE_LEN..ID_LEN + NONCE_LEN + length))
+    }
+}
+
+fn random<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    SystemRandom::new().fill(&mut bytes).expect("the system has random numbers");
+    bytes
+}

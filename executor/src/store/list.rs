@@ -1,0 +1,129 @@
+//! Lists runs. One index has a row for each filter that a run matches, so a page costs the same in any history.
+
+use std::{cmp::Reverse, collections::BTreeSet};
+
+use switchyard_proto::v1;
+
+use super::{
+    Error, Store,
+    database::{
+        Session,
+        Value::{Blob, Int},
+    },
+    digest, integer,
+};
+
+/// Maximum number of rows that one statement adds to the index.
+const INSERTED: usize = 256;
+/// Number of runs from which the frequency of a filter is estimated.
+const SAMPLE: i64 = 256;
+
+type Filter = [u8; 16];
+
+impl Store {
+    /// Returns at most `most` runs that match `filters` and whose numbers are below `before`, newest first.
+    pub(crate) async fn list(
+        &self,
+        filters: &v1::ListRunsRequest,
+        before: u64,
+        most: usize,
+    ) -> Result<Vec<(u64, v1::RunInfo)>, Error> {
+        let (mut wanted, before) = (wanted(filters), integer(before));
+        let mut session = self.database.reader().await?;
+        if wanted.len() > 1 {
+            let Some(rarest) = rarest(&mut session, &wanted, before).await? else { return Ok(Vec::new()) };
+            wanted.swap(0, rarest);
+        }
+        let mut values = vec![Int(before), Int(integer(most))];
+        values.extend(wanted.iter().map(|filter| Blob(filter)));
+        let condition = format!("number IN ({})", page(wanted.len(), filters.going_on == Some(false)));
+        let mut runs = self.infos(&mut session, &condition, &values).await?;
+        runs.sort_unstable_by_key(|(number, _)| Reverse(*number));
+        Ok(runs.into_iter().map(|(number, info)| (number.unsigned_abs(), info)).collect())
+    }
+}
+
+/// Returns the query for the numbers of a page. It walks the runs of the first filter and looks the others up, as
+/// scalar subqueries, which no planner turns into joins over the whole history.
+fn page(filters: usize, only_ended: bool) -> String {
+    if filters == 0 {
+        let ended = if only_ended { "AND (finished IS NULL) = false" } else { "" };
+        return format!("SELECT number FROM runs WHERE number < $1 {ended} ORDER BY number DESC LIMIT $2");
+    }
+    let mut sql = "SELECT run FROM run_filters AS walked WHERE digest = $3 AND run < $1".to_owned();
+    if filters > 1 {
+        let others: Vec<_> = (4..filters + 3).map(|parameter| format!("${parameter}")).collect();
+        let (count, others) = (others.len(), others.join(", "));
+        sql += &format!(
+            " AND (SELECT count(*) FROM run_filters WHERE run = walked.run AND digest IN ({others})) = {count}"
+        );
+    }
+    if only_ended {
+        sql += " AND (SELECT finished FROM runs WHERE number = walked.run) IS NOT NULL";
+    }
+    sql + " ORDER BY run DESC LIMIT $2"
+}
+
+/// Returns the index of the filter that the fewest recent runs match, or `None` if there is one that none matches.
+async fn rarest(session: &mut Session<'_>, filters: &[Filter], before: i64) -> Result<Option<usize>, Error> {
+    let sql = "SELECT count(*), min(run) FROM \
+               (SELECT run FROM run_filters WHERE digest = $1 AND run < $2 ORDER BY run DESC LIMIT $3) AS sample";
+    let mut samples = Vec::new();
+    for (index, filter) in filters.iter().enumerate() {
+        let sample = session.row::<(i64, Option<i64>)>(sql, &[Blob(filter), Int(before), Int(SAMPLE)]).await?;
+        let Some((count, Some(oldest))) = sample else { return Ok(None) };
+        samples.push((count, oldest, index));
+    }
+    Ok(samples.into_iter().min().map(|(_, _, index)| index))
+}
+
+/// Adds a new run to the index.
+pub(super) async fn index_start(session: &mut Session<'_>, run: i64, info: &v1::RunInfo) -> Result<(), Error> {
+    let mut filters = BTreeSet::from([going_on()]);
+    filters.extend(info.design.iter().map(|its| design(&its.id)));
+    filters.extend(info.clusters.iter().map(|name| cluster(name)));
+    filters.extend(info.labels.iter().map(|(key, value)| label(key, value)));
+    let filters = Vec::from_iter(filters);
+    for filters in filters.chunks(INSERTED) {
+        let rows: Vec<_> = (2..filters.len() + 2).map(|parameter| format!("($1, ${parameter})")).collect();
+        let mut values = vec![Int(run)];
+        values.extend(filters.iter().map(|filter| Blob(filter)));
+        session.execute(&format!("INSERT INTO run_filters (run, digest) VALUES {}", rows.join(", ")), &values).await?;
+    }
+    Ok(())
+}
+
+/// Records in the index that a run has ended.
+pub(super) async fn index_end(session: &mut Session<'_>, run: i64, its: v1::Verdict) -> Result<(), Error> {
+    let sql = "UPDATE run_filters SET digest = $3 WHERE run = $1 AND digest = $2";
+    session.execute(sql, &[Int(run), Blob(&going_on()), Blob(&verdict(its.into()))]).await.map(drop)
+}
+
+fn wanted(request: &v1::ListRunsRequest) -> Vec<Filter> {
+    let mut filters: Vec<_> = request.labels.iter().map(|(key, value)| label(key, value)).collect();
+    filters.extend((!request.design_id.is_empty()).then(|| design(&request.design_id)));
+    filters.extend((!request.cluster.is_empty()).then(|| cluster(&request.cluster)));
+    filters.extend((request.verdict != 0).then(|| verdict(request.verdict)));
+    filters.extend((request.going_on == Some(true)).then(going_on));
+    filters
+}
+
+fn design(id: &str) -> Filter {
+    digest(&["design", id])
+}
+
+fn cluster(name: &str) -> Filter {
+    digest(&["cluster", name])
+}
+
+fn label(key: &str, value: &str) -> Filter {
+    digest(&["label", key, value])
+}
+
+fn verdict(number: i32) -> Filter {
+    digest(&["verdict", &number.to_string()])
+}
+
+fn going_on() -> Filter {
+    digest(&["going on"])
+}

@@ -1,0 +1,194 @@
+//! Opens a store: creates its files, migrates its schema and checks its key. Many processes may do so at once.
+//!
+//! sqlx's migrator is not used: it takes no lock on SQLite, and on PostgreSQL one that PgBouncer cannot hold.
+
+use std::{
+    fs::{DirBuilder, OpenOptions},
+    io::{self, ErrorKind},
+    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
+    path::Path,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use super::{
+    Error, Store,
+    database::{
+        BUSY_TIMEOUT, Database, Session,
+        Value::{Blob, Int},
+    },
+    integer,
+    keys::Keys,
+    location::Location,
+};
+
+/// A change of the schema. Its version is its position in [`MIGRATIONS`], from 1. A released one is never edited.
+struct Migration {
+    sql: &'static str,
+    /// The oldest version whose programs still work afterwards. A migration that only adds repeats the one before.
+    readable_from: i64,
+}
+
+const MIGRATIONS: &[Migration] = &[Migration { sql: include_str!("migrations/1.sql"), readable_from: 1 }];
+
+/// Time limit for a migration, and for waiting for that of another executor.
+const MIGRATION_LIMIT: Duration = Duration::from_secs(300);
+/// Keeps other executors from migrating until the transaction ends. The number is arbitrary.
+const POSTGRES_LOCK: &str = "SELECT pg_advisory_xact_lock(8320808640997521764)";
+
+impl Store {
+    /// Opens the store at `url`. For SQLite, `key_file` defaults to PATH.key, which is created with the database.
+    pub(crate) async fn open(url: &str, key_file: Option<&Path>) -> Result<Self, Error> {
+        let database = Database::new(Location::parse(url)?);
+        match prepare(&database, key_file).await {
+            Ok(keys) => Ok(Self { database: Arc::new(database), keys: Arc::new(keys) }),
+            Err(error) => {
+                database.close().await;
+                Err(error)
+            }
+        }
+    }
+
+    /// Closes all connections. Later calls fail.
+    pub(crate) async fn close(&self) {
+        self.database.close().await;
+    }
+}
+
+async fn prepare(database: &Database, key_file: Option<&Path>) -> Result<Keys, Error> {
+    let location = &database.location;
+    let file = match (key_file, location) {
+        (Some(file), _) => {
+            // Nothing is created if it cannot be used.
+            Keys::read(file)?;
+            file.to_owned()
+        }
+        (None, Location::Sqlite(path)) => path.with_added_extension("key"),
+        (None, Location::Postgres(_)) => {
+            return Err(Error::Config(format!(
+                "the store {location} needs a key: write the output of `openssl rand -base64 32` to a file, and give \
+                 it to every executor with --store-key-file"
+            )));
+        }
+    };
+    if let Location::Sqlite(path) = location {
+        create_file(path).map_err(|error| cannot_create(path, &error))?;
+    }
+
+    // Usually there is nothing to change, and no lock is taken.
+    let mut session = database.reader().await?;
+    let (version, ids) = state(database, &mut session).await?;
+    drop(session);
+    let keys = if ids.is_empty() { None } else { Some(matching(database, &file, &ids)?) };
+    if matches!(location, Location::Sqlite(_)) {
+        use_wal(database).await?;
+    }
+    if let Some(keys) = keys.filter(|keys| version >= MIGRATIONS.len() && ids.iter().any(|id| id == keys.first_id())) {
+        return Ok(keys);
+    }
+
+    let mut session = database.transaction().await?;
+    session.limit = MIGRATION_LIMIT;
+    if matches!(location, Location::Postgres(_)) {
+        session.script(POSTGRES_LOCK).await?;
+    }
+    let (version, ids) = state(database, &mut session).await?;
+    if ids.is_empty() && key_file.is_none() {
+        Keys::create(&file).map_err(|error| cannot_create(&file, &error))?;
+    }
+    let keys = matching(database, &file, &ids)?;
+    for (index, migration) in MIGRATIONS.iter().enumerate().skip(version) {
+        session.script(migration.sql).await?;
+        let sql = "INSERT INTO switchyard_schema (version, readable_from) VALUES ($1, $2)";
+        session.execute(sql, &[Int(integer(index + 1)), Int(migration.readable_from)]).await?;
+    }
+    session.execute("INSERT INTO key_ids (id) VALUES ($1) ON CONFLICT DO NOTHING", &[Blob(keys.first_id())]).await?;
+    session.commit().await?;
+    Ok(keys)
+}
+
+/// Returns the version of the schema, 0 for an empty database, and the ids of the database's keys.
+async fn state(database: &Database, session: &mut Session<'_>) -> Result<(usize, Vec<Vec<u8>>), Error> {
+    let location = &database.location;
+    // A PostgreSQL database can be shared with other programs.
+    let sql = match location {
+        Location::Sqlite(_) => "SELECT count(*), count(*) FILTER (WHERE name = 'switchyard_schema') FROM sqlite_schema",
+        Location::Postgres(_) => {
+            "SELECT count(*), count(*) FROM pg_catalog.pg_tables \
+             WHERE tablename = 'switchyard_schema' AND schemaname = ANY (current_schemas(false))"
+        }
+    };
+    match session.row::<(i64, i64)>(sql, &[]).await?.unwrap_or_default() {
+        (0, _) => return Ok((0, Vec::new())),
+        (_, 0) => {
+            return Err(Error::Config(format!("{location} is a database of another program; name another file")));
+        }
+        _ => {}
+    }
+    let sql = "SELECT version, readable_from FROM switchyard_schema ORDER BY version DESC LIMIT 1";
+    let newest = session.row::<(i64, i64)>(sql, &[]).await?;
+    let (version, readable_from) = newest.ok_or_else(|| database.damaged("its schema has no version"))?;
+    let known = MIGRATIONS.len();
+    if readable_from > integer(known) {
+        return Err(Error::Config(format!(
+            "the store {location} has schema version {version}, and this program knows only version {known}; use a \
+             newer release of Switchyard"
+        )));
+    }
+    let ids = session.rows::<(Vec<u8>,)>("SELECT id FROM key_ids", &[]).await?;
+    Ok((usize::try_from(version).unwrap_or(0), ids.into_iter().map(|(id,)| id).collect()))
+}
+
+/// Reads the key file, which must have one of the database's keys if there are any.
+fn matching(database: &Database, file: &Path, ids: &[Vec<u8>]) -> Result<Keys, Error> {
+    let (location, name) = (&database.location, file.display());
+    if !ids.is_empty() && matches!(file.try_exists(), Ok(false)) {
+        return Err(Error::Config(format!(
+            "the store {location} is encrypted, and its key file {name} is missing; restore that file, or use a new store"
+        )));
+    }
+    let keys = Keys::read(file)?;
+    if !ids.is_empty() && !ids.iter().any(|id| keys.has(id)) {
+        return Err(Error::Config(format!(
+            "the key file {name} has none of the keys that the store {location} is encrypted with; use the right key \
+             file, and to change the key, keep the old one in a later line"
+        )));
+    }
+    Ok(keys)
+}
+
+/// Creates an empty file that only this user can read. SQLite gives its other files the same mode.
+fn create_file(path: &Path) -> io::Result<()> {
+    if let Some(folder) = path.parent() {
+        DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+    }
+    // An existing file is not opened: closing it would release the locks that this process has on it.
+    match OpenOptions::new().write(true).create_new(true).mode(0o600).open(path) {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
+        _ if path.is_dir() => Err(ErrorKind::IsADirectory.into()),
+        _ => Ok(()),
+    }
+}
+
+fn cannot_create(path: &Path, error: &io::Error) -> Error {
+    let what = format!("the store's file {} cannot be created: {error}", path.display());
+    match error.kind() {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Error::Unavailable(format!("{what}; free some space")),
+        _ => Error::Config(format!("{what}; name a file in a folder that this user may write")),
+    }
+}
+
+/// Turns on the write-ahead log, with which readers and the writer do not block each other. The file remembers it.
+async fn use_wal(database: &Database) -> Result<(), Error> {
+    let start = Instant::now();
+    loop {
+        let result = database.writer().await?.script("PRAGMA journal_mode = WAL").await;
+        match result {
+            // If two processes change the mode at once, SQLite fails one of them without waiting.
+            Err(Error::Unavailable(cause)) if cause.contains("is locked") && start.elapsed() < BUSY_TIMEOUT => {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+            result => return result,
+        }
+    }
+}

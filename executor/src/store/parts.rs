@@ -1,0 +1,166 @@
+//! The encrypted parts of a run: single values, and the lists of its events and checkpoints.
+
+use bytes::Bytes;
+use prost::Message;
+
+use super::{
+    Claim, Error, Store,
+    database::{
+        Session,
+        Value::{Blob, Int, Text},
+    },
+    integer,
+    keys::{Place, Undecryptable},
+};
+
+pub(super) const HEADER: &str = "header";
+pub(super) const HEAD: &str = "head";
+pub(super) const SECRETS: &str = "secrets";
+pub(super) const SUMMARY: &str = "summary";
+pub(super) const EVENTS: &str = "events";
+pub(super) const CHECKPOINTS: &str = "checkpoints";
+
+/// Size from which no further item is added to a row, in bytes.
+const ROW_BYTES: usize = 256 * 1024;
+/// Maximum number of rows in one read, and the size in bytes from which no further row is added to it.
+const READ_ROWS: i64 = 1024;
+const READ_BYTES: i64 = 768 * 1024;
+
+/// A run, by its row and by its id.
+#[derive(Clone, Copy)]
+pub(super) struct Run<'a> {
+    pub(super) number: i64,
+    pub(super) id: &'a str,
+}
+
+/// A row of a list.
+#[derive(Message)]
+struct Items {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    items: Vec<Bytes>,
+}
+
+impl Claim {
+    pub(super) fn run(&self) -> Run<'_> {
+        Run { number: self.number, id: &self.run_id }
+    }
+}
+
+impl Store {
+    /// Stores a value. A single one has position 0.
+    pub(super) async fn put(
+        &self,
+        session: &mut Session<'_>,
+        run: Run<'_>,
+        kind: &str,
+        position: i64,
+        value: &[u8],
+    ) -> Result<(), Error> {
+        let encrypted = self.keys.encrypt(Place { of: run.id, kind, position }, value);
+        let sql = "INSERT INTO run_parts (run, kind, position, encrypted) VALUES ($1, $2, $3, $4)";
+        session.execute(sql, &[Int(run.number), Text(kind), Int(position), Blob(&encrypted)]).await.map(drop)
+    }
+
+    /// Adds `items` to a list that has `length` items.
+    pub(super) async fn push(
+        &self,
+        session: &mut Session<'_>,
+        run: Run<'_>,
+        kind: &str,
+        length: i64,
+        items: Vec<Bytes>,
+    ) -> Result<(), Error> {
+        let last = length + integer(items.len());
+        let (mut row, mut bytes) = (Items::default(), 0);
+        for (item, position) in items.into_iter().zip(length + 1..) {
+            bytes += item.len();
+            row.items.push(item);
+            if bytes >= ROW_BYTES || position == last {
+                self.put(session, run, kind, position, &std::mem::take(&mut row).encode_to_vec()).await?;
+                bytes = 0;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads a single value, if the run has it.
+    pub(super) async fn part(
+        &self,
+        session: &mut Session<'_>,
+        run: Run<'_>,
+        kind: &str,
+    ) -> Result<Option<Bytes>, Error> {
+        let sql = "SELECT encrypted FROM run_parts WHERE run = $1 AND kind = $2";
+        let row = session.row::<(Vec<u8>,)>(sql, &[Int(run.number), Text(kind)]).await?;
+        row.map(|(value,)| self.decrypt(run, Place { of: run.id, kind, position: 0 }, value)).transpose()
+    }
+
+    /// Reads at least one of the items after position `after`, of which there must be one.
+    pub(super) async fn some_items(
+        &self,
+        session: &mut Session<'_>,
+        run: Run<'_>,
+        kind: &str,
+        after: i64,
+    ) -> Result<Vec<Bytes>, Error> {
+        let sql = "SELECT position, CAST(length(encrypted) AS BIGINT) FROM run_parts \
+                   WHERE run = $1 AND kind = $2 AND position > $3 ORDER BY position LIMIT $4";
+        let sizes = session.rows::<(i64, i64)>(sql, &[Int(run.number), Text(kind), Int(after), Int(READ_ROWS)]).await?;
+        let (mut last, mut bytes) = (after, 0);
+        for (position, size) in sizes {
+            if bytes < READ_BYTES {
+                (last, bytes) = (position, bytes + size);
+            }
+        }
+        let sql = "SELECT position, encrypted FROM run_parts \
+                   WHERE run = $1 AND kind = $2 AND position > $3 AND position <= $4 ORDER BY position";
+        let rows = session.rows::<(i64, Vec<u8>)>(sql, &[Int(run.number), Text(kind), Int(after), Int(last)]).await?;
+        let mut items = Vec::new();
+        for (position, value) in rows {
+            let row: Items = self.decode(run, kind, self.decrypt(run, Place { of: run.id, kind, position }, value)?)?;
+            // The first row can begin before `after`. One that has too few items follows a gap.
+            let wanted = usize::try_from(position - after - integer(items.len())).ok();
+            let skipped = wanted.and_then(|wanted| row.items.len().checked_sub(wanted));
+            items.extend(row.items.into_iter().skip(skipped.ok_or_else(|| self.lost(run, kind))?));
+        }
+        if items.is_empty() { Err(self.lost(run, kind)) } else { Ok(items) }
+    }
+
+    /// Reads a list that has `length` items.
+    pub(super) async fn all_items(
+        &self,
+        session: &mut Session<'_>,
+        run: Run<'_>,
+        kind: &str,
+        length: i64,
+    ) -> Result<Vec<Bytes>, Error> {
+        let mut items = Vec::new();
+        while integer(items.len()) < length {
+            let more = self.some_items(session, run, kind, integer(items.len())).await?;
+            items.extend(more);
+        }
+        Ok(items)
+    }
+
+    pub(super) fn decrypt(&self, run: Run<'_>, place: Place<'_>, value: Vec<u8>) -> Result<Bytes, Error> {
+        self.keys.decrypt(place, value).map_err(|why| match why {
+            Undecryptable::Damaged => self.lost(run, place.kind),
+            Undecryptable::UnknownKey => Error::Unreadable(format!(
+                "run {} in the store {} is encrypted with a key that is not in the key file {}; add that key as a \
+                 further line, and restart",
+                run.id,
+                self.database.location,
+                self.keys.file.display()
+            )),
+        })
+    }
+
+    pub(super) fn decode<M: Message + Default>(&self, run: Run<'_>, kind: &str, value: Bytes) -> Result<M, Error> {
+        M::decode(value).map_err(|_| self.lost(run, kind))
+    }
+
+    /// Returns the error for a part that is missing or has been changed.
+    pub(super) fn lost(&self, run: Run<'_>, kind: &str) -> Error {
+        self.database.damaged(format_args!("the {kind} of run {} cannot be read", run.id))
+    }
+}

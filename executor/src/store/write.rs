@@ -1,0 +1,108 @@
+//! Creates runs, and appends to them.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message;
+
+use super::{
+    Batch, Claim, End, Error, NewRun, Store,
+    claims::request,
+    database::{
+        Session,
+        Value::{Blob, Int, Null, Text},
+    },
+    integer, list, millis,
+    parts::{CHECKPOINTS, EVENTS, HEAD, HEADER, Run, SECRETS, SUMMARY},
+};
+
+impl Store {
+    /// Stores a run, claimed by `owner` for `term`, and removes its reservation. Returns `None` if its request id has
+    /// another run. It can be repeated after a lost response.
+    pub(crate) async fn create(&self, run: &NewRun, owner: &str, term: Duration) -> Result<Option<Claim>, Error> {
+        let NewRun { info, request_id, header, plan, secrets } = run;
+        let id = info.run_id.as_str();
+        let claim = |number| Claim { run_id: id.into(), epoch: 1, number };
+        let digest = self.digest_of(&plan.steps).await?;
+        let request = request(request_id);
+        let request = if request_id.is_empty() { Null } else { Blob(&request) };
+
+        let mut session = self.database.transaction().await?;
+        // First, because it can take seconds, which must not count against the claim.
+        let steps = self.put_steps(&mut session, &digest, &plan.steps).await?;
+        let sql = "INSERT INTO runs (id, request, plan, owner, expires) VALUES ($1, $2, $3, $4, {now} + $5) \
+                   ON CONFLICT DO NOTHING RETURNING number";
+        let values = [Text(id), request, Int(steps), Text(owner), Int(millis(term))];
+        let Some((number,)) = session.row::<(i64,)>(sql, &values).await? else {
+            let sql = "SELECT number FROM runs WHERE id = $1";
+            let earlier = session.row::<(i64,)>(sql, &[Text(id)]).await?;
+            session.roll_back().await?;
+            let Some((number,)) = earlier else { return Ok(None) };
+            let claim = claim(number);
+            return self.renew(&claim, term).await.map(|()| Some(claim));
+        };
+        let sql = "INSERT INTO run_infos (run, info) VALUES ($1, $2)";
+        session.execute(sql, &[Int(number), Blob(&info.encode_to_vec())]).await?;
+        list::index_start(&mut session, number, info).await?;
+        let run = Run { number, id };
+        self.put(&mut session, run, HEADER, 0, &header.encode_to_vec()).await?;
+        self.put(&mut session, run, HEAD, 0, &plan.head).await?;
+        self.put(&mut session, run, SECRETS, 0, secrets).await?;
+        if !request_id.is_empty() {
+            session.execute("DELETE FROM reservations WHERE request = $1", &[request]).await?;
+        }
+        session.commit().await?;
+        Ok(Some(claim(number)))
+    }
+
+    /// Commits a batch, if the claim is still the run's. What is already stored of it is skipped, so it can be repeated
+    /// after a lost response.
+    pub(crate) async fn append(&self, claim: &Claim, batch: &Batch) -> Result<(), Error> {
+        let run = claim.run();
+        let mut session = self.database.transaction().await?;
+        let sql = "SELECT last_sequence, checkpoints, finished FROM runs \
+                   WHERE number = $1 AND id = $2 AND epoch = $3 AND owner IS NOT NULL {for_update}";
+        let row = session.row::<(i64, i64, Option<i64>)>(sql, &claim.values()).await?;
+        let new = row.and_then(|(sequence, count, finished)| {
+            let events = unstored(&batch.events, integer(batch.first_sequence) - 1, sequence)?;
+            let checkpoints = unstored(&batch.checkpoints, integer(batch.first_checkpoint), count)?;
+            Some((sequence, events, count, checkpoints, finished.is_some()))
+        });
+        let Some((sequence, events, count, checkpoints, false)) = new else {
+            session.roll_back().await?;
+            let is_repeated_end = batch.end.is_some() && matches!(new, Some((_, [], _, [], true)));
+            return if is_repeated_end { Ok(()) } else { Err(Error::Fenced) };
+        };
+
+        let sql = "UPDATE runs SET last_sequence = $2, checkpoints = $3 WHERE number = $1";
+        let values = [Int(run.number), Int(sequence + integer(events.len())), Int(count + integer(checkpoints.len()))];
+        session.execute(sql, &values).await?;
+        let events: Vec<Bytes> = events.iter().map(|event| event.encode_to_vec().into()).collect();
+        self.push(&mut session, run, EVENTS, sequence, events).await?;
+        match &batch.end {
+            None => self.push(&mut session, run, CHECKPOINTS, count, checkpoints.to_vec()).await?,
+            Some(end) => self.end(&mut session, run, end).await?,
+        }
+        session.commit().await
+    }
+
+    async fn end(&self, session: &mut Session<'_>, run: Run<'_>, end: &End) -> Result<(), Error> {
+        let sql = "UPDATE runs SET finished = {now}, verdict = $2 WHERE number = $1";
+        session.execute(sql, &[Int(run.number), Int(i32::from(end.verdict).into())]).await?;
+        let sql = "DELETE FROM run_parts WHERE run = $1 AND kind IN ($2, $3)";
+        session.execute(sql, &[Int(run.number), Text(SECRETS), Text(CHECKPOINTS)]).await?;
+        if let Some(summary) = &end.summary {
+            self.put(session, run, SUMMARY, 0, &summary.encode_to_vec()).await?;
+        }
+        list::index_end(session, run.number, end.verdict).await
+    }
+}
+
+/// Returns those of `items`, which follow `before` others, that are not among the `stored` ones. Returns `None` if they
+/// would leave a gap: the database has lost commits, and the run must go on from what it has, under a new claim.
+fn unstored<T>(items: &[T], before: i64, stored: i64) -> Option<&[T]> {
+    if items.is_empty() {
+        return Some(items);
+    }
+    Some(items.get(usize::try_from(stored - before).ok()?..).unwrap_or_default())
+}

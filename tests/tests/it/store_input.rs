@@ -1,0 +1,248 @@
+//! An executor's store with wrong URLs, keys and files; key rotation, retention, and databases of earlier schemas.
+
+use std::{fs, path::PathBuf, time::Duration};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde_json::json;
+use switchyard_proto::v1::{GetRunRequest, GetRunResponse, ListRunsRequest, Start, Verdict, execute_request::Part};
+use switchyard_service::status::reason_and_message;
+use switchyard_tests::{
+    client::{self, Client, Outcome},
+    fleet::Watcher,
+    plan::Draft,
+    programs::{Preparation, Program, Running},
+    sandbox::{Folder, Postgres, Sandbox},
+};
+use tonic::Status;
+
+use crate::world::LIMIT;
+
+/// The byte that the key of the fixtures consists of.
+const FIXTURE_KEY: u8 = 7;
+/// The schema that this version writes.
+const SCHEMA: u32 = 1;
+
+/// A database, and a folder for key files.
+struct Store {
+    url: String,
+    postgres: Option<Postgres>,
+    folder: Folder,
+}
+
+impl Store {
+    fn sqlite() -> Self {
+        let folder = Folder::new("store").unwrap();
+        Self { url: format!("sqlite://{}/runs.db", folder.path().display()), postgres: None, folder }
+    }
+
+    /// Returns `None`, with a message, without PostgreSQL.
+    async fn postgres() -> Option<Self> {
+        let postgres = Postgres::start().await.unwrap()?;
+        let (url, folder) = (postgres.database().await.unwrap(), Folder::new("store").unwrap());
+        Some(Self { url, postgres: Some(postgres), folder })
+    }
+
+    async fn both() -> Vec<Self> {
+        [Self::sqlite()].into_iter().chain(Self::postgres().await).collect()
+    }
+
+    fn file(&self) -> PathBuf {
+        self.folder.path().join("runs.db")
+    }
+
+    /// Returns an executor with a key file whose keys consist of these bytes.
+    fn executor(&self, keys: &[u8]) -> Preparation {
+        let text: String = keys.iter().map(|byte| STANDARD.encode([*byte; 32]) + "\n").collect();
+        let file = self.folder.write(&format!("keys-{}", hex::encode(keys)), &text).unwrap();
+        Program::Executor.prepare().env("SWITCHYARD_STORE", &self.url).arg("--store-key-file").arg(file)
+    }
+
+    fn fixture(&self, schema: u32) -> PathBuf {
+        let extension = if self.postgres.is_some() { "sql" } else { "db" };
+        format!("{}/tests/it/store_input/schema-{schema}.{extension}", env!("CARGO_MANIFEST_DIR")).into()
+    }
+}
+
+async fn connect(executor: &Running) -> Client {
+    Client::connect(&executor.url(), &executor.url()).await.unwrap()
+}
+
+/// Performs a dry run of one ConfigMap, whose request id is also its label `request`.
+async fn run(executor: &Running, request_id: &str) -> Outcome {
+    let east = Sandbox::shared().await.unwrap().east();
+    let metadata = json!({"name": "stored", "namespace": "default"});
+    let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata});
+    let draft = Draft::on(&["east"]).design("stored").dry_run().apply("stored", &[], &object);
+    let labels = [("request".to_owned(), request_id.to_owned())].into();
+    let start = Part::Start(Start { request_id: request_id.to_owned(), labels });
+    let mut parts = vec![start, Part::Cluster(client::kubeconfig("east", east.kubeconfig_admin().to_string()))];
+    parts.extend(draft.seal().into_parts());
+    let outcome = connect(executor).await.open(parts).await.unwrap().finish().await.unwrap();
+    assert_eq!(outcome.verdict(), Verdict::Succeeded);
+    outcome
+}
+
+async fn get(executor: &Running, run_id: &str) -> Result<GetRunResponse, Status> {
+    let request = GetRunRequest { run_id: run_id.to_owned() };
+    Ok(connect(executor).await.executor().get_run(request).await?.into_inner())
+}
+
+async fn list(executor: &Running, request: ListRunsRequest) -> Vec<String> {
+    let page = connect(executor).await.executor().list_runs(request).await.unwrap().into_inner();
+    page.runs.into_iter().map(|run| run.run_id).collect()
+}
+
+/// Checks that the executor ends at the start with a message that has `part` and no password.
+async fn assert_refused(executor: Preparation, part: &str) {
+    // The executor writes its address before it opens the store.
+    let log = match executor.start().await {
+        Ok(mut executor) => {
+            assert!(!executor.process().wait(LIMIT).await.expect(part).success());
+            executor.log()
+        }
+        Err(error) => format!("{error:#}"),
+    };
+    assert!(log.contains(part) && !log.contains("panicked"), "{part}: {log}");
+    assert!(!log.contains(Postgres::PASSWORD) && !log.contains("planted"), "{log}");
+}
+
+#[tokio::test]
+async fn a_wrong_url_is_explained_without_its_password() {
+    let store = Store::sqlite();
+    let folder = store.folder.path().display();
+    let cases = [
+        ("mysql://user:planted@localhost/runs".to_owned(), "sqlite://PATH or postgres://"),
+        (format!("postgres://user:planted@localhost:port/runs?host={folder}"), "percent-encoded"),
+        (format!("postgres://user:1/planted@localhost/runs?host={folder}"), "percent-encoded"),
+        (format!("postgres:///runs?host={folder}&passwd=planted"), "unknown parameter"),
+        (format!("postgres:///runs?host={folder}&password=planted"), "the server is running"),
+        (format!("sqlite://{folder}"), "cannot be created"),
+    ];
+    for (url, part) in cases {
+        assert_refused(store.executor(&[1]).env("SWITCHYARD_STORE", url), part).await;
+    }
+}
+
+#[tokio::test]
+async fn postgres_explains_a_wrong_password_database_or_user() {
+    let Some(store) = Store::postgres().await else { return };
+    let postgres = store.postgres.as_ref().unwrap();
+    let at = |url: String| store.executor(&[1]).env("SWITCHYARD_STORE", url);
+    assert_refused(Program::Executor.prepare().env("SWITCHYARD_STORE", &store.url), "--store-key-file").await;
+    assert_refused(at(store.url.replace(Postgres::PASSWORD, "planted")), "check the user and the password").await;
+    assert_refused(at(postgres.url("absent")), "create the database").await;
+    let guest = "CREATE USER guest PASSWORD 'planted'; REVOKE CREATE ON SCHEMA public FROM PUBLIC";
+    postgres.sql(&store.url, guest).await.unwrap();
+    assert_refused(at(format!("{}&user=guest&password=planted", store.url)), "must be allowed to create").await;
+
+    postgres.sql(&store.url, "CREATE TABLE runs (theirs TEXT)").await.unwrap();
+    assert_refused(at(store.url.clone()), "tables of another program").await;
+    let tables = "SELECT tablename FROM pg_tables WHERE schemaname = 'public'";
+    assert_eq!(postgres.sql(&store.url, tables).await.unwrap(), "runs");
+}
+
+#[tokio::test]
+async fn a_damaged_file_is_refused_and_left_as_it_is() {
+    let store = Store::sqlite();
+    let whole = fs::read(store.fixture(1)).unwrap();
+    let cut = &whole[..whole.len() / 2];
+    fs::write(store.file(), cut).unwrap();
+    assert_refused(store.executor(&[FIXTURE_KEY]), "is damaged").await;
+    assert!(fs::read(store.file()).unwrap() == cut);
+}
+
+#[tokio::test]
+async fn a_wrong_key_is_refused_and_a_key_is_rotated() {
+    for store in Store::both().await {
+        let start = async |keys: &[u8]| store.executor(keys).start().await.unwrap();
+        let old = run(&start(&[1]).await, "old").await.summary;
+        assert_refused(store.executor(&[2]), "none of the keys").await;
+
+        let (behind, ahead) = (start(&[1, 2]).await, start(&[2, 1]).await);
+        let new = run(&ahead, "new").await.summary;
+        assert_eq!(get(&behind, &new.run_id).await.unwrap().summary.as_ref(), Some(&new));
+        assert_eq!(get(&ahead, &old.run_id).await.unwrap().summary.as_ref(), Some(&old));
+
+        let without = start(&[2]).await;
+        assert_eq!(get(&without, &new.run_id).await.unwrap().summary.as_ref(), Some(&new));
+        let status = get(&without, &old.run_id).await.unwrap_err();
+        assert_eq!(reason_and_message(&status).0, "STORE_UNREADABLE", "{status:?}");
+        assert_eq!(list(&without, ListRunsRequest::default()).await, [new.run_id, old.run_id]);
+    }
+}
+
+#[tokio::test]
+async fn runs_are_deleted_after_the_retention() {
+    for store in Store::both().await {
+        let keeping = store.executor(&[1]).start().await.unwrap();
+        let first = run(&keeping, "again").await.summary.run_id;
+        keeping.stop().await;
+        let keeping = store.executor(&[1]).start().await.unwrap();
+        assert_eq!(list(&keeping, ListRunsRequest::default()).await, [first.as_str()]);
+
+        let deleting = store.executor(&[1]).arg("--retention=1s").start().await.unwrap();
+        let rows = "SELECT (SELECT count(*) FROM run_parts) + (SELECT count(*) FROM plan_chunks)";
+        let deleted = async {
+            while !list(&keeping, ListRunsRequest::default()).await.is_empty()
+                || matches!(&store.postgres, Some(postgres) if postgres.sql(&store.url, rows).await.unwrap() != "0")
+            {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        };
+        tokio::time::timeout(LIMIT, deleted).await.expect("the run is deleted");
+        deleting.stop().await;
+        assert_eq!(get(&keeping, &first).await.unwrap_err().code(), tonic::Code::NotFound);
+        assert_ne!(run(&keeping, "again").await.summary.run_id, first, "its request id is free");
+    }
+}
+
+/// With SWITCHYARD_UPDATE, first writes the fixtures of a new schema. Existing ones are never written again.
+#[tokio::test]
+async fn databases_of_every_schema_are_read_and_written() {
+    if std::env::var_os("SWITCHYARD_UPDATE").is_some() {
+        for store in Store::both().await.into_iter().filter(|store| !store.fixture(SCHEMA).exists()) {
+            write_fixture(&store).await;
+        }
+    }
+    for schema in 1..=SCHEMA {
+        for store in Store::both().await {
+            let fixture = fs::read(store.fixture(schema)).unwrap();
+            match &store.postgres {
+                Some(postgres) => drop(postgres.sql(&store.url, str::from_utf8(&fixture).unwrap()).await.unwrap()),
+                None => fs::write(store.file(), fixture).unwrap(),
+            }
+            let executor = store.executor(&[FIXTURE_KEY]).arg("--retention=100years").start().await.unwrap();
+            let labels = [("request".to_owned(), "fixture".to_owned())].into();
+            let (design_id, cluster, verdict) = ("stored".into(), "east".into(), Verdict::Succeeded.into());
+            let ids =
+                list(&executor, ListRunsRequest { design_id, cluster, labels, verdict, ..Default::default() }).await;
+            let [id] = &ids[..] else { panic!("{ids:?}") };
+
+            let got = get(&executor, id).await.unwrap();
+            assert_eq!(got.header.unwrap().clusters, ["east"]);
+            let watched = Watcher::new(&executor.url(), id).unwrap().finish().await.unwrap();
+            assert_eq!((got.summary.as_ref(), watched.results.len()), (Some(&watched.summary), 1));
+            assert_eq!(run(&executor, "fixture").await.summary.run_id, *id, "its request id starts no other run");
+            let new = run(&executor, "new").await.summary.run_id;
+            assert_eq!(list(&executor, ListRunsRequest::default()).await, [new.as_str(), id.as_str()]);
+        }
+    }
+}
+
+async fn write_fixture(store: &Store) {
+    use sqlx::{Connection as _, SqliteConnection};
+
+    let executor = store.executor(&[FIXTURE_KEY]).start().await.unwrap();
+    run(&executor, "fixture").await;
+    executor.stop().await;
+    let path = store.fixture(SCHEMA);
+    if let Some(postgres) = &store.postgres {
+        // Comments, psql's commands and settings differ between versions of PostgreSQL.
+        let is_sql = |line: &&str| !line.is_empty() && !["--", "\\", "SET "].iter().any(|it| line.starts_with(it));
+        let dump = postgres.dump(&store.url).await.unwrap();
+        fs::write(path, dump.lines().filter(is_sql).flat_map(|line| [line, "\n"]).collect::<String>()).unwrap();
+    } else {
+        let mut connection = SqliteConnection::connect(&store.url).await.unwrap();
+        sqlx::query("VACUUM INTO $1").bind(path.to_str()).execute(&mut connection).await.unwrap();
+    }
+}
