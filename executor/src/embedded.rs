@@ -162,7 +162,9 @@ impl Embedded {
         self.engine.tasks.close();
         self.engine.tasks.wait().await;
         if let Some(history) = &self.engine.history {
-            history.store.close().await;
+            // In a task without a span: SQLite's threads would hold the caller's span beyond the export of its trace.
+            let store = history.store.clone();
+            tokio::spawn(async move { store.close().await }).await.ok();
         }
     }
 }
