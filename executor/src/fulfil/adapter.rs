@@ -121,7 +121,7 @@ impl ByAdapter {
             self.recorder.note(|| Checkpoint::NotCalled(order.step.0));
             return self.attempt(task, judge::not_called(error), 0, Vec::new());
         }
-        self.conclude(task, &answer, (&called, &idle), note).await
+        self.conclude(task, &answer, &called, &idle, note).await
     }
 
     /// Finds out from the clusters what became of a call that an earlier owner of the run has made. The adapter may still be at
@@ -141,7 +141,7 @@ impl ByAdapter {
         let idle = self.look_before(task, &others, task.order.deadline.min(Instant::now() + LONGEST_LOOK)).await;
         let why = "the executor that called it recorded no answer".into();
         let answer = Err(Error::Lost { address: task.address.into(), why });
-        self.conclude(task, &answer, (&Vec::from_iter(&called), &Vec::from_iter(&idle)), None).await
+        self.conclude(task, &answer, &Vec::from_iter(&called), &Vec::from_iter(&idle), None).await
     }
 
     /// Checks the clusters after a call, and returns its result.
@@ -149,7 +149,8 @@ impl ByAdapter {
         &self,
         task: Task<'_>,
         answer: &Result<Unmasked, Error>,
-        (called, idle): (&[&(ClusterIx, Before)], &[&(ClusterIx, Before)]),
+        called: &[&(ClusterIx, Before)],
+        idle: &[&(ClusterIx, Before)],
         note: Option<String>,
     ) -> Attempt {
         let Task { work, order, removes, .. } = task;

@@ -15,6 +15,7 @@ type Object = (String, u16);
 
 /// Something that an owner did.
 #[derive(Clone)]
+#[expect(clippy::large_enum_variant, reason = "most acts are events")]
 enum Act {
     Event(Entry),
     /// A checkpoint, and whether the owner waited for its commit.
