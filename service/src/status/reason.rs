@@ -126,11 +126,20 @@ pub enum ExtendedReason {
     StoreUnavailable,
     /// A stored run is damaged, or its key is missing.
     StoreUnreadable,
+    /// The call has no valid token or client certificate.
+    Unauthenticated,
+    /// The caller lacks permissions; each is a `PreconditionFailure` violation.
+    PermissionDenied,
+    /// The cluster that checks callers and permissions does not answer.
+    AuthUnavailable,
 }
 
-const EXTENDED: [(ExtendedReason, &str, Code); 2] = [
+const EXTENDED: [(ExtendedReason, &str, Code); 5] = [
     (ExtendedReason::StoreUnavailable, "STORE_UNAVAILABLE", Code::Unavailable),
     (ExtendedReason::StoreUnreadable, "STORE_UNREADABLE", Code::DataLoss),
+    (ExtendedReason::Unauthenticated, "UNAUTHENTICATED", Code::Unauthenticated),
+    (ExtendedReason::PermissionDenied, "PERMISSION_DENIED", Code::PermissionDenied),
+    (ExtendedReason::AuthUnavailable, "AUTH_UNAVAILABLE", Code::Unavailable),
 ];
 
 impl ExtendedReason {
