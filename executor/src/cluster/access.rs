@@ -5,6 +5,7 @@
 //! fallbacks: anything broken or missing is an error and never selects another cluster (case 96).
 
 mod export;
+pub(crate) mod impersonate;
 mod own;
 
 use std::{
@@ -20,8 +21,9 @@ use kube::config::{
 use secrecy::{ExposeSecret, SecretString};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
+use switchyard_service::auth::Identity;
 
-use self::own::Own;
+use self::{impersonate::Impersonation, own::Own};
 use super::{
     discovery::Asker,
     plugin::{self, Plugin},
@@ -104,6 +106,8 @@ pub(crate) enum Error {
     NotInCluster(&'static str),
     #[error("cannot get its credentials: {0}")]
     Plugin(#[from] plugin::Error),
+    #[error(transparent)]
+    Impersonation(#[from] impersonate::Error),
 }
 
 /// Returns why a kubeconfig cannot be used. kube's own texts quote paths, URLs and file contents.
@@ -175,6 +179,8 @@ pub(crate) struct Way {
     pub(crate) credentials: Secrets,
     /// Context of the executor's own kubeconfig; `None` for a kubeconfig in a request, where names are arbitrary.
     pub(crate) known_as: Option<String>,
+    /// Who all requests but those for Leases act as; `None` if the credentials act for themselves.
+    pub(super) caller: Option<Impersonation>,
     /// Proxy to connect through. A kubeconfig in a request never has one.
     pub(super) proxy: Option<Proxy>,
     /// The context with its cluster and its user, without an exec plugin.
@@ -189,7 +195,17 @@ impl Way {
         let credentials = [password, token, client_key_data].into_iter().flatten();
         let credentials = Secrets::of_values(credentials.map(|secret| secret.expose_secret()));
         let (entries, warnings) = (Box::new(entries), Vec::new());
-        Self { config, plugin, reach: Reach::All, credentials, known_as: None, proxy: None, entries, warnings }
+        let (known_as, caller, proxy) = (None, None, None);
+        Self { config, plugin, reach: Reach::All, credentials, known_as, caller, proxy, entries, warnings }
+    }
+
+    /// Makes the executor's own credentials act as `caller`, and refuses them to a run without one. A kubeconfig in a request is
+    /// the caller's own already.
+    pub(crate) fn act_as(&mut self, caller: Option<&Identity>) -> Result<(), Error> {
+        if self.known_as.is_some() {
+            self.caller = Some(Impersonation::of(caller.ok_or(impersonate::Error::NoCaller)?)?);
+        }
+        Ok(())
     }
 }
 
@@ -257,15 +273,16 @@ impl Access {
         }
     }
 
-    /// Returns a digest that identifies the access to a cluster.
-    pub(crate) fn asker(name: &str, source: &Source, way: &Way) -> Asker {
+    /// Returns a digest that identifies the access to a cluster, and who uses it.
+    pub(crate) fn asker(name: &str, source: &Source, way: &Way, caller: Option<&Identity>) -> Asker {
         let (how, what) = match source {
             Source::Kubeconfig(text) => ("kubeconfig", text.as_str()),
             Source::Context(context) => ("context", context.as_str()),
             Source::Name => ("name", name),
         };
+        let who = serde_json::json!([caller.map(|caller| &caller.name), way.caller]).to_string();
         // A context may lead elsewhere once its file has changed.
-        let parts = [how, what, &way.config.cluster_url.to_string()].map(Sha256::digest);
+        let parts = [how, what, &who, &way.config.cluster_url.to_string()].map(Sha256::digest);
         parts.iter().fold(Sha256::new(), |digest, part| digest.chain_update(part)).finalize().into()
     }
 
@@ -703,6 +720,35 @@ mod tests {
             assert!(handed(&service, Source::Name, Reader::Helm).await.contains(of_service), "{text}");
             assert!(handed(&command, Source::Name, Reader::Helm).await.contains("second"), "{text}");
         }
+    }
+
+    #[tokio::test]
+    async fn own_credentials_act_as_the_caller_and_never_reach_an_adapter() {
+        let (access, _file) = own(&kubeconfig("", ""));
+        let caller = Identity::new("a\", \"as\": \"b".into(), Vec::new());
+        let mut way = access.way("c", &Source::Name).await.unwrap();
+        assert!(matches!(way.act_as(None), Err(Error::Impersonation(impersonate::Error::NoCaller))));
+        way.act_as(Some(&caller)).unwrap();
+        let of_helm: Value = serde_json::from_str(&way.kubeconfig(Reader::Helm).await.unwrap()).unwrap();
+        assert_eq!(of_helm["users"][0]["user"]["as"], caller.name.as_str());
+        assert_eq!(way.kubeconfig(Reader::Adapter).await.unwrap(), "");
+
+        let mut way = access.way("c", &Source::Kubeconfig(kubeconfig("", ""))).await.unwrap();
+        way.act_as(Some(&caller)).unwrap();
+        assert_eq!(way.caller, None);
+    }
+
+    #[tokio::test]
+    async fn callers_and_credentials_have_their_own_discovery() {
+        let (access, _file) = own(&kubeconfig("", ""));
+        let [a, b] = ["a", "b"].map(|name| Identity::new(name.into(), Vec::new()));
+        let of_request = |token| Source::Kubeconfig(kubeconfig("", "").replace("canary-7f1", token));
+        let mut askers = BTreeSet::new();
+        for source in [Source::Name, of_request("one"), of_request("two")] {
+            let way = access.way("c", &source).await.unwrap();
+            askers.extend([None, Some(&a), Some(&a), Some(&b)].map(|it| Access::asker("c", &source, &way, it)));
+        }
+        assert_eq!(askers.len(), 9);
     }
 
     #[tokio::test]

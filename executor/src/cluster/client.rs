@@ -47,9 +47,17 @@ pub(crate) enum Version {
 /// Client for one cluster, with its credentials.
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
-    service: BoxCloneSyncService<Request<Body>, Response<Incoming>, BoxError>,
+    service: Layered,
+    /// The same connections without impersonating the caller.
+    as_executor: Layered,
     version: Version,
 }
+
+type Layered = BoxCloneSyncService<Request<Body>, Response<Incoming>, BoxError>;
+
+/// Extension of a request that is sent as the executor, even if all others act as a caller.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct AsExecutor;
 
 impl Client {
     /// Sends one request.
@@ -57,7 +65,9 @@ impl Client {
         &self,
         request: Request<Body>,
     ) -> impl Future<Output = Result<Response<Incoming>, BoxError>> + use<> {
-        self.service.clone().oneshot(request)
+        let service =
+            if request.extensions().get::<AsExecutor>().is_some() { &self.as_executor } else { &self.service };
+        service.clone().oneshot(request)
     }
 
     /// Returns the version of HTTP that the client uses.
@@ -73,7 +83,7 @@ impl Client {
 
 /// Creates a client for the cluster in `config`. It connects on the first request.
 pub(crate) fn client(
-    Way { config, plugin, reach, proxy, .. }: &Way,
+    Way { config, plugin, reach, proxy, caller, .. }: &Way,
     version: Version,
     breaker: Arc<Breaker>,
 ) -> Result<Client, kube::Error> {
@@ -112,14 +122,25 @@ pub(crate) fn client(
     let most = if version == Version::Http2 { STREAMS } else { usize::MAX };
     let dial = Dial { https, reach: *reach, breaker };
     let connections = Spread::new(most, move || hyper.build::<_, Body>(dial.clone()));
-    let service = ServiceBuilder::new()
-        .layer(config.base_uri_layer())
-        .layer(config.extra_headers_layer()?)
+    let authenticated = ServiceBuilder::new()
         .option_layer(config.auth_layer()?)
         .option_layer(plugin.clone().map(|plugin| layer_fn(move |inner| WithToken { inner, plugin: plugin.clone() })))
         .map_err(BoxError::from)
         .service(connections);
-    Ok(Client { service: BoxCloneSyncService::new(service), version })
+    let layered = |config: &kube::Config| {
+        let layers = ServiceBuilder::new().layer(config.base_uri_layer()).layer(config.extra_headers_layer()?);
+        Ok::<Layered, kube::Error>(BoxCloneSyncService::new(layers.service(authenticated.clone())))
+    };
+    let as_executor = layered(config)?;
+    let service = match caller {
+        Some(caller) => {
+            let mut config = config.clone();
+            caller.apply(&mut config.auth_info);
+            layered(&config)?
+        }
+        None => as_executor.clone(),
+    };
+    Ok(Client { service, as_executor, version })
 }
 
 /// Executor that runs all futures of a client's connections in one task. For an HTTP/2 connection hyper spawns one future that

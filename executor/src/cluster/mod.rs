@@ -96,6 +96,8 @@ pub(crate) enum Error {
     Unanswered(Unanswered),
     #[error("its API server does not accept the credentials ({0})")]
     Rejected(StatusCode),
+    #[error("the executor may not act as the caller there; grant its credentials the verb `impersonate` on {0}")]
+    MayNotImpersonate(String),
     #[error("its API server answered {status} to {path}")]
     Odd { status: StatusCode, path: &'static str },
     #[error("the server at {server} is not a Kubernetes API server")]
@@ -299,6 +301,12 @@ impl Connection {
         let reply = reply.map_err(Error::Unanswered)?;
         match reply.status {
             StatusCode::OK => Ok(reply),
+            StatusCode::FORBIDDEN
+                if let Some(caller) = &self.way.caller
+                    && String::from_utf8_lossy(&reply.body).contains("cannot impersonate") =>
+            {
+                Err(Error::MayNotImpersonate(caller.resources()))
+            }
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(Error::Rejected(reply.status)),
             status => Err(Error::Odd { status, path }),
         }
@@ -373,13 +381,15 @@ impl Connection {
         self.repeat(request, target, &mut Deadline::fixed(deadline), fenced, begun).await
     }
 
-    /// Like [`Self::send`], for the lock itself, which is written without proof that the run holds it.
+    /// Like [`Self::send`], for the lock itself, which is written without proof that the run holds it. It is sent as the
+    /// executor, because a caller without rights to Leases would run unlocked.
     pub(crate) async fn send_for_lock(
         &self,
-        request: Request<Body>,
+        mut request: Request<Body>,
         target: &Target<'_>,
         deadline: &mut Deadline,
     ) -> Result<Reply, Unanswered> {
+        request.extensions_mut().insert(client::AsExecutor);
         self.repeat(request, target, deadline, Fenced::No, |_| ()).await
     }
 

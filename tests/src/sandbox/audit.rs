@@ -25,6 +25,8 @@ pub struct Event {
     pub uri: String,
     /// The authenticated user.
     pub user: User,
+    /// The user that it acted as.
+    pub impersonated_user: Option<User>,
     /// The `User-Agent` header.
     #[serde(default)]
     pub user_agent: String,

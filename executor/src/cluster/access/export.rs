@@ -6,8 +6,12 @@ use kube::config::Kubeconfig;
 use super::{Error, Reader, Way};
 
 impl Way {
-    /// Returns a kubeconfig with only this cluster and its current credential.
+    /// Returns a kubeconfig with only this cluster and its current credential. It is empty for an adapter if the credential
+    /// acts as a caller, because an adapter could use it without doing so.
     pub(crate) async fn kubeconfig(&self, reader: Reader) -> Result<String, Error> {
+        if reader == Reader::Adapter && self.caller.is_some() {
+            return Ok(String::new());
+        }
         let whom = if reader == Reader::Adapter { "an adapter" } else { "helm" };
         let not_portable = |why: &str| Error::Unusable(format!("it cannot be handed to {whom}, because {why}"));
         let read = |path: String| {
@@ -26,7 +30,7 @@ impl Way {
                 cluster.proxy_url = self.proxy.as_ref().map(|proxy| proxy.url());
             }
         }
-        for user in kubeconfig.auth_infos.iter_mut().filter_map(|named| named.auth_info.as_mut()) {
+        for user in kubeconfig.auth_infos.iter_mut().map(|named| named.auth_info.get_or_insert_default()) {
             if user.auth_provider.is_some() {
                 return Err(not_portable("its credentials come from an auth provider; use an exec plugin"));
             }
@@ -42,6 +46,9 @@ impl Way {
             or(&mut user.client_certificate_data, inline(&mut user.client_certificate)?);
             if let Some(key) = inline(&mut user.client_key)? {
                 user.client_key_data.get_or_insert_with(|| key.into());
+            }
+            if let Some(caller) = &self.caller {
+                caller.apply(user);
             }
         }
         // JSON is YAML.
