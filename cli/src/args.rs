@@ -2,10 +2,15 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use clap::{Subcommand, ValueEnum};
+use clap::{
+    Subcommand, ValueEnum,
+    builder::{PathBufValueParser, TypedValueParser as _},
+};
 use switchyard_executor::{AddressPattern, RunLock};
 use switchyard_proto::v1::{self, PlanRequest, RunOptions};
 use switchyard_service::config::duration;
+
+use crate::token::TokenFile;
 
 /// Deploys Kubernetes manifests and Meshery designs to one or more clusters.
 #[derive(Debug, clap::Parser)]
@@ -163,7 +168,7 @@ pub(crate) struct Input {
     #[arg(long, env = "SWITCHYARD_PLANNER", value_name = "URL", help_heading = "Services")]
     pub(crate) planner: Option<String>,
     #[command(flatten)]
-    pub(crate) tls: Tls,
+    pub(crate) credentials: Credentials,
 }
 
 /// What every command has that starts a run.
@@ -326,7 +331,7 @@ pub(crate) struct History {
     #[arg(long = "executor", env = "SWITCHYARD_EXECUTOR", value_name = "URL", help_heading = "Services")]
     pub(crate) url: Option<String>,
     #[command(flatten)]
-    pub(crate) tls: Tls,
+    pub(crate) credentials: Credentials,
     #[command(flatten)]
     pub(crate) store: Store,
 }
@@ -400,11 +405,21 @@ pub(crate) struct Rollback {
     #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = pair, help_heading = "Services")]
     pub(crate) labels: Vec<(String, String)>,
     #[command(flatten)]
-    pub(crate) tls: Tls,
+    pub(crate) credentials: Credentials,
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Tls {
+pub(crate) struct Credentials {
+    /// File with a bearer token for the services, read again for each call; sent only over TLS or to loopback
+    #[arg(
+        long,
+        env = "SWITCHYARD_TOKEN_FILE",
+        hide_env_values = true,
+        value_name = "FILE",
+        value_parser = PathBufValueParser::new().map(TokenFile::new),
+        help_heading = "Services"
+    )]
+    pub(crate) token_file: Option<TokenFile>,
     /// PEM file with the authorities that the services are verified with [default: those of the system]
     #[arg(long = "tls-ca", value_name = "PATH", help_heading = "Services")]
     pub(crate) ca: Option<PathBuf>,

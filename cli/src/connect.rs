@@ -27,6 +27,7 @@ use crate::{
     input::MAX_BYTES,
     render::Screen,
     store::{self, Need},
+    token::TokenFile,
 };
 
 type Transport = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, tonic::Status>;
@@ -48,7 +49,7 @@ pub(crate) struct Executor {
 
 pub(crate) async fn planner(input: &args::Input) -> Result<Planner, Error> {
     if let Some(url) = &input.planner {
-        let client = PlannerServiceClient::new(dial(url, &input.tls).await?);
+        let client = PlannerServiceClient::new(dial(url, &input.credentials).await?);
         return Ok(Planner::Server(client.max_decoding_message_size(MAX_BYTES)));
     }
     let mut settings = switchyard_planner::embedded::Settings::default();
@@ -57,14 +58,14 @@ pub(crate) async fn planner(input: &args::Input) -> Result<Planner, Error> {
 }
 
 impl Executor {
-    async fn server(url: &str, tls: &args::Tls) -> Result<Self, Error> {
-        Ok(Self::new(dial(url, tls).await?, None))
+    async fn server(url: &str, credentials: &args::Credentials) -> Result<Self, Error> {
+        Ok(Self::new(dial(url, credentials).await?, None))
     }
 
     /// Returns an executor for reading and cancelling runs. It reads no kubeconfig.
     pub(crate) async fn history(flags: &args::History, screen: &Screen) -> Result<Self, Error> {
         if let Some(url) = &flags.url {
-            return Self::server(url, &flags.tls).await;
+            return Self::server(url, &flags.credentials).await;
         }
         let mut settings = Settings::default();
         store::configure(&mut settings, &flags.store, Need::History, screen)?;
@@ -73,7 +74,7 @@ impl Executor {
 
     pub(crate) async fn start(
         flags: &args::Executor,
-        tls: &args::Tls,
+        credentials: &args::Credentials,
         need: Need,
         screen: &Screen,
     ) -> Result<Self, Error> {
@@ -89,7 +90,7 @@ impl Executor {
             store,
         } = flags;
         if let Some(url) = url {
-            return Self::server(url, tls).await;
+            return Self::server(url, credentials).await;
         }
         let mut settings = Settings::default();
         settings.kubeconfig = find_kubeconfig(kubeconfig.as_deref())?;
@@ -195,32 +196,71 @@ where
     BoxCloneSyncService::new(service.map_err(|error: S::Error| tonic::Status::from_error(error.into())))
 }
 
-async fn dial(address: &str, tls: &args::Tls) -> Result<Transport, Error> {
-    let url = url(address, tls.ca.is_some() || tls.cert.is_some())?;
-    let unreachable =
-        |error: tonic::transport::Error| Error::Unreachable { url: url.to_string(), cause: chain(&error) };
+async fn dial(address: &str, credentials: &args::Credentials) -> Result<Transport, Error> {
+    let url = url(address, credentials.ca.is_some() || credentials.cert.is_some())?;
+    let token_file = credentials.token_file.clone();
+    let (target, fallback) = if token_file.is_some() { targets_for_token(&url)? } else { (url.clone(), None) };
+    if let Some(file) = token_file.clone() {
+        // A pipe blocks until its writer is done, and an interrupt must still work.
+        tokio::task::spawn_blocking(move || file.header()).await.map_err(|error| Error::System(error.into()))??;
+    }
+    let mut connected = endpoint(target, credentials)?.connect().await;
+    if let Some(fallback) = fallback.filter(|_| connected.is_err()) {
+        connected = endpoint(fallback, credentials)?.connect().await.or(connected);
+    }
+    let channel = connected.map_err(|error| Error::Unreachable { url: url.to_string(), cause: chain(&error) })?;
+    Ok(transport(tower::service_fn(move |mut request: http::Request<Body>| {
+        telemetry::inject_current(request.headers_mut());
+        let (channel, token) = (channel.clone(), token_file.as_ref().map(TokenFile::header).transpose());
+        async move {
+            if let Some(token) = token.map_err(|error| tonic::Status::unauthenticated(error.to_string()))? {
+                request.headers_mut().insert(http::header::AUTHORIZATION, token);
+            }
+            channel.oneshot(request).await.map_err(BoxError::from)
+        }
+    })))
+}
+
+fn endpoint(url: http::Uri, credentials: &args::Credentials) -> Result<Endpoint, Error> {
     // A run can be silent for minutes, and only pings tell that from a dead network.
-    let mut endpoint = Endpoint::from(url.clone())
+    let endpoint = Endpoint::from(url)
         .connect_timeout(Duration::from_secs(10))
         .http2_keep_alive_interval(Duration::from_secs(30))
         .keep_alive_timeout(Duration::from_secs(10));
-    if url.scheme_str() == Some("https") {
-        let read = |path: &PathBuf| fs::read(path).map_err(|source| Error::Unreadable { path: path.clone(), source });
-        let mut config = match &tls.ca {
-            Some(ca) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read(ca)?)),
-            None => ClientTlsConfig::new().with_native_roots(),
-        };
-        if let Some((cert, key)) = tls.cert.as_ref().zip(tls.key.as_ref()) {
-            config = config.identity(Identity::from_pem(read(cert)?, read(key)?));
-        }
-        let unusable = |error| Error::Usage(format!("the TLS settings cannot be used: {}", chain(&error)));
-        endpoint = endpoint.tls_config(config).map_err(unusable)?;
+    if endpoint.uri().scheme_str() != Some("https") {
+        return Ok(endpoint);
     }
-    let traced = |mut request: http::Request<Body>| {
-        telemetry::inject_current(request.headers_mut());
-        request
+    let read = |path: &PathBuf| fs::read(path).map_err(|source| Error::Unreadable { path: path.clone(), source });
+    let mut config = match &credentials.ca {
+        Some(ca) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read(ca)?)),
+        None => ClientTlsConfig::new().with_native_roots(),
     };
-    Ok(transport(endpoint.connect().await.map_err(unreachable)?.map_request(traced)))
+    if let Some((cert, key)) = credentials.cert.as_ref().zip(credentials.key.as_ref()) {
+        config = config.identity(Identity::from_pem(read(cert)?, read(key)?));
+    }
+    let unusable = |error| Error::Usage(format!("the TLS settings cannot be used: {}", chain(&error)));
+    endpoint.tls_config(config).map_err(unusable)
+}
+
+/// Returns where to connect with a token, and where else if that fails. In plaintext, `localhost` is not looked up, because a
+/// resolver may answer with another machine.
+fn targets_for_token(url: &http::Uri) -> Result<(http::Uri, Option<http::Uri>), Error> {
+    let host = url.host().unwrap_or_default();
+    if url.scheme_str() == Some("https") || is_loopback_ip(host) {
+        return Ok((url.clone(), None));
+    }
+    let at = |ip: &str| format!("http://{ip}:{}", url.port_u16().unwrap_or(80)).parse::<http::Uri>().ok();
+    let refused = || {
+        Error::Usage(format!(
+            "{url} is plaintext and not loopback, so the token of --token-file is not sent; use https://, or a \
+             tunnel to localhost such as `kubectl port-forward`"
+        ))
+    };
+    Ok((at("127.0.0.1").filter(|_| host.eq_ignore_ascii_case("localhost")).ok_or_else(refused)?, at("[::1]")))
+}
+
+fn is_loopback_ip(host: &str) -> bool {
+    host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 /// Completes an address. Plans hold secrets, so beyond loopback they travel in plaintext only if the address says `http://`.
@@ -231,8 +271,7 @@ fn url(address: &str, has_tls_flags: bool) -> Result<http::Uri, Error> {
     };
     let url: http::Uri = address.parse().map_err(|_| invalid())?;
     let host = url.host().filter(|_| !address.contains('@')).ok_or_else(invalid)?;
-    let is_loopback =
-        host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    let is_loopback = host == "localhost" || is_loopback_ip(host);
     match url.scheme_str() {
         None if is_loopback && !has_tls_flags => format!("http://{address}").parse().map_err(|_| invalid()),
         None => format!("https://{address}").parse().map_err(|_| invalid()),
@@ -247,6 +286,28 @@ fn url(address: &str, has_tls_flags: bool) -> Result<http::Uri, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn token_travels_over_tls_or_to_a_loopback_address() {
+        let targets = |address: &str| {
+            let (target, fallback) = targets_for_token(&url(address, false).unwrap())?;
+            Ok::<_, Error>([target].iter().chain(&fallback).map(ToString::to_string).collect::<Vec<_>>().join(" "))
+        };
+        for (address, expected) in [
+            ("executor.example:7002", "https://executor.example:7002/"),
+            ("localhost.example:7002", "https://localhost.example:7002/"),
+            ("127.8.9.1:7002", "http://127.8.9.1:7002/"),
+            ("http://[::1]:7002", "http://[::1]:7002/"),
+            ("localhost:7002", "http://127.0.0.1:7002/ http://[::1]:7002/"),
+            ("http://LOCALHOST", "http://127.0.0.1:80/ http://[::1]:80/"),
+        ] {
+            assert_eq!(targets(address).unwrap(), expected);
+        }
+        for host in ["executor.example", "localhost.example", "a.localhost", "127.0.0.1.example", "0.0.0.0", "[::]"] {
+            let refused = targets(&format!("http://{host}:7002")).unwrap_err();
+            assert!(refused.to_string().contains("is not sent"), "{refused}");
+        }
+    }
 
     #[test]
     fn address_without_a_scheme_is_plaintext_only_on_loopback() {

@@ -3,6 +3,7 @@
 use std::{io, path::PathBuf};
 
 use tonic::{Code, Status};
+use tonic_types::StatusExt as _;
 
 /// Exit codes. Scripts depend on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +54,28 @@ pub(crate) enum Error {
     System(io::Error),
 }
 
+pub(crate) fn is_auth_unavailable(status: &Status) -> bool {
+    status.get_details_error_info().is_some_and(|it| it.reason == "AUTH_UNAVAILABLE")
+}
+
 impl Error {
+    /// Returns what to do about a service that does not let the caller in.
+    pub(crate) fn hint(&self) -> Option<&'static str> {
+        let (Self::Refused(status) | Self::Lost { status, .. }) = self else { return None };
+        match status.get_details_error_info()?.reason.as_str() {
+            "UNAUTHENTICATED" => Some(
+                "pass a current token for the service's audience with --token-file, or a client certificate with \
+                 --tls-cert; `kubectl create token SERVICEACCOUNT --audience AUDIENCE` prints a token",
+            ),
+            "PERMISSION_DENIED" => Some(
+                "an administrator of the auth cluster can grant permissions with a ClusterRole for the API group \
+                 switchyard.dev",
+            ),
+            "AUTH_UNAVAILABLE" => Some("the service cannot check callers at the moment; try again later"),
+            _ => None,
+        }
+    }
+
     pub(crate) fn exit(&self) -> Exit {
         match self {
             Self::Usage(_) | Self::Unreadable { .. } | Self::Problems(_) => Exit::Invalid,

@@ -12,6 +12,7 @@ mod input;
 mod plan;
 mod run;
 mod store;
+mod token;
 
 pub mod picture;
 pub mod render;

@@ -103,6 +103,7 @@ fn facts(run: &Run) -> Vec<(&'static str, String)> {
     let facts = [
         ("Clusters", started.clusters.iter().map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ")),
         ("Started", began.map(|it| humantime::format_rfc3339_seconds(it).to_string()).unwrap_or_default()),
+        ("Caller", started.caller.clone()),
         ("Took", took.map(timeline::time).unwrap_or_default()),
         ("Version", started.design.as_ref().map(|it| it.version.clone()).unwrap_or_default()),
         ("Labels", labels.join(", ")),

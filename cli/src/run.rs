@@ -14,7 +14,7 @@ use tonic_types::StatusExt as _;
 
 use crate::{
     connect::Executor,
-    error::Error,
+    error::{Error, is_auth_unavailable},
     render::{self, Screen},
 };
 
@@ -73,15 +73,19 @@ pub(crate) async fn follow(
         if follower.call.is_none() && stop.is_cancelled() {
             return Err(Error::Detached);
         }
-        let is_lost = is_lost(&status) || (executor.is_server() && is_passing(&status));
+        let is_first = follower.sequence == 0 && lost_since.is_none();
+        // Waiting for the auth cluster is only worth it for a run that may have started.
+        let waits = is_passing(&status) && !(is_first && is_auth_unavailable(&status));
+        let is_lost = is_lost(&status) || (executor.is_server() && waits);
         // A refusal of the first call proves that nothing has started; one of a repeated call does not.
-        if !is_lost && follower.sequence == 0 && lost_since.is_none() {
+        if !is_lost && is_first {
             return Err(if stop.is_cancelled() { Error::Interrupted } else { Error::Refused(status) });
         }
         let was_steady = follower.opened.take().is_some_and(|opened| opened.elapsed() > STEADY);
         lost_since = lost_since.filter(|_| follower.sequence == before && !was_steady);
         if !is_lost || !executor.is_server() || lost_since.is_some_and(|since: Instant| since.elapsed() > RECONNECT) {
-            let advice = match follower.run_id.filter(|_| is_lost && executor.is_server()) {
+            let may_go_on = is_lost || status.code() == Code::Unauthenticated;
+            let advice = match follower.run_id.filter(|_| may_go_on && executor.is_server()) {
                 Some(id) => format!("`switchyard watch {id}` shows how the run ends"),
                 None => "`switchyard diff` shows what the clusters have; running the command again is safe".into(),
             };
@@ -104,7 +108,7 @@ fn is_lost(status: &Status) -> bool {
     codes.contains(&status.code()) && status.get_details_error_info().is_none()
 }
 
-/// Reports whether the executor is shutting down or without its store, so that a later call or another replica may succeed.
+/// Reports whether the executor is shutting down, or without its store or auth cluster, so that a later call may succeed.
 fn is_passing(status: &Status) -> bool {
     status.code() == Code::Unavailable && status.get_details_error_info().is_some()
 }

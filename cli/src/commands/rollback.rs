@@ -20,7 +20,8 @@ use crate::{
 pub(super) async fn run(flags: &args::Rollback, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
     let mode = Mode::of(&flags.approval, false)?;
     let report = flags.report.as_deref().map(ReportFile::prepare).transpose()?;
-    let executor = interruptible(stop, Executor::start(&flags.executor, &flags.tls, Need::History, screen)).await?;
+    let executor =
+        interruptible(stop, Executor::start(&flags.executor, &flags.credentials, Need::History, screen)).await?;
     let ended = async {
         let GetRunResponse { run, header, .. } = interruptible(stop, earlier(&executor, &flags.to)).await?;
         let (run, header) = (run.unwrap_or_default(), header.unwrap_or_default());

@@ -126,7 +126,7 @@ impl Session<'_> {
         let report = flags.report.as_deref().map(ReportFile::prepare).transpose()?;
         let planner = interruptible(stop, connect::planner(input)).await?;
         let need = if matches!(mode, Mode::Compare | Mode::DryRun) { Need::Nothing } else { Need::Record };
-        let executor = interruptible(stop, Executor::start(&flags.executor, &input.tls, need, screen)).await?;
+        let executor = interruptible(stop, Executor::start(&flags.executor, &input.credentials, need, screen)).await?;
         let ended = async {
             let (clusters, namespace) = executor.destination(input)?;
             executor.connect(&clusters);

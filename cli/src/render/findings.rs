@@ -45,7 +45,8 @@ pub(crate) fn remark(text: &str) -> String {
 
 pub(crate) fn error(error: &Error) -> String {
     let text = if let Error::Refused(status) = error { refusal(status) } else { escape(&error.to_string()) };
-    format!("{}: {text}", paint(ALARM, "error"))
+    let hint = error.hint().map(|hint| format!("\nhelp: {hint}")).unwrap_or_default();
+    format!("{}: {text}{hint}", paint(ALARM, "error"))
 }
 
 /// Returns the message of a refusal, and below it each violation that the message does not have.
@@ -138,6 +139,21 @@ mod tests {
             Problem { code: "X".into(), message: "m".into(), field: field.into(), at, files, ..Problem::default() };
         let rendered = problem(&found, &[File { name: "a.yaml".into(), content: text.to_owned().into() }]);
         anstream::adapter::strip_str(&rendered).to_string()
+    }
+
+    #[test]
+    fn refused_caller_gets_a_hint_and_the_exit_code_of_a_refusal() {
+        use switchyard_service::status::{ExtendedReason, extended_refusal};
+
+        for (reason, hint) in [
+            (ExtendedReason::Unauthenticated, "--token-file"),
+            (ExtendedReason::PermissionDenied, "ClusterRole"),
+            (ExtendedReason::AuthUnavailable, "try again"),
+        ] {
+            let refused = Error::Refused(extended_refusal(reason, "no").into());
+            assert!(error(&refused).split_once("no\nhelp: ").is_some_and(|(_, help)| help.contains(hint)));
+            assert_eq!(refused.exit(), crate::error::Exit::Refused);
+        }
     }
 
     #[test]

@@ -34,6 +34,7 @@ pub fn plan(header: &PlanHeader, steps: &[PlanStep]) -> String {
 }
 
 pub(crate) fn runs(runs: &[RunInfo]) -> String {
+    let has_callers = runs.iter().any(|run| !run.caller.is_empty());
     let rows = runs.iter().map(|run| {
         let started =
             run.started.and_then(|it| SystemTime::try_from(it).ok()).filter(|it| *it >= SystemTime::UNIX_EPOCH);
@@ -45,24 +46,29 @@ pub(crate) fn runs(runs: &[RunInfo]) -> String {
             (false, true) => operation + " (dry run)",
             (false, false) => operation,
         };
-        [
+        let cells = [
             run.run_id.clone(),
             started.map(|it| humantime::format_rfc3339_seconds(it).to_string()).unwrap_or_default(),
             operation,
             if design.name.is_empty() { design.id } else { design.name },
             some_of(&run.clusters, IN_CELL),
             if run.finished.is_some() { words(run.verdict().as_str_name()) } else { "in progress".into() },
-        ]
+        ];
+        cells.into_iter().chain(has_callers.then(|| run.caller.clone()))
     });
-    table(["run", "started", "operation", "name", "clusters", "verdict"], rows)
+    let head = ["run", "started", "operation", "name", "clusters", "verdict"];
+    table(head.into_iter().chain(has_callers.then_some("caller")), rows)
 }
 
-fn table<const N: usize>(head: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
+fn table(
+    head: impl IntoIterator<Item = &'static str>,
+    rows: impl Iterator<Item = impl IntoIterator<Item = String>>,
+) -> String {
     let mut table = Table::new();
     table
         .load_style(NOTHING)
-        .set_header(head.map(str::to_uppercase))
-        .add_rows(rows.map(|row| row.map(|it| escape(&it))));
+        .set_header(head.into_iter().map(str::to_uppercase).collect::<Vec<_>>())
+        .add_rows(rows.map(|row| row.into_iter().map(|it| escape(&it)).collect::<Vec<_>>()));
     table.column_iter_mut().for_each(|column| _ = column.set_padding((0, 2)));
     let text = table.trim_fmt();
     let (head, body) = text.split_once('\n').unwrap_or((&text, ""));

@@ -1,4 +1,4 @@
-// Deploys or undeploys a design, or does a dry run: client deploy|undeploy|dry-run DESIGN CLUSTER[=KUBECONFIG]...
+// Deploys or undeploys a design, or does a dry run: client [--token-file FILE] deploy|undeploy|dry-run DESIGN CLUSTER[=KUBECONFIG]...
 // PLANNER and EXECUTOR are the addresses of the two services. A second start with the same REQUEST_ID joins the first one's run.
 package main
 
@@ -7,8 +7,10 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
+	"net/netip"
 	"os"
 	"os/signal"
 	"strings"
@@ -23,8 +25,11 @@ import (
 	sw "switchyard.test/client/gen/switchyard/v1"
 )
 
+var tokenFile = flag.String("token-file", "", "file with a bearer token")
+
 func main() {
-	if err := run(context.Background(), os.Args[1], os.Args[2], os.Args[3:]); err != nil {
+	flag.Parse()
+	if err := run(context.Background(), flag.Arg(0), flag.Arg(1), flag.Args()[2:]); err != nil {
 		fmt.Println(err)
 		for _, detail := range status.Convert(err).Details() {
 			fmt.Printf("  %v\n", detail)
@@ -58,8 +63,8 @@ func run(ctx context.Context, command, design string, clusters []string) error {
 			parts = append(parts, &sw.ExecuteRequest{Part: access})
 		}
 	}
-	planner, broken := grpc.NewClient(cmp.Or(os.Getenv("PLANNER"), "localhost:7001"), options...)
-	executor, wrong := grpc.NewClient(cmp.Or(os.Getenv("EXECUTOR"), "localhost:7002"), options...)
+	planner, broken := dial(cmp.Or(os.Getenv("PLANNER"), "localhost:7001"))
+	executor, wrong := dial(cmp.Or(os.Getenv("EXECUTOR"), "localhost:7002"))
 	c := caller{executor: sw.NewExecutorServiceClient(executor), parts: parts, names: map[string]string{}}
 	if err = errors.Join(err, broken, wrong); err == nil {
 		err = c.plan(ctx, sw.NewPlannerServiceClient(planner), request)
@@ -77,6 +82,29 @@ var options = []grpc.DialOption{
 	// A run can be silent for minutes, so a lost connection is only noticed with keepalive.
 	grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 30 * time.Second, Timeout: 10 * time.Second}),
 }
+
+func dial(address string) (*grpc.ClientConn, error) {
+	if *tokenFile == "" {
+		return grpc.NewClient(address, options...)
+	}
+	if at, _ := netip.ParseAddrPort(strings.Replace(address, "localhost:", "127.0.0.1:", 1)); !at.Addr().IsLoopback() {
+		return nil, fmt.Errorf("this client has no TLS, so it sends a token only to loopback, not to %s", address)
+	}
+	return grpc.NewClient(address, append(options, grpc.WithNoProxy(), grpc.WithPerRPCCredentials(bearer(*tokenFile)))...)
+}
+
+// Sends the token of a file. The file is read for each call, because tokens are rotated.
+type bearer string
+
+func (path bearer) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	token, err := os.ReadFile(string(path))
+	if err == nil && len(strings.Fields(string(token))) != 1 {
+		err = fmt.Errorf("%s must hold only the token", path)
+	}
+	return map[string]string{"authorization": "Bearer " + strings.TrimSpace(string(token))}, err
+}
+
+func (bearer) RequireTransportSecurity() bool { return false }
 
 // The parts to send for a run, and its state.
 type caller struct {

@@ -1,11 +1,12 @@
 """Deploys or undeploys a design, or does a dry run:
 
-    client.py deploy|undeploy|dry-run DESIGN CLUSTER[=KUBECONFIG]...
+    client.py [--token-file FILE] deploy|undeploy|dry-run DESIGN CLUSTER[=KUBECONFIG]...
 
 PLANNER and EXECUTOR are the addresses of the two services. A second start with the same REQUEST_ID joins the first one's run.
 """
 
 import os
+import re
 import signal
 import sys
 import time
@@ -28,7 +29,23 @@ OPTIONS = [
 ]
 
 
-def plan(planner, command, design, clusters):
+def dial(address, token_file):
+    if token_file and not re.fullmatch(r"(localhost|127\.0\.0\.1|\[::1\]):\d+", address):
+        sys.exit(f"this client has no TLS, so it sends a token only to loopback, not to {address}")
+    return grpc.insecure_channel(address, [*OPTIONS, ("grpc.enable_http_proxy", 0)] if token_file else OPTIONS)
+
+
+def bearer(token_file):
+    """Returns the metadata of a call. The file is read for each call, because tokens are rotated."""
+    if not token_file:
+        return []
+    token = Path(token_file).read_text().strip()
+    if not re.fullmatch(r"[!-~]+", token):
+        sys.exit(f"{token_file} must hold only the token")
+    return [("authorization", f"Bearer {token}")]
+
+
+def plan(planner, token_file, command, design, clusters):
     """Plans the design. Prints each problem of a refused design with its line and column."""
     request = planner_service_pb2.PlanRequest(
         design={"document": Path(design).read_text()},
@@ -42,7 +59,7 @@ def plan(planner, command, design, clusters):
         options={"on_disconnect": plan_pb2.ON_DISCONNECT_CONTINUE},
     )
     parts = []
-    for answer in planner.Plan(request, timeout=60):
+    for answer in planner.Plan(request, timeout=60, metadata=bearer(token_file)):
         if answer.HasField("encoded"):
             parts.append(ExecuteRequest(encoded=answer.encoded))
         if answer.HasField("problem"):
@@ -54,9 +71,10 @@ def plan(planner, command, design, clusters):
 class Run:
     """The state of a run."""
 
-    def __init__(self, executor):
+    def __init__(self, executor, token_file):
         signal.signal(signal.SIGINT, signal.default_int_handler)  # Needed if the shell has set it to be ignored.
         self.executor = executor
+        self.token_file = token_file
         self.names = {}
         self.run_id = ""
         self.last = 0
@@ -77,7 +95,8 @@ class Run:
             except KeyboardInterrupt:
                 if not self.run_id:
                     raise
-                self.executor.CancelRun(executor_service_pb2.CancelRunRequest(run_id=self.run_id, reason="Ctrl-C"))
+                request = executor_service_pb2.CancelRunRequest(run_id=self.run_id, reason="Ctrl-C")
+                self.executor.CancelRun(request, metadata=bearer(self.token_file))
                 continue
             if self.verdict is not None:
                 return self.verdict == executor_service_pb2.VERDICT_SUCCEEDED
@@ -89,11 +108,11 @@ class Run:
         """Starts the run, or resumes reading it after the last event."""
         if self.run_id:
             request = executor_service_pb2.WatchRunRequest(run_id=self.run_id, after_sequence=self.last)
-            for answer in self.executor.WatchRun(request):
+            for answer in self.executor.WatchRun(request, metadata=bearer(self.token_file)):
                 self.take(answer.event)
         else:
             # After the last part, this side of the stream is closed. That does not cancel the run.
-            for event in self.executor.Execute(iter(parts)):
+            for event in self.executor.Execute(iter(parts), metadata=bearer(self.token_file)):
                 self.take(event)
 
     def take(self, event):
@@ -150,19 +169,20 @@ def retry_after(error):
 
 
 def main():
-    command, design, *clusters = sys.argv[1:]
+    token_file = sys.argv[2] if sys.argv[1] == "--token-file" else None
+    command, design, *clusters = sys.argv[1:] if token_file is None else sys.argv[3:]
     names = [cluster.partition("=")[0] for cluster in clusters]
     parts = [ExecuteRequest(start={"request_id": os.environ.get("REQUEST_ID") or str(uuid.uuid4())})]
     for name, _, path in (cluster.partition("=") for cluster in clusters):
         if path:  # Without a kubeconfig, the name is a context of the executor's own.
             parts.append(ExecuteRequest(cluster={"name": name, "kubeconfig": Path(path).read_text()}))
     with (
-        grpc.insecure_channel(os.environ.get("PLANNER", "localhost:7001"), OPTIONS) as to_planner,
-        grpc.insecure_channel(os.environ.get("EXECUTOR", "localhost:7002"), OPTIONS) as to_executor,
+        dial(os.environ.get("PLANNER", "localhost:7001"), token_file) as to_planner,
+        dial(os.environ.get("EXECUTOR", "localhost:7002"), token_file) as to_executor,
     ):
         try:
-            parts += plan(planner_service_pb2_grpc.PlannerServiceStub(to_planner), command, design, names)
-            run = Run(executor_service_pb2_grpc.ExecutorServiceStub(to_executor))
+            parts += plan(planner_service_pb2_grpc.PlannerServiceStub(to_planner), token_file, command, design, names)
+            run = Run(executor_service_pb2_grpc.ExecutorServiceStub(to_executor), token_file)
             return run.follow(parts)
         except grpc.RpcError as refused:
             print(f"{refused.code()}: {refused.details()}")

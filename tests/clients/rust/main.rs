@@ -1,8 +1,9 @@
-//! Deploys or undeploys a design, or does a dry run: `client deploy|undeploy|dry-run DESIGN CLUSTER[=KUBECONFIG]...`
+//! Deploys or undeploys a design, or does a dry run:
+//! `client [--token-file FILE] deploy|undeploy|dry-run DESIGN CLUSTER[=KUBECONFIG]...`
 //!
 //! PLANNER and EXECUTOR are the addresses of the two services. A second start with the same REQUEST_ID joins the first one's run.
 
-use std::{collections::HashMap, env, fs, process::ExitCode, time::Duration};
+use std::{collections::HashMap, env, fs, net::SocketAddr, process::ExitCode, time::Duration};
 
 use anyhow::{Context as _, bail};
 use futures::{StreamExt as _, stream};
@@ -13,7 +14,12 @@ use switchyard_proto::v1::{
     planner_service_client::PlannerServiceClient, target_result::Target,
 };
 use tokio::{signal::ctrl_c, time::sleep};
-use tonic::{Code, Request, Status, transport::Channel};
+use tonic::{
+    Code, Request, Status,
+    metadata::AsciiMetadataValue,
+    service::{Interceptor, interceptor::InterceptedService},
+    transport::Channel,
+};
 use tonic_types::StatusExt as _;
 
 /// The largest message that the services send. The default of 4 MiB is too small for large designs.
@@ -36,8 +42,12 @@ async fn main() -> ExitCode {
 }
 
 async fn run(arguments: &[String]) -> anyhow::Result<Verdict> {
+    let (token, arguments) = match arguments {
+        [flag, path, rest @ ..] if flag == "--token-file" => (Token(Some(path.clone())), rest),
+        _ => (Token(None), arguments),
+    };
     let [command, design, clusters @ ..] = arguments else {
-        bail!("usage: client deploy|undeploy|dry-run DESIGN CLUSTER[=KUBECONFIG]...")
+        bail!("usage: client [--token-file FILE] deploy|undeploy|dry-run DESIGN CLUSTER[=KUBECONFIG]...")
     };
     let request_id = env::var("REQUEST_ID").unwrap_or_else(|_| uuid::Uuid::new_v4().to_string());
     let mut parts = vec![Part::Start(Start { request_id, ..Start::default() })];
@@ -64,22 +74,46 @@ async fn run(arguments: &[String]) -> anyhow::Result<Verdict> {
         options: Some(RunOptions { on_disconnect: OnDisconnect::Continue.into(), ..RunOptions::default() }),
         ..PlanRequest::default()
     };
-    parts.extend(plan(request).await?);
-    let executor = dial("EXECUTOR", "http://localhost:7002")?;
+    parts.extend(plan(request, &token).await?);
+    let executor = dial("EXECUTOR", "localhost:7002", &token)?;
     let executor = ExecutorServiceClient::new(executor).max_decoding_message_size(MAX_MESSAGE);
     Caller { executor, parts, names: HashMap::new(), run_id: String::new(), last: 0, verdict: None }.follow().await
 }
 
-fn dial(variable: &str, address: &str) -> anyhow::Result<Channel> {
-    let address = env::var(variable).map(|address| format!("http://{address}")).unwrap_or(address.to_owned());
+/// Sends the token of a file, if there is one. The file is read for each call, because tokens are rotated.
+#[derive(Clone)]
+struct Token(Option<String>);
+
+impl Interceptor for Token {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        let Some(path) = &self.0 else { return Ok(request) };
+        let token = fs::read_to_string(path).map_err(|error| Status::unauthenticated(format!("{path}: {error}")))?;
+        let value = AsciiMetadataValue::try_from(format!("Bearer {}", token.trim()));
+        let mut value = value.map_err(|_| Status::unauthenticated(format!("{path} must hold only the token")))?;
+        value.set_sensitive(true);
+        request.metadata_mut().insert("authorization", value);
+        Ok(request)
+    }
+}
+
+type Connection = InterceptedService<Channel, Token>;
+
+fn dial(variable: &str, address: &str, token: &Token) -> anyhow::Result<Connection> {
+    let address = env::var(variable).unwrap_or(address.to_owned());
+    let is_loopback =
+        address.replacen("localhost:", "127.0.0.1:", 1).parse().is_ok_and(|it: SocketAddr| it.ip().is_loopback());
+    if token.0.is_some() && !is_loopback {
+        bail!("this client has no TLS, so it sends a token only to loopback, not to {address}");
+    }
     // A run can be silent for minutes, so a lost connection is only noticed with keepalive.
-    let endpoint = Channel::from_shared(address)?.http2_keep_alive_interval(Duration::from_secs(30));
-    Ok(endpoint.keep_alive_timeout(Duration::from_secs(10)).connect_lazy())
+    let endpoint =
+        Channel::from_shared(format!("http://{address}"))?.http2_keep_alive_interval(Duration::from_secs(30));
+    Ok(InterceptedService::new(endpoint.keep_alive_timeout(Duration::from_secs(10)).connect_lazy(), token.clone()))
 }
 
 /// Plans the design. Prints each problem of a refused design with its line and column.
-async fn plan(request: PlanRequest) -> anyhow::Result<Vec<Part>> {
-    let planner = PlannerServiceClient::new(dial("PLANNER", "http://localhost:7001")?);
+async fn plan(request: PlanRequest, token: &Token) -> anyhow::Result<Vec<Part>> {
+    let planner = PlannerServiceClient::new(dial("PLANNER", "localhost:7001", token)?);
     let mut request = Request::new(request);
     request.set_timeout(Duration::from_secs(60));
     let mut answers = planner.max_decoding_message_size(MAX_MESSAGE).plan(request).await?.into_inner();
@@ -99,7 +133,7 @@ async fn plan(request: PlanRequest) -> anyhow::Result<Vec<Part>> {
 
 /// The parts to send for a run, and its state.
 struct Caller {
-    executor: ExecutorServiceClient<Channel>,
+    executor: ExecutorServiceClient<Connection>,
     parts: Vec<Part>,
     names: HashMap<String, String>,
     run_id: String,

@@ -1,6 +1,6 @@
 // Deploys or undeploys a design, or does a dry run:
 //
-//     node out/client.js deploy|undeploy|dry-run DESIGN CLUSTER[=KUBECONFIG]...
+//     node out/client.js [--token-file FILE] deploy|undeploy|dry-run DESIGN CLUSTER[=KUBECONFIG]...
 //
 // PLANNER and EXECUTOR are the addresses of the two services. A second start with the same REQUEST_ID joins the first one's run.
 
@@ -8,7 +8,8 @@ import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { ClientError, Status, createChannel, createClientFactory } from "nice-grpc";
+import type { ClientMiddleware } from "nice-grpc";
+import { ClientError, Metadata, Status, createChannel, createClientFactory } from "nice-grpc";
 import { ErrorInfo, RetryInfo, RichClientError, errorDetailsClientMiddleware } from "nice-grpc-error-details";
 
 import type { DeepPartial, ExecuteRequest, ExecuteResponse } from "./gen/switchyard/v1/executor_service.js";
@@ -23,9 +24,27 @@ const OPTIONS = {
   "grpc.keepalive_time_ms": 30_000,
   "grpc.keepalive_timeout_ms": 10_000,
 };
-const factory = createClientFactory().use(errorDetailsClientMiddleware);
-const planner = factory.create(PlannerServiceDefinition, createChannel(process.env.PLANNER ?? "localhost:7001", undefined, OPTIONS));
-const executor = factory.create(ExecutorServiceDefinition, createChannel(process.env.EXECUTOR ?? "localhost:7002", undefined, OPTIONS));
+const args = process.argv.slice(2);
+const tokenFile = args[0] === "--token-file" ? args.splice(0, 2)[1] : undefined;
+
+/** Sends the token, if there is one. The file is read for each call, because tokens are rotated. */
+const bearer: ClientMiddleware = async function* (call, options) {
+  if (!tokenFile) return yield* call.next(call.request, options);
+  const token = readFileSync(tokenFile, "utf8").trim();
+  if (!/^[!-~]+$/.test(token)) throw new Error(`${tokenFile} must hold only the token`);
+  return yield* call.next(call.request, { ...options, metadata: Metadata(options.metadata).set("authorization", `Bearer ${token}`) });
+};
+
+function dial(address: string) {
+  if (tokenFile && !/^(localhost|127\.0\.0\.1|\[::1\]):\d+$/.test(address)) {
+    throw new Error(`this client has no TLS, so it sends a token only to loopback, not to ${address}`);
+  }
+  return createChannel(address, undefined, { ...OPTIONS, "grpc.enable_http_proxy": tokenFile ? 0 : 1 });
+}
+
+const factory = createClientFactory().use(errorDetailsClientMiddleware).use(bearer);
+const planner = factory.create(PlannerServiceDefinition, dial(process.env.PLANNER ?? "localhost:7001"));
+const executor = factory.create(ExecutorServiceDefinition, dial(process.env.EXECUTOR ?? "localhost:7002"));
 
 type Part = DeepPartial<ExecuteRequest>;
 
@@ -147,7 +166,7 @@ function retryAfter(error: unknown): number | undefined {
   return lost && !details.some((detail) => detail.$type === ErrorInfo.$type) ? 1 : undefined;
 }
 
-const [command, design, ...clusters] = process.argv.slice(2);
+const [command, design, ...clusters] = args;
 try {
   const start = { requestId: process.env.REQUEST_ID ?? randomUUID() };
   const parts: Part[] = [{ part: { $case: "start", value: start } }];

@@ -4,6 +4,7 @@
 
 mod adapter;
 mod architecture;
+mod callers;
 mod carrier;
 mod clients;
 mod command;
@@ -28,6 +29,7 @@ mod kubeconfigs;
 mod links;
 mod manifests;
 mod metrics;
+mod multi_tenant;
 mod pair;
 mod partial;
 mod proof;

@@ -1,0 +1,17 @@
+# Admits the pods of the callers' namespaces, besides those that the base admits.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: switchyard-callers
+  namespace: switchyard
+spec:
+  podSelector: {}
+  policyTypes:
+    - Ingress
+  ingress:
+    - from:
+        - namespaceSelector:
+            matchLabels:
+              switchyard.dev/caller: "true"
+      ports:
+        - port: grpc
