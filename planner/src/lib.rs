@@ -3,7 +3,7 @@
 //! The core is pure: [`plan::plan`] reads the design ([`design`], [`document`]), looks up the registrant of each component
 //! ([`registry`]), orders the components ([`graph`]), routes them ([`route`]) and builds their objects ([`manifest`]). It
 //! returns a plan, or every problem of the design ([`problem`]). [`convert`] maps the contract to the planner's own types,
-//! and [`service`] serves it over gRPC. The planner opens no connections and never sees a cluster.
+//! and [`service`] serves it over gRPC. The planner connects to no cluster but the one that checks its callers.
 
 pub mod archive;
 pub mod budget;
@@ -26,6 +26,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Parser;
+use switchyard_service::auth::{Auth, AuthArgs};
 use switchyard_service::config::{self, ServeArgs};
 use switchyard_service::program;
 use switchyard_service::serve::{Drained, Server};
@@ -35,6 +36,9 @@ use tokio::net::TcpListener;
 use crate::document::Limits;
 use crate::registry::Registry;
 use crate::registry::watch::{self, Shared, Watch};
+
+/// The methods that every authenticated caller may call. Planning reads and changes nothing, so it needs no permission.
+const METHODS: &[&str] = &["/switchyard.v1.PlannerService/Plan", "/switchyard.v1.PlannerService/GetCapabilities"];
 
 /// The flags for serving, the registry and the time limit. [`Flags`] has all of them.
 #[derive(Debug, Parser)]
@@ -64,7 +68,8 @@ impl AsRef<ServeArgs> for Args {
 
 /// Turns designs into ordered deployment plans.
 ///
-/// Serves switchyard.v1.PlannerService. Reads designs in every Meshery format, as JSON or YAML. Never connects to a cluster.
+/// Serves switchyard.v1.PlannerService. Reads designs in every Meshery format, as JSON or YAML. Connects to no cluster
+/// but that of --auth-cluster.
 // All flags of the program. New ones go here: other crates can build `Args` by a literal, which a new field would break.
 #[derive(Debug, Parser)]
 #[non_exhaustive]
@@ -79,6 +84,14 @@ pub struct Flags {
     /// registry's defaultRegistrant. Without either, a design with such a model is refused.
     #[arg(long, env = "SWITCHYARD_DEFAULT_REGISTRANT", value_name = "NAME")]
     pub default_registrant: Option<String>,
+
+    /// The flags for authentication.
+    #[command(flatten)]
+    pub auth: AuthArgs,
+
+    /// Kubeconfig with the context of --auth-cluster, or several separated by colons. Not used for anything else. Default: none.
+    #[arg(long, env = "SWITCHYARD_KUBECONFIG", value_name = "PATH", help_heading = "Callers")]
+    pub kubeconfig: Option<PathBuf>,
 }
 
 impl AsRef<ServeArgs> for Flags {
@@ -89,12 +102,14 @@ impl AsRef<ServeArgs> for Flags {
 
 /// Like [`run_with`], with the defaults of the other [`Flags`].
 pub async fn run(args: Args, listener: TcpListener, shutdown: Shutdown) -> Result<Drained, program::Error> {
-    run_with(Flags { args, default_registrant: None }, listener, shutdown).await
+    run_with(Flags { args, default_registrant: None, auth: AuthArgs::default(), kubeconfig: None }, listener, shutdown)
+        .await
 }
 
 /// Serves on `listener` until `shutdown`, then drains.
 pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -> Result<Drained, program::Error> {
-    let Flags { args: Args { serve, registry, max_planning_time }, default_registrant } = flags;
+    let Flags { args: Args { serve, registry, max_planning_time }, default_registrant, auth, kubeconfig } = flags;
+    let auth = Auth::new(&auth, kubeconfig.as_deref()).await?;
     // Templates of Deployments set variables that are not used to the empty string.
     let default_registrant = default_registrant.filter(|name| !name.is_empty());
     let watch = match registry {
@@ -116,7 +131,7 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
     };
     let limit = serve.max_message_bytes();
     let bounds = service::Bounds { limits: Limits::for_bytes(limit), time: max_planning_time };
-    let server = Server::new(&serve, shutdown);
+    let server = Server::new(&serve, shutdown).auth(auth, METHODS);
     let planner = service::Planner::new(shared, bounds, server.budget());
     let server = server.add(service::Door::new(planner, limit)).serve(listener);
     match watch {

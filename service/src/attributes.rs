@@ -27,6 +27,8 @@ pub const HTTP_RESPONSE_STATUS_CODE: &str = "http.response.status_code";
 pub const HTTP_REQUEST_RESEND_COUNT: &str = "http.request.resend_count";
 /// The class of error that ended an operation: a code, never a message.
 pub const ERROR_TYPE: &str = "error.type";
+/// The name of the authenticated caller.
+pub const CALLER: &str = "enduser.id";
 /// The name of the program.
 pub const SERVICE_NAME: &str = "service.name";
 /// The version of the program.

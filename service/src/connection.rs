@@ -33,6 +33,7 @@ use tower::{Service, ServiceExt};
 
 use crate::{
     accept::Acceptor,
+    auth::ClientCertificate,
     config::ServeArgs,
     greeting::{Greeted, greet},
     metrics,
@@ -54,7 +55,9 @@ const STREAMS: u32 = 256;
 const PENDING_RESETS: usize = 20;
 const LOCAL_RESETS: usize = 1024;
 /// Maximum size of the headers of a call, in bytes: hyper's default.
-const HEADERS: u32 = 16 * 1024;
+pub(crate) const HEADERS: u32 = 16 * 1024;
+/// The same with authentication. Far above the limit for tokens, so that one that is too large gets a gRPC status.
+const HEADERS_WITH_TOKEN: u32 = 128 * 1024;
 /// Maximum size of the send buffer of each call, in bytes, for peers that do not read.
 const UNREAD: usize = 128 * 1024;
 /// Minimum time between two warnings about refused connections.
@@ -72,15 +75,17 @@ pub(crate) struct Bounds {
     places: Places,
     idle: Option<Duration>,
     age: Option<Duration>,
+    headers: u32,
 }
 
 impl Bounds {
-    pub(crate) fn from_args(args: &ServeArgs) -> Self {
+    pub(crate) fn new(args: &ServeArgs, authenticates: bool) -> Self {
         let bound = |duration: Duration| Some(duration).filter(|duration| !duration.is_zero());
         Self {
             places: Places::new(args.max_connections.map(usize::from), args.max_connections_per_peer.map(usize::from)),
             idle: bound(args.max_connection_idle),
             age: bound(args.max_connection_age),
+            headers: if authenticates { HEADERS_WITH_TOKEN } else { HEADERS },
         }
     }
 }
@@ -146,11 +151,15 @@ impl Connection {
             tracing::debug!(%error, %peer, "could not turn off Nagle's algorithm");
         }
         match tls {
-            None => self.begin(greet(stream), service).await,
+            None => self.begin(async { Ok((greet(stream).await?, None)) }, service).await,
             Some(tls) => {
                 let shaken = async {
                     let accepted = tls.acceptor().accept(stream).await;
-                    greet(accepted.inspect_err(|_| metrics::connection_refused("handshake"))?).await
+                    let stream = accepted.inspect_err(|_| metrics::connection_refused("handshake"))?;
+                    // There is one only with --tls-client-ca, which has then verified it.
+                    let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+                    let certificate = certificate.and_then(|der| ClientCertificate::read(der));
+                    Ok((greet(stream).await?, certificate))
                 };
                 self.begin(shaken, service).await;
             }
@@ -158,8 +167,11 @@ impl Connection {
     }
 
     /// Serves the connection if the peer starts HTTP/2 in time.
-    async fn begin<S, IO>(self, beginning: impl Future<Output = io::Result<Option<Greeted<IO>>>>, service: S)
-    where
+    async fn begin<S, IO>(
+        self,
+        beginning: impl Future<Output = io::Result<(Option<Greeted<IO>>, Option<ClientCertificate>)>>,
+        service: S,
+    ) where
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
         S::Future: Send,
         IO: AsyncRead + AsyncWrite + Unpin + Send,
@@ -167,8 +179,8 @@ impl Connection {
         let peer = self.peer;
         match self.closing.run_until_cancelled(timeout(BEGINNING, beginning)).await {
             None => {}
-            Some(Ok(Ok(Some(stream)))) => self.speak(stream, service).await,
-            Some(Ok(Ok(None))) => {
+            Some(Ok(Ok((Some(stream), certificate)))) => self.speak(stream, certificate, service).await,
+            Some(Ok(Ok((None, _)))) => {
                 metrics::connection_refused("protocol");
                 tracing::debug!(%peer, "the peer does not speak HTTP/2");
             }
@@ -180,8 +192,12 @@ impl Connection {
         }
     }
 
-    async fn speak<S>(self, stream: impl AsyncRead + AsyncWrite + Unpin + Send, service: S)
-    where
+    async fn speak<S>(
+        self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send,
+        certificate: Option<ClientCertificate>,
+        service: S,
+    ) where
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
         S::Future: Send,
     {
@@ -190,6 +206,9 @@ impl Connection {
         let service = service_fn(move |request: Request<Incoming>| {
             let mut request = request.map(Body::new);
             request.extensions_mut().insert(opened.open());
+            if let Some(certificate) = &certificate {
+                request.extensions_mut().insert(certificate.clone());
+            }
             service.clone().oneshot(request)
         });
         let mut builder = http2::Builder::new(TokioExecutor::new());
@@ -200,7 +219,7 @@ impl Connection {
             .max_concurrent_streams(STREAMS)
             .max_pending_accept_reset_streams(PENDING_RESETS)
             .max_local_error_reset_streams(LOCAL_RESETS)
-            .max_header_list_size(HEADERS)
+            .max_header_list_size(self.bounds.headers)
             .max_send_buf_size(UNREAD);
         let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
         let mut time_to_go = pin!(self.time_to_go(&calls));

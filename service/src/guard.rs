@@ -39,6 +39,8 @@ pub(crate) struct Watch {
     pub(crate) parent_later: Vec<&'static str>,
     /// Paths of methods that are served during a drain too, so that operators can watch and cancel runs that delay it.
     pub(crate) to_the_end: Vec<&'static str>,
+    /// With authentication, the paths of the methods that have a rule for who may call them.
+    pub(crate) ruled: Option<&'static [&'static str]>,
     pub(crate) shutdown: Shutdown,
     /// Holds one token for each call to one of `services` until its response has ended.
     pub(crate) calls: TaskTracker,
@@ -129,6 +131,11 @@ impl Watch {
         rpc::split_path(path).is_some_and(|(service, _)| self.services.contains(&service))
     }
 
+    /// Reports whether calls to the path are denied to everybody, because no rule says who may make them.
+    pub(crate) fn lacks_rule(&self, path: &str) -> bool {
+        self.ruled.is_some_and(|ruled| self.is_work(path) && !ruled.contains(&path))
+    }
+
     /// Reports whether the call's first message may contain the parent of its span.
     pub(crate) fn names_parent_later(&self, path: &str) -> bool {
         self.parent_later.contains(&path)
@@ -164,7 +171,7 @@ fn too_large_a_message(limit: usize) -> status::Refusal {
     refusal(Reason::MessageTooLarge, text.as_str()).metadata("limit_bytes", limit.to_string()).quota("message", text)
 }
 
-fn late() -> Status {
+pub(crate) fn late() -> Status {
     refusal(Reason::DeadlineExceeded, "the caller's deadline has passed").into_status()
 }
 

@@ -1,5 +1,5 @@
-//! Code that the planner and the executor share: configuration, TLS, telemetry, health, reflection, signals, drain and
-//! the details of gRPC errors.
+//! Code that the planner and the executor share: configuration, TLS, authentication, telemetry, health, reflection,
+//! signals, drain and the details of gRPC errors.
 //!
 //! Each program calls [`program::main`] with a `run` function, which adds its services to a [`serve::Server`]. The
 //! server does for every call what both programs need (one span, panics turned into errors, refusals while draining),
@@ -7,6 +7,7 @@
 
 mod accept;
 pub mod attributes;
+pub mod auth;
 pub mod budget;
 pub mod config;
 mod connection;

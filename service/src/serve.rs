@@ -24,6 +24,7 @@ use tonic_health::{ServingStatus, server::HealthReporter};
 use tower::{Service, ServiceBuilder};
 
 use crate::{
+    auth::{Auth, AuthLayer},
     budget::Budget,
     config::{self, ServeArgs},
     connection::{self, Bounds},
@@ -88,6 +89,8 @@ pub struct Server {
     services: Vec<&'static str>,
     parent_later: Vec<&'static str>,
     to_the_end: Vec<&'static str>,
+    auth: Option<Auth>,
+    ruled: &'static [&'static str],
     routes: RoutesBuilder,
     budget: Budget,
 }
@@ -102,6 +105,8 @@ impl Server {
             services: Vec::new(),
             parent_later: Vec::new(),
             to_the_end: Vec::new(),
+            auth: None,
+            ruled: &[],
             routes: Routes::builder(),
             budget: Budget::new(args.max_held_bytes.bytes()),
         }
@@ -144,6 +149,13 @@ impl Server {
         self
     }
 
+    /// Requires an identity for every call but health checks, if there is an `auth`. `methods` are the paths of the
+    /// methods that have a rule for who may call them; all other methods of the added services are denied.
+    pub fn auth(mut self, auth: Option<Auth>, methods: &'static [&'static str]) -> Self {
+        (self.auth, self.ruled) = (auth, methods);
+        self
+    }
+
     /// Makes the drain wait for these tasks too. The tracker is closed when the drain starts, but still accepts tasks.
     pub fn tasks(mut self, tasks: TaskTracker) -> Self {
         self.tasks = tasks;
@@ -156,7 +168,7 @@ impl Server {
     ///
     /// If the flags do not permit the listener's address, or if serving fails.
     pub async fn serve(self, listener: TcpListener) -> Result<Drained, Error> {
-        let Self { args, shutdown, tasks, services, parent_later, to_the_end, mut routes, budget } = self;
+        let Self { args, shutdown, tasks, services, parent_later, to_the_end, auth, ruled, mut routes, budget } = self;
         let address = listener.local_addr().map_err(Error::Listener)?;
         args.check_address(address)?;
         let tls =
@@ -176,22 +188,28 @@ impl Server {
             services,
             parent_later,
             to_the_end,
+            ruled: auth.is_some().then_some(ruled),
             shutdown,
             calls: TaskTracker::new(),
             closing: CancellationToken::new(),
             max_message_bytes: args.max_message_bytes(),
             budget,
         });
+        if auth.is_none() && !config::is_loopback(address) {
+            tracing::warn!(%address, "everybody who can connect may make every call; set --auth-cluster to check callers");
+        }
+        let bounds = Bounds::new(&args, auth.is_some());
         let service = ServiceBuilder::new()
-            // Outermost first: gRPC-Web is translated to gRPC before anything else, and spans include calls that the
-            // guard refuses.
+            // Outermost first: gRPC-Web is translated to gRPC before anything else, spans include calls that are
+            // refused, and only authenticated calls draw on the guard's memory budget.
             .layer(WebLayer::new(&args.grpc_web_origins))
             .layer(TraceLayer(Arc::clone(&watch)))
+            .layer(AuthLayer(auth, Arc::clone(&watch)))
             .layer(GuardLayer(Arc::clone(&watch)))
             .service(routes.routes().prepare());
 
         tracing::info!(%address, tls = tls.is_some(), "listening");
-        let serving = connection::serve(listener, tls, service, Bounds::from_args(&args), watch.closing.clone());
+        let serving = connection::serve(listener, tls, service, bounds, watch.closing.clone());
         Drain { watch, health, tasks, grace: args.grace_period() }.conduct(serving).await
     }
 }

@@ -60,8 +60,13 @@ where
         let mut request = request;
         let span = span_for(&request);
         let has_parent = telemetry::set_parent(&span, request.headers());
-        let mut record =
-            Record { span: span.clone(), path: request.uri().path().to_owned(), began: Instant::now(), code: None };
+        let path = request.uri().path();
+        let path = match rpc::split_path(path) {
+            // A caller can make up any number of such methods, and each would be a label value in the metrics.
+            Some((service, _)) if self.watch.lacks_rule(path) => format!("/{service}/"),
+            _ => path.to_owned(),
+        };
+        let mut record = Record { span: span.clone(), path, began: Instant::now(), code: None };
         if !has_parent && self.watch.names_parent_later(request.uri().path()) {
             // A span's parent cannot be changed once it was entered, so the handler gets this one unentered.
             request.extensions_mut().insert(Unparented(span.clone()));
@@ -103,6 +108,7 @@ fn span_for(request: &Request<Body>) -> Span {
         { attributes::RPC_SERVICE } = service,
         { attributes::RPC_METHOD } = method,
         { attributes::RPC_GRPC_STATUS_CODE } = Empty,
+        { attributes::CALLER } = Empty,
     )
 }
 

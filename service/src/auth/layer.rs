@@ -1,0 +1,128 @@
+//! Layer that admits only authenticated calls. It decides by the headers, and does not read the body of a request.
+
+use std::{
+    sync::Arc,
+    task::{Context, Poll},
+    time::SystemTime,
+};
+
+use futures::future::{BoxFuture, Either};
+use http::{HeaderMap, Request, Response, StatusCode};
+use tonic::body::Body;
+use tower::{Layer, Service, ServiceExt as _};
+use tracing::Span;
+
+use super::{Auth, ClientCertificate, Identity, log_denial, token::Token};
+use crate::{
+    attributes,
+    connection::{HEADERS, after},
+    guard::{Watch, late},
+    rpc,
+    status::{self, ExtendedReason, Refusal, capped, extended_refusal},
+    trace::Unparented,
+};
+
+/// The only service that needs no identity: probes cannot send one.
+const HEALTH: &str = tonic_health::pb::health_server::SERVICE_NAME;
+
+/// Without an [`Auth`], the layer passes every call on unchanged.
+#[derive(Debug, Clone)]
+pub(crate) struct AuthLayer(pub(crate) Option<Auth>, pub(crate) Arc<Watch>);
+
+impl<S> Layer<S> for AuthLayer {
+    type Service = Authenticate<S>;
+
+    fn layer(&self, inner: S) -> Self::Service {
+        Authenticate { inner, auth: self.0.clone().map(Arc::new), watch: Arc::clone(&self.1) }
+    }
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Authenticate<S> {
+    inner: S,
+    auth: Option<Arc<Auth>>,
+    watch: Arc<Watch>,
+}
+
+impl<S> Service<Request<Body>> for Authenticate<S>
+where
+    S: Service<Request<Body>, Response = Response<Body>> + Clone + Send + 'static,
+    S::Future: Send + 'static,
+    S::Error: Send + 'static,
+{
+    type Response = Response<Body>;
+    type Error = S::Error;
+    type Future = Either<S::Future, BoxFuture<'static, Result<Self::Response, Self::Error>>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        self.inner.poll_ready(cx)
+    }
+
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        let Some(auth) = self.auth.clone() else { return Either::Left(self.inner.call(request)) };
+        let token = Token::take(request.headers_mut());
+        // The connection accepts larger headers only for the sake of the token.
+        if size(request.headers()) + request.uri().path_and_query().map_or(0, |it| it.as_str().len()) > HEADERS as usize
+        {
+            let mut response = Response::new(Body::empty());
+            *response.status_mut() = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
+            return Either::Right(Box::pin(std::future::ready(Ok(response))));
+        }
+        if rpc::split_path(request.uri().path()).is_some_and(|(service, _)| service == HEALTH) {
+            return Either::Left(self.inner.call(request));
+        }
+        let certificate = request.extensions_mut().remove::<ClientCertificate>();
+        let span = request.extensions().get::<Unparented>().map_or_else(Span::current, |span| span.0.clone());
+        let timeout = rpc::timeout(request.headers());
+        let (inner, watch) = (self.inner.clone(), Arc::clone(&self.watch));
+        Either::Right(Box::pin(async move {
+            let caller = tokio::select! {
+                biased;
+                caller = authenticate(&auth, token, certificate) => caller,
+                () = watch.closing.cancelled() => return Ok(status::shutting_down().into_status().into_http()),
+                () = after(timeout) => return Ok(late().into_http()),
+            };
+            let caller = match caller {
+                Ok(caller) => caller,
+                Err(refusal) => return Ok(deny(&span, None, refusal)),
+            };
+            span.record(attributes::CALLER, caller.name.as_str());
+            if watch.lacks_rule(request.uri().path()) {
+                let text = format!("no caller is permitted to call {}", capped(request.uri().path(), 128));
+                return Ok(deny(&span, Some(&caller), extended_refusal(ExtendedReason::PermissionDenied, text)));
+            }
+            request.extensions_mut().insert(caller);
+            inner.oneshot(request).await
+        }))
+    }
+}
+
+/// Returns the caller. The certificate counts only if the call has no `authorization` header: it may be that of a proxy,
+/// whose rights a caller with an invalid token must not get.
+async fn authenticate(
+    auth: &Auth,
+    token: Result<Option<Token>, &'static str>,
+    certificate: Option<ClientCertificate>,
+) -> Result<Arc<Identity>, Refusal> {
+    let refuse = |text: &'static str| extended_refusal(ExtendedReason::Unauthenticated, text);
+    let now = SystemTime::now();
+    match (token.map_err(refuse)?, certificate) {
+        // Before the cache, whose entries would otherwise outlive the token.
+        (Some(token), _) if token.has_expired(now) => Err(refuse("the token has expired; get a new one")),
+        (Some(token), _) => auth.identify(token).await.map_err(|error| error.refusal())?.ok_or_else(|| {
+            refuse("the token is not valid; get one from the auth cluster, for the audience of this server")
+        }),
+        (None, Some(certificate)) => certificate.caller(now).map_err(refuse),
+        (None, None) => Err(refuse("this server requires a token; send the header `authorization: Bearer TOKEN`")),
+    }
+}
+
+fn deny(span: &Span, caller: Option<&Identity>, refusal: Refusal) -> Response<Body> {
+    span.in_scope(|| log_denial(caller, refusal.name(), &refusal.message()));
+    refusal.into_status().into_http()
+}
+
+/// Returns the size of headers as HTTP/2 counts it (RFC 9113, section 6.5.2).
+fn size(headers: &HeaderMap) -> usize {
+    headers.iter().map(|(name, value)| name.as_str().len() + value.len() + 32).sum()
+}
