@@ -120,6 +120,8 @@ impl Embedded {
             budget: Budget::new(MAX_HELD_BYTES.bytes()),
             shutdown: Shutdown::new(),
             history: config::history(store.as_deref(), store_key_file.as_deref(), retention, Role::Command).await?,
+            callers: None,
+            impersonates: false,
         });
         // In the background, because the folder for temporary files can be large.
         engine.tasks.spawn_blocking(helm::sweep);

@@ -3,6 +3,7 @@
 //!
 //! With a store ([`history`]), a run belongs to the executor that has its [`claim`], and can change hands ([`takeover`]).
 
+pub(crate) mod callers;
 mod checks;
 mod claim;
 mod error;
@@ -10,6 +11,7 @@ pub(crate) mod feed;
 pub(crate) mod history;
 pub(crate) mod intake;
 pub(crate) mod log;
+mod permissions;
 mod request;
 pub(crate) mod runs;
 mod start;
@@ -21,8 +23,8 @@ use std::sync::Arc;
 use switchyard_service::{budget::Budget, shutdown::Shutdown};
 use tokio_util::task::TaskTracker;
 
+use self::{callers::Callers, history::History, runs::Runs};
 pub(crate) use self::{checks::Checks, error::Error};
-use self::{history::History, runs::Runs};
 use crate::{
     adapter::{Adapters, allow::AddressPattern},
     cluster::{access::Access, discovery::Known},
@@ -55,6 +57,10 @@ pub(crate) struct Config {
     pub(crate) shutdown: Shutdown,
     /// `None` keeps runs in memory only.
     pub(crate) history: Option<History>,
+    /// `None` does not authenticate callers.
+    pub(crate) callers: Option<Callers>,
+    /// Whether runs act as their callers on the executor's own contexts.
+    pub(crate) impersonates: bool,
 }
 
 /// State shared by all runs.
@@ -69,6 +75,8 @@ pub(crate) struct Engine {
     pub(crate) shutdown: Shutdown,
     pub(crate) ahead: checks::Ahead,
     pub(crate) history: Option<Arc<History>>,
+    pub(crate) callers: Option<Callers>,
+    pub(crate) impersonates: bool,
     /// Kinds of the clusters, as discovered by earlier runs.
     known: Known,
     everywhere: Arc<Everywhere>,
@@ -94,11 +102,15 @@ impl Engine {
             budget,
             shutdown,
             history,
+            callers,
+            impersonates,
         } = config;
         let tasks = TaskTracker::new();
         let locking = |namespace| Locking { namespace, tasks: tasks.clone(), left_behind: LeftBehind::default() };
         let engine = Arc::new(Self {
             history: history.map(Arc::new),
+            callers,
+            impersonates,
             access,
             helm: Arc::new(helm),
             runs: Runs::new(max_runs, budget.clone()),

@@ -43,6 +43,7 @@ use std::{
 };
 
 use switchyard_service::{
+    auth::{Auth, AuthArgs},
     config::{ByteSize, ServeArgs, duration},
     program,
     serve::{Drained, Server},
@@ -57,7 +58,7 @@ use crate::{
     adapter::Adapters,
     addresses::Reach,
     cluster::access::Access,
-    engine::{Engine, history::Role},
+    engine::{Engine, callers::Callers, history::Role},
 };
 
 /// Path of the method whose plan may carry the call's trace context.
@@ -66,6 +67,17 @@ const EXECUTE: &str = "/switchyard.v1.ExecutorService/Execute";
 /// Paths of the methods that describe the executor and its runs, or cancel a run. They are served until the end of a drain,
 /// when they are needed most.
 const ABOUT_RUNS: [&str; 5] = [
+    "/switchyard.v1.ExecutorService/GetCapabilities",
+    "/switchyard.v1.ExecutorService/GetRun",
+    "/switchyard.v1.ExecutorService/ListRuns",
+    "/switchyard.v1.ExecutorService/WatchRun",
+    "/switchyard.v1.ExecutorService/CancelRun",
+];
+
+/// Paths of the methods that check what their caller may do. With authentication, any other is denied.
+const WITH_RULE: &[&str] = &[
+    EXECUTE,
+    "/switchyard.v1.ExecutorService/Compare",
     "/switchyard.v1.ExecutorService/GetCapabilities",
     "/switchyard.v1.ExecutorService/GetRun",
     "/switchyard.v1.ExecutorService/ListRuns",
@@ -175,6 +187,17 @@ pub struct Flags {
     /// How long the store keeps a run after its end.
     #[arg(long, env = "SWITCHYARD_RETENTION", value_name = "DURATION", default_value = config::RETENTION, value_parser = duration)]
     pub retention: Duration,
+    /// The flags for authenticating callers.
+    #[command(flatten)]
+    pub auth: AuthArgs,
+    /// Act as the caller on the contexts of --kubeconfig, so that each cluster's RBAC decides and its audit log names the
+    /// caller. Adapters then never receive the executor's credentials. Requires --auth-cluster.
+    #[arg(long, env = "SWITCHYARD_IMPERSONATE", requires_if("true", "auth_cluster"))]
+    pub impersonate: bool,
+    /// Maximum number of concurrent runs of one caller in this executor, including those being started. Requires
+    /// --auth-cluster. Default: none; only --max-runs applies.
+    #[arg(long, env = "SWITCHYARD_MAX_RUNS_PER_CALLER", value_name = "N", requires = "auth_cluster", value_parser = clap::value_parser!(u16).range(1..))]
+    pub max_runs_per_caller: Option<u16>,
 }
 
 /// URL of a store. It may contain a password, so `Debug` does not show it.
@@ -207,7 +230,17 @@ impl AsRef<ServeArgs> for Flags {
 /// As [`run_with`].
 pub async fn run(args: Args, listener: TcpListener, shutdown: Shutdown) -> Result<Drained, program::Error> {
     let retention = duration(config::RETENTION).map_err(program::Error::usage)?;
-    run_with(Flags { args, health_rules: None, store: None, store_key_file: None, retention }, listener, shutdown).await
+    let flags = Flags {
+        args,
+        health_rules: None,
+        store: None,
+        store_key_file: None,
+        retention,
+        auth: AuthArgs::default(),
+        impersonate: false,
+        max_runs_per_caller: None,
+    };
+    run_with(flags, listener, shutdown).await
 }
 
 /// Serves on `listener` until `shutdown` is requested and the drain has ended.
@@ -216,7 +249,7 @@ pub async fn run(args: Args, listener: TcpListener, shutdown: Shutdown) -> Resul
 ///
 /// Returns an error if a file named by a flag cannot be used, or if serving fails.
 pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -> Result<Drained, program::Error> {
-    let Flags { args, health_rules, store, store_key_file, retention } = flags;
+    let Flags { args, health_rules, store, store_key_file, retention, auth, impersonate, max_runs_per_caller } = flags;
     let Args {
         serve,
         kubeconfig,
@@ -241,6 +274,10 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
         let path = kubeconfig.as_deref().unwrap_or(Path::new(""));
         program::Error::usage(format!("--kubeconfig {}: {error}", path.display()))
     })?;
+    let auth = Auth::new(&auth, kubeconfig.as_deref()).await?;
+    if auth.is_none() && (impersonate || max_runs_per_caller.is_some()) {
+        return Err(program::Error::usage("--impersonate and --max-runs-per-caller require --auth-cluster"));
+    }
     let helm = config::helm(helm)?;
     let rules = config::health_rules(health_rules.as_deref())?;
     let url = store.as_ref().map(|url| url.0.as_str());
@@ -251,7 +288,7 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
     for trouble in access.problems() {
         tracing::warn!(trouble, "a context of --kubeconfig cannot be used");
     }
-    let server = Server::new(&serve, shutdown.clone());
+    let server = Server::new(&serve, shutdown.clone()).auth(auth.clone(), WITH_RULE);
     let engine = Engine::new(engine::Config {
         access,
         adapters: Adapters::new(tls, adapter_allow.clone(), reach),
@@ -265,6 +302,8 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
         budget: server.budget(),
         shutdown,
         history,
+        callers: auth.map(|auth| Callers::new(auth, max_runs_per_caller.map(usize::from))),
+        impersonates: impersonate,
     });
     let limits = grpc::Limits {
         max_message_bytes: serve.max_message_bytes(),

@@ -4,6 +4,7 @@
 //! rolls its transaction back, unless the commit has been sent.
 
 mod claims;
+mod contexts;
 mod database;
 mod expire;
 mod keys;
@@ -17,7 +18,7 @@ mod read;
 mod tests;
 mod write;
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use switchyard_proto::{Kept, v1};
@@ -62,11 +63,19 @@ pub(crate) struct NewRun {
     pub(crate) info: v1::RunInfo,
     /// Empty if the caller sent none.
     pub(crate) request_id: String,
+    /// The contexts that it uses; none if it has no caller.
+    pub(crate) contexts: BTreeSet<String>,
     /// The header that GetRun returns.
     pub(crate) header: v1::PlanHeader,
     pub(crate) plan: Plan,
     /// Erased when the run ends.
     pub(crate) secrets: Bytes,
+}
+
+/// The runs that a caller may see: its own, and those whose contexts are recorded and all among `contexts`.
+pub(crate) struct Visible {
+    pub(crate) caller: String,
+    pub(crate) contexts: BTreeSet<String>,
 }
 
 /// An encoded plan.

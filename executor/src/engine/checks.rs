@@ -1,6 +1,7 @@
 //! Connects to the clusters of a plan, and checks that they can be used before anything is written (S17).
 //!
 //! The checks begin as soon as the clusters are known, while the rest of the plan is still arriving. They only read.
+//! With authentication they wait for the whole plan, because its last part can still change which permissions it needs.
 
 use std::{
     collections::HashMap,
@@ -11,6 +12,7 @@ use std::{
 use futures::future::join_all;
 use http::header::USER_AGENT;
 use switchyard_proto::v1::{ClusterInfo, Operation, PlanHeader};
+use switchyard_service::auth::Identity;
 use tokio::{sync::oneshot, time::Instant};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
@@ -45,6 +47,8 @@ pub(crate) struct Checks {
     engine: Arc<Engine>,
     /// Id of the run, which the API servers see in the `User-Agent` of its requests.
     pub(super) run_id: String,
+    /// `None` without authentication.
+    pub(super) caller: Option<Arc<Identity>>,
     /// Checks that have begun, by the cluster's name in the plan.
     begun: HashMap<String, Begun>,
     has_begun: bool,
@@ -77,14 +81,14 @@ struct Begun {
 }
 
 impl Checks {
-    pub(crate) fn new(engine: Arc<Engine>) -> Self {
+    pub(crate) fn new(engine: Arc<Engine>, caller: Option<Arc<Identity>>) -> Self {
         let ahead = engine.ahead.lock().take();
         let (run_id, begun) = ahead.unwrap_or_else(|| (uuid::Uuid::new_v4().to_string(), HashMap::new()));
-        Self { begun, ..Self::of_run(engine, run_id) }
+        Self { begun, ..Self::of_run(engine, run_id, caller) }
     }
 
-    pub(super) fn of_run(engine: Arc<Engine>, run_id: String) -> Self {
-        Self { engine, run_id, begun: HashMap::new(), has_begun: false, earlier: Vec::new() }
+    pub(super) fn of_run(engine: Arc<Engine>, run_id: String, caller: Option<Arc<Identity>>) -> Self {
+        Self { engine, run_id, caller, begun: HashMap::new(), has_begun: false, earlier: Vec::new() }
     }
 
     /// Refuses other API servers than those of an earlier run, so that a stored plan and its secrets go nowhere else.
@@ -95,7 +99,7 @@ impl Checks {
     /// Begins the checks of the executor's own contexts for the next run. No exec plugin is started, since it may ask a person
     /// to log in for a plan that never comes.
     pub(crate) fn begin_ahead(engine: &Arc<Engine>, contexts: &[String]) {
-        let mut checks = Self::new(engine.clone());
+        let mut checks = Self::new(engine.clone(), None);
         for context in contexts.iter().filter(|context| !engine.access.has_plugin(context)).take(EARLY) {
             checks.begin_one(context, Source::Name);
         }
@@ -104,6 +108,9 @@ impl Checks {
 
     /// Begins what can be done for a plan that is not complete yet. Call it after each step.
     pub(crate) fn begin(&mut self, plan: &Outlook<'_>) {
+        if self.caller.is_some() {
+            return;
+        }
         if !std::mem::replace(&mut self.has_begun, true) {
             self.connect(plan);
         }
@@ -150,9 +157,9 @@ impl Checks {
         let (engine, run_id) = (self.engine.clone(), self.run_id.clone());
         let (checked, for_reads) = oneshot::channel();
         let check = {
-            let (name, source) = (name.to_owned(), source.clone());
+            let (name, source, caller) = (name.to_owned(), source.clone(), self.caller.clone());
             async move {
-                let connection = check(&engine, &name, &source, &run_id).await?;
+                let connection = check(&engine, &name, &source, &run_id, caller.as_deref()).await?;
                 checked.send(connection.for_reads()).ok();
                 Ok(connection)
             }
@@ -175,7 +182,7 @@ impl Checks {
         sources: &Clusters<Source>,
         secrets: &Arc<OfDesign>,
     ) -> Result<Clusters<Arc<Cluster>>, Error> {
-        let Self { engine, run_id, mut begun, earlier, .. } = self;
+        let Self { engine, run_id, caller, mut begun, earlier, .. } = self;
         let earlier: HashMap<_, _> = earlier.into_iter().map(|cluster| (cluster.name, cluster.server)).collect();
         let mut clusters: Clusters<Arc<Cluster>> = Clusters::new();
         let mut by_server: HashMap<String, Vec<Arc<Cluster>>> = HashMap::new();
@@ -191,7 +198,7 @@ impl Checks {
                 {
                     return (checked, list);
                 }
-                (check(&engine, name, source, &run_id).await, None)
+                (check(&engine, name, source, &run_id, caller.as_deref()).await, None)
             });
             for ((name, _), (checked, list)) in some.iter().zip(join_all(checks).await) {
                 match checked {
@@ -226,10 +233,30 @@ impl Checks {
     }
 }
 
-async fn check(engine: &Engine, name: &str, source: &Source, run_id: &str) -> Result<Connection, cluster::Error> {
+/// Leaves the executor's other contexts out of an error, since a caller may know only those that it has permissions on.
+fn for_caller(engine: &Engine, error: cluster::access::Error) -> cluster::access::Error {
+    use cluster::access::Error::UnknownContext;
+    match error {
+        UnknownContext { asked, .. } if engine.callers.is_some() => {
+            UnknownContext { asked, known: "no such context".into() }
+        }
+        error => error,
+    }
+}
+
+async fn check(
+    engine: &Engine,
+    name: &str,
+    source: &Source,
+    run_id: &str,
+    caller: Option<&Identity>,
+) -> Result<Connection, cluster::Error> {
     // A credential plugin has its own time limit.
-    let mut way = engine.access.way(name, source).await?;
+    let mut way = engine.access.way(name, source).await.map_err(|error| for_caller(engine, error))?;
+    if engine.impersonates {
+        way.act_as(caller)?;
+    }
     way.config.headers.push((USER_AGENT, user_agent::of_run(run_id)));
-    let known = engine.known.of(Access::asker(name, source, &way));
+    let known = engine.known.of(Access::asker(name, source, &way, caller));
     Connection::connect(name, way, known, Instant::now() + PATIENCE).await
 }

@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
-use switchyard_service::status::{self, ExtendedReason, Reason, Refusal, extended_refusal, refusal};
+use switchyard_service::{
+    auth,
+    status::{self, ExtendedReason, Reason, Refusal, extended_refusal, refusal},
+};
 use tracing::Span;
 
 use super::log;
 use crate::{
     fulfil::handover::NotAllowed,
+    metrics,
     record::locks::{self, Conflict},
     store,
 };
@@ -24,6 +28,18 @@ pub(crate) enum Error {
     CallerGone,
     #[error("{0} runs are in progress, the maximum of this executor; try again when one has ended")]
     TooManyRuns(usize),
+    #[error(
+        "this caller has {0} runs in progress, the maximum for one caller (--max-runs-per-caller); try again when one has \
+         ended"
+    )]
+    TooManyOfCaller(usize),
+    #[error(transparent)]
+    Auth(#[from] auth::Error),
+    #[error("the plan of run {0} can be run again only by the caller who started it; plan its design again")]
+    NotOwn(String),
+    /// Why a run that has lost its owner would have other rights in this executor.
+    #[error("{0}")]
+    OtherRights(&'static str),
     #[error(
         "the request id was used for run {run_id}, which has another plan; use a separate request id for each plan"
     )]
@@ -72,6 +88,11 @@ impl Error {
             Self::ShuttingDown => refusal(Reason::ShuttingDown, text).retry_after(RETRY_AFTER),
             Self::CallerGone => refusal(Reason::RunCancelled, text),
             Self::TooManyRuns(_) => refusal(Reason::TooManyRuns, &text).quota("runs", &text).retry_after(RETRY_AFTER),
+            Self::TooManyOfCaller(_) => {
+                refusal(Reason::TooManyRuns, &text).quota("runs of the caller", &text).retry_after(RETRY_AFTER)
+            }
+            Self::Auth(error) => error.refusal(),
+            Self::NotOwn(_) | Self::OtherRights(_) => extended_refusal(ExtendedReason::PermissionDenied, text),
             Self::OtherPlan { run_id, plan_id } => {
                 refusal(Reason::RequestIdReused, text).metadata("run_id", run_id).metadata("plan_id", plan_id)
             }
@@ -107,9 +128,13 @@ impl Error {
     }
 
     /// Logs and counts the error, and records it in `span`.
-    pub(super) fn record(&self, span: &Span) {
+    pub(super) fn record(&self, caller: &str, span: &Span) {
         let refusal = self.refusal();
-        log::refused(refusal.code(), refusal.name(), &refusal.message(), span);
+        // `Auth::require` has logged it.
+        if matches!(self, Self::Auth(_)) {
+            return metrics::run_refused(refusal.name().to_owned());
+        }
+        log::refused(refusal.code(), refusal.name(), &refusal.message(), caller, span);
     }
 }
 

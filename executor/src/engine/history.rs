@@ -3,10 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use switchyard_proto::v1::{self, CancelledBy, execute_response::Event};
+use switchyard_service::auth::Identity;
 use tokio::sync::Semaphore;
 
 use super::{
-    Engine,
+    Engine, Error,
     runs::{MAX_REASON, Page, Run},
     takeover,
 };
@@ -94,12 +95,18 @@ impl Engine {
         Ok(found)
     }
 
-    pub(crate) async fn list(self: &Arc<Self>, page: &Page<'_>) -> Result<v1::ListRunsResponse, store::Error> {
+    pub(crate) async fn list(
+        self: &Arc<Self>,
+        caller: Option<&Identity>,
+        page: &Page<'_>,
+    ) -> Result<v1::ListRunsResponse, Error> {
+        let visible = self.visible(caller).await?;
+        let visible = visible.as_ref();
         // One more than the page takes shows whether there is a next one.
         let most = page.size + 1;
         let runs = match self.history_to_read().await {
-            Some(history) => history.counted(history.store.list(page.request, page.before, most).await)?,
-            None => page.select(&self.runs.list(), most),
+            Some(history) => history.counted(history.store.list(page.request, visible, page.before, most).await)?,
+            None => page.select(&self.runs.list(), visible, most),
         };
         Ok(page.respond(&runs))
     }

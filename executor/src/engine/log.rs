@@ -20,6 +20,8 @@ const NAMED: usize = 20;
 
 /// Names that the caller gave the run, for the log.
 pub(crate) struct Names {
+    /// The caller's own name; empty without authentication.
+    pub(crate) caller: String,
     pub(crate) labels: String,
     pub(crate) request_id: String,
     /// Number of the run's owner; 0 if it is not stored.
@@ -29,6 +31,7 @@ pub(crate) struct Names {
 /// A run whose start was logged.
 pub(crate) struct Logged {
     run_id: String,
+    caller: String,
     plan: Arc<Plan>,
     began: Instant,
 }
@@ -38,6 +41,7 @@ impl Logged {
         span.in_scope(|| {
             tracing::info!(
                 { attributes::RUN_ID } = run_id,
+                { common::CALLER } = attributes::non_empty(&names.caller),
                 { attributes::LABELS } = attributes::non_empty(&names.labels),
                 { attributes::REQUEST_ID } = attributes::non_empty(&names.request_id),
                 { attributes::PLAN_ID } = plan.id,
@@ -52,22 +56,28 @@ impl Logged {
                 if names.epoch > 1 { "run resumed" } else { "run started" }
             );
         });
-        Self { run_id: run_id.to_owned(), plan: plan.clone(), began: Instant::now() }
+        Self { run_id: run_id.to_owned(), caller: names.caller.clone(), plan: plan.clone(), began: Instant::now() }
     }
 
     /// Logs that this executor no longer has the run, which has not ended.
     pub(crate) fn left(self, why: &Lost) {
-        tracing::warn!({ attributes::RUN_ID } = self.run_id, %why, "run left to another executor");
+        let caller = attributes::non_empty(&self.caller);
+        tracing::warn!({ attributes::RUN_ID } = self.run_id, { common::CALLER } = caller, %why, "run left to another executor");
     }
 
     /// Logs the end of the run. `finished` is `None` if the run ended with an internal error.
     pub(crate) fn end(self, span: &Span, finished: Option<&Finished>) {
-        let Self { run_id, plan, began } = self;
+        let Self { run_id, caller, plan, began } = self;
+        let caller = attributes::non_empty(&caller);
         metrics::run_ended(finished.map(|finished| finished.verdict), plan.operation, plan.dry_run, began.elapsed());
         let Some(Finished { verdict, counts, cancelled_by, elapsed }) = finished else {
             span.record(common::OTEL_STATUS_CODE, "error");
             span.record(common::ERROR_TYPE, "INTERNAL");
-            tracing::error!({ attributes::RUN_ID } = run_id, "run ended with an internal error");
+            tracing::error!(
+                { attributes::RUN_ID } = run_id,
+                { common::CALLER } = caller,
+                "run ended with an internal error"
+            );
             return;
         };
         span.record(attributes::OUTCOME, verdict.as_str_name());
@@ -77,6 +87,7 @@ impl Logged {
             ($level:ident) => {
                 tracing::$level!(
                     { attributes::RUN_ID } = run_id,
+                    { common::CALLER } = caller,
                     { attributes::PLAN_ID } = plan.id,
                     { attributes::DESIGN_ID } = plan.design.id,
                     { attributes::DESIGN_NAME } = plan.design.name,
@@ -105,6 +116,7 @@ pub(crate) fn concluded(run: &RunInfo, finished: &Finished, why: &str) {
     metrics::run_ended(Some(finished.verdict), run.operation(), run.dry_run, finished.elapsed);
     tracing::warn!(
         { attributes::RUN_ID } = run.run_id,
+        { common::CALLER } = attributes::non_empty(&run.caller),
         { attributes::PLAN_ID } = run.plan_id,
         verdict = finished.verdict.as_str_name(),
         why,
@@ -113,15 +125,16 @@ pub(crate) fn concluded(run: &RunInfo, finished: &Finished, why: &str) {
 }
 
 /// Logs and counts a refused plan, and records it in `span`. Logs a warning if the executor's operator can fix the cause.
-pub(crate) fn refused(code: Code, reason: &str, why: &str, span: &Span) {
+pub(crate) fn refused(code: Code, reason: &str, why: &str, caller: &str, span: &Span) {
+    let caller = attributes::non_empty(caller);
     span.record(common::OTEL_STATUS_CODE, "error");
     span.record(common::OTEL_STATUS_DESCRIPTION, why);
     span.record(common::ERROR_TYPE, reason);
     metrics::run_refused(reason.to_owned());
     if matches!(code, Code::FailedPrecondition | Code::ResourceExhausted | Code::Internal | Code::DataLoss) {
-        tracing::warn!(?code, reason, why, "run refused");
+        tracing::warn!({ common::CALLER } = caller, ?code, reason, why, "run refused");
     } else {
-        tracing::info!(?code, reason, why, "run refused");
+        tracing::info!({ common::CALLER } = caller, ?code, reason, why, "run refused");
     }
 }
 

@@ -3,13 +3,15 @@
 use std::{sync::Arc, time::Duration};
 
 use switchyard_proto::v1;
+use switchyard_service::attributes::CALLER;
 use tracing::{Instrument, Span};
 
 use super::{
-    Checks, Engine, Error,
+    Checks, Engine, Error, callers,
     claim::term,
     history::{History, Role},
     intake::Accepted,
+    permissions::request_key,
     runs::Caller,
     start::start,
 };
@@ -21,6 +23,9 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// What a request must have in common with the run that it joins.
 struct Request {
     id: String,
+    caller: String,
+    /// The id among those of all callers.
+    key: String,
     plan_id: String,
     compares: bool,
 }
@@ -37,9 +42,13 @@ impl Engine {
         checks: Checks,
         is_gone: impl Fn() -> bool + Send + 'static,
     ) -> Result<Caller, Error> {
+        let caller = callers::name(checks.caller.as_deref()).to_owned();
+        let permitted = self.permit_plan(checks.caller.as_deref(), &accepted).await;
+        permitted.inspect_err(|error| error.record(&caller, &Span::none()))?;
         let history = self.history_for(&accepted.plan).cloned();
         let (id, plan) = (accepted.start.request_id.clone(), &accepted.plan);
-        let request = Request { id, plan_id: plan.id.clone(), compares: plan.compares };
+        let key = request_key(&caller, &id);
+        let request = Request { id, caller, key, plan_id: plan.id.clone(), compares: plan.compares };
         let engine = self.clone();
         let started = match (request.id.is_empty(), history) {
             (true, None) => return start(self, accepted, checks, is_gone).await,
@@ -47,14 +56,14 @@ impl Engine {
                 self.tasks.spawn(async move { start(&engine, accepted, checks, is_gone).await }.in_current_span())
             }
             (false, history) => {
-                let lock = self.runs.lock_request(&request.id).await;
-                if let Some(run) = self.runs.requested(&request.id) {
+                let lock = self.runs.lock_request(&request.key).await;
+                if let Some(run) = self.runs.requested(&request.key) {
                     return request.joins(&run.info()).map(|()| Caller::of(run));
                 }
                 let run_id = checks.run_id.clone();
                 if let Some(history) = &history {
                     let found = request.reserve(self, history, &run_id).await;
-                    if let Some(run) = found.inspect_err(|error| error.record(&Span::none()))? {
+                    if let Some(run) = found.inspect_err(|error| error.record(&request.caller, &Span::none()))? {
                         return request.joins(&run).map(|()| Caller::elsewhere(run.run_id));
                     }
                 }
@@ -76,10 +85,15 @@ impl Request {
     fn joins(&self, run: &v1::RunInfo) -> Result<(), Error> {
         if run.plan_id != self.plan_id || run.comparison != self.compares {
             let error = Error::OtherPlan { run_id: run.run_id.clone(), plan_id: run.plan_id.clone() };
-            error.record(&Span::none());
+            error.record(&self.caller, &Span::none());
             return Err(error);
         }
-        tracing::info!({ attributes::RUN_ID } = run.run_id, { attributes::REQUEST_ID } = self.id, "joined the run");
+        tracing::info!(
+            { attributes::RUN_ID } = run.run_id,
+            { attributes::REQUEST_ID } = self.id,
+            { CALLER } = attributes::non_empty(&self.caller),
+            "joined the run"
+        );
         Ok(())
     }
 
@@ -90,10 +104,10 @@ impl Request {
         loop {
             // A command makes a new id for each run.
             let is_ours =
-                history.role == Role::Command || history.counted(store.reserve(&self.id, run_id, term()).await)?;
-            let found = history.counted(store.requested(&self.id).await)?;
+                history.role == Role::Command || history.counted(store.reserve(&self.key, run_id, term()).await)?;
+            let found = history.counted(store.requested(&self.key).await)?;
             if found.is_some() {
-                store.unreserve(&self.id, run_id).await.ok();
+                store.unreserve(&self.key, run_id).await.ok();
             }
             if found.is_some() || is_ours {
                 return Ok(found);
@@ -107,8 +121,8 @@ impl Request {
         if matches!(error, Error::Store(_)) {
             return Err(error);
         }
-        history.store.unreserve(&self.id, run_id).await.ok();
-        match history.store.requested(&self.id).await {
+        history.store.unreserve(&self.key, run_id).await.ok();
+        match history.store.requested(&self.key).await {
             Ok(Some(run)) => self.joins(&run).map(|()| Caller::elsewhere(run.run_id)),
             Ok(None) | Err(_) => Err(error),
         }

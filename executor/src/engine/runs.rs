@@ -15,9 +15,12 @@ use prost::Message;
 use prost_types::Timestamp;
 use switchyard_proto::{Kept, v1};
 use switchyard_service::{budget::Budget, status::capped};
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
-use super::Error;
+use super::{
+    Error,
+    permissions::{Origin, request_key},
+};
 use crate::{
     core::plan::{self, Plan},
     in_use::InUse,
@@ -59,6 +62,9 @@ pub(crate) struct Entry<'a> {
     pub(crate) trace_id: String,
     /// Request id and labels from the caller.
     pub(crate) start: v1::Start,
+    pub(crate) origin: Origin,
+    /// One of the caller's slots, if they are limited.
+    pub(crate) slot: Option<OwnedSemaphorePermit>,
     pub(crate) header: v1::PlanHeader,
     /// What the store has of the run; `None` if it is not stored.
     pub(crate) stored: Option<Stored>,
@@ -76,8 +82,11 @@ pub(crate) struct Run {
     number: u64,
     pub(crate) id: String,
     pub(crate) trace_id: String,
-    /// Empty if the caller sent none.
-    request_id: String,
+    /// The request id among those of all callers; empty if the caller sent none.
+    pub(super) request_key: String,
+    pub(super) origin: Origin,
+    /// Held until the run ends.
+    slot: Mutex<Option<OwnedSemaphorePermit>>,
     pub(crate) labels: std::collections::HashMap<String, String>,
     pub(crate) plan_id: String,
     header: Kept<v1::PlanHeader>,
@@ -103,21 +112,21 @@ impl Runs {
         Self { most, budget, runs: Mutex::default(), request_locks: InUse::default() }
     }
 
-    /// Locks a request id, so that only one call at a time looks up or starts its run.
-    pub(crate) async fn lock_request(&self, request_id: &str) -> tokio::sync::OwnedMutexGuard<()> {
-        self.request_locks.get(request_id.to_owned(), Default::default).lock_owned().await
+    /// Locks the key of a request id, so that only one call at a time looks up or starts its run.
+    pub(crate) async fn lock_request(&self, key: &str) -> tokio::sync::OwnedMutexGuard<()> {
+        self.request_locks.get(key.to_owned(), Default::default).lock_owned().await
     }
 
-    /// Returns the run of a request id, if it is in progress or still kept.
-    pub(crate) fn requested(&self, request_id: &str) -> Option<Arc<Run>> {
+    /// Returns the run of a request id's key, if it is in progress or still kept.
+    pub(crate) fn requested(&self, key: &str) -> Option<Arc<Run>> {
         let mut runs = self.runs();
         evict(&mut runs);
-        runs.values().find(|run| run.request_id == request_id).cloned()
+        runs.values().find(|run| run.request_key == key).cloned()
     }
 
     /// Adds a run, unless another run of the same design works on one of its clusters.
     pub(crate) fn begin(&self, entry: Entry<'_>) -> Result<(Arc<Run>, mpsc::Receiver<Control>), Error> {
-        let Entry { id, plan, servers, trace_id, start, header, stored } = entry;
+        let Entry { id, plan, servers, trace_id, start, origin, slot, header, stored } = entry;
         let mut runs = self.runs();
         evict(&mut runs);
         let going = runs.values().filter(|run| run.is_going());
@@ -139,7 +148,8 @@ impl Runs {
         let (control, controls) = mpsc::channel(1024);
         let number = runs.last_key_value().map_or(1, |(number, _)| number + 1);
         let header = Kept::from(&header);
-        let names: usize = plan.clusters.iter().chain(servers).map(|name| name.len() + size_of::<String>()).sum();
+        let names = plan.clusters.iter().chain(servers).chain(&origin.contexts).chain([&origin.caller]);
+        let names: usize = names.map(|name| name.len() + size_of::<String>()).sum();
         let mut share = self.budget.share(0);
         // Kept as long as the run's events, so it is counted with them.
         share.take_anyway(OVERHEAD + start.encoded_len() + header.encoded_len() + names);
@@ -147,7 +157,9 @@ impl Runs {
             number,
             id,
             trace_id,
-            request_id: start.request_id,
+            request_key: request_key(&origin.caller, &start.request_id),
+            origin,
+            slot: Mutex::new(slot),
             labels: start.labels,
             header,
             continues_without_client: plan.options.continues_without_client,
@@ -286,6 +298,7 @@ impl Run {
     pub(crate) fn end(&self, finished: Option<Finished>) {
         let verdict = finished.map_or(v1::Verdict::Unspecified, |finished| finished.verdict);
         *self.ended() = Some((SystemTime::now(), Instant::now(), verdict));
+        *self.slot.lock().expect("nothing panics while it holds the lock") = None;
         self.journal.close();
     }
 
@@ -307,6 +320,7 @@ impl Run {
             labels: self.labels.clone(),
             comparison: self.compares,
             epoch: 0,
+            caller: self.origin.caller.clone(),
         }
     }
 

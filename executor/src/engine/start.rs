@@ -4,17 +4,19 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use switchyard_proto::{Kept, v1};
-use switchyard_service::{attributes as common, telemetry};
-use tokio::time::Instant;
+use switchyard_service::{attributes as common, auth::Identity, telemetry};
+use tokio::{sync::OwnedSemaphorePermit, time::Instant};
 use tracing::{Instrument, Span, field::Empty};
 
 use super::{
     Engine, Error,
+    callers::{self, StoredCaller},
     checks::{Checks, PATIENCE},
     claim::{self, Claim},
     history::History,
     intake::{Accepted, stored::Parts},
     log::Names,
+    permissions::Origin,
     runs::{self, Caller, Run, Stored},
     task::Task,
 };
@@ -79,8 +81,19 @@ async fn begin(
     is_gone: impl Fn() -> bool,
     resumed: &mut Option<Resumed>,
 ) -> Result<Caller, Error> {
+    let identity = checks.caller.clone();
+    let caller = callers::name(identity.as_deref());
+    let slot = match engine.slot(identity.as_deref()) {
+        Ok(slot) => slot,
+        // It was admitted when it began.
+        Err(_) if resumed.is_some() => None,
+        Err(error) => {
+            error.record(caller, &Span::none());
+            return Err(error);
+        }
+    };
     let plan = &accepted.plan;
-    let not_allowed = handover::not_allowed(plan, &accepted.access, &engine.adapter_allow);
+    let not_allowed = handover::not_allowed(plan, &accepted.access, &engine.adapter_allow, engine.impersonates);
     let secrets = Arc::new(OfDesign::new(plan.secrets()));
     let run_id = checks.run_id.clone();
     let checked = if plan.mode() == Mode::CarryOut && !not_allowed.is_empty() {
@@ -91,7 +104,14 @@ async fn begin(
             // A login may take minutes, and no run would follow it.
             () = engine.shutdown.draining() => Err(Error::ShuttingDown),
         };
-        clusters.map(|clusters| Checked { run_id: run_id.clone(), secrets, not_allowed, clusters })
+        clusters.map(|clusters| Checked {
+            run_id: run_id.clone(),
+            identity: identity.clone(),
+            slot,
+            secrets,
+            not_allowed,
+            clusters,
+        })
     };
     // The run begins after the checks, so its span does not include them.
     let span = tracing::info_span!(
@@ -101,6 +121,7 @@ async fn begin(
         { common::OTEL_STATUS_DESCRIPTION } = Empty,
         { common::ERROR_TYPE } = Empty,
         { attributes::RUN_ID } = run_id,
+        { common::CALLER } = attributes::non_empty(caller),
         { attributes::PLAN_ID } = plan.id,
         { attributes::DESIGN_ID } = plan.design.id,
         { attributes::DESIGN_NAME } = plan.design.name,
@@ -118,7 +139,7 @@ async fn begin(
     match &started {
         Err(Error::RequestTaken) | Ok(_) => {}
         Err(_) if resumed.is_some() => {}
-        Err(error) => span.in_scope(|| error.record(&span)),
+        Err(error) => span.in_scope(|| error.record(caller, &span)),
     }
     started
 }
@@ -126,6 +147,8 @@ async fn begin(
 /// What the checks before a run have found.
 struct Checked {
     run_id: String,
+    identity: Option<Arc<Identity>>,
+    slot: Option<OwnedSemaphorePermit>,
     secrets: Arc<OfDesign>,
     /// Adapters that may not be called; empty unless this is a dry run.
     not_allowed: Vec<handover::NotAllowed>,
@@ -135,12 +158,14 @@ struct Checked {
 async fn lock_and_begin(
     engine: &Arc<Engine>,
     accepted: Accepted,
-    Checked { run_id, secrets, not_allowed, clusters }: Checked,
+    Checked { run_id, identity, slot, secrets, not_allowed, clusters }: Checked,
     is_gone: impl Fn() -> bool,
     resumed: &mut Option<Resumed>,
     span: &Span,
 ) -> Result<Caller, Error> {
-    let Accepted { plan, access: _, start, expected, header, share, parts } = accepted;
+    let Accepted { plan, access, start, expected, header, share, parts } = accepted;
+    let origin = identity.as_ref().map(|caller| Origin::new(&caller.name, plan.clusters.iter().zip(&access)));
+    let origin = origin.unwrap_or_default();
     let for_adapters = for_adapters(&plan, &clusters).await?;
     // Taken before the check, so that a drain either waits for this run or prevents it.
     let _awaited = engine.tasks.token();
@@ -184,7 +209,8 @@ async fn lock_and_begin(
         Some(Resumed { events, checkpoints, .. }) => Some(Stored { events: events.clone(), checkpoints: *checkpoints }),
         None => history.map(|_| Stored::default()),
     };
-    let entry = runs::Entry { id: run_id, plan: &plan, servers: &servers, trace_id, start, header, stored };
+    let entry =
+        runs::Entry { id: run_id, plan: &plan, servers: &servers, trace_id, start, origin, slot, header, stored };
     let (run, controls) = engine.runs.begin(entry)?;
     let (claim, earlier) = match (resumed.take(), history) {
         (Some(Resumed { claim, earlier, cancel, .. }), _) => {
@@ -193,7 +219,7 @@ async fn lock_and_begin(
             }
             (Some(claim), earlier)
         }
-        (None, Some(history)) => match create(engine, history, &run, &request_id, parts).await {
+        (None, Some(history)) => match create(engine, history, &run, identity.as_deref(), parts).await {
             Ok(claim) => (Some(claim), Arc::default()),
             Err(error) => {
                 engine.runs.forget(&run);
@@ -206,7 +232,7 @@ async fn lock_and_begin(
     if let Some(claim) = &claim {
         sites.iter().for_each(|site| site.cluster.guard_with_claim(claim.fence.clone()));
     }
-    let names = Names { labels, request_id, epoch };
+    let names = Names { caller: run.origin.caller.clone(), labels, request_id, epoch };
     let caller = Caller::of(run.clone());
     let task = Task { run, plan, sites, names, options, controls, locks, share, claim, earlier, span: span.clone() };
     task.spawn(engine, direct, secrets, not_allowed);
@@ -218,12 +244,17 @@ async fn create(
     engine: &Engine,
     history: &Arc<History>,
     run: &Run,
-    request_id: &str,
+    caller: Option<&Identity>,
     parts: Option<Parts>,
 ) -> Result<Claim, Error> {
     let Parts { head, steps, secrets } = parts.ok_or(Error::Internal)?;
     let (plan, header) = (store::Plan { head, steps }, run.header().unwrap_or_default());
-    let new = store::NewRun { info: run.info(), request_id: request_id.to_owned(), header, plan, secrets };
+    let secrets = match caller.cloned() {
+        Some(identity) => StoredCaller { identity, impersonated: engine.impersonates }.before(&secrets),
+        None => secrets,
+    };
+    let (request_id, contexts) = (run.request_key.clone(), run.origin.contexts.clone());
+    let new = store::NewRun { info: run.info(), request_id, contexts, header, plan, secrets };
     let asked = fence::now();
     match history.counted(history.store.create(&new, &history.owner, claim::term()).await) {
         Ok(Some(stored)) => Ok(Claim::new(history.clone(), stored, asked)),

@@ -7,6 +7,7 @@ use switchyard_proto::{
     Kept,
     v1::{self, execute_response::Event},
 };
+use switchyard_service::auth;
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep},
@@ -14,6 +15,7 @@ use tokio::{
 
 use super::{
     Checks, Engine, Error,
+    callers::StoredCaller,
     claim::{self, Claim},
     history::{History, Role},
     intake::{Accepted, stored},
@@ -36,6 +38,8 @@ const MAX_TAKEOVERS: u32 = 3;
 const SEARCH: Duration = Duration::from_secs(1);
 /// Pause between searches for cancels.
 const CANCELS: Duration = Duration::from_millis(300);
+/// Pause before a run whose caller's permissions cannot be checked is offered to all executors again.
+const AUTH_AWAY: Duration = Duration::from_secs(2);
 /// Longest pause between deletions of old runs.
 const EXPIRY: Duration = Duration::from_secs(600);
 
@@ -121,6 +125,7 @@ async fn expire(history: &History) {
 /// A run as its earlier owners have left it.
 struct Found {
     accepted: Accepted,
+    caller: Option<StoredCaller>,
     earlier: Arc<Earlier>,
     events: Vec<Kept<v1::ExecuteResponse>>,
     checkpoints: u64,
@@ -157,6 +162,13 @@ async fn take_over(engine: Arc<Engine>, claim: Claim, Claimed { takeovers, cance
         Err((claim, Error::ShuttingDown)) => return claim.release().await,
         Err((claim, Error::Superseded(why))) => (claim, why, false),
         Err((claim, error @ Error::Conflict(_))) => (claim, error.to_string(), false),
+        Err((claim, Error::Auth(denied @ auth::Error::Denied { .. }))) => (claim, denied.refusal().message(), false),
+        // Released, so that an outage of the auth cluster does not use up the run's takeovers.
+        Err((claim, Error::Auth(error))) => {
+            postpone(&error.to_string());
+            engine.shutdown.token().run_until_cancelled(sleep(AUTH_AWAY)).await;
+            return claim.release().await;
+        }
         Err((claim, error)) if takeovers >= MAX_TAKEOVERS => (claim, error.refusal().message(), true),
         Err((_, error)) => return postpone(&error.refusal().message()),
     };
@@ -172,10 +184,11 @@ async fn load(engine: &Engine, history: &History, run_id: &str) -> Result<Found,
     let plan = history.counted(history.store.plan(run_id).await).map_err(text)?.ok_or("its plan is gone")?;
     let Progress { secrets, events, checkpoints } =
         history.counted(history.store.progress(run_id).await).map_err(text)?;
+    let (caller, secrets) = StoredCaller::split(&secrets)?;
     let share = engine.budget.share(usize::MAX);
-    let accepted = stored::restore(share, &plan.head, &plan.steps, &secrets).map_err(|error| error.to_string())?;
+    let accepted = stored::restore(share, &plan.head, &plan.steps, secrets).map_err(|error| error.to_string())?;
     let earlier = Arc::new(Earlier::new(&accepted.plan, &events, &checkpoints)?);
-    Ok(Found { accepted, earlier, events, checkpoints: checkpoints.len() as u64 })
+    Ok(Found { accepted, caller, earlier, events, checkpoints: checkpoints.len() as u64 })
 }
 
 /// Continues the run in this executor, or gives the claim back.
@@ -183,7 +196,7 @@ async fn resume(
     engine: &Arc<Engine>,
     claim: Claim,
     info: &v1::RunInfo,
-    Found { mut accepted, earlier, events, checkpoints }: Found,
+    Found { mut accepted, caller, earlier, events, checkpoints }: Found,
     cancel: Option<String>,
 ) -> Result<(), (Claim, Error)> {
     // This executor may itself be the earlier owner, and still be stopping.
@@ -196,7 +209,11 @@ async fn resume(
     }
     (accepted.plan.compares, accepted.plan.dry_run) = (info.comparison, info.dry_run);
     accepted.start.labels = info.labels.clone();
-    let mut checks = Checks::of_run(engine.clone(), info.run_id.clone());
+    if let Err(error) = engine.permit_takeover(caller.as_ref(), &accepted).await {
+        return Err((claim, error));
+    }
+    let caller = caller.map(|caller| Arc::new(caller.identity));
+    let mut checks = Checks::of_run(engine.clone(), info.run_id.clone(), caller);
     if let Some(Event::RunStarted(started)) = events.first().and_then(|first| first.message().ok()?.event) {
         checks.hold_to(started.clusters);
     }
@@ -211,7 +228,7 @@ async fn resume(
 /// Ends a run with a summary of what is recorded, without contacting its clusters.
 async fn end(engine: &Engine, claim: Claim, info: &v1::RunInfo, found: Option<Found>, why: &str, gives_up: bool) {
     let (plan, earlier, events, checkpoints) = match found {
-        Some(Found { accepted, earlier, events, checkpoints }) => {
+        Some(Found { accepted, earlier, events, checkpoints, .. }) => {
             let plan = Plan { compares: info.comparison, dry_run: info.dry_run, ..accepted.plan };
             (Some(Arc::new(plan)), earlier, events, checkpoints)
         }
@@ -247,6 +264,7 @@ fn started(info: &v1::RunInfo, plan: Option<&Plan>) -> v1::RunStarted {
         comparison: info.comparison,
         design: info.design.clone(),
         labels: info.labels.clone(),
+        caller: info.caller.clone(),
         ..Default::default()
     }
 }

@@ -135,6 +135,7 @@ impl Task {
             options,
             target_count: plan.steps.iter().map(|step| plan.targets(step).len() as u32).sum(),
             labels: run.labels.clone(),
+            caller: run.origin.caller.clone(),
         };
         let has_begun = run.journal.last_sequence() > 0;
         run.journal.append(if has_begun { Event::RunResumed(resumed()) } else { Event::RunStarted(started()) });

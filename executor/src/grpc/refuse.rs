@@ -79,6 +79,11 @@ pub(crate) fn too_many_plans(most: usize) -> Status {
     status::too_busy("plans that come in", text).into_status()
 }
 
+pub(crate) fn too_many_plans_of_caller(most: usize) -> Status {
+    let text = format!("{most} plans of this caller are being received, the maximum for one; try again in a moment");
+    status::too_busy("plans of the caller that come in", text).into_status()
+}
+
 /// Refuses a request because of an invalid field.
 pub(crate) fn request(field: &str, what: &str) -> Status {
     refusal(Reason::RequestInvalid, format!("{field}: {what}")).violation(field, what).into_status()

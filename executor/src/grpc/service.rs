@@ -8,7 +8,12 @@ use switchyard_proto::{
     serving::executor_service_server::{ExecutorService, ExecutorServiceServer},
     v1,
 };
-use switchyard_service::{received::Received, rpc, trace::Unparented};
+use switchyard_service::{
+    auth::{Identity, Permission},
+    received::Received,
+    rpc, status,
+    trace::Unparented,
+};
 use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::task::TaskTracker;
@@ -16,7 +21,7 @@ use tonic::{Request, Response, Status, Streaming, codec::CompressionEncoding};
 use tracing::Instrument;
 
 use crate::{
-    engine::{Engine, feed::Feed, runs::Page},
+    engine::{Engine, callers::Action, feed::Feed, runs::Page},
     grpc::{
         incoming::Incoming,
         refuse,
@@ -65,7 +70,7 @@ pub(crate) struct Executor {
     incoming: Arc<Incoming>,
     /// The tasks that serve streams.
     streams: TaskTracker,
-    /// The answer to GetCapabilities, except for `has_helm`, which may change.
+    /// The answer to GetCapabilities, except for `has_helm`, which may change, and with the contexts of all callers.
     capabilities: v1::ExecutorServiceGetCapabilitiesResponse,
 }
 
@@ -75,13 +80,14 @@ impl Executor {
     /// Returns the service of an engine. The tasks that serve its streams are added to `streams`.
     pub(crate) fn server(engine: Arc<Engine>, limits: Limits, streams: TaskTracker) -> ExecutorServiceServer<Self> {
         let Limits { max_message_bytes, max_plan_bytes, plan_timeout } = limits;
-        let mut contexts = engine.access.contexts();
-        contexts.truncate(MAX_LISTED);
+        let contexts = engine.access.contexts();
         let capabilities = v1::ExecutorServiceGetCapabilitiesResponse {
             version: env!("CARGO_PKG_VERSION").into(),
             features: FEATURES
                 .into_iter()
                 .chain(engine.history.iter().flat_map(|_| WITH_STORE))
+                .chain(engine.callers.is_some().then_some("callers"))
+                .chain(engine.impersonates.then_some("impersonate"))
                 .map(String::from)
                 .collect(),
             max_message_bytes: max_message_bytes as u64,
@@ -92,11 +98,23 @@ impl Executor {
             takes_kubeconfigs: engine.access.takes_kubeconfigs(),
             contexts,
         };
-        let incoming =
-            Arc::new(Incoming::new(engine.budget.clone(), engine.history.clone(), max_plan_bytes, plan_timeout));
+        let incoming = Arc::new(Incoming::new(engine.clone(), max_plan_bytes, plan_timeout));
         ExecutorServiceServer::new(Self { engine, incoming, streams, capabilities })
             .accept_compressed(CompressionEncoding::Gzip)
             .max_decoding_message_size(max_message_bytes)
+    }
+
+    /// Returns who makes a call; `None` without authentication.
+    fn caller<T>(&self, request: &Request<T>) -> Result<Option<Arc<Identity>>, Status> {
+        match request.extensions().get::<Arc<Identity>>() {
+            None if self.engine.callers.is_some() => Err(status::internal().into_status()),
+            caller => Ok(caller.cloned()),
+        }
+    }
+
+    /// Checks that the caller may act on a run, and returns the permissions that allow it.
+    async fn permit(&self, caller: Option<&Identity>, action: Action, run_id: &str) -> Result<Vec<Permission>, Status> {
+        self.engine.permit(caller, action, run_id).await?.ok_or_else(|| refuse::unknown_run(run_id))
     }
 
     /// Starts the session of an Execute or Compare call.
@@ -104,7 +122,8 @@ impl Executor {
         &self,
         request: Request<Streaming<v1::ExecuteRequest>>,
         compares: bool,
-    ) -> Response<Answers<Kept<v1::ExecuteResponse>>> {
+    ) -> Result<Response<Answers<Kept<v1::ExecuteResponse>>>, Status> {
+        let caller = self.caller(&request)?;
         // Answered before the first message is read: a client may wait for headers before it sends (case 108).
         let (answers, batches) = mpsc::channel(ANSWERS);
         let deadline = deadline(request.metadata());
@@ -112,9 +131,9 @@ impl Executor {
         let waiting = request.extensions().get::<Received>().cloned();
         let requests = request.into_inner();
         let (engine, incoming) = (self.engine.clone(), self.incoming.clone());
-        let session = Session { engine, incoming, requests, waiting, answers, compares, deadline };
+        let session = Session { engine, incoming, caller, requests, waiting, answers, compares, deadline };
         self.streams.spawn(session.conduct(unparented).in_current_span());
-        Response::new(Box::pin(one_by_one(batches)))
+        Ok(Response::new(Box::pin(one_by_one(batches))))
     }
 }
 
@@ -128,18 +147,20 @@ impl ExecutorService for Executor {
         &self,
         request: Request<Streaming<v1::ExecuteRequest>>,
     ) -> Result<Response<Self::ExecuteStream>, Status> {
-        Ok(self.conduct(request, false))
+        self.conduct(request, false)
     }
 
     async fn compare(
         &self,
         request: Request<Streaming<v1::ExecuteRequest>>,
     ) -> Result<Response<Self::CompareStream>, Status> {
-        Ok(self.conduct(request, true))
+        self.conduct(request, true)
     }
 
     async fn watch_run(&self, request: Request<v1::WatchRunRequest>) -> Result<Response<Self::WatchRunStream>, Status> {
+        let (engine, caller) = (self.engine.clone(), self.caller(&request)?);
         let v1::WatchRunRequest { run_id, after_sequence } = request.into_inner();
+        let permissions = self.permit(caller.as_deref(), Action::Read, &run_id).await?;
         let feed = Feed::after(self.engine.clone(), run_id.clone(), after_sequence).await;
         let feed =
             feed.map_err(|end| refuse::ended(&run_id, end).err().unwrap_or_else(|| refuse::unknown_run(&run_id)))?;
@@ -151,6 +172,9 @@ impl ExecutorService for Executor {
                     Some(Err(status)) => _ = answers.send(Err(status)).await,
                     None => tracing::warn!(run_id, "the client stopped reading; closing its WatchRun stream"),
                 },
+                error = engine.revoked(caller.as_deref(), &permissions) => {
+                    answers.send(Err(error.into())).await.ok();
+                }
                 () = answers.closed() => {}
             }
         };
@@ -160,29 +184,41 @@ impl ExecutorService for Executor {
     }
 
     async fn list_runs(&self, request: Request<v1::ListRunsRequest>) -> Result<Response<v1::ListRunsResponse>, Status> {
+        let caller = self.caller(&request)?;
         let page = Page::of(request.get_ref()).map_err(|(field, what)| refuse::request(field, what))?;
-        Ok(Response::new(self.engine.list(&page).await?))
+        Ok(Response::new(self.engine.list(caller.as_deref(), &page).await?))
     }
 
     async fn get_run(&self, request: Request<v1::GetRunRequest>) -> Result<Response<v1::GetRunResponse>, Status> {
+        let caller = self.caller(&request)?;
         let v1::GetRunRequest { run_id } = request.into_inner();
+        self.permit(caller.as_deref(), Action::Read, &run_id).await?;
         self.engine.get(&run_id).await?.map(Response::new).ok_or_else(|| refuse::unknown_run(&run_id))
     }
 
     async fn get_capabilities(
         &self,
-        _: Request<v1::ExecutorServiceGetCapabilitiesRequest>,
+        request: Request<v1::ExecutorServiceGetCapabilitiesRequest>,
     ) -> Result<Response<v1::ExecutorServiceGetCapabilitiesResponse>, Status> {
+        let caller = self.caller(&request)?;
+        let mut contexts = self.engine.usable(caller.as_deref(), &self.capabilities.contexts).await?;
+        contexts.truncate(MAX_LISTED);
         let helm = self.engine.helm.clone();
         let has_helm = tokio::task::spawn_blocking(move || helm.is_there()).await.unwrap_or(false);
-        Ok(Response::new(v1::ExecutorServiceGetCapabilitiesResponse { has_helm, ..self.capabilities.clone() }))
+        Ok(Response::new(v1::ExecutorServiceGetCapabilitiesResponse {
+            has_helm,
+            contexts,
+            ..self.capabilities.clone()
+        }))
     }
 
     async fn cancel_run(
         &self,
         request: Request<v1::CancelRunRequest>,
     ) -> Result<Response<v1::CancelRunResponse>, Status> {
+        let caller = self.caller(&request)?;
         let v1::CancelRunRequest { run_id, reason } = request.into_inner();
+        self.permit(caller.as_deref(), Action::Cancel, &run_id).await?;
         let reason = if reason.is_empty() { "cancelled by CancelRun".into() } else { reason };
         let run = self.engine.cancel(&run_id, &reason).await?.ok_or_else(|| refuse::unknown_run(&run_id))?;
         Ok(Response::new(v1::CancelRunResponse { run: Some(run) }))

@@ -9,7 +9,9 @@ use switchyard_proto::{
     Kept,
     v1::{ExecuteRequest, ExecuteResponse, Operation},
 };
-use switchyard_service::{received::Received, shutdown::Shutdown, status, telemetry, trace::Unparented};
+use switchyard_service::{
+    auth::Identity, received::Received, shutdown::Shutdown, status, telemetry, trace::Unparented,
+};
 use tokio::{sync::mpsc, time::Instant};
 use tonic::{Status, Streaming};
 use tracing::{Instrument, Span};
@@ -18,7 +20,7 @@ use self::follow::follow;
 pub(crate) use self::follow::hand_on;
 use super::{incoming::Incoming, refuse};
 use crate::engine::{
-    self, Checks, Engine,
+    self, Checks, Engine, callers,
     intake::{self, Accepted, Outlook},
     log,
 };
@@ -30,6 +32,8 @@ pub(crate) type Answers = mpsc::Sender<Result<Vec<Kept<ExecuteResponse>>, Status
 pub(crate) struct Session {
     pub(crate) engine: Arc<Engine>,
     pub(crate) incoming: Arc<Incoming>,
+    /// `None` without authentication.
+    pub(crate) caller: Option<Arc<Identity>>,
     pub(crate) requests: Streaming<ExecuteRequest>,
     /// Received bytes of `requests` that have not been read yet.
     pub(crate) waiting: Option<Received>,
@@ -53,14 +57,14 @@ impl Session {
                 telemetry::set_parent_from_plan(&span, traceparent);
             }
         };
-        let mut checks = Checks::new(self.engine.clone());
+        let mut checks = Checks::new(self.engine.clone(), self.caller.clone());
         let begun = |plan: &Outlook<'_>| {
             set_parent(&plan.header.traceparent);
             span.in_scope(|| checks.begin(plan));
         };
-        let Self { engine, incoming, requests, waiting, deadline, .. } = &mut self;
+        let Self { engine, incoming, caller, requests, waiting, deadline, .. } = &mut self;
         let received = tokio::select! {
-            received = incoming.receive(requests, waiting.as_ref(), *deadline, begun) => received,
+            received = incoming.receive(caller.as_deref(), requests, waiting.as_ref(), *deadline, begun) => received,
             // Waiting for an incomplete plan would delay the drain.
             () = engine.shutdown.draining() => Err(engine::Error::ShuttingDown.into()),
             () = gone.closed() => {
@@ -77,10 +81,10 @@ impl Session {
     }
 
     async fn carry_out(self, received: Result<Accepted, Status>, checks: Checks) {
-        let Self { engine, requests, waiting, answers, compares, deadline, .. } = self;
+        let Self { engine, caller, requests, waiting, answers, compares, deadline, .. } = self;
         let started = async {
             let received = received.and_then(|accepted| if compares { comparison(accepted) } else { Ok(accepted) });
-            let accepted = received.inspect_err(record_refusal)?;
+            let accepted = received.inspect_err(|status| record_refusal(status, caller.as_deref()))?;
             let answers = answers.clone();
             engine.start(accepted, checks, move || answers.is_closed()).await.map_err(Status::from)
         };
@@ -113,9 +117,9 @@ fn why_closed(shutdown: &Shutdown) -> &'static str {
 }
 
 /// Logs and counts a plan that was not accepted.
-fn record_refusal(status: &Status) {
+fn record_refusal(status: &Status, caller: Option<&Identity>) {
     let (reason, why) = status::reason_and_message(status);
-    log::refused(status.code(), &reason, &why, &Span::none());
+    log::refused(status.code(), &reason, &why, callers::name(caller), &Span::none());
 }
 
 /// Turns an accepted plan into one that is only compared with the clusters.

@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeSet};
 use switchyard_proto::v1;
 
 use super::{
-    Error, Store,
+    Error, Store, Visible,
     database::{
         Session,
         Value::{Blob, Int},
@@ -21,14 +21,20 @@ const SAMPLE: i64 = 256;
 type Filter = [u8; 16];
 
 impl Store {
-    /// Returns at most `most` runs that match `filters` and whose numbers are below `before`, newest first.
+    /// Returns at most `most` runs that match `filters` and whose numbers are below `before`, newest first. Without
+    /// `visible`, those of all callers.
     pub(crate) async fn list(
         &self,
         filters: &v1::ListRunsRequest,
+        visible: Option<&Visible>,
         before: u64,
         most: usize,
     ) -> Result<Vec<(u64, v1::RunInfo)>, Error> {
         let (mut wanted, before) = (wanted(filters), integer(before));
+        // A caller who sees only its own runs has a filter in the index, like any other.
+        let with_others = visible.filter(|visible| !visible.contexts.is_empty());
+        let own = visible.map(|visible| caller(&visible.caller));
+        wanted.extend(own.filter(|_| with_others.is_none()));
         let mut session = self.database.reader().await?;
         if wanted.len() > 1 {
             let Some(rarest) = rarest(&mut session, &wanted, before).await? else { return Ok(Vec::new()) };
@@ -36,7 +42,12 @@ impl Store {
         }
         let mut values = vec![Int(before), Int(integer(most))];
         values.extend(wanted.iter().map(|filter| Blob(filter)));
-        let condition = format!("number IN ({})", page(wanted.len(), filters.going_on == Some(false)));
+        if let (Some(visible), Some(own)) = (with_others, &own) {
+            values.push(Blob(own));
+            values.extend(visible.contexts.iter().map(|context| Blob(context.as_bytes())));
+        }
+        let contexts = with_others.map_or(0, |visible| visible.contexts.len());
+        let condition = format!("number IN ({})", page(wanted.len(), contexts, filters.going_on == Some(false)));
         let mut runs = self.infos(&mut session, &condition, &values).await?;
         runs.sort_unstable_by_key(|(number, _)| Reverse(*number));
         Ok(runs.into_iter().map(|(number, info)| (number.unsigned_abs(), info)).collect())
@@ -45,10 +56,13 @@ impl Store {
 
 /// Returns the query for the numbers of a page. It walks the runs of the first filter and looks the others up, as
 /// scalar subqueries, which no planner turns into joins over the whole history.
-fn page(filters: usize, only_ended: bool) -> String {
+fn page(filters: usize, contexts: usize, only_ended: bool) -> String {
     if filters == 0 {
         let ended = if only_ended { "AND (finished IS NULL) = false" } else { "" };
-        return format!("SELECT number FROM runs WHERE number < $1 {ended} ORDER BY number DESC LIMIT $2");
+        let visible = is_visible("walked.number", 3, contexts);
+        return format!(
+            "SELECT number FROM runs AS walked WHERE number < $1 {ended}{visible} ORDER BY number DESC LIMIT $2"
+        );
     }
     let mut sql = "SELECT run FROM run_filters AS walked WHERE digest = $3 AND run < $1".to_owned();
     if filters > 1 {
@@ -61,7 +75,22 @@ fn page(filters: usize, only_ended: bool) -> String {
     if only_ended {
         sql += " AND (SELECT finished FROM runs WHERE number = walked.run) IS NOT NULL";
     }
+    sql += &is_visible("walked.run", filters + 3, contexts);
     sql + " ORDER BY run DESC LIMIT $2"
+}
+
+/// Returns the condition that `run` has the filter in parameter `own`, or only the `contexts` in the parameters after it. There is
+/// no condition without contexts.
+fn is_visible(run: &str, own: usize, contexts: usize) -> String {
+    if contexts == 0 {
+        return String::new();
+    }
+    let names: Vec<_> = (own + 1..=own + contexts).map(|parameter| format!("${parameter}")).collect();
+    format!(
+        " AND ((SELECT count(*) FROM run_filters WHERE run = {run} AND digest = ${own}) = 1 \
+         OR (SELECT min(CASE WHEN context IN ({}) THEN 1 ELSE 0 END) FROM run_contexts WHERE run = {run}) = 1)",
+        names.join(", ")
+    )
 }
 
 /// Returns the index of the filter that the fewest recent runs match, or `None` if there is one that none matches.
@@ -83,12 +112,18 @@ pub(super) async fn index_start(session: &mut Session<'_>, run: i64, info: &v1::
     filters.extend(info.design.iter().map(|its| design(&its.id)));
     filters.extend(info.clusters.iter().map(|name| cluster(name)));
     filters.extend(info.labels.iter().map(|(key, value)| label(key, value)));
-    let filters = Vec::from_iter(filters);
-    for filters in filters.chunks(INSERTED) {
-        let rows: Vec<_> = (2..filters.len() + 2).map(|parameter| format!("($1, ${parameter})")).collect();
+    filters.extend((!info.caller.is_empty()).then(|| caller(&info.caller)));
+    let filters: Vec<_> = filters.iter().map(Filter::as_slice).collect();
+    insert(session, "run_filters (run, digest)", run, &filters).await
+}
+
+/// Adds a row with the run's number and each of `blobs`. `into` names the table and these two columns.
+pub(super) async fn insert(session: &mut Session<'_>, into: &str, run: i64, blobs: &[&[u8]]) -> Result<(), Error> {
+    for blobs in blobs.chunks(INSERTED) {
+        let rows: Vec<_> = (2..blobs.len() + 2).map(|parameter| format!("($1, ${parameter})")).collect();
         let mut values = vec![Int(run)];
-        values.extend(filters.iter().map(|filter| Blob(filter)));
-        session.execute(&format!("INSERT INTO run_filters (run, digest) VALUES {}", rows.join(", ")), &values).await?;
+        values.extend(blobs.iter().copied().map(Blob));
+        session.execute(&format!("INSERT INTO {into} VALUES {}", rows.join(", ")), &values).await?;
     }
     Ok(())
 }
@@ -110,6 +145,10 @@ fn wanted(request: &v1::ListRunsRequest) -> Vec<Filter> {
 
 fn design(id: &str) -> Filter {
     digest(&["design", id])
+}
+
+fn caller(name: &str) -> Filter {
+    digest(&["caller", name])
 }
 
 fn cluster(name: &str) -> Filter {

@@ -29,7 +29,10 @@ struct Migration {
     readable_from: i64,
 }
 
-const MIGRATIONS: &[Migration] = &[Migration { sql: include_str!("migrations/1.sql"), readable_from: 1 }];
+const MIGRATIONS: &[Migration] = &[
+    Migration { sql: include_str!("migrations/1.sql"), readable_from: 1 },
+    Migration { sql: include_str!("migrations/2.sql"), readable_from: 1 },
+];
 
 /// Time limit for a migration, and for waiting for that of another executor.
 const MIGRATION_LIMIT: Duration = Duration::from_secs(300);

@@ -41,6 +41,7 @@ fn new_run(id: &str) -> NewRun {
     NewRun {
         info: v1::RunInfo { run_id: id.into(), started: Some(SystemTime::now().into()), ..Default::default() },
         request_id: String::new(),
+        contexts: BTreeSet::new(),
         header: v1::PlanHeader { clusters: vec!["planted header".into()], ..Default::default() },
         plan: Plan { head: format!("planted head of {id}").into(), steps: "planted steps".into() },
         secrets: "planted secrets".into(),
@@ -226,7 +227,7 @@ async fn lists_have_the_runs_that_match_all_filters() {
         };
         let (mut listed, mut before) = (Vec::new(), u64::MAX);
         loop {
-            let page = store.list(&filters, before, 5).await.unwrap();
+            let page = store.list(&filters, None, before, 5).await.unwrap();
             let length = page.len();
             for (number, run) in page {
                 before = number;
@@ -237,6 +238,43 @@ async fn lists_have_the_runs_that_match_all_filters() {
             }
         }
         assert_eq!(listed, all.iter().filter(matches).cloned().collect::<Vec<_>>(), "{filters:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_caller_gets_full_pages_of_the_runs_that_it_may_see() {
+    let files = Files::new();
+    let store = files.open().await;
+    assert_eq!(store.contexts().await.unwrap(), BTreeSet::new());
+    let set = |names: &[&str]| names.iter().map(ToString::to_string).collect::<BTreeSet<_>>();
+    let used: [&[&str]; 4] = [&["east"], &["west"], &["east", "west"], &["", "east"]];
+    let mut all = Vec::new();
+    for index in 0..24 {
+        let mut run = new_run(&index.to_string());
+        run.info.caller = ["ann", "bob", ""][index % 3].into();
+        run.info.clusters = vec![format!("c{}", index / 12)];
+        run.contexts = if run.info.caller.is_empty() { BTreeSet::new() } else { set(used[index % 4]) };
+        start(&store, &run).await;
+        assert_eq!(store.contexts_of(&run.info.run_id).await.unwrap(), run.contexts);
+        all.insert(0, run);
+    }
+    assert_eq!(store.contexts().await.unwrap(), set(&["", "east", "west"]));
+    for choice in 0..2 * 3 * 3 {
+        let contexts = set(&["east", "west"][..choice / 2 % 3]);
+        let visible = Visible { caller: ["ann", "nobody"][choice % 2].into(), contexts };
+        let (cluster, going_on) = [("", None), ("c1", None), ("c0", Some(true))][choice / 6];
+        let filters = v1::ListRunsRequest { cluster: cluster.into(), going_on, ..Default::default() };
+        let seen = all.iter().filter(|NewRun { info, contexts, .. }| {
+            (info.caller == visible.caller || (!contexts.is_empty() && contexts.is_subset(&visible.contexts)))
+                && (cluster.is_empty() || info.clusters == [cluster])
+        });
+        let seen: Vec<_> = seen.map(|run| run.info.run_id.clone()).collect();
+        let mut before = u64::MAX;
+        for wanted in seen.chunks(3).chain([&[][..]]) {
+            let page = store.list(&filters, Some(&visible), before, 3).await.unwrap();
+            before = page.last().map_or(0, |(number, _)| *number);
+            assert_eq!(page.into_iter().map(|(_, run)| run.run_id).collect::<Vec<_>>(), wanted, "{choice}");
+        }
     }
 }
 

@@ -8,6 +8,7 @@ use prost::Message;
 use super::{
     Batch, Claim, End, Error, NewRun, Store,
     claims::request,
+    contexts,
     database::{
         Session,
         Value::{Blob, Int, Null, Text},
@@ -20,7 +21,7 @@ impl Store {
     /// Stores a run, claimed by `owner` for `term`, and removes its reservation. Returns `None` if its request id has
     /// another run. It can be repeated after a lost response.
     pub(crate) async fn create(&self, run: &NewRun, owner: &str, term: Duration) -> Result<Option<Claim>, Error> {
-        let NewRun { info, request_id, header, plan, secrets } = run;
+        let NewRun { info, request_id, contexts, header, plan, secrets } = run;
         let id = info.run_id.as_str();
         let claim = |number| Claim { run_id: id.into(), epoch: 1, number };
         let digest = self.digest_of(&plan.steps).await?;
@@ -44,6 +45,7 @@ impl Store {
         let sql = "INSERT INTO run_infos (run, info) VALUES ($1, $2)";
         session.execute(sql, &[Int(number), Blob(&info.encode_to_vec())]).await?;
         list::index_start(&mut session, number, info).await?;
+        contexts::record(&mut session, number, contexts).await?;
         let run = Run { number, id };
         self.put(&mut session, run, HEADER, 0, &header.encode_to_vec()).await?;
         self.put(&mut session, run, HEAD, 0, &plan.head).await?;

@@ -6,7 +6,10 @@ use prost::Message;
 use switchyard_proto::v1;
 
 use super::Run;
-use crate::journal::fit::{MAX_EVENT, MAX_LISTED, fitting, listed};
+use crate::{
+    journal::fit::{MAX_EVENT, MAX_LISTED, fitting, listed},
+    store::Visible,
+};
 
 /// Maximum number of runs per page.
 const MOST: usize = 1000;
@@ -36,8 +39,9 @@ impl<'a> Page<'a> {
     }
 
     /// Returns the first `most` runs that match, with their numbers. `runs` are sorted newest first.
-    pub(crate) fn select(&self, runs: &[Arc<Run>], most: usize) -> Vec<(u64, v1::RunInfo)> {
+    pub(crate) fn select(&self, runs: &[Arc<Run>], visible: Option<&Visible>, most: usize) -> Vec<(u64, v1::RunInfo)> {
         let wanted = runs.iter().filter(|run| run.number < self.before && fits(run, self.request));
+        let wanted = wanted.filter(|run| visible.is_none_or(|visible| is_visible(run, visible)));
         wanted.take(most).map(|run| (run.number, run.info())).collect()
     }
 
@@ -60,6 +64,10 @@ impl<'a> Page<'a> {
 fn with_clusters(runs: &[(u64, v1::RunInfo)], most: usize) -> v1::ListRunsResponse {
     let runs = runs.iter().map(|(_, run)| v1::RunInfo { clusters: listed(&run.clusters, most), ..run.clone() });
     v1::ListRunsResponse { runs: runs.collect(), next_page_token: String::new() }
+}
+
+fn is_visible(Run { origin, .. }: &Run, visible: &Visible) -> bool {
+    origin.is_of(&visible.caller) || (!origin.contexts.is_empty() && origin.contexts.is_subset(&visible.contexts))
 }
 
 fn fits(run: &Run, request: &v1::ListRunsRequest) -> bool {

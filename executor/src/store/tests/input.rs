@@ -117,7 +117,7 @@ async fn a_key_is_rotated_in_three_steps() {
     assert_eq!(store.plan("new").await.unwrap().unwrap().steps, "planted steps");
     assert_unreadable(store.plan("old").await, "not in the key file");
     assert_unreadable(store.events("old", 0).await, "not in the key file");
-    assert_eq!(store.list(&Default::default(), u64::MAX, 10).await.unwrap().len(), 2);
+    assert_eq!(store.list(&Default::default(), None, u64::MAX, 10).await.unwrap().len(), 2);
 }
 
 #[tokio::test]
