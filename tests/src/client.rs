@@ -13,7 +13,12 @@ use switchyard_proto::v1::{
     planner_service_client::PlannerServiceClient,
 };
 use tokio::sync::mpsc;
-use tonic::{Request, Status, Streaming, transport::Channel};
+use tonic::{
+    Request, Status, Streaming,
+    metadata::AsciiMetadataValue,
+    service::{Interceptor, interceptor::InterceptedService},
+    transport::Channel,
+};
 use uuid::Uuid;
 
 mod outcome;
@@ -72,11 +77,28 @@ impl fmt::Display for TraceParent {
     }
 }
 
+/// Adds a bearer token to each call, if there is one.
+#[derive(Debug, Clone, Default)]
+pub struct Bearer(Option<AsciiMetadataValue>);
+
+impl Interceptor for Bearer {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        if let Some(value) = &self.0 {
+            request.metadata_mut().insert("authorization", value.clone());
+        }
+        Ok(request)
+    }
+}
+
+/// The generated client of the executor.
+pub type Executor = ExecutorServiceClient<InterceptedService<Channel, Bearer>>;
+
 /// A connection to a planner and to an executor. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Client {
-    planner: PlannerServiceClient<Channel>,
-    executor: ExecutorServiceClient<Channel>,
+    planner: Channel,
+    executor: Channel,
+    bearer: Bearer,
     parent: Option<TraceParent>,
 }
 
@@ -87,11 +109,19 @@ impl Client {
             let endpoint = Channel::from_shared(url.to_owned()).with_context(|| format!("{url} is not a valid URL"))?;
             endpoint.connect().await.with_context(|| format!("failed to connect to {url}"))
         };
-        Ok(Self {
-            planner: PlannerServiceClient::new(dial(planner).await?).max_decoding_message_size(MAX_MESSAGE),
-            executor: ExecutorServiceClient::new(dial(executor).await?).max_decoding_message_size(MAX_MESSAGE),
-            parent: None,
-        })
+        Ok(Self::over(dial(planner).await?, dial(executor).await?))
+    }
+
+    /// Uses these connections, for example with TLS.
+    pub fn over(planner: Channel, executor: Channel) -> Self {
+        Self { planner, executor, bearer: Bearer::default(), parent: None }
+    }
+
+    /// Returns a client on the same connections that sends this bearer token with every call.
+    #[must_use]
+    pub fn with_token(&self, token: &str) -> Self {
+        let value = format!("Bearer {token}").parse().expect("a token is printable");
+        Self { bearer: Bearer(Some(value)), ..self.clone() }
     }
 
     /// Sets the parent span of all calls. Without one, the planner starts a trace and the plan carries it to the executor.
@@ -102,7 +132,7 @@ impl Client {
 
     /// Calls Plan and collects the parts of the plan.
     pub async fn plan(&self, request: PlanRequest) -> Result<PlanParts, Status> {
-        let answer = self.planner.clone().plan(self.request(request)).await?;
+        let answer = self.planner().plan(self.request(request)).await?;
         PlanParts::collect(answer.into_inner()).await
     }
 
@@ -126,7 +156,7 @@ impl Client {
     pub async fn compare(&self, plan: PlanParts, access: Vec<ClusterAccess>) -> Result<Outcome, Status> {
         let parts = parts(plan, access.into_iter().map(Part::Cluster));
         let parts = stream::iter(parts.into_iter().map(|part| ExecuteRequest { part: Some(part) }));
-        let answer = self.executor.clone().compare(self.request(parts)).await?;
+        let answer = self.executor().compare(self.request(parts)).await?;
         Execution { messages: None, events: answer.into_inner(), sequence: 0 }.finish().await
     }
 
@@ -135,7 +165,7 @@ impl Client {
         let (messages, later) = mpsc::channel(16);
         let first = stream::iter(parts.into_iter().map(|part| ExecuteRequest { part: Some(part) }));
         let later = stream::unfold(later, |mut later| async move { later.recv().await.map(|next| (next, later)) });
-        let answer = self.executor.clone().execute(self.request(first.chain(later))).await?;
+        let answer = self.executor().execute(self.request(first.chain(later))).await?;
         Ok(Execution { messages: Some(messages), events: answer.into_inner(), sequence: 0 })
     }
 
@@ -149,7 +179,7 @@ impl Client {
     /// answer breaks off, the executor refuses the plan as incomplete. Nothing can be sent after the plan.
     pub async fn pipe(&self, request: PlanRequest, access: Vec<ClusterAccess>) -> Result<Execution, Status> {
         let request = PlanRequest { encoded: true, ..request };
-        let plan = self.planner.clone().plan(self.request(request)).await?.into_inner();
+        let plan = self.planner().plan(self.request(request)).await?.into_inner();
         let access = stream::iter(access.into_iter().map(Part::Cluster));
         // Ends with the first answer that is no part of a plan.
         let plan = plan.scan((), |(), next| {
@@ -159,13 +189,20 @@ impl Client {
             })
         });
         let parts = access.chain(plan).map(|part| ExecuteRequest { part: Some(part) });
-        let answer = self.executor.clone().execute(self.request(parts)).await?;
+        let answer = self.executor().execute(self.request(parts)).await?;
         Ok(Execution { messages: None, events: answer.into_inner(), sequence: 0 })
     }
 
     /// Returns the generated client of the executor, for calls such as `ListRuns`.
-    pub fn executor(&self) -> ExecutorServiceClient<Channel> {
-        self.executor.clone()
+    pub fn executor(&self) -> Executor {
+        ExecutorServiceClient::with_interceptor(self.executor.clone(), self.bearer.clone())
+            .max_decoding_message_size(MAX_MESSAGE)
+    }
+
+    /// Returns the generated client of the planner.
+    pub fn planner(&self) -> PlannerServiceClient<InterceptedService<Channel, Bearer>> {
+        PlannerServiceClient::with_interceptor(self.planner.clone(), self.bearer.clone())
+            .max_decoding_message_size(MAX_MESSAGE)
     }
 
     fn request<T>(&self, message: T) -> Request<T> {

@@ -15,5 +15,6 @@ pub mod plan;
 pub mod programs;
 pub mod relay;
 pub mod sandbox;
+pub mod tenants;
 pub mod usage;
 pub mod work;

@@ -37,8 +37,8 @@ pub use jaeger::Jaeger;
 pub use kubeconfig::{Credential, Kubeconfig};
 pub use metrics::Metrics;
 pub use postgres::Postgres;
-pub(crate) use process::START;
 pub use process::{Ended, Process, is_alive};
+pub(crate) use process::{POLL, START};
 pub use tools::{Tool, Toolbox};
 pub use trace::{Link, Span, SpanEvent, Trace};
 

@@ -8,8 +8,7 @@ use std::{
 };
 
 use anyhow::{Context as _, bail, ensure};
-use switchyard_proto::v1::{self, execute_response::Event, executor_service_client::ExecutorServiceClient};
-use tonic::transport::Channel;
+use switchyard_proto::v1::{self, execute_response::Event};
 
 use super::{contestant::Contestant, samples::Phases};
 use switchyard_tests::{
@@ -194,7 +193,7 @@ fn request(work: &Work, place: &Place<'_>) -> (v1::PlanRequest, Vec<v1::ClusterA
 }
 
 /// Waits until the executor's only run has ended.
-async fn until_ended(mut executor: ExecutorServiceClient<Channel>) -> anyhow::Result<()> {
+async fn until_ended(mut executor: client::Executor) -> anyhow::Result<()> {
     const LOOK: Duration = Duration::from_millis(100);
     loop {
         let runs = executor.list_runs(v1::ListRunsRequest::default()).await?.into_inner().runs;

@@ -17,6 +17,7 @@ use clap::Parser as _;
 
 mod apps;
 mod bound;
+mod callers;
 mod command;
 mod contestant;
 mod distance;
@@ -74,6 +75,8 @@ pub(crate) enum Part {
 pub(crate) enum Named {
     /// The command beside kubectl, Helm and Flux for the applications in a folder, as whole processes.
     Apps(apps::Args),
+    /// Reviews for each repeated call, and refusals beside a caller that is at its limit.
+    Callers(callers::Args),
     /// Three executors on PostgreSQL under load and with kills; fails if a run is lost or memory grows.
     Soak(soak::Args),
     /// Deployments with SQLite and PostgreSQL beside no store, and pages of ListRuns by the length of the history.
@@ -135,6 +138,11 @@ async fn run(args: Args) -> anyhow::Result<()> {
     if let Some(Named::Apps(apps)) = &args.named {
         println!("{}written to {}", apps::measure(apps, &out).await?, out.display());
         return Ok(());
+    }
+    if let Some(Named::Callers(callers)) = &args.named {
+        let text = callers::measure(callers).await?;
+        println!("{text}");
+        return Ok(fs::write(out.join("callers.md"), text)?);
     }
     if let Some(Named::Soak(soak)) = &args.named {
         print!("{}", soak::run(soak).await?);

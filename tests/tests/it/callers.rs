@@ -1,0 +1,10 @@
+//! Services that know their callers: real ServiceAccount tokens, and real RBAC on the auth cluster.
+
+mod identity;
+mod impersonate;
+mod permissions;
+mod stage;
+mod table;
+mod teams;
+mod watch;
+mod wire;

@@ -1,0 +1,144 @@
+//! Two teams that may deploy to the same cluster keep their runs from each other, with every store and after a takeover.
+
+use switchyard_proto::v1::{
+    CancelRunRequest, ListRunsRequest, OnDisconnect, StoredPlan, Verdict, WatchRunRequest, execute_request::Part,
+};
+use switchyard_tests::{
+    client::Client,
+    fault::Gate,
+    fleet::{self, Fleet, KeyFile},
+    programs::{Program, Running},
+    sandbox::Postgres,
+    tenants::Tenant,
+};
+
+use super::{
+    identity::has_token,
+    stage::{DENIED, Stage, UNKNOWN, connect, ended, get, missing, parts, refused, run, within},
+};
+
+#[tokio::test]
+async fn teams_are_apart_without_a_store() {
+    let stage = Stage::set().await;
+    let executor = stage.start(Program::Executor.prepare()).await;
+    keep_apart(&stage, [&executor; 2]).await;
+}
+
+#[tokio::test]
+async fn teams_are_apart_on_sqlite() {
+    let (stage, key) = (Stage::set().await, KeyFile::random().unwrap());
+    let executor = stage.start(fleet::executor(&sqlite(&stage), &key)).await;
+    let (teams, run_id) = keep_apart(&stage, [&executor; 2]).await;
+    roll_back(&stage, &executor, &teams, &run_id).await;
+}
+
+#[tokio::test]
+async fn teams_are_apart_across_executors_on_postgres() {
+    let Some(postgres) = Postgres::start().await.unwrap() else { return };
+    let (stage, key, url) = (Stage::set().await, KeyFile::random().unwrap(), postgres.database().await.unwrap());
+    let (one, two) = (stage.start(fleet::executor(&url, &key)).await, stage.start(fleet::executor(&url, &key)).await);
+    let (teams, run_id) = keep_apart(&stage, [&one, &two]).await;
+    roll_back(&stage, &two, &teams, &run_id).await;
+    let dump = postgres.dump(&url).await.unwrap();
+    assert!(dump.contains(&run_id) && !teams.iter().any(|team| has_token(&dump, &team.token)));
+}
+
+fn sqlite(stage: &Stage) -> String {
+    format!("sqlite://{}/runs.db", stage.folder.path().display())
+}
+
+/// Returns the two teams and a run of the first, which the first executor carried out.
+async fn keep_apart(stage: &Stage, executors: [&Running; 2]) -> ([Tenant; 2], String) {
+    let teams = [stage.tenant("a", &["deploy"], &["east"]).await, stage.tenant("b", &["deploy"], &["east"]).await];
+    let (a, a_elsewhere) = (connect(executors[0], &teams[0]).await, connect(executors[1], &teams[0]).await);
+    let b = [connect(executors[0], &teams[1]).await, connect(executors[1], &teams[1]).await];
+    let older = run(&b[1], parts("older", &stage.draft(&["east"]))).await.unwrap().summary.run_id;
+    let (gate, draft) = (Gate::shut(), stage.draft(&["east"]));
+    let (run_id, execution) = stage.hold(&a, "release", &draft, &gate).await;
+    let is_hidden = async || {
+        for b in &b {
+            let hidden = refused(get(b, &run_id).await, UNKNOWN);
+            let no_id = uuid::Uuid::new_v4().to_string();
+            let absent = refused(get(b, &no_id).await, UNKNOWN);
+            assert_eq!(hidden.message().replace(&run_id, &no_id), absent.message());
+            let watch = WatchRunRequest { run_id: run_id.clone(), after_sequence: 0 };
+            refused(b.executor().watch_run(watch).await, UNKNOWN);
+            let cancel = CancelRunRequest { run_id: run_id.clone(), reason: String::new() };
+            refused(b.executor().cancel_run(cancel).await, UNKNOWN);
+            assert_eq!(listed(b, "").await, [older.as_str()]);
+            assert!(listed(b, draft.design_id()).await.is_empty());
+        }
+        assert_eq!(listed(&a_elsewhere, "").await, [run_id.as_str()]);
+    };
+    is_hidden().await;
+    gate.open();
+    assert_eq!(within(execution.finish()).await.unwrap().verdict(), Verdict::Succeeded);
+    assert_eq!(ended(&a_elsewhere, &run_id).await.run.unwrap().caller, teams[0].name);
+    is_hidden().await;
+
+    // The other's request id is free, both with the same plan and with another.
+    let copy = run(&b[1], parts("release", &draft)).await.unwrap();
+    assert_ne!(copy.summary.run_id, run_id);
+    assert_eq!(copy.started().unwrap().caller, teams[1].name);
+    assert_ne!(run(&a, parts("older", &stage.draft(&["east"]))).await.unwrap().summary.run_id, older);
+    assert_eq!(run(&a_elsewhere, parts("release", &draft)).await.unwrap().summary.run_id, run_id);
+    assert_eq!(run(&b[0], parts("release", &draft)).await.unwrap().summary.run_id, copy.summary.run_id);
+    (teams, run_id)
+}
+
+/// Returns the ids of the runs that a client gets in pages of one.
+async fn listed(client: &Client, design_id: &str) -> Vec<String> {
+    let mut request = ListRunsRequest { page_size: 1, design_id: design_id.to_owned(), ..Default::default() };
+    let mut ids = Vec::new();
+    loop {
+        let page = client.executor().list_runs(request.clone()).await.unwrap().into_inner();
+        ids.extend(page.runs.into_iter().map(|run| run.run_id));
+        if page.next_page_token.is_empty() {
+            return ids;
+        }
+        request.page_token = page.next_page_token;
+    }
+}
+
+async fn roll_back(stage: &Stage, executor: &Running, [a, b]: &[Tenant; 2], run_id: &str) {
+    let admin = stage.tenant("admin", &["deploy", "compare", "get"], &[]).await;
+    let stored = async |tenant: &Tenant, dry_run| {
+        let stored = StoredPlan { run_id: run_id.to_owned(), dry_run, ..StoredPlan::default() };
+        run(&connect(executor, tenant).await, vec![Part::Stored(stored)]).await
+    };
+    for dry_run in [false, true] {
+        refused(stored(b, dry_run).await, UNKNOWN);
+        refused(stored(&admin, dry_run).await, DENIED);
+    }
+    assert_eq!(missing(stored(a, true).await), ["compare clusters/east"]);
+    assert_eq!(stored(a, false).await.unwrap().verdict(), Verdict::Succeeded);
+}
+
+#[tokio::test]
+async fn takeover_continues_only_the_runs_that_are_still_allowed() {
+    let (stage, key) = (Stage::set().await, KeyFile::random().unwrap());
+    let executor = fleet::with_term(fleet::executor(&sqlite(&stage), &key), 6);
+    let mut fleet = Fleet::start(1, stage.checking(executor)).await.unwrap();
+    let (revoked, kept) = (stage.tenant("revoked", &[], &[]).await, stage.tenant("kept", &["deploy"], &["east"]).await);
+    let grant = stage.tenants.grant(&revoked.name, &["deploy"], &["east"]).await.unwrap();
+    let (gate, mut runs) = (Gate::shut(), Vec::new());
+    for (tenant, last) in [(&revoked, "of-revoked"), (&kept, "of-kept")] {
+        let draft = stage.draft(&["east"]).options(|options| options.set_on_disconnect(OnDisconnect::Continue));
+        let id = draft.design_id().to_owned();
+        let draft = draft.apply(last, &[&id], &stage.config_map(&id, last));
+        runs.push(stage.hold(&connect(fleet.member(0), tenant).await, "", &draft, &gate).await.0);
+    }
+    stage.tenants.revoke(grant).await.unwrap();
+    fleet.restart(0).await.unwrap();
+    gate.open();
+
+    let (revoked_client, kept_client) =
+        (connect(fleet.member(0), &revoked).await, connect(fleet.member(0), &kept).await);
+    let continued = ended(&kept_client, &runs[1]).await.run.unwrap();
+    assert_eq!((continued.verdict(), continued.caller), (Verdict::Succeeded, kept.name));
+    let stopped = ended(&revoked_client, &runs[0]).await;
+    assert_ne!(stopped.run.as_ref().unwrap().verdict(), Verdict::Succeeded);
+    assert!(format!("{:?}", stopped.summary).contains("deploy clusters/east"), "it says why: {stopped:#?}");
+    assert_eq!((stage.east.applies("/of-revoked"), stage.east.applies("/of-kept") > 0), (0, true));
+    refused(get(&revoked_client, &runs[1]).await, UNKNOWN);
+}
