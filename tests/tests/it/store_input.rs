@@ -20,7 +20,7 @@ use crate::world::LIMIT;
 /// The byte that the key of the fixtures consists of.
 const FIXTURE_KEY: u8 = 7;
 /// The schema that this version writes.
-const SCHEMA: u32 = 1;
+const SCHEMA: u32 = 2;
 
 /// A database, and a folder for key files.
 struct Store {
