@@ -51,7 +51,7 @@ pub(crate) enum Error {
     #[error("unusable clusters: {}; no cluster was changed", list(.0, |(name, _)| name))]
     Unusable(Vec<(String, String)>),
     #[error(
-        "the adapters at {} may not receive the executor's own credentials (--adapter-allow); no cluster was changed",
+        "the adapters at {} may not receive the executor's own credentials; no cluster was changed",
         list(.0, |adapter| &adapter.address)
     )]
     AdaptersNotAllowed(Vec<NotAllowed>),

@@ -56,7 +56,10 @@ impl Values {
     /// Adds the credentials in a kubeconfig.
     pub(super) fn kubeconfig(&mut self, kubeconfig: &Value) {
         let users = kubeconfig["users"].as_array();
-        users.into_iter().flatten().for_each(|user| self.everything(&user["user"]));
+        let fields = users.into_iter().flatten().filter_map(|user| user["user"].as_object()).flatten();
+        // Whom the credentials act as is no secret, and a refusal must be able to name that user.
+        let is_secret = |key: &str| !matches!(key, "as" | "as-groups");
+        fields.filter(|(key, _)| is_secret(key)).for_each(|(_, value)| self.everything(value));
         self.sensitive(kubeconfig);
     }
 

@@ -95,8 +95,8 @@ fn is_passed_on(group: &str) -> bool {
     match group.strip_prefix(RESERVED) {
         Some("serviceaccounts" | "authenticated:oauth") => true,
         Some(rest) => rest.strip_prefix("serviceaccounts:").is_some_and(|namespace| namespace != KUBE_SYSTEM),
-        // kubeadm binds this group to `cluster-admin`.
-        None => group != "kubeadm:cluster-admins",
+        // kubeadm binds this group to `cluster-admin`. A token file gives a user without groups the empty one.
+        None => !matches!(group, "kubeadm:cluster-admins" | ""),
     }
 }
 
@@ -123,7 +123,7 @@ mod tests {
     fn privileged_names_are_not_passed_on() {
         let kept = ["CN=dev,O=Zürich", "system:serviceaccounts", "system:serviceaccounts:shop"];
         let dropped =
-            ["system:masters", "system:nodes", "kubeadm:cluster-admins", "system:serviceaccounts:kube-system"];
+            ["", "system:masters", "system:nodes", "kubeadm:cluster-admins", "system:serviceaccounts:kube-system"];
         let sent = of("system:serviceaccount:shop:ci", &[&kept[..], &dropped[..]].concat()).unwrap();
         assert_eq!(sent.groups, BTreeSet::from(kept.map(String::from)));
         for name in ["system:kube-controller-manager", "system:node:a", "system:serviceaccount:kube-system:a"] {
@@ -133,7 +133,8 @@ mod tests {
 
     #[test]
     fn name_that_would_arrive_as_another_is_refused() {
-        for name in ["", " system:masters", "a ", "a\r\nImpersonate-Group: system:masters", "a\u{85}b", "a\u{2028}b"] {
+        assert!(matches!(of("", &[]), Err(Error::Unsendable { .. })));
+        for name in [" system:masters", "a ", "a\r\nImpersonate-Group: system:masters", "a\u{85}b", "a\u{2028}b"] {
             for refused in [of(name, &[]), of("a", &[name])] {
                 assert!(matches!(refused, Err(Error::Unsendable { .. })), "{name:?}");
                 assert!(!refused.unwrap_err().to_string().contains(char::is_control));

@@ -1,6 +1,6 @@
 //! `--impersonate`: the cluster's RBAC decides what a caller may do, and its audit log names the caller.
 
-use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Api;
 use serde_json::json;
 use switchyard_proto::v1::{
@@ -114,14 +114,17 @@ async fn audit_log_names_the_caller_and_for_leases_the_executor(cluster: &Cluste
         assert_eq!(acted_as(&cluster.audit_has(LIMIT, is_written).await.unwrap()), Some(&*team.name));
     }
     for is_of_chart in [true, false] {
-        let is_released = |event: &audit::Event| {
+        let is_taken = |event: &audit::Event| {
             let is_it = lease(event).is_some_and(|name| name.starts_with("switchyard-chart-") == is_of_chart);
-            is_it && event.user.username == "executor" && event.verb == "delete" && event.code() == 200
+            is_it && event.user.username == "executor" && event.verb == "create" && event.code() == 201
         };
-        cluster.audit_has(LIMIT, is_released).await.unwrap();
+        cluster.audit_has(LIMIT, is_taken).await.unwrap();
     }
     for event in cluster.audit().unwrap().iter().filter(|event| event.user.username == "executor") {
-        let is_review = event.object.as_ref().is_some_and(|object| object.resource.ends_with("reviews"));
+        let is_review = event
+            .object
+            .as_ref()
+            .is_some_and(|object| matches!(&*object.resource, "tokenreviews" | "subjectaccessreviews"));
         let wanted = (!is_review && lease(event).is_none()).then_some(&*team.name);
         assert_eq!(acted_as(event), wanted, "{event:?}");
     }
@@ -146,7 +149,7 @@ async fn missing_right_fails_the_step_and_the_chart(cluster: &Cluster, team: &Te
 async fn team_gets_nothing_of_what_another_has_read(cluster: &Cluster, team: &Team, other: &Team) {
     let object = |owner| {
         let metadata = json!({"name": "keys", "namespace": team.namespace, "annotations": {"owner": owner}});
-        json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata})
+        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})
     };
     let draft = Draft::on(&["main"]);
     let (own, changed) = (draft.clone().apply("a", &[], &object("canary-4c1")), draft.apply("a", &[], &object("b")));
@@ -165,8 +168,9 @@ async fn team_gets_nothing_of_what_another_has_read(cluster: &Cluster, team: &Te
     let is_discovery =
         |event: &audit::Event| event.uri.split('?').next() == Some("/api/v1") && acted_as(event) == Some(&*other.name);
     cluster.audit_has(LIMIT, is_discovery).await.unwrap();
-    let secret = Api::<Secret>::namespaced(cluster.client().await.unwrap(), &team.namespace).get("keys").await.unwrap();
-    assert_eq!(secret.metadata.annotations.unwrap()["owner"], "canary-4c1");
+    let kept =
+        Api::<ConfigMap>::namespaced(cluster.client().await.unwrap(), &team.namespace).get("keys").await.unwrap();
+    assert_eq!(kept.metadata.annotations.unwrap()["owner"], "canary-4c1");
 }
 
 async fn privileged_names_are_not_passed_on(cluster: &Cluster, client: &Client, namespace: &str) {
