@@ -7,7 +7,7 @@
 //! manifest's order. Merging then yields the existing object: nothing is removed, nothing conflicts,
 //! and an API server writes nothing. This assumes that mutating admission gives the same answer twice.
 //!
-//! A value may be stored in another form than it is sent ([`stored`]). That form counts as the value unless another manager owns
+//! A value may be stored in another form than it is sent (`stored`). That form counts as the value unless another manager owns
 //! the field too, because an API server looks for conflicts before it converts.
 //!
 //! No schema is needed, because `fieldsV1` shows the granularity at which each list and map is owned
