@@ -48,7 +48,7 @@ fn of_absence(field: &FieldDescriptor) -> &'static [&'static str] {
     }
     match field.kind() {
         Kind::String | Kind::Bytes => &["Empty:", "Empty only", "May be empty", "Never empty", "Required"],
-        Kind::Bool if field.supports_presence() => &["Absent:"],
+        Kind::Bool | Kind::Uint32 if field.supports_presence() => &["Absent:"],
         Kind::Bool => &["False:"],
         Kind::Enum(_) => &["Unspecified:", "Required"],
         Kind::Message(_) => &["Absent:", "Absent or null:", "Required"],
