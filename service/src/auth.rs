@@ -25,12 +25,12 @@ use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
+pub(crate) use self::layer::AuthLayer;
 use self::{cache::Cache, cluster::Cluster, token::Token};
-pub(crate) use self::{certificate::ClientCertificate, layer::AuthLayer};
 pub use permission::{Permission, Verb};
 
 use crate::{
-    attributes, config, program,
+    attributes, config,
     status::{ExtendedReason, Refusal, TEXT_BYTES, capped, extended_refusal},
 };
 
@@ -147,6 +147,15 @@ pub struct Auth {
     permissions: Arc<Cache<()>>,
 }
 
+/// Why the context of `--auth-cluster` cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("--auth-cluster {context}: {why}")]
+#[non_exhaustive]
+pub struct UnusableContext {
+    context: String,
+    why: String,
+}
+
 impl fmt::Debug for Auth {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Auth").finish_non_exhaustive()
@@ -159,11 +168,11 @@ impl Auth {
     /// # Errors
     ///
     /// If the context does not exist or cannot be used.
-    pub async fn new(args: &AuthArgs, kubeconfig: Option<&Path>) -> Result<Option<Self>, program::Error> {
+    pub async fn new(args: &AuthArgs, kubeconfig: Option<&Path>) -> Result<Option<Self>, UnusableContext> {
         let Some(context) = &args.auth_cluster else { return Ok(None) };
         let cluster = Cluster::new(context, kubeconfig, &args.auth_audience)
             .await
-            .map_err(|why| program::Error::usage(format!("--auth-cluster {context}: {why}")))?;
+            .map_err(|why| UnusableContext { context: context.clone(), why })?;
         Ok(Some(Self { cluster, tokens: Cache::new(args.auth_cache), permissions: Cache::new(args.auth_cache) }))
     }
 

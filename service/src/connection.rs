@@ -33,12 +33,11 @@ use tower::{Service, ServiceExt};
 
 use crate::{
     accept::Acceptor,
-    auth::ClientCertificate,
     config::ServeArgs,
     greeting::{Greeted, greet},
     metrics,
     places::{Place, Places},
-    tls::Tls,
+    tls::{PeerCertificate, Tls},
 };
 
 /// Time limit for the TLS handshake and the HTTP/2 preface together.
@@ -158,7 +157,7 @@ impl Connection {
                     let stream = accepted.inspect_err(|_| metrics::connection_refused("handshake"))?;
                     // There is one only with --tls-client-ca, which has then verified it.
                     let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-                    let certificate = certificate.and_then(|der| ClientCertificate::read(der));
+                    let certificate = certificate.map(|der| PeerCertificate(der.as_ref().into()));
                     Ok((greet(stream).await?, certificate))
                 };
                 self.begin(shaken, service).await;
@@ -169,7 +168,7 @@ impl Connection {
     /// Serves the connection if the peer starts HTTP/2 in time.
     async fn begin<S, IO>(
         self,
-        beginning: impl Future<Output = io::Result<(Option<Greeted<IO>>, Option<ClientCertificate>)>>,
+        beginning: impl Future<Output = io::Result<(Option<Greeted<IO>>, Option<PeerCertificate>)>>,
         service: S,
     ) where
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
@@ -195,7 +194,7 @@ impl Connection {
     async fn speak<S>(
         self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send,
-        certificate: Option<ClientCertificate>,
+        certificate: Option<PeerCertificate>,
         service: S,
     ) where
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,

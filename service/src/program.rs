@@ -17,12 +17,14 @@ use tokio::net::TcpListener;
 
 pub use crate::config::Program;
 use crate::{
+    auth::UnusableContext,
     config::ServeArgs,
     listen, metrics,
     serve::{self, Drained},
     shutdown::Shutdown,
     status::chain,
     telemetry::{self, lines},
+    tls,
 };
 
 /// Time limit for stopping after an abort.
@@ -38,6 +40,12 @@ pub enum Error {
     /// Anything else: exit code 1.
     #[error(transparent)]
     Failed(Box<dyn std::error::Error + Send + Sync>),
+}
+
+impl From<UnusableContext> for Error {
+    fn from(error: UnusableContext) -> Self {
+        Self::usage(error.to_string())
+    }
 }
 
 impl Error {
@@ -140,9 +148,7 @@ where
 
 /// Installs the cryptography provider of the process. Does nothing if one is already installed.
 pub fn install_crypto() {
-    // rustls panics at first use if two providers are compiled in and none is installed. A new dependency could add a
-    // second one.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    tls::install_crypto();
 }
 
 async fn listen_and_run<A, F, R>(program: &Program, args: A, run: F) -> Result<Drained, Error>

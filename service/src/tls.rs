@@ -24,6 +24,17 @@ use crate::config::ServeArgs;
 /// Minimum time between two checks of the files. They are checked only when a connection arrives.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
+/// A client certificate, in DER, that the handshake has verified. Stored in the extensions of each request of its connection.
+#[derive(Debug, Clone)]
+pub(crate) struct PeerCertificate(pub(crate) Arc<[u8]>);
+
+/// Installs the cryptography provider of the process, unless there is one.
+pub(crate) fn install_crypto() {
+    // rustls panics at first use if two providers are compiled in and none is installed. A new dependency could add a
+    // second one.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+}
+
 /// Reason why certificates or the key cannot be used. The text names the file.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

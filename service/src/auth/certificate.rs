@@ -9,7 +9,7 @@ use super::Identity;
 /// The group that Kubernetes adds to every authenticated user.
 const AUTHENTICATED: &str = "system:authenticated";
 
-/// A client certificate that the TLS handshake has verified. Stored in the extensions of each request of its connection.
+/// A client certificate that the TLS handshake has verified.
 #[derive(Debug, Clone)]
 pub(crate) struct ClientCertificate {
     identity: Option<Arc<Identity>>,

@@ -17,7 +17,7 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::json;
 
 use super::{Error, Identity, Permission, token::Token};
-use crate::{program, status::chain};
+use crate::{status::chain, tls};
 
 /// The name for the cluster that the program runs in, unless the kubeconfig has a context of this name.
 const IN_CLUSTER: &str = "in-cluster";
@@ -33,7 +33,7 @@ pub(super) struct Cluster {
 impl Cluster {
     /// Creates the client, or returns why the context cannot be used.
     pub(super) async fn new(context: &str, kubeconfig: Option<&Path>, audiences: &[String]) -> Result<Self, String> {
-        program::install_crypto();
+        tls::install_crypto();
         let kubeconfig = kubeconfig.map(read).transpose()?;
         let listed = kubeconfig.iter().flat_map(|it| &it.contexts).any(|named| named.name == context);
         let mut config = match kubeconfig {

@@ -12,13 +12,14 @@ use tonic::body::Body;
 use tower::{Layer, Service, ServiceExt as _};
 use tracing::Span;
 
-use super::{Auth, ClientCertificate, Identity, log_denial, token::Token};
+use super::{Auth, Identity, certificate::ClientCertificate, log_denial, token::Token};
 use crate::{
     attributes,
     connection::{HEADERS, after},
     guard::{Watch, late},
     rpc,
     status::{self, ExtendedReason, Refusal, capped, extended_refusal},
+    tls::PeerCertificate,
     trace::Unparented,
 };
 
@@ -71,7 +72,8 @@ where
         if rpc::split_path(request.uri().path()).is_some_and(|(service, _)| service == HEALTH) {
             return Either::Left(self.inner.call(request));
         }
-        let certificate = request.extensions_mut().remove::<ClientCertificate>();
+        let certificate = request.extensions_mut().remove::<PeerCertificate>();
+        let certificate = certificate.and_then(|certificate| ClientCertificate::read(&certificate.0));
         let span = request.extensions().get::<Unparented>().map_or_else(Span::current, |span| span.0.clone());
         let timeout = rpc::timeout(request.headers());
         let (inner, watch) = (self.inner.clone(), Arc::clone(&self.watch));
