@@ -54,9 +54,10 @@ pub fn executor(url: &str, key: &KeyFile) -> Preparation {
     Program::Executor.prepare().env("SWITCHYARD_STORE", url).arg("--store-key-file").arg(key.path())
 }
 
-/// Shortens an executor's claims and Leases: it relies on them for `seconds`, and they expire a second later.
+/// Shortens an executor's claims and Leases: it relies on them for `seconds`, and they expire a second later. Leases are
+/// renewed every second, which leaves a busy API server most of that time.
 pub fn with_term(executor: Preparation, seconds: u64) -> Preparation {
-    executor.env("SWITCHYARD_TEST_LEASE_HELD_FOR", seconds.to_string())
+    executor.env("SWITCHYARD_TEST_LEASE_HELD_FOR", seconds.to_string()).env("SWITCHYARD_TEST_LEASE_RENEWAL", "1")
 }
 
 /// Executors with equal flags, numbered from 0. The balancer gives new connections to those that are in service.
@@ -74,9 +75,9 @@ struct Member {
 }
 
 impl Fleet {
-    /// Starts `count` executors at the same time.
+    /// Starts `count` executors at the same time, and waits until they serve.
     pub async fn start(count: usize, preparation: Preparation) -> anyhow::Result<Self> {
-        let started = futures::future::try_join_all((0..count).map(|_| preparation.clone().start())).await?;
+        let started = futures::future::try_join_all((0..count).map(|_| preparation.clone().start_serving())).await?;
         let balancer = Relay::balancing(started.iter().map(Running::address).collect()).await?;
         let members = started.into_iter().map(|running| Member { running, in_service: true }).collect();
         Ok(Self { preparation, members, balancer })
@@ -147,7 +148,7 @@ impl Fleet {
     /// Replaces an executor by a new one, with another address and an empty log. If the old one still runs, it is killed.
     pub async fn restart(&mut self, number: usize) -> anyhow::Result<()> {
         self.kill(number);
-        self.members[number].running = self.preparation.clone().start().await?;
+        self.members[number].running = self.preparation.clone().start_serving().await?;
         self.set_in_service(number, true);
         Ok(())
     }

@@ -19,6 +19,9 @@ use crate::sandbox::{Folder, Process, START, suite, tools};
 /// Limit for the stop, longer than the programs' default for a drain.
 const STOP: Duration = Duration::from_secs(120);
 
+/// What a program logs when its start is complete.
+const SERVES: &str = r#""message":"listening""#;
+
 /// One of the two programs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Program {
@@ -153,7 +156,8 @@ impl Preparation {
         self.env("OTEL_EXPORTER_OTLP_ENDPOINT", otlp).env("OTEL_BSP_SCHEDULE_DELAY", "200")
     }
 
-    /// Starts the program and waits until it has written its address.
+    /// Starts the program and waits until it has written its address. Calls can be sent from then on, but it may not have
+    /// read its files or opened its store yet: see [`start_serving`](Self::start_serving).
     pub async fn start(self) -> anyhow::Result<Running> {
         let Self { program, arguments, environment } = self;
         let name = program.name();
@@ -184,6 +188,20 @@ impl Preparation {
             tokio::time::sleep(Duration::from_millis(10)).await;
         };
         Ok(Running { process, address, _folder: folder })
+    }
+
+    /// Starts the program and waits until it has logged that it serves.
+    pub async fn start_serving(self) -> anyhow::Result<Running> {
+        let mut running = self.start().await?;
+        let deadline = Instant::now() + START;
+        while !running.log().contains(SERVES) {
+            running.process.check_running()?;
+            if Instant::now() >= deadline {
+                bail!("{} did not serve within {START:?}:\n{}", running.process.name(), running.process.log_tail());
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        Ok(running)
     }
 }
 

@@ -27,6 +27,20 @@ pub(crate) async fn heavy() -> SemaphorePermit<'static> {
     TURNS.acquire().await.expect("it is never closed")
 }
 
+/// Fails after a time limit instead of waiting for ever.
+pub(crate) async fn within<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(LIMIT, future).await.expect("it ends in time")
+}
+
+/// Polls until a condition is met.
+pub(crate) async fn eventually(what: &str, mut done: impl AsyncFnMut() -> bool) {
+    let deadline = tokio::time::Instant::now() + LIMIT;
+    while !done().await {
+        assert!(tokio::time::Instant::now() < deadline, "waited in vain for {what}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
 pub(crate) struct World {
     control_plane: ControlPlane,
     planner: Running,

@@ -172,13 +172,14 @@ async fn caller_is_recorded_and_its_token_is_not() {
     let run_id = &outcome.summary.run_id;
     assert_eq!(get(&team, run_id).await.unwrap().run.unwrap().caller, tenant.name);
 
-    let logs = [planner.stop().await.1, executor.stop().await.1];
-    let lines = |about: &str| logs[1].lines().filter(|it| it.contains(about) && it.contains(&tenant.name)).count();
-    assert!(lines("run started") == 1 && lines("deploy clusters/west") >= 1, "the log names the caller");
     let is_the_runs = |span: &switchyard_tests::sandbox::Span| {
         span.attribute(attributes::CALLER) == Some(&*tenant.name) && span.attributes.values().any(|it| it == run_id)
     };
     jaeger.wait_for(parent.trace_id(), LIMIT, |trace| trace.spans.iter().any(is_the_runs)).await.unwrap();
+
+    let logs = [planner.stop().await.1, executor.stop().await.1];
+    let lines = |about: &str| logs[1].lines().filter(|it| it.contains(about) && it.contains(&tenant.name)).count();
+    assert!(lines("run started") == 1 && lines("deploy clusters/west") >= 1, "the log names the caller");
     let files = std::fs::read_dir(stage.folder.path()).unwrap();
     let stored: Vec<u8> = files.flat_map(|file| std::fs::read(file.unwrap().path()).unwrap()).collect();
     let stored = String::from_utf8_lossy(&stored).into_owned();

@@ -17,7 +17,7 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 use uuid::Uuid;
 
-use crate::world::LIMIT;
+pub(super) use crate::world::within;
 
 /// The code and the reason of a refusal.
 pub(super) type Refusal = (Code, &'static str);
@@ -75,7 +75,7 @@ impl Stage {
     /// Returns the plan of a new design with one ConfigMap, which is named after the design.
     pub(super) fn draft(&self, clusters: &[&str]) -> Draft {
         let id = Uuid::new_v4().to_string();
-        Draft::on(clusters).design(&id).apply(&id, &[], &self.config_map(&id, &id))
+        Draft::on(clusters).design(&id).step_timeout(600_000).apply(&id, &[], &self.config_map(&id, &id))
     }
 
     pub(super) fn config_map(&self, design: &str, name: &str) -> Value {
@@ -136,11 +136,6 @@ pub(super) async fn ended(client: &Client, run_id: &str) -> GetRunResponse {
         }
     })
     .await
-}
-
-/// Fails after a time limit instead of waiting for ever.
-pub(super) async fn within<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(LIMIT, future).await.expect("it ends in time")
 }
 
 pub(super) fn is(status: &Status, (code, reason): Refusal) -> bool {

@@ -117,7 +117,7 @@ async fn roll_back(stage: &Stage, executor: &Running, [a, b]: &[Tenant; 2], run_
 #[tokio::test]
 async fn takeover_continues_only_the_runs_that_are_still_allowed() {
     let (stage, key) = (Stage::set().await, KeyFile::random().unwrap());
-    let executor = fleet::with_term(fleet::executor(&sqlite(&stage), &key), 6);
+    let executor = fleet::with_term(fleet::executor(&sqlite(&stage), &key), 10);
     let mut fleet = Fleet::start(1, stage.checking(executor)).await.unwrap();
     let (revoked, kept) = (stage.tenant("revoked", &[], &[]).await, stage.tenant("kept", &["deploy"], &["east"]).await);
     let grant = stage.tenants.grant(&revoked.name, &["deploy"], &["east"]).await.unwrap();

@@ -14,8 +14,8 @@ use switchyard_tests::{
 };
 use tonic::Status;
 
-/// Longer than any run here takes, so that a hanging run fails the test.
-const LIMIT: Duration = Duration::from_secs(120);
+use crate::world::LIMIT;
+pub(super) use crate::world::{eventually, within};
 
 pub(super) struct Stage {
     pub(super) world: &'static Sandbox,
@@ -169,20 +169,6 @@ async fn send(cluster: &Cluster, method: &str, path: &str, content_type: &str, b
     let request = request.body(body.to_string().into_bytes()).unwrap();
     let answer = cluster.client().await.unwrap().request::<Value>(request).await;
     answer.unwrap_or_else(|error| panic!("{method} {path} on {} failed: {error}", cluster.name()))
-}
-
-/// Fails after a time limit instead of waiting for ever.
-pub(super) async fn within<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(LIMIT, future).await.expect("it ends in time")
-}
-
-/// Polls until a condition is met.
-pub(super) async fn eventually(what: &str, mut done: impl AsyncFnMut() -> bool) {
-    let deadline = tokio::time::Instant::now() + LIMIT;
-    while !done().await {
-        assert!(tokio::time::Instant::now() < deadline, "waited in vain for {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
 }
 
 /// Checks the rules for every outcome of a run (S16, S23, case 115). The client checks that sequence numbers have no gaps.

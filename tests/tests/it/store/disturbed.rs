@@ -1,7 +1,7 @@
 //! A run of 300 components on two clusters is disturbed at a seeded moment, and ends as if it had not been.
 //!
 //! Three executors share a PostgreSQL behind a balancer. `SWITCHYARD_TAKEOVERS` is the number of seeds for each disturbance, and
-//! `SWITCHYARD_SEED` repeats one.
+//! `SWITCHYARD_SEED` the first of them.
 
 use std::{collections::BTreeMap, env};
 
@@ -48,9 +48,8 @@ enum Phase {
 fn trials(by_default: &[(Disturbance, u64)]) -> Vec<(Disturbance, u64)> {
     let number = |name| env::var(name).ok().map(|text: String| text.parse::<u64>().expect("it is a number"));
     let seeds = match (number("SWITCHYARD_SEED"), number("SWITCHYARD_TAKEOVERS")) {
-        (Some(seed), _) => seed..=seed,
-        (None, Some(count)) => 1..=count,
         (None, None) => return by_default.to_vec(),
+        (first, count) => (first.unwrap_or(1)..).take(count.unwrap_or(1) as usize),
     };
     let all = [Disturbance::Kill, Disturbance::Pause, Disturbance::Restart, Disturbance::Outage];
     seeds.flat_map(|seed| all.map(|disturbance| (disturbance, seed))).collect()

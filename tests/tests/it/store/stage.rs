@@ -1,6 +1,6 @@
 //! The environment of these tests: executors on one store, and two clusters behind proxies.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::{
@@ -12,16 +12,16 @@ use switchyard_tests::{
     fault::{Fault, Gate, Proxy, Rule},
     fleet::{self, Fleet, KeyFile, Watcher},
     plan::Draft,
-    programs::Program,
+    programs::{Preparation, Program},
     sandbox::{Cluster, Folder, Postgres, Sandbox},
 };
 use tonic::Status;
 
-use crate::world::LIMIT;
+pub(super) use crate::world::{eventually, within};
 
 /// Seconds for which executors rely on a claim in tests that wait for its expiry. On a busy machine an executor may miss even
 /// this, so these tests allow for more takeovers than they cause.
-pub(super) const TERM: u64 = 6;
+pub(super) const TERM: u64 = 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Store {
@@ -45,6 +45,10 @@ pub(super) struct Stage {
 impl Stage {
     /// Starts executors, with the default term unless one is given. Returns `None`, with a message, without PostgreSQL.
     pub(super) async fn set(store: Store, executors: usize, term: Option<u64>) -> Option<Self> {
+        Self::with_flags(store, executors, term, &[]).await
+    }
+
+    pub(super) async fn with_flags(store: Store, executors: usize, term: Option<u64>, flags: &[&str]) -> Option<Self> {
         let [east, west] = clusters().await;
         let (folder, key) = (Folder::new("store").unwrap(), KeyFile::random().unwrap());
         let postgres = if store == Store::Postgres { Some(Postgres::start().await.unwrap()?) } else { None };
@@ -56,7 +60,7 @@ impl Stage {
         if let Some(term) = term {
             executor = fleet::with_term(executor, term);
         }
-        let fleet = Fleet::start(executors, executor).await.unwrap();
+        let fleet = Fleet::start(executors, flags.iter().fold(executor, Preparation::arg)).await.unwrap();
         let proxies = [Proxy::before(east).await.unwrap(), Proxy::before(west).await.unwrap()];
         Some(Self { fleet, proxies, postgres, url, folder, _key: key })
     }
@@ -160,7 +164,11 @@ impl App {
 
     /// Starts a plan whose run goes on without its caller. The design's id is the namespace's name.
     pub(super) fn on(&self, clusters: &[&str]) -> Draft {
-        Draft::on(clusters).design(&self.namespace).options(|options| options.set_on_disconnect(OnDisconnect::Continue))
+        // A write that is held would otherwise be repeated after 30 s.
+        Draft::on(clusters)
+            .design(&self.namespace)
+            .step_timeout(600_000)
+            .options(|options| options.set_on_disconnect(OnDisconnect::Continue))
     }
 
     /// Adds the metadata that the planner gives to an object.
@@ -241,20 +249,6 @@ pub(super) async fn begin(url: &str, parts: Vec<Part>) -> (String, Execution) {
 pub(super) async fn get(url: &str, run_id: &str) -> Result<GetRunResponse, Status> {
     let request = GetRunRequest { run_id: run_id.to_owned() };
     Ok(connect(url).await.executor().get_run(request).await?.into_inner())
-}
-
-/// Fails after a time limit instead of waiting for ever.
-pub(super) async fn within<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(LIMIT, future).await.expect("it ends in time")
-}
-
-/// Polls until a condition is met.
-pub(super) async fn eventually(what: &str, mut done: impl AsyncFnMut() -> bool) {
-    let deadline = tokio::time::Instant::now() + LIMIT;
-    while !done().await {
-        assert!(tokio::time::Instant::now() < deadline, "waited in vain for {what}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
 }
 
 #[track_caller]
