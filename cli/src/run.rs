@@ -76,7 +76,10 @@ pub(crate) async fn follow(
         let is_first = follower.sequence == 0 && lost_since.is_none();
         // Waiting for the auth cluster is only worth it for a run that may have started.
         let waits = is_passing(&status) && !(is_first && is_auth_unavailable(&status));
-        let is_lost = is_lost(&status) || (executor.is_server() && waits);
+        // The watch of another caller's run ends with its token, and the file may have a new one by now.
+        let has_expired =
+            status.code() == Code::Unauthenticated && follower.call.is_none() && follower.opened.is_some();
+        let is_lost = is_lost(&status) || (executor.is_server() && (waits || has_expired));
         // A refusal of the first call proves that nothing has started; one of a repeated call does not.
         if !is_lost && is_first {
             return Err(if stop.is_cancelled() { Error::Interrupted } else { Error::Refused(status) });
@@ -92,7 +95,7 @@ pub(crate) async fn follow(
             return Err(Error::Lost { status, advice });
         }
         if lost_since.is_none() {
-            match is_passing(&status) {
+            match is_passing(&status) || has_expired {
                 true => screen.note(&render::remark(&format!("{}; connecting again", status.message()))),
                 false => screen.note("the connection to the executor was lost; connecting again"),
             }

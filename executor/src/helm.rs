@@ -80,6 +80,7 @@ pub(crate) struct Helm {
     program: Option<PathBuf>,
     /// Places of all runs together.
     places: Arc<Semaphore>,
+    of_callers: InUse<String, Semaphore>,
     /// Charts that are being worked on.
     busy: InUse<Site, Busy>,
     /// The version, once it is known, and the file that reported it.
@@ -203,7 +204,13 @@ impl Helm {
     /// Uses the program at a path, or else the one that is found in `PATH` when it is needed.
     pub(crate) fn new(program: Option<PathBuf>) -> Self {
         let places = Arc::new(Semaphore::new(places::ALL));
-        Self { program, places, busy: InUse::default(), version: tokio::sync::Mutex::default() }
+        Self {
+            program,
+            places,
+            of_callers: InUse::default(),
+            busy: InUse::default(),
+            version: tokio::sync::Mutex::default(),
+        }
     }
 
     /// Returns helm's major version, or an error if helm is too old. Helm is asked once, and again when its file is replaced.
@@ -230,9 +237,11 @@ impl Helm {
         Ok(major)
     }
 
-    /// Returns the places for a new run on this many clusters.
-    pub(crate) fn places(&self, clusters: usize) -> Places {
-        Places::new(self.places.clone(), clusters)
+    /// Returns the places for a new run on this many clusters. `caller` is empty without authentication.
+    pub(crate) fn places(&self, caller: &str, clusters: usize) -> Places {
+        let new = || Semaphore::new(places::OF_RUN);
+        let share = if caller.is_empty() { Arc::new(new()) } else { self.of_callers.get(caller.to_owned(), new) };
+        Places::new(self.places.clone(), share, clusters)
     }
 
     /// Waits until nothing else in this process works on a chart on a cluster, in any namespace, and keeps others out

@@ -2,11 +2,12 @@
 //!
 //! A bearer token is checked by TokenReview, a client certificate by the TLS handshake, and a permission by
 //! SubjectAccessReview. With [`Server::auth`](crate::serve::Server::auth), a handler finds the caller as
-//! `Arc<Identity>` in the request's extensions, and never sees the token. If the cluster gives no answer, calls are
+//! `Arc<Identity>` in the request's extensions, and a [`Credential`] that it cannot read. If the cluster gives no answer, calls are
 //! refused.
 
 mod cache;
 mod certificate;
+mod client;
 mod cluster;
 mod layer;
 mod permission;
@@ -26,6 +27,7 @@ use serde::{Deserialize, Serialize};
 use tonic::Status;
 
 pub(crate) use self::layer::AuthLayer;
+pub use self::layer::Credential;
 use self::{cache::Cache, cluster::Cluster, token::Token};
 pub use permission::{Permission, Verb};
 

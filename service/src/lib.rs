@@ -9,6 +9,8 @@ mod accept;
 pub mod attributes;
 pub mod auth;
 pub mod budget;
+#[doc(hidden)]
+pub mod cluster;
 pub mod config;
 mod connection;
 mod greeting;

@@ -74,6 +74,12 @@ enum Mode {
     /// Answers with this status code and the text of the request.
     Echoing(u16),
     Disconnecting,
+    /// Answers the next request with 429.
+    ThrottlingOnce,
+    /// An authorizer is down.
+    Failing,
+    /// Accepts only the renewed token of the server.
+    Renewed,
 }
 
 /// Mock of the review APIs. It accepts tokens `canary-NAME`, and allows everything on the cluster `east`.
@@ -88,7 +94,17 @@ struct Reviews {
 
 impl Reviews {
     async fn answer(self: Arc<Self>, request: Request<Incoming>) -> io::Result<Response<Full<Bytes>>> {
-        assert_eq!(request.headers()[header::AUTHORIZATION], "Bearer own-canary");
+        let refusal = |code: u16| Response::builder().status(code).header(header::RETRY_AFTER, 0);
+        let mode = *self.mode.lock().unwrap();
+        match mode {
+            Mode::Renewed if request.headers()[header::AUTHORIZATION] == "Bearer renewed-canary" => {}
+            Mode::Renewed => return Ok(refusal(401).body(Full::default()).unwrap()),
+            Mode::ThrottlingOnce => {
+                self.set(Mode::Working);
+                return Ok(refusal(429).body(Full::default()).unwrap());
+            }
+            _ => assert_eq!(request.headers()[header::AUTHORIZATION], "Bearer own-canary"),
+        }
         let body = request.into_body().collect().await.map_err(io::Error::other)?.to_bytes();
         let mut review: Value = serde_json::from_slice(&body).unwrap();
         let spec = review["spec"].clone();
@@ -101,11 +117,12 @@ impl Reviews {
         let name = token.strip_prefix("canary-").and_then(|rest| rest.split('.').next());
         review["status"] = match (mode, name) {
             (Mode::Disconnecting, _) => return Err(io::Error::other("disconnecting")),
-            (Mode::Echoing(code), _) => return Ok(Response::builder().status(code).body(Full::new(body)).unwrap()),
+            (Mode::Echoing(code), _) => return Ok(refusal(code).body(Full::new(body)).unwrap()),
+            (Mode::Failing, _) if token.is_empty() => json!({"allowed": false, "evaluationError": "webhook is down"}),
             _ if token.is_empty() => {
                 json!({"allowed": mode == Mode::Working && spec["resourceAttributes"]["name"] == "east"})
             }
-            (Mode::Working, Some(name)) => json!({
+            (Mode::Working | Mode::Renewed, Some(name)) => json!({
                 "authenticated": true,
                 "user": {"username": name, "uid": "7", "groups": ["team"], "extra": {"scope": ["all"]}},
                 "audiences": match name { "elsewhere" => json!(["other"]), "nowhere" => json!(null), _ => json!(["yard"]) },
@@ -323,6 +340,28 @@ async fn after_the_cache_time_only_a_new_answer_gives_access() {
 }
 
 #[tokio::test]
+async fn a_throttled_review_is_repeated_and_a_failed_authorizer_is_no_denial() {
+    let setup = start(&[]).await;
+    let (ann, wanted) = (Identity::new("ann".to_owned(), Vec::new()), [deploy("east")]);
+    setup.reviews.set(Mode::ThrottlingOnce);
+    assert_eq!(setup.who("canary-ann").await, "ann");
+    setup.reviews.set(Mode::Failing);
+    assert!(matches!(setup.auth.require(&ann, &wanted).await, Err(Error::Unavailable(_))));
+    setup.reviews.set(Mode::ThrottlingOnce);
+    setup.auth.require(&ann, &wanted).await.unwrap();
+}
+
+#[tokio::test]
+async fn renewed_credentials_of_the_server_need_no_restart() {
+    let setup = start(&[]).await;
+    assert_eq!(setup.who("canary-ann").await, "ann");
+    let path = setup.folder.path().join("kubeconfig");
+    fs::write(&path, fs::read_to_string(&path).unwrap().replace("own-canary", "renewed-canary")).unwrap();
+    setup.reviews.set(Mode::Renewed);
+    assert_eq!(setup.who("canary-bob").await, "bob");
+}
+
+#[tokio::test]
 async fn an_auth_cluster_that_never_answers_is_unavailable() {
     let setup = start(&[]).await;
     setup.reviews.holding.send_replace(true);
@@ -503,7 +542,7 @@ async fn flags_that_cannot_be_honoured_are_refused() {
     for (path, expected) in [
         (None, "give --kubeconfig"),
         (Some(good.as_path()), "has no such context"),
-        (Some(broken.as_path()), "is not a valid kubeconfig"),
+        (Some(broken.as_path()), "does not parse at line 1"),
         (Some(absent.as_path()), "could not read"),
     ] {
         let error = Auth::new(&args, path).await.unwrap_err().to_string();

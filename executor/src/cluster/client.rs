@@ -14,9 +14,10 @@ use std::{
 use futures::{FutureExt, StreamExt, future::BoxFuture};
 use http::{Request, Response, Uri};
 use hyper::{body::Incoming, rt::Executor};
-use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
+use hyper_rustls::HttpsConnector;
 use hyper_util::{client::legacy::Client as HyperClient, rt::TokioTimer};
 use kube::client::{Body, ConfigExt};
+use switchyard_service::cluster::{Version, connector, proxy::Connector, token};
 use tower::{BoxError, Service, ServiceBuilder, ServiceExt, layer::layer_fn, util::BoxCloneSyncService};
 
 use super::{
@@ -24,9 +25,7 @@ use super::{
     breaker::{Breaker, Open},
     obstacle,
     plugin::{self, WithToken},
-    proxy::{self, Connector},
     spread::{STREAMS, Spread},
-    tls,
 };
 use crate::{
     addresses::Reach,
@@ -36,13 +35,6 @@ use crate::{
 
 /// Timeout for connecting, TLS included. A cluster on another continent needs about one second.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Version of HTTP.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Version {
-    Http1,
-    Http2,
-}
 
 /// Client for one cluster, with its credentials.
 #[derive(Clone, Debug)]
@@ -88,25 +80,8 @@ pub(crate) fn client(
     breaker: Arc<Breaker>,
 ) -> Result<Client, kube::Error> {
     let mut http = reach.connector();
-    http.enforce_http(false);
-    http.set_nodelay(true);
     http.set_connect_timeout(Some(CONNECT_TIMEOUT));
-    let tls = tls::config(config)?;
-    let with_tls = || {
-        let builder = HttpsConnectorBuilder::new().with_tls_config(tls.clone()).https_or_http();
-        let Some(name) = &config.tls_server_name else { return Ok::<_, kube::Error>(builder) };
-        let name = name.clone().try_into().map_err(|error| kube::Error::Service(Box::new(error)))?;
-        Ok(builder.with_server_name_resolver(FixedServerNameResolver::new(name)))
-    };
-    let http = match proxy {
-        // As in kubectl, the TLS settings of the cluster also apply to an `https://` proxy.
-        Some(proxy) => proxy.connector(with_tls()?.enable_http1().wrap_connector(http)),
-        None => proxy::direct(http),
-    };
-    let https = match version {
-        Version::Http1 => with_tls()?.enable_http1().wrap_connector(http),
-        Version::Http2 => with_tls()?.enable_http2().wrap_connector(http),
-    };
+    let https = connector(config, proxy.as_ref(), http, version)?;
     let mut hyper = HyperClient::builder(OneTask::start());
     hyper.pool_timer(TokioTimer::new()).timer(TokioTimer::new());
     if version == Version::Http2 {
@@ -122,8 +97,10 @@ pub(crate) fn client(
     let most = if version == Version::Http2 { STREAMS } else { usize::MAX };
     let dial = Dial { https, reach: *reach, breaker };
     let connections = Spread::new(most, move || hyper.build::<_, Body>(dial.clone()));
+    let (bearer, other) = token::credentials(config)?;
     let authenticated = ServiceBuilder::new()
-        .option_layer(config.auth_layer()?)
+        .map_request(move |request: Request<Body>| bearer.add_to(request))
+        .option_layer(other)
         .option_layer(plugin.clone().map(|plugin| layer_fn(move |inner| WithToken { inner, plugin: plugin.clone() })))
         .map_err(BoxError::from)
         .service(connections);

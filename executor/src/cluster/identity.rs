@@ -1,9 +1,10 @@
 //! Tells whether two clusters of a plan are one.
 
 use k8s_openapi::api::core::v1::Namespace;
+use switchyard_service::cluster::{throttle, tls};
 use tokio::time::{Instant, timeout_at};
 
-use super::{Connection, access::Way, tls};
+use super::{Connection, access::Way};
 
 impl Connection {
     /// Returns the access that the cluster was checked with.
@@ -25,7 +26,7 @@ impl Connection {
     }
 
     async fn uid(&self, deadline: Instant) -> Option<String> {
-        let namespaces = kube::Api::<Namespace>::all(self.client.kube());
+        let namespaces = kube::Api::<Namespace>::all(throttle::repeating(self.client.kube()));
         timeout_at(deadline, namespaces.get("kube-system")).await.ok()?.ok()?.metadata.uid
     }
 }

@@ -11,11 +11,8 @@ pub(crate) mod fence;
 mod identity;
 mod obstacle;
 pub(crate) mod plugin;
-mod proxy;
 mod schemas;
 mod spread;
-mod throttle;
-mod tls;
 
 use std::sync::{Arc, OnceLock};
 
@@ -26,15 +23,19 @@ use http_body_util::{BodyExt, Limited};
 use kube::client::Body;
 use opentelemetry::{KeyValue, StringValue};
 use serde::de::IgnoredAny;
-use switchyard_service::{attributes as common, telemetry};
+pub(crate) use switchyard_service::cluster::throttle::Deadline;
+use switchyard_service::{
+    attributes as common,
+    cluster::{
+        Version,
+        throttle::{self, Repeats},
+    },
+    telemetry,
+};
 use tokio::time::Instant;
 use tracing::{Span, field::Empty};
 
-pub(crate) use self::throttle::Deadline;
-use self::{
-    access::Way, breaker::Breaker, client::Version, discovery::Discovery, fence::Fence, plugin::Plugin,
-    schemas::Schemas, throttle::Repeats,
-};
+use self::{access::Way, breaker::Breaker, discovery::Discovery, fence::Fence, plugin::Plugin, schemas::Schemas};
 use crate::{
     answers::classify::{Answer, Obstacle, Unanswered},
     attributes,
@@ -334,6 +335,11 @@ impl Connection {
     /// Sends writes only while `fence` is open, from now on.
     pub(crate) fn guard_with(&self, fence: Arc<Fence>) {
         self.fence.set(fence).expect("a run locks its clusters once");
+    }
+
+    /// Reports whether the run has taken the design's Lease on the cluster.
+    pub(crate) fn is_leased(&self) -> bool {
+        self.fence.get().is_some()
     }
 
     /// Sends writes only while this executor can prove that the run is its own, from now on.

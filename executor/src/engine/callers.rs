@@ -4,7 +4,7 @@
 
 mod stored;
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use switchyard_service::auth::{self, Auth, Identity, Permission, Verb};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -16,9 +16,6 @@ use super::{
     permissions::{self, Origin, Rights, UNNAMED},
 };
 use crate::{in_use::InUse, store::Visible};
-
-/// Pause between two checks of the permissions that a stream relies on. Nearly all are answered from the cache.
-const RECHECK: Duration = Duration::from_millis(250);
 
 /// How an executor treats its callers.
 pub(crate) struct Callers {
@@ -95,19 +92,6 @@ impl Engine {
                 if sees { Err(denied.into()) } else { Ok(None) }
             }
             Err(error) => Err(error.into()),
-        }
-    }
-
-    /// Returns once the caller has lost one of these permissions, or they cannot be checked.
-    pub(crate) async fn revoked(&self, caller: Option<&Identity>, permissions: &[Permission]) -> Error {
-        let Some((auth, caller)) = self.auth(caller).filter(|_| !permissions.is_empty()) else {
-            return std::future::pending().await;
-        };
-        loop {
-            tokio::time::sleep(RECHECK).await;
-            if let Err(error) = auth.require(caller, permissions).await {
-                return error.into();
-            }
         }
     }
 

@@ -57,8 +57,8 @@ pub(crate) struct Runs {
 pub(crate) struct Entry<'a> {
     pub(crate) id: String,
     pub(crate) plan: &'a Plan,
-    /// API server URLs of its clusters, in the plan's order.
-    pub(crate) servers: &'a [String],
+    /// API servers of its clusters, in the plan's order.
+    pub(crate) servers: &'a [Server],
     pub(crate) trace_id: String,
     /// Request id and labels from the caller.
     pub(crate) start: v1::Start,
@@ -68,6 +68,21 @@ pub(crate) struct Entry<'a> {
     pub(crate) header: v1::PlanHeader,
     /// What the store has of the run; `None` if it is not stored.
     pub(crate) stored: Option<Stored>,
+}
+
+/// The API server of one of a run's clusters.
+#[derive(Clone)]
+pub(crate) struct Server {
+    pub(crate) url: String,
+    /// Whether the run holds the design's Lease there.
+    pub(crate) is_leased: bool,
+}
+
+impl Server {
+    /// A gateway serves several clusters at one URL. Two runs of a design that both hold its Lease are on different ones.
+    fn may_be(&self, other: &Self) -> bool {
+        self.url == other.url && !(self.is_leased && other.is_leased)
+    }
 }
 
 /// What the store has of a run when this executor gets it.
@@ -95,8 +110,8 @@ pub(crate) struct Run {
     callers: AtomicUsize,
     design: v1::DesignRef,
     clusters: Vec<String>,
-    /// URLs of the API servers that the run changes; empty in a dry run.
-    servers: Vec<String>,
+    /// API servers that the run changes; empty in a dry run.
+    servers: Vec<Server>,
     operation: v1::Operation,
     dry_run: bool,
     pub(crate) compares: bool,
@@ -136,7 +151,7 @@ impl Runs {
         let design = plan.design_key();
         let others: Vec<_> = going.filter(|run| !plan.dry_run && !run.dry_run && run.design_key() == design).collect();
         let conflicts = plan.clusters.iter().zip(servers).filter_map(|(cluster, server)| {
-            let other = others.iter().find(|run| run.servers.contains(server))?;
+            let other = others.iter().find(|run| run.servers.iter().any(|its| its.may_be(server)))?;
             let (cluster, run_id) = (cluster.clone(), other.id.clone());
             Some(Conflict { design: design.into(), cluster, run_id, free_in: None })
         });
@@ -148,7 +163,12 @@ impl Runs {
         let (control, controls) = mpsc::channel(1024);
         let number = runs.last_key_value().map_or(1, |(number, _)| number + 1);
         let header = Kept::from(&header);
-        let names = plan.clusters.iter().chain(servers).chain(&origin.contexts).chain([&origin.caller]);
+        let names = plan
+            .clusters
+            .iter()
+            .chain(servers.iter().map(|it| &it.url))
+            .chain(&origin.contexts)
+            .chain([&origin.caller]);
         let names: usize = names.map(|name| name.len() + size_of::<String>()).sum();
         let mut share = self.budget.share(0);
         // Kept as long as the run's events, so it is counted with them.

@@ -189,7 +189,8 @@ async fn lock_and_begin(
         locks.release(Duration::MAX, Leave::NotBegun).await;
         return Err(Error::CallerGone);
     }
-    let servers: Vec<_> = clusters.iter().map(|cluster| cluster.server.clone()).collect();
+    let servers: Vec<_> =
+        clusters.iter().map(|it| runs::Server { url: it.server.clone(), is_leased: it.is_leased() }).collect();
     let sites = clusters.into_iter().zip(for_adapters);
     let sites = sites.map(|(cluster, for_adapters)| Site { cluster, for_adapters });
     let sites: Arc<Clusters<_>> = Arc::new(sites.collect());

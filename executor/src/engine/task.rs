@@ -77,7 +77,7 @@ impl Task {
         let charts = Charts::new(
             plan.clone(),
             sites.clone(),
-            engine.helm.clone(),
+            (engine.helm.clone(), &self.names.caller),
             secrets.clone(),
             engine.everywhere.clone(),
             engine.locking.clone(),

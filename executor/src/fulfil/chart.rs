@@ -191,7 +191,7 @@ impl Charts {
     pub(crate) fn new(
         plan: Arc<Plan>,
         sites: Arc<Clusters<Site>>,
-        helm: Arc<Helm>,
+        (helm, caller): (Arc<Helm>, &str),
         secrets: Arc<OfDesign>,
         everywhere: Arc<Everywhere>,
         locking: Option<Locking>,
@@ -215,7 +215,7 @@ impl Charts {
             }
         }
         Self {
-            places: helm.places(sites.len()),
+            places: helm.places(caller, sites.len()),
             manner: match plan.mode() {
                 Mode::CarryOut => &CARRY_OUT,
                 Mode::Rehearse => &REHEARSE,

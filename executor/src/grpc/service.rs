@@ -9,7 +9,7 @@ use switchyard_proto::{
     v1,
 };
 use switchyard_service::{
-    auth::{Identity, Permission},
+    auth::{Credential, Identity, Permission},
     received::Received,
     rpc, status,
     trace::Unparented,
@@ -32,6 +32,9 @@ use crate::{
 
 /// Maximum number of event batches that wait for the transport. Further events stay in the run's journal.
 const ANSWERS: usize = 256 / BATCH;
+
+/// Pause between two checks of the permissions that a stream relies on. Nearly all are answered from the cache.
+const RECHECK: Duration = Duration::from_millis(250);
 
 /// Features of the contract, beyond its first version, that this executor supports.
 const FEATURES: [&str; 15] = [
@@ -70,7 +73,7 @@ pub(crate) struct Executor {
     incoming: Arc<Incoming>,
     /// The tasks that serve streams.
     streams: TaskTracker,
-    /// The answer to GetCapabilities, except for `has_helm`, which may change, and with the contexts of all callers.
+    /// The answer to GetCapabilities, except for `has_helm` and `contexts`, which may change.
     capabilities: v1::ExecutorServiceGetCapabilitiesResponse,
 }
 
@@ -80,7 +83,6 @@ impl Executor {
     /// Returns the service of an engine. The tasks that serve its streams are added to `streams`.
     pub(crate) fn server(engine: Arc<Engine>, limits: Limits, streams: TaskTracker) -> ExecutorServiceServer<Self> {
         let Limits { max_message_bytes, max_plan_bytes, plan_timeout } = limits;
-        let contexts = engine.access.contexts();
         let capabilities = v1::ExecutorServiceGetCapabilitiesResponse {
             version: env!("CARGO_PKG_VERSION").into(),
             features: FEATURES
@@ -96,7 +98,7 @@ impl Executor {
             max_in_flight: engine.max_in_flight.unwrap_or_default() as u32,
             has_helm: false,
             takes_kubeconfigs: engine.access.takes_kubeconfigs(),
-            contexts,
+            contexts: Vec::new(),
         };
         let incoming = Arc::new(Incoming::new(engine.clone(), max_plan_bytes, plan_timeout));
         ExecutorServiceServer::new(Self { engine, incoming, streams, capabilities })
@@ -129,9 +131,10 @@ impl Executor {
         let deadline = deadline(request.metadata());
         let unparented = request.extensions().get::<Unparented>().cloned();
         let waiting = request.extensions().get::<Received>().cloned();
+        let credential = request.extensions().get::<Credential>().cloned();
         let requests = request.into_inner();
         let (engine, incoming) = (self.engine.clone(), self.incoming.clone());
-        let session = Session { engine, incoming, caller, requests, waiting, answers, compares, deadline };
+        let session = Session { engine, incoming, caller, credential, requests, waiting, answers, compares, deadline };
         self.streams.spawn(session.conduct(unparented).in_current_span());
         Ok(Response::new(Box::pin(one_by_one(batches))))
     }
@@ -159,6 +162,7 @@ impl ExecutorService for Executor {
 
     async fn watch_run(&self, request: Request<v1::WatchRunRequest>) -> Result<Response<Self::WatchRunStream>, Status> {
         let (engine, caller) = (self.engine.clone(), self.caller(&request)?);
+        let credential = request.extensions().get::<Credential>().cloned();
         let v1::WatchRunRequest { run_id, after_sequence } = request.into_inner();
         let permissions = self.permit(caller.as_deref(), Action::Read, &run_id).await?;
         let feed = Feed::after(self.engine.clone(), run_id.clone(), after_sequence).await;
@@ -172,8 +176,8 @@ impl ExecutorService for Executor {
                     Some(Err(status)) => _ = answers.send(Err(status)).await,
                     None => tracing::warn!(run_id, "the client stopped reading; closing its WatchRun stream"),
                 },
-                error = engine.revoked(caller.as_deref(), &permissions) => {
-                    answers.send(Err(error.into())).await.ok();
+                status = revoked(&engine, caller.as_deref().zip(credential), &permissions) => {
+                    answers.send(Err(status)).await.ok();
                 }
                 () = answers.closed() => {}
             }
@@ -201,7 +205,7 @@ impl ExecutorService for Executor {
         request: Request<v1::ExecutorServiceGetCapabilitiesRequest>,
     ) -> Result<Response<v1::ExecutorServiceGetCapabilitiesResponse>, Status> {
         let caller = self.caller(&request)?;
-        let mut contexts = self.engine.usable(caller.as_deref(), &self.capabilities.contexts).await?;
+        let mut contexts = self.engine.usable(caller.as_deref(), &self.engine.access.contexts()).await?;
         contexts.truncate(MAX_LISTED);
         let helm = self.engine.helm.clone();
         let has_helm = tokio::task::spawn_blocking(move || helm.is_there()).await.unwrap_or(false);
@@ -222,6 +226,24 @@ impl ExecutorService for Executor {
         let reason = if reason.is_empty() { "cancelled by CancelRun".into() } else { reason };
         let run = self.engine.cancel(&run_id, &reason).await?.ok_or_else(|| refuse::unknown_run(&run_id))?;
         Ok(Response::new(v1::CancelRunResponse { run: Some(run) }))
+    }
+}
+
+/// Returns once the caller has lost its credential or one of these permissions, or they cannot be checked. A stream that needs no
+/// permission is that of the caller's own run, and goes on.
+async fn revoked(engine: &Engine, caller: Option<(&Identity, Credential)>, permissions: &[Permission]) -> Status {
+    let Some(((caller, credential), callers)) = caller.zip(engine.callers.as_ref()).filter(|_| !permissions.is_empty())
+    else {
+        return std::future::pending().await;
+    };
+    loop {
+        tokio::time::sleep(RECHECK).await;
+        if let Err(status) = credential.check(caller).await {
+            return status;
+        }
+        if let Err(error) = callers.auth.require(caller, permissions).await {
+            return error.into();
+        }
     }
 }
 

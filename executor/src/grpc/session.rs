@@ -10,7 +10,11 @@ use switchyard_proto::{
     v1::{ExecuteRequest, ExecuteResponse, Operation},
 };
 use switchyard_service::{
-    auth::Identity, received::Received, shutdown::Shutdown, status, telemetry, trace::Unparented,
+    auth::{Credential, Identity},
+    received::Received,
+    shutdown::Shutdown,
+    status, telemetry,
+    trace::Unparented,
 };
 use tokio::{sync::mpsc, time::Instant};
 use tonic::{Status, Streaming};
@@ -34,6 +38,7 @@ pub(crate) struct Session {
     pub(crate) incoming: Arc<Incoming>,
     /// `None` without authentication.
     pub(crate) caller: Option<Arc<Identity>>,
+    pub(crate) credential: Option<Credential>,
     pub(crate) requests: Streaming<ExecuteRequest>,
     /// Received bytes of `requests` that have not been read yet.
     pub(crate) waiting: Option<Received>,
@@ -81,10 +86,14 @@ impl Session {
     }
 
     async fn carry_out(self, received: Result<Accepted, Status>, checks: Checks) {
-        let Self { engine, caller, requests, waiting, answers, compares, deadline, .. } = self;
+        let Self { engine, caller, credential, requests, waiting, answers, compares, deadline, .. } = self;
         let started = async {
             let received = received.and_then(|accepted| if compares { comparison(accepted) } else { Ok(accepted) });
             let accepted = received.inspect_err(|status| record_refusal(status, caller.as_deref()))?;
+            // A plan may take minutes to arrive.
+            if let Some((caller, credential)) = caller.as_deref().zip(credential) {
+                credential.check(caller).await?;
+            }
             let answers = answers.clone();
             engine.start(accepted, checks, move || answers.is_closed()).await.map_err(Status::from)
         };

@@ -8,7 +8,7 @@ use std::{
 
 use futures::future::{BoxFuture, Either};
 use http::{HeaderMap, Request, Response, StatusCode};
-use tonic::body::Body;
+use tonic::{Status, body::Body};
 use tower::{Layer, Service, ServiceExt as _};
 use tracing::Span;
 
@@ -78,9 +78,10 @@ where
         let timeout = rpc::timeout(request.headers());
         let (inner, watch) = (self.inner.clone(), Arc::clone(&self.watch));
         Either::Right(Box::pin(async move {
+            let credential = Credential { auth, token, certificate };
             let caller = tokio::select! {
                 biased;
-                caller = authenticate(&auth, token, certificate) => caller,
+                caller = credential.authenticate() => caller,
                 () = watch.closing.cancelled() => return Ok(status::shutting_down().into_status().into_http()),
                 () = after(timeout) => return Ok(late().into_http()),
             };
@@ -94,28 +95,48 @@ where
                 return Ok(deny(&span, Some(&caller), extended_refusal(ExtendedReason::PermissionDenied, text)));
             }
             request.extensions_mut().insert(caller);
+            request.extensions_mut().insert(credential);
             inner.oneshot(request).await
         }))
     }
 }
 
-/// Returns the caller. The certificate counts only if the call has no `authorization` header: it may be that of a proxy,
-/// whose rights a caller with an invalid token must not get.
-async fn authenticate(
-    auth: &Auth,
+/// What a call was authenticated with. A stream can outlast it.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct Credential {
+    auth: Arc<Auth>,
     token: Result<Option<Token>, &'static str>,
     certificate: Option<ClientCertificate>,
-) -> Result<Arc<Identity>, Refusal> {
-    let refuse = |text: &'static str| extended_refusal(ExtendedReason::Unauthenticated, text);
-    let now = SystemTime::now();
-    match (token.map_err(refuse)?, certificate) {
-        // Before the cache, whose entries would otherwise outlive the token.
-        (Some(token), _) if token.has_expired(now) => Err(refuse("the token has expired; get a new one")),
-        (Some(token), _) => auth.identify(token).await.map_err(|error| error.refusal())?.ok_or_else(|| {
-            refuse("the token is not valid; get one from the auth cluster, for the audience of this server")
-        }),
-        (None, Some(certificate)) => certificate.caller(now).map_err(refuse),
-        (None, None) => Err(refuse("this server requires a token; send the header `authorization: Bearer TOKEN`")),
+}
+
+impl Credential {
+    /// Checks that it is still valid, and logs a denial.
+    ///
+    /// # Errors
+    ///
+    /// If it has expired or been revoked, or the auth cluster gives no answer.
+    pub async fn check(&self, caller: &Identity) -> Result<(), Status> {
+        self.authenticate().await.map(drop).map_err(|refusal| {
+            log_denial(Some(caller), refusal.name(), &refusal.message());
+            refusal.into_status()
+        })
+    }
+
+    /// Returns the caller. The certificate counts only if the call has no `authorization` header: it may be that of a proxy,
+    /// whose rights a caller with an invalid token must not get.
+    async fn authenticate(&self) -> Result<Arc<Identity>, Refusal> {
+        let refuse = |text: &'static str| extended_refusal(ExtendedReason::Unauthenticated, text);
+        let now = SystemTime::now();
+        match (self.token.clone().map_err(refuse)?, self.certificate.clone()) {
+            // Before the cache, whose entries would otherwise outlive the token.
+            (Some(token), _) if token.has_expired(now) => Err(refuse("the token has expired; get a new one")),
+            (Some(token), _) => self.auth.identify(token).await.map_err(|error| error.refusal())?.ok_or_else(|| {
+                refuse("the token is not valid; get one from the auth cluster, for the audience of this server")
+            }),
+            (None, Some(certificate)) => certificate.caller(now).map_err(refuse),
+            (None, None) => Err(refuse("this server requires a token; send the header `authorization: Bearer TOKEN`")),
+        }
     }
 }
 

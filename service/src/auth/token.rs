@@ -9,6 +9,7 @@ use http::{HeaderMap, header::AUTHORIZATION};
 const MAX_BYTES: usize = 16 * 1024;
 
 /// A bearer token. It has neither `Debug` nor `Display`, so that it cannot be logged by accident.
+#[derive(Clone)]
 pub(super) struct Token(String);
 
 impl Token {

@@ -22,6 +22,7 @@ use rustls::{
     server::danger::{ClientCertVerified, ClientCertVerifier},
 };
 use serde_json::{Value, json};
+use switchyard_proto::v1::ExecutorServiceGetCapabilitiesRequest;
 use switchyard_tests::{
     client::{self, Client},
     plan::Draft,
@@ -30,6 +31,7 @@ use switchyard_tests::{
         Folder, Sandbox, Tool, Toolbox,
         certs::{Authority, Identity},
     },
+    tenants,
 };
 use tokio::{
     io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader},
@@ -236,9 +238,30 @@ async fn executor(kubeconfig: &Path, variables: &[(&str, &str)]) -> (Running, Cl
     (running, client)
 }
 
-/// Lets kubectl, or else the executor, try to reach the server of a kubeconfig. Returns its log.
-async fn reach(kubectl: Option<&Toolbox>, kubeconfig: &Path, variables: &[(&str, &str)]) -> String {
-    if let Some(tools) = kubectl {
+/// Who connects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum By {
+    Kubectl,
+    Run,
+    /// The planner, to its auth cluster.
+    Review,
+}
+
+/// Tries to reach the server of a kubeconfig. Returns the client's log.
+async fn reach(by: By, tools: &Toolbox, kubeconfig: &Path, variables: &[(&str, &str)]) -> String {
+    if by == By::Review {
+        let planner = tenants::authenticating(Program::Planner.prepare(), kubeconfig, "c");
+        let running = match variables.iter().fold(planner, |it, (key, value)| it.env(key, value)).start_serving().await
+        {
+            Ok(running) => running,
+            Err(error) => return format!("{error:#}"),
+        };
+        let caller = Client::connect(&running.url(), &running.url()).await.unwrap().with_token("of-the-caller");
+        let status = caller.plan(client::deploy("", &["c"])).await.unwrap_err();
+        assert_eq!(status.code(), tonic::Code::Unavailable, "{status:?}");
+        return running.stop().await.1 + status.message();
+    }
+    if by == By::Kubectl {
         let mut kubectl = tokio::process::Command::new(tools.path(Tool::Kubectl).unwrap());
         kubectl.env_clear().envs(variables.iter().copied());
         kubectl.env("HOME", kubeconfig.parent().unwrap()).env("KUBECONFIG", kubeconfig);
@@ -260,7 +283,7 @@ async fn server_sees_of_the_executor_what_it_sees_of_kubectl() {
     let (pinned, other) = (self_signed("127.0.0.1", 2999), self_signed("127.0.0.1", 2999));
     let (expired, misnamed) = (self_signed("127.0.0.1", 2001), self_signed("other.invalid", 2999));
     let (token, ca, local) = (json!({"token": "t"}), authority.certificate(), "127.0.0.1");
-    let file = json!({"tokenFile": folder.write("token", "filed").unwrap()});
+    let file = json!({"tokenFile": folder.write("token", "filed\n").unwrap()});
     let mut wrong_key = user_of_version_1();
     wrong_key["client-key-data"] = user_of_version_1()["client-key-data"].take();
     let rows: [Row<'_>; 13] = [
@@ -279,7 +302,7 @@ async fn server_sees_of_the_executor_what_it_sees_of_kubectl() {
         ("pinned with another name", &misnamed, &misnamed.certificate, local, false, &token, &[]),
     ];
     for (name, identity, trusted, host, has_proxy_url, user, expected) in rows {
-        for is_kubectl in [true, false] {
+        for by in [By::Kubectl, By::Run, By::Review] {
             let seen = Seen::default();
             let port = server(identity, seen.clone()).await;
             let proxy = proxy(Scheme::Http, port, seen.clone()).await;
@@ -290,9 +313,9 @@ async fn server_sees_of_the_executor_what_it_sees_of_kubectl() {
             }
             let path = folder.write("config", &kubeconfig(&cluster, user)).unwrap();
             let variables = [("HTTPS_PROXY", &*proxy), ("NO_PROXY", "other.invalid")];
-            let said = reach(is_kubectl.then_some(&tools), &path, &variables).await;
+            let said = reach(by, &tools, &path, &variables).await;
             let seen: Vec<_> = seen.lock().unwrap().iter().cloned().collect();
-            assert_eq!(seen, expected, "{name}, kubectl: {is_kubectl}: {said}");
+            assert_eq!(seen, expected, "{name}, {by:?}: {said}");
             assert!(!said.contains("p%40ss"), "{name}: {said}");
             assert_eq!(
                 said.contains("no-such-login") && said.contains("see the wiki"),
@@ -323,7 +346,7 @@ async fn https_and_socks_proxies_see_of_the_executor_what_they_see_of_kubectl() 
         ("socks5 in proxy-url", Scheme::Socks5, local, None, &["Bearer t", "socks to 127.0.0.1"]),
         ("socks5 resolves the name", Scheme::Socks5, remote, None, &["Bearer t", "socks to cluster.invalid"]),
     ] {
-        for is_kubectl in [true, false] {
+        for by in [By::Kubectl, By::Run, By::Review] {
             let seen = Seen::default();
             let port = server(&issued, seen.clone()).await;
             let proxy = proxy(scheme, port, seen.clone()).await;
@@ -337,9 +360,9 @@ async fn https_and_socks_proxies_see_of_the_executor_what_they_see_of_kubectl() 
             }
             let path = folder.write("config", &kubeconfig(&cluster, &json!({"token": "t"}))).unwrap();
             let variables = [("HTTPS_PROXY", &*proxy), ("NO_PROXY", "other.invalid")];
-            let said = reach(is_kubectl.then_some(&tools), &path, &variables).await;
+            let said = reach(by, &tools, &path, &variables).await;
             let seen: Vec<_> = seen.lock().unwrap().iter().cloned().collect();
-            assert_eq!(seen, expected, "{name}, kubectl: {is_kubectl}: {said}");
+            assert_eq!(seen, expected, "{name}, {by:?}: {said}");
             assert!(!said.contains("p%40ss"), "{name}: {said}");
         }
     }
@@ -353,6 +376,13 @@ async fn replaced_token_is_used_and_an_ignored_namespace_and_a_second_user_are_r
     let (_running, client) = executor(&path, &[]).await;
     let run = async |draft: Draft| client.execute(draft.seal(), vec![]).await.unwrap().finish().await;
     run(draft(&["east"])).await.unwrap_err();
+
+    let contexts = async || {
+        let request = ExecutorServiceGetCapabilitiesRequest::default();
+        client.executor().get_capabilities(request).await.unwrap().into_inner().contexts
+    };
+    folder.write("config", &kubeconfig(&json!({}), &json!({}))).unwrap();
+    assert_eq!(contexts().await, ["c"]);
 
     let text = east.kubeconfig_admin().to_string().replace("  context:\n", "  context:\n    namespace: mine\n");
     folder.write("config", &format!("{text}- name: east\n  user: {{}}\n")).unwrap();
@@ -380,6 +410,21 @@ async fn one_url_is_two_clusters_only_if_the_certificates_lead_to_two() {
     let outcome = run(vec![]).await.unwrap();
     let clusters = &outcome.started().unwrap().clusters;
     assert_eq!(clusters[0].server, clusters[1].server);
+
+    // The first run waits for a Deployment that no controller serves.
+    let design = east.namespace_for("gateway").await.unwrap();
+    let pods = json!({"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "a", "image": "a"}]}});
+    let web = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web", "namespace": design},
+        "spec": {"selector": {"matchLabels": {"a": "b"}}, "template": pods}});
+    let waiting = Draft::on(&["east"]).design(&design).apply("web", &[], &web).options(|it| it.require_ready = true);
+    let mut waiting = client.execute(waiting.step_timeout(600_000).seal(), vec![]).await.unwrap();
+    waiting.next().await.unwrap();
+    let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": design}});
+    for (cluster, refusal) in [("west", None), ("east", Some(tonic::Code::Aborted))] {
+        let plan = Draft::on(&[cluster]).design(&design).apply("map", &[], &map).seal();
+        let ended = client.execute(plan, vec![]).await.unwrap().finish().await;
+        assert_eq!(ended.err().map(|status| status.code()), refusal, "{cluster}");
+    }
 
     let other_user = east.kubeconfig_for("other", &["system:masters"]).unwrap().to_string();
     let status = run(vec![client::kubeconfig("west", other_user)]).await.unwrap_err();

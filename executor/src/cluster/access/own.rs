@@ -7,8 +7,9 @@ use std::{
 
 use kube::config::Kubeconfig;
 use sha2::{Digest, Sha256};
+use switchyard_service::cluster::kubeconfig;
 
-use super::{Error, duplicates, read_own};
+use super::{Error, entries::duplicates};
 
 pub(super) struct Own {
     path: PathBuf,
@@ -64,4 +65,8 @@ fn digest(path: &Path) -> [u8; 32] {
     // A pipe can be read only once.
     let contents = files.iter().filter(|file| file.is_file()).filter_map(|file| std::fs::read(file).ok());
     contents.fold(Sha256::new(), |digest, bytes| digest.chain_update(bytes).chain_update([0])).finalize().into()
+}
+
+pub(super) fn read_own(path: &Path) -> Result<Kubeconfig, Error> {
+    kubeconfig::read(path).map_err(Error::Unreadable)
 }

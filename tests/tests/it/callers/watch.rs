@@ -4,10 +4,12 @@ use switchyard_proto::v1::{ListRunsRequest, Verdict, WatchRunRequest};
 use switchyard_tests::{
     fault::Gate,
     fleet::{self, KeyFile},
+    programs::Program,
     sandbox::Postgres,
 };
 
-use super::stage::{DENIED, Stage, UNKNOWN, connect, get, parts, refused, run, within};
+use super::stage::{DENIED, Stage, UNAUTHENTICATED, UNKNOWN, connect, get, parts, refused, run, within};
+use crate::command::User;
 
 #[tokio::test]
 async fn watch_of_another_callers_run_ends_with_the_permission() {
@@ -45,4 +47,52 @@ async fn watch_of_another_callers_run_ends_with_the_permission() {
     refused(end, DENIED);
     gate.open();
     assert_eq!(within(execution.finish()).await.unwrap().verdict(), Verdict::Succeeded);
+}
+
+#[tokio::test]
+async fn revoked_token_ends_a_watch_and_starts_no_run() {
+    let stage = Stage::set().await;
+    let executor = stage.start(Program::Executor.prepare().arg("--auth-cache=1s")).await;
+    let (owner, leaver) =
+        (stage.tenant("owner", &["deploy"], &[]).await, stage.tenant("leaver", &["deploy", "get"], &[]).await);
+    let (gate, client) = (Gate::shut(), connect(&executor, &leaver).await);
+    let (run_id, _execution) = stage.hold(&connect(&executor, &owner).await, "", &stage.draft(&["east"]), &gate).await;
+    let request = WatchRunRequest { run_id, after_sequence: 0 };
+    let mut events = client.executor().watch_run(request).await.unwrap().into_inner();
+    let draft = stage.draft(&["east"]);
+    let mut plan = parts("", &draft);
+    let trailer = plan.pop().unwrap();
+    let mut late = client.open(plan).await.unwrap();
+
+    stage.tenants.remove(&leaver).await.unwrap();
+    let end = loop {
+        match within(events.message()).await {
+            Ok(Some(_)) => {}
+            end => break end,
+        }
+    };
+    refused(end, UNAUTHENTICATED);
+    late.send(trailer).await;
+    refused(within(late.finish()).await, UNAUTHENTICATED);
+    assert_eq!(stage.east.applies(draft.design_id()), 0);
+}
+
+#[tokio::test]
+async fn command_goes_on_watching_with_the_new_token_of_its_file() {
+    let stage = Stage::set().await;
+    let executor = stage.start(Program::Executor.prepare().arg("--auth-cache=1s")).await;
+    let owner = connect(&executor, &stage.tenant("owner", &["deploy"], &[]).await).await;
+    let (old, new) = (stage.tenant("old", &["get"], &[]).await, stage.tenant("new", &["get"], &[]).await);
+    let (user, gate, draft) = (User::new(""), Gate::shut(), stage.draft(&["east"]));
+    let (run_id, _execution) = stage.hold(&owner, "", &draft, &gate).await;
+    user.write("token", &old.token);
+    let line = format!("switchyard watch {run_id} --executor {} --token-file token -o json", executor.address());
+    let mut watching = user.start(&line).await;
+    watching.until("runStarted").await;
+
+    user.write("token", &new.token);
+    stage.tenants.remove(&old).await.unwrap();
+    watching.until("connecting again").await;
+    gate.open();
+    watching.end().await.ends(0, &["VERDICT_SUCCEEDED"]);
 }

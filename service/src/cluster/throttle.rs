@@ -13,12 +13,12 @@ const REPEATS: u32 = 5;
 const DEFAULT_PAUSE: Duration = Duration::from_secs(1);
 /// Longest pause that is waited for, however far away the deadline is.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
-/// Time limit for the head of the response that opens a watch.
-const WATCH_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time limit for the head of a response, such as the one that opens a watch.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time limit of one or more requests. The pauses that a server asks for may postpone it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Deadline {
+pub struct Deadline {
     at: Instant,
     /// No pause postpones the deadline beyond this.
     latest: Instant,
@@ -26,35 +26,35 @@ pub(crate) struct Deadline {
 
 /// Repeats of one request.
 #[derive(Default)]
-pub(super) struct Repeats {
-    pub(super) count: u32,
+pub struct Repeats {
+    pub count: u32,
 }
 
 impl Deadline {
     /// Returns a deadline that pauses count against.
-    pub(crate) fn fixed(at: Instant) -> Self {
+    pub fn fixed(at: Instant) -> Self {
         Self { at, latest: at }
     }
 
     /// Returns a deadline that only detects a server that does not answer. Pauses postpone it, by at most a minute in all.
-    pub(crate) fn without_pauses(at: Instant) -> Self {
+    pub fn without_pauses(at: Instant) -> Self {
         Self { at, latest: at + LONGEST_PAUSE }
     }
 
     /// Returns the deadline, but one that is never later than `left` from now.
-    pub(crate) fn at_most(self, left: Duration) -> Self {
+    pub fn at_most(self, left: Duration) -> Self {
         let latest = Instant::now().checked_add(left).map_or(self.latest, |end| end.min(self.latest));
         Self { at: self.at.min(latest), latest }
     }
 
-    pub(crate) fn at(&self) -> Instant {
+    pub fn at(&self) -> Instant {
         self.at
     }
 }
 
 impl Repeats {
     /// Waits for as long as a 429 asks, and reports whether to send the request again.
-    pub(super) async fn wait(&mut self, status: StatusCode, headers: &HeaderMap, deadline: &mut Deadline) -> bool {
+    pub async fn wait(&mut self, status: StatusCode, headers: &HeaderMap, deadline: &mut Deadline) -> bool {
         if status != StatusCode::TOO_MANY_REQUESTS {
             return false;
         }
@@ -73,7 +73,7 @@ fn pause(asked: Option<Duration>, repeats: u32, left: Duration) -> Option<Durati
 }
 
 /// Returns a copy of the request, unless its body is a stream.
-pub(super) fn copy(request: &Request<Body>) -> Option<Request<Body>> {
+pub fn copy(request: &Request<Body>) -> Option<Request<Body>> {
     let mut copy = Request::new(request.body().try_clone()?);
     *copy.method_mut() = request.method().clone();
     *copy.uri_mut() = request.uri().clone();
@@ -82,13 +82,13 @@ pub(super) fn copy(request: &Request<Body>) -> Option<Request<Body>> {
     Some(copy)
 }
 
-/// Returns a client that repeats throttled requests. It is for watches, whose response headers kube does not show.
-pub(super) fn repeating(client: kube::Client) -> kube::Client {
+/// Returns a client that repeats throttled requests. Each has 10 s for the head of its response.
+pub fn repeating(client: kube::Client) -> kube::Client {
     let send = move |mut request: Request<Body>| {
         let client = client.clone();
         async move {
             let mut repeats = Repeats::default();
-            let mut deadline = Deadline::without_pauses(Instant::now() + WATCH_TIMEOUT);
+            let mut deadline = Deadline::without_pauses(Instant::now() + HEAD_TIMEOUT);
             loop {
                 let again = copy(&request);
                 let (head, body) = timeout_at(deadline.at, client.send(request)).await??.into_parts();
@@ -106,7 +106,7 @@ pub(super) fn repeating(client: kube::Client) -> kube::Client {
 }
 
 /// Returns the delay of `Retry-After` (RFC 9110 section 10.2.3; API servers send seconds).
-pub(super) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim().parse().ok().map(Duration::from_secs)
 }
 

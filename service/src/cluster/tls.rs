@@ -32,7 +32,7 @@ pub(super) fn config(config: &Config) -> Result<ClientConfig, kube::Error> {
 }
 
 /// Returns the client certificate, in PEM form.
-pub(super) fn client_certificate(user: &AuthInfo) -> Option<Vec<u8>> {
+pub fn client_certificate(user: &AuthInfo) -> Option<Vec<u8>> {
     pem(user.client_certificate_data.as_deref(), user.client_certificate.as_deref())
 }
 

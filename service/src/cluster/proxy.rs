@@ -1,33 +1,23 @@
-//! Proxies between the executor and the clusters of its own kubeconfig, chosen as Go chooses them.
+//! Proxies between a program and the clusters of its own kubeconfig, chosen as Go chooses them.
 
 use std::net::IpAddr;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use http::{HeaderValue, Uri};
-use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
+use hyper_rustls::MaybeHttpsStream;
 use hyper_util::{
-    client::legacy::connect::{
-        HttpConnector,
-        proxy::{SocksV5, Tunnel},
-    },
+    client::legacy::connect::proxy::{SocksV5, Tunnel},
     rt::TokioIo,
 };
 use percent_encoding::percent_decode_str;
 use tokio::net::TcpStream;
 use tower::{BoxError, ServiceExt, util::BoxCloneSyncService};
 
-use crate::addresses::Resolver;
-
 /// Opens a connection to a server, directly or through a proxy. It is encrypted only if it leads to an `https://` proxy.
-pub(super) type Connector = BoxCloneSyncService<Uri, MaybeHttpsStream<TokioIo<TcpStream>>, BoxError>;
-
-/// Returns a connector that uses no proxy.
-pub(super) fn direct(http: HttpConnector<Resolver>) -> Connector {
-    Connector::new(ServiceExt::<Uri>::map_err(http, BoxError::from).map_response(MaybeHttpsStream::Http))
-}
+pub type Connector = BoxCloneSyncService<Uri, MaybeHttpsStream<TokioIo<TcpStream>>, BoxError>;
 
 /// A proxy. Not `Debug`, because its URL may have a password.
-pub(crate) struct Proxy {
+pub struct Proxy {
     url: Uri,
     /// The URL with a port and without credentials.
     address: Uri,
@@ -35,7 +25,7 @@ pub(crate) struct Proxy {
 
 impl Proxy {
     /// Returns the proxy for `server`: that of `proxy-url`, or else that of the environment. The error does not quote the URL.
-    pub(super) fn of(server: &Uri, proxy_url: Option<&str>) -> Result<Option<Self>, String> {
+    pub fn of(server: &Uri, proxy_url: Option<&str>) -> Result<Option<Self>, String> {
         let variable =
             |names: [&str; 2]| names.into_iter().find_map(|name| std::env::var(name).ok().filter(|it| !it.is_empty()));
         let no_proxy = variable(["NO_PROXY", "no_proxy"]).unwrap_or_default();
@@ -62,7 +52,7 @@ impl Proxy {
     }
 
     /// Returns the URL, with its credentials.
-    pub(super) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         self.url.to_string()
     }
 
@@ -74,7 +64,7 @@ impl Proxy {
     }
 
     /// Returns a connector that reaches this proxy with `to_proxy`, and the server through it.
-    pub(super) fn connector(&self, to_proxy: HttpsConnector<HttpConnector<Resolver>>) -> Connector {
+    pub(super) fn connector(&self, to_proxy: Connector) -> Connector {
         let address = self.address.clone();
         let through = if matches!(self.url.scheme_str(), Some("http" | "https")) {
             let mut tunnel = Tunnel::new(address, to_proxy);

@@ -1,0 +1,69 @@
+//! Selects the entries of one context of a kubeconfig, and turns them into a client configuration.
+
+use std::collections::BTreeSet;
+
+use kube::config::{Config, Kubeconfig, NamedAuthInfo, NamedCluster, NamedContext};
+use switchyard_service::cluster::kubeconfig;
+
+use super::{Error, error::unusable_kubeconfig};
+
+/// The entries of a kubeconfig that one context selects.
+pub(super) struct Selected<'a> {
+    pub(super) context: &'a NamedContext,
+    pub(super) cluster: &'a NamedCluster,
+    pub(super) user: &'a NamedAuthInfo,
+}
+
+pub(super) fn select<'a>(kubeconfig: &'a Kubeconfig, context: Option<&'a str>) -> Result<Selected<'a>, Error> {
+    let name = context.or(kubeconfig.current_context.as_deref()).filter(|name| !name.is_empty());
+    let name = name.ok_or(Error::NoContext)?;
+    let missing = |what, name: &str| Error::Missing { what, name: name.to_owned() };
+    let context = kubeconfig.contexts.iter().find(|named| named.name == name);
+    let context = context.ok_or_else(|| missing("context", name))?;
+    let entry = context.context.as_ref().ok_or_else(|| missing("context", name))?;
+    let cluster = kubeconfig.clusters.iter().find(|named| named.name == entry.cluster);
+    let cluster = cluster.ok_or_else(|| missing("cluster", &entry.cluster))?;
+    let user = entry.user.as_deref().filter(|user| !user.is_empty()).ok_or_else(|| Error::NoUser(name.to_owned()))?;
+    let user = kubeconfig.auth_infos.iter().find(|named| named.name == user).ok_or_else(|| missing("user", user))?;
+    Ok(Selected { context, cluster, user })
+}
+
+pub(super) fn namespace(named: &NamedContext) -> Option<&str> {
+    named.context.as_ref()?.namespace.as_deref().filter(|namespace| !namespace.is_empty())
+}
+
+/// Returns a kubeconfig with only the entries of one context, and warnings about them.
+pub(super) fn minify(all: &Kubeconfig, context: Option<&str>) -> Result<(Kubeconfig, Vec<String>), Error> {
+    let Selected { context, cluster, user } = select(all, context)?;
+    let minified = Kubeconfig {
+        api_version: Some("v1".into()),
+        kind: Some("Config".into()),
+        current_context: Some(context.name.clone()),
+        contexts: vec![context.clone()],
+        clusters: vec![cluster.clone()],
+        auth_infos: vec![user.clone()],
+        ..Kubeconfig::default()
+    };
+    let used = [("context", &*context.name), ("cluster", &*cluster.name), ("user", &*user.name)];
+    Ok((minified, duplicates(all, |what, name| used.contains(&(what, name)))))
+}
+
+/// Returns a warning for each name that matters and that several entries have. kubectl refuses such a file.
+pub(super) fn duplicates(all: &Kubeconfig, matters: impl Fn(&str, &str) -> bool) -> Vec<String> {
+    let contexts = all.contexts.iter().map(|it| ("context", &it.name));
+    let clusters = all.clusters.iter().map(|it| ("cluster", &it.name));
+    let users = all.auth_infos.iter().map(|it| ("user", &it.name));
+    let mut seen = BTreeSet::new();
+    let twice: BTreeSet<_> =
+        contexts.chain(clusters).chain(users).filter(|it| matters(it.0, it.1) && !seen.insert(*it)).collect();
+    let warning = |(what, name): (&str, &String)| {
+        let name = switchyard_service::status::capped(name, 256);
+        format!("the kubeconfig has more than one {what} `{name}`, and the first is used; remove or rename the others")
+    };
+    twice.into_iter().map(warning).collect()
+}
+
+pub(super) async fn load(kubeconfig: Kubeconfig, context: Option<&str>) -> Result<Config, Error> {
+    let context = select(&kubeconfig, context)?.context.name.clone();
+    kubeconfig::load(kubeconfig, context).await.map_err(|error| unusable_kubeconfig(&error))
+}

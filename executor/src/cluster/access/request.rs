@@ -1,0 +1,67 @@
+//! Kubeconfigs in requests, which are only data. Any field, even of an unused entry, that would make the executor run a program,
+//! read one of its own files, use a proxy or impersonate somebody is refused, and the error names it.
+
+use kube::config::Kubeconfig;
+use serde_json::Value;
+use switchyard_service::cluster::kubeconfig::unparsed;
+
+use super::Error;
+
+/// Maximum size of a kubeconfig, in bytes.
+pub(super) const MAX_KUBECONFIG: usize = 1024 * 1024;
+/// Maximum number of YAML events that aliases may add to a kubeconfig. Normal files have no aliases; a YAML bomb of 880 bytes
+/// would take 86 MB.
+const MAX_REPLAYED: usize = 10_000;
+
+/// Keys that a user entry in a request must not have, and their effects.
+pub(super) const USER_KEYS: [(&str, &str); 9] = [
+    ("exec", "runs a program"),
+    ("auth-provider", "runs a login flow"),
+    ("tokenFile", "reads a file of the executor"),
+    ("client-certificate", "reads a file of the executor"),
+    ("client-key", "reads a file of the executor"),
+    ("as", "impersonates another user"),
+    ("as-uid", "impersonates another user"),
+    ("as-groups", "impersonates another group"),
+    ("as-user-extra", "impersonates another user"),
+];
+
+/// Keys that a cluster entry in a request must not have, and their effects.
+pub(super) const CLUSTER_KEYS: [(&str, &str); 3] = [
+    ("certificate-authority", "reads a file of the executor"),
+    ("proxy-url", "sends the traffic through a proxy"),
+    ("insecure-skip-tls-verify", "accepts any server"),
+];
+
+/// Parses a kubeconfig from a request, and refuses it if it holds more than data.
+pub(super) fn parse(text: &str) -> Result<Kubeconfig, Error> {
+    if text.trim().is_empty() {
+        return Err(Error::Empty);
+    }
+    if text.len() > MAX_KUBECONFIG {
+        return Err(Error::TooLarge(text.len()));
+    }
+    // Snippets would quote lines of the file, which may hold keys and tokens.
+    let options = serde_saphyr::options! {
+        with_snippet: false,
+        alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: MAX_REPLAYED },
+    };
+    let value: Value =
+        serde_saphyr::from_str_with_options(text, options).map_err(|error| Error::Unreadable(unparsed(&error)))?;
+    for (list, entry, what, keys) in
+        [("users", "user", "user", USER_KEYS.as_slice()), ("clusters", "cluster", "cluster", CLUSTER_KEYS.as_slice())]
+    {
+        for named in value[list].as_array().into_iter().flatten() {
+            for &(key, does) in keys {
+                let set = &named[entry][key];
+                let harmless = set.is_null() || *set == Value::Bool(false) || *set == "";
+                if !harmless {
+                    let name = named["name"].as_str().unwrap_or_default().to_owned();
+                    return Err(Error::NotData { what, name, key, does });
+                }
+            }
+        }
+    }
+    // serde's error may quote the value.
+    serde_json::from_value(value).map_err(|_| Error::Unreadable("a field has the wrong type".into()))
+}

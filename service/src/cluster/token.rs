@@ -1,0 +1,109 @@
+//! The bearer token of a kubeconfig's user. kube sends a token file as it is, and so fails on its final line break.
+
+use std::{
+    path::PathBuf,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use http::{HeaderValue, Request, header::AUTHORIZATION};
+use kube::{
+    client::{AuthError, ConfigExt, middleware::AuthLayer},
+    config::AuthInfo,
+};
+use secrecy::ExposeSecret;
+use tokio::time::Instant;
+
+/// How long the content of a token file is used before the file is read again.
+const REREAD: Duration = Duration::from_secs(10);
+
+/// Adds a token to requests, if there is one.
+#[derive(Clone, Default)]
+pub struct Bearer(Option<Source>);
+
+#[derive(Clone)]
+enum Source {
+    Inline(HeaderValue),
+    /// With its last usable content, and when it was last read.
+    File(Arc<(PathBuf, Mutex<(HeaderValue, Instant)>)>),
+}
+
+/// Returns what authenticates requests: a bearer token, or else kube's layer for other credentials.
+pub fn credentials(config: &kube::Config) -> Result<(Bearer, Option<AuthLayer>), kube::Error> {
+    let user = &config.auth_info;
+    let has_other = user.auth_provider.is_some() || (user.username.is_some() && user.password.is_some());
+    match if has_other { None } else { source(user).map_err(kube::Error::Auth)? } {
+        Some(source) => Ok((Bearer(Some(source)), None)),
+        None => Ok((Bearer::default(), config.auth_layer()?)),
+    }
+}
+
+fn source(user: &AuthInfo) -> Result<Option<Source>, AuthError> {
+    match (&user.token, user.token_file.as_ref().map(PathBuf::from)) {
+        (Some(token), _) => Ok(Some(Source::Inline(header(token.expose_secret())?))),
+        (None, Some(path)) => {
+            let last = Mutex::new((read(&path)?, Instant::now()));
+            Ok(Some(Source::File(Arc::new((path, last)))))
+        }
+        (None, None) => Ok(None),
+    }
+}
+
+fn read(path: &std::path::Path) -> Result<HeaderValue, AuthError> {
+    let unreadable = |error| AuthError::ReadTokenFile(error, path.to_owned());
+    match std::fs::read_to_string(path).map_err(unreadable)?.trim() {
+        // A file that is rewritten in place is empty for a moment.
+        "" => Err(unreadable(std::io::Error::other("it is empty"))),
+        token => header(token),
+    }
+}
+
+fn header(token: &str) -> Result<HeaderValue, AuthError> {
+    let mut value = HeaderValue::try_from(format!("Bearer {token}")).map_err(AuthError::InvalidBearerToken)?;
+    value.set_sensitive(true);
+    Ok(value)
+}
+
+impl Bearer {
+    /// Returns the request with the current token. If its file can no longer be read, the last token stays in use.
+    pub fn add_to<B>(&self, mut request: Request<B>) -> Request<B> {
+        let value = match &self.0 {
+            None => return request,
+            Some(Source::Inline(value)) => value.clone(),
+            Some(Source::File(file)) => {
+                let mut last = file.1.lock().expect("nothing panics while it holds the lock");
+                if last.1.elapsed() >= REREAD {
+                    *last = (read(&file.0).unwrap_or_else(|_| last.0.clone()), Instant::now());
+                }
+                last.0.clone()
+            }
+        };
+        request.headers_mut().insert(AUTHORIZATION, value);
+        request
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn token_file_is_trimmed_and_read_again_and_its_last_token_outlasts_it() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let user = AuthInfo { token_file: file.path().to_str().map(str::to_owned), ..AuthInfo::default() };
+        assert!(source(&user).is_err_and(|error| error.to_string().contains("it is empty")));
+        std::fs::write(file.path(), "first\n").unwrap();
+        let bearer = Bearer(source(&user).unwrap());
+        for (content, sent) in [("first\n", "first"), (" second\r\n", "second"), ("", "second"), ("a\nb", "second")] {
+            std::fs::write(file.path(), content).unwrap();
+            tokio::time::advance(REREAD).await;
+            assert_eq!(bearer.add_to(Request::new(())).headers()[AUTHORIZATION], format!("Bearer {sent}"));
+        }
+    }
+
+    #[test]
+    fn token_that_no_header_can_carry_is_an_error() {
+        let user = AuthInfo { token: Some("a\nb".to_owned().into()), ..AuthInfo::default() };
+        assert!(matches!(source(&user), Err(AuthError::InvalidBearerToken(_))));
+    }
+}
