@@ -319,7 +319,7 @@ pub(crate) struct Store {
     /// File with the keys that encrypt the store [default: for SQLite PATH.key, which is created]
     #[arg(long, env = "SWITCHYARD_STORE_KEY_FILE", value_name = "FILE", help_heading = "History")]
     pub(crate) store_key_file: Option<PathBuf>,
-    /// How long the store keeps a run that has ended [default: 30d]
+    /// How long the store keeps a run that has ended [default: 30d; no limit in a named store]
     #[arg(long, env = "SWITCHYARD_RETENTION", value_name = "DURATION", value_parser = duration, help_heading = "History")]
     pub(crate) retention: Option<Duration>,
 }

@@ -7,6 +7,7 @@ use std::{
     io,
     os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use switchyard_executor::embedded::Settings;
@@ -36,10 +37,14 @@ pub(crate) fn configure(
     // Not read by clap, for which the variable would conflict with --executor.
     let named = flags.store.clone().or_else(|| env::var("SWITCHYARD_STORE").ok()).filter(|url| !url.is_empty());
     let no_history = |why: &str| Error::Usage(format!("there is no history: {why}; name --store or --executor"));
+    // Another store may be that of executors, which keep their runs for longer.
+    settings.retention = flags.retention.unwrap_or(if named.is_some() { Duration::MAX } else { settings.retention });
+    let is_missing = |url: &str| url.strip_prefix("sqlite://").is_some_and(|path| !Path::new(path).exists());
     let url = match (named, need) {
         (_, Need::Nothing) => return Ok(()),
         (Some(url), Need::Record) if url == NONE => return Ok(()),
         (Some(url), Need::History) if url == NONE => return Err(no_history("the store is `none`")),
+        (Some(url), Need::History) if is_missing(&url) => return Err(no_history(&format!("{url} does not exist"))),
         (Some(url), _) => url,
         (None, Need::History) => default_url().map_err(|why| no_history(&why))?,
         (None, Need::Record) => match default_url() {
@@ -53,7 +58,6 @@ pub(crate) fn configure(
     };
     settings.store = Some(url);
     settings.store_key_file.clone_from(&flags.store_key_file);
-    settings.retention = flags.retention.unwrap_or(settings.retention);
     Ok(())
 }
 

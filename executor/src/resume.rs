@@ -59,6 +59,8 @@ pub(crate) struct Earlier {
     /// Left-overs that were about to be deleted.
     pub(crate) pruning: Vec<v1::LeftOver>,
     pub(crate) searched: Option<checkpoint::Searched>,
+    /// Uids of the objects that the caller has observed; `None` for one that did not exist.
+    pub(crate) expected: BTreeMap<(StepIx, ClusterIx), Option<String>>,
     /// Units without a result that may have been written.
     pub(crate) in_doubt: HashSet<At>,
     /// Those of them that were in flight. They end even if a failure stops the run, as they would have.
@@ -215,6 +217,15 @@ impl Earlier {
         (!was_cut_short).then_some(first.at.0)
     }
 
+    /// Returns the steps whose charts helm may have been working on, since no result of that is recorded.
+    pub(crate) fn with_charts_in_doubt<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = StepIx> {
+        let steps = plan.steps.iter_enumerated().filter(move |(ix, step)| {
+            let lacks_result = || plan.targets(step).iter().any(|target| !self.charts.contains_key(&(*ix, *target)));
+            !plan.dry_run && plan.is_prepared(step) && !self.steps.contains_key(ix) && lacks_result()
+        });
+        steps.map(|(ix, _)| ix)
+    }
+
     /// Returns the time since the first event.
     pub(crate) fn age(&self, now: SystemTime) -> Duration {
         self.times.and_then(|(first, _)| now.duration_since(first).ok()).unwrap_or_default()
@@ -253,6 +264,9 @@ impl Earlier {
             Checkpoint::Listed(listed) => _ = self.listed.entry(names.cluster_at(listed.cluster)?).or_insert(listed),
             Checkpoint::Pruning(pruning) => self.pruning.extend(pruning.objects),
             Checkpoint::Searched(searched) => self.searched = Some(searched),
+            Checkpoint::Expected(checkpoint::Expected { step, cluster, uid }) => {
+                self.expected.insert((names.step_at(step)?, names.cluster_at(cluster)?), uid);
+            }
         }
         Ok(())
     }

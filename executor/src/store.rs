@@ -25,6 +25,9 @@ use switchyard_proto::{Kept, v1};
 
 use self::{database::Database, keys::Keys};
 
+/// How the name of an owner begins that continues no runs. It claims only the runs of its like, and leaves the others to a server.
+pub(crate) const COMMAND: &str = "command:";
+
 /// An open store. Clones share its connections.
 #[derive(Clone)]
 pub(crate) struct Store {

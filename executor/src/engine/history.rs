@@ -12,7 +12,7 @@ use super::{
     takeover,
 };
 use crate::{
-    core::plan::Plan,
+    core::plan::{Plan, design_key},
     journal::fit::{MAX_LISTED, listed},
     metrics,
     store::{self, Store},
@@ -41,7 +41,8 @@ pub(crate) enum Role {
 
 impl History {
     pub(crate) fn new(store: Store, retention: Duration, role: Role) -> Self {
-        let (owner, metrics) = (uuid::Uuid::new_v4().to_string(), metrics::OfStore::new());
+        let prefix = if role == Role::Command { store::COMMAND } else { "" };
+        let (owner, metrics) = (format!("{prefix}{}", uuid::Uuid::new_v4()), metrics::OfStore::new());
         Self { store, owner, retention, role, metrics, loads: Semaphore::new(2) }
     }
 
@@ -50,6 +51,28 @@ impl History {
         let is_up = !matches!(result, Err(store::Error::Unavailable(_) | store::Error::Config(_)));
         self.metrics.requested(is_up, !matches!(result, Ok(_) | Err(store::Error::Fenced)));
         result
+    }
+
+    /// Returns what shows that a later run of the design has worked on a cluster of `run_id`. Unlike a Lease, the store
+    /// knows only its own runs, and clusters only by their names.
+    pub(super) async fn superseded(&self, run_id: &str, plan: &Plan) -> Result<Option<String>, store::Error> {
+        let of_design = v1::ListRunsRequest { design_id: plan.design.id.clone(), ..Default::default() };
+        let mut before = u64::MAX;
+        loop {
+            let page = self.counted(self.store.list(&of_design, None, before, 100).await)?;
+            let Some(&(oldest, _)) = page.last() else { return Ok(None) };
+            for (_, run) in page {
+                if run.run_id == run_id {
+                    return Ok(None);
+                }
+                let design = run.design.unwrap_or_default();
+                let competes = !run.dry_run && design_key(&design, &run.plan_id) == plan.design_key();
+                if competes && let Some(cluster) = plan.clusters.iter().find(|name| run.clusters.contains(name)) {
+                    return Ok(Some(format!("run {} has worked on cluster {cluster} since", run.run_id)));
+                }
+            }
+            before = oldest;
+        }
     }
 
     /// Returns the clusters that a run started on, as far as its first event names them.

@@ -184,6 +184,11 @@ async fn lock_and_begin(
         locks.release(Duration::MAX, Leave::NotBegun).await;
         return Err(Error::Superseded(why));
     }
+    if let Some(history) = history.filter(|_| resumed.is_some() && engine.locking.is_none() && !plan.dry_run)
+        && let Some(why) = history.superseded(&run_id, &plan).await?
+    {
+        return Err(Error::Superseded(why));
+    }
     locks.warnings.extend(clusters.iter().flat_map(|cluster| of_kubeconfig(&engine.access, &plan, cluster)));
     if is_gone() && !plan.options.continues_without_client {
         locks.release(Duration::MAX, Leave::NotBegun).await;
@@ -202,6 +207,16 @@ async fn lock_and_begin(
         if let Some(refused) = not_as_expected(&plan, checked) {
             locks.release(Duration::MAX, Leave::NotBegun).await;
             return Err(refused);
+        }
+    }
+    // A cancel may have come while the run waited for its former owner's Leases.
+    if let (Some(Resumed { cancel: cancel @ None, .. }), Some(history)) = (resumed.as_mut(), history) {
+        match history.counted(history.store.cancels(&history.owner).await) {
+            Ok(cancels) => *cancel = cancels.into_iter().find(|(id, _)| *id == run_id).map(|(_, reason)| reason),
+            Err(error) => {
+                locks.release(Duration::MAX, Leave::NotBegun).await;
+                return Err(error.into());
+            }
         }
     }
     let options = header.options.clone();
@@ -258,7 +273,13 @@ async fn create(
     let new = store::NewRun { info: run.info(), request_id, contexts, header, plan, secrets };
     let asked = fence::now();
     match history.counted(history.store.create(&new, &history.owner, claim::term()).await) {
-        Ok(Some(stored)) => Ok(Claim::new(history.clone(), stored, asked)),
+        Ok(Some(stored)) => {
+            // A wait for the database counts against the claim, which might then end before its first renewal.
+            let again = fence::now();
+            let is_renewed = again.saturating_sub(asked) > claim::term() / 5
+                && history.counted(history.store.renew(&stored, claim::term()).await).is_ok();
+            Ok(Claim::new(history.clone(), stored, if is_renewed { again } else { asked }))
+        }
         Ok(None) => Err(Error::RequestTaken),
         Err(error) => {
             // The commit may have happened, and a run that was refused must not be carried out by a takeover.

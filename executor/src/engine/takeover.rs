@@ -143,9 +143,8 @@ async fn take_over(engine: Arc<Engine>, claim: Claim, Claimed { takeovers, cance
     };
     let found = match load(&engine, &history, &run_id).await {
         Ok(found) => found,
-        // Another executor may have the key, the memory or the version that this one lacks.
-        Err(why) if takeovers < MAX_TAKEOVERS => return postpone(&why),
-        Err(why) => return end(&engine, claim, &info, None, &format!("the run cannot be read: {why}"), true).await,
+        Err(error) if error.is_tried_again(takeovers) => return postpone(&error.to_string()),
+        Err(error) => return end(&engine, claim, &info, None, &format!("the run cannot be read: {error}"), true).await,
     };
     let plan = &found.accepted.plan;
     let goes_on = plan.options.continues_without_client || found.earlier.must_roll_back(plan);
@@ -159,7 +158,10 @@ async fn take_over(engine: Arc<Engine>, claim: Claim, Claimed { takeovers, cance
     }
     let (claim, why, gives_up) = match resume(&engine, claim, &info, found, cancel).await {
         Ok(()) => return history.metrics.taken_over(true),
-        Err((claim, Error::ShuttingDown)) => return claim.release().await,
+        // Not the run's fault, so it does not count as a takeover.
+        Err((claim, Error::ShuttingDown | Error::TooManyRuns(_) | Error::Store(store::Error::Unavailable(_)))) => {
+            return claim.release().await;
+        }
         Err((claim, Error::Superseded(why))) => (claim, why, false),
         Err((claim, error @ Error::Conflict(_))) => (claim, error.to_string(), false),
         Err((claim, Error::Auth(denied @ auth::Error::Denied { .. }))) => (claim, denied.refusal().message(), false),
@@ -175,19 +177,36 @@ async fn take_over(engine: Arc<Engine>, claim: Claim, Claimed { takeovers, cance
     let why = format!("the run's executor was lost, and the run cannot be continued: {why}");
     match load(&engine, &history, &run_id).await {
         Ok(found) => end(&engine, claim, &info, Some(found), &why, gives_up).await,
-        Err(why) => postpone(&why),
+        Err(error) => postpone(&error.to_string()),
     }
 }
 
-async fn load(engine: &Engine, history: &History, run_id: &str) -> Result<Found, String> {
-    let text = |error: store::Error| error.to_string();
-    let plan = history.counted(history.store.plan(run_id).await).map_err(text)?.ok_or("its plan is gone")?;
-    let Progress { secrets, events, checkpoints } =
-        history.counted(history.store.progress(run_id).await).map_err(text)?;
-    let (caller, secrets) = StoredCaller::split(&secrets)?;
+/// Why a run was not loaded.
+#[derive(Debug, thiserror::Error)]
+enum NotLoaded {
+    #[error(transparent)]
+    Store(#[from] store::Error),
+    #[error("{0}")]
+    Content(String),
+}
+
+impl NotLoaded {
+    /// A run that is ended unread loses its recorded results, so an outage of the store never ends one. For other errors,
+    /// another executor may have the key, the memory or the version that this one lacks.
+    fn is_tried_again(&self, takeovers: u32) -> bool {
+        matches!(self, Self::Store(store::Error::Unavailable(_) | store::Error::Config(_))) || takeovers < MAX_TAKEOVERS
+    }
+}
+
+async fn load(engine: &Engine, history: &History, run_id: &str) -> Result<Found, NotLoaded> {
+    let plan = history.counted(history.store.plan(run_id).await)?;
+    let plan = plan.ok_or_else(|| NotLoaded::Content("its plan is gone".into()))?;
+    let Progress { secrets, events, checkpoints } = history.counted(history.store.progress(run_id).await)?;
+    let (caller, secrets) = StoredCaller::split(&secrets).map_err(|why| NotLoaded::Content(why.into()))?;
     let share = engine.budget.share(usize::MAX);
-    let accepted = stored::restore(share, &plan.head, &plan.steps, secrets).map_err(|error| error.to_string())?;
-    let earlier = Arc::new(Earlier::new(&accepted.plan, &events, &checkpoints)?);
+    let accepted = stored::restore(share, &plan.head, &plan.steps, secrets);
+    let accepted = accepted.map_err(|error| NotLoaded::Content(error.to_string()))?;
+    let earlier = Arc::new(Earlier::new(&accepted.plan, &events, &checkpoints).map_err(NotLoaded::Content)?);
     Ok(Found { accepted, caller, earlier, events, checkpoints: checkpoints.len() as u64 })
 }
 
@@ -280,5 +299,13 @@ mod tests {
         for (role, goes_on) in [(Role::Server, false), (Role::Command, true), (Role::Command, false)] {
             assert_eq!(decided(role, goes_on), [Decision::End; 5]);
         }
+    }
+
+    #[test]
+    fn an_outage_of_the_store_never_makes_a_run_unreadable() {
+        let tried = |error: NotLoaded| (1..=4).map(|takeovers| error.is_tried_again(takeovers)).collect::<Vec<_>>();
+        assert_eq!(tried(store::Error::Unavailable(String::new()).into()), [true; 4]);
+        assert_eq!(tried(store::Error::Unreadable(String::new()).into()), [true, true, false, false]);
+        assert_eq!(tried(NotLoaded::Content(String::new())), [true, true, false, false]);
     }
 }

@@ -153,6 +153,8 @@ impl Task {
         let removes_all = plan.operation == v1::Operation::Undeploy && !plan.partial;
         let has_successors = claim.as_ref().is_some_and(|claim| claim.history.role == Role::Server);
         let handover = Handover::of(&plan, has_successors);
+        // Otherwise a failure of the store would look like a refusal to the caller, although objects were written.
+        let awaits_start = claim.is_some() && !has_begun && !plan.dry_run;
         locks.begun();
         let committing = claim.map(|claim| {
             let journal = journal.clone();
@@ -175,7 +177,12 @@ impl Task {
                     }
                     locks.release(within, leave).await;
                 };
-                let driver = run::run(plan, Arc::new(fulfil), limits, identity, journal, controls, earlier, release);
+                let driver = async {
+                    if awaits_start {
+                        journal.flush().await;
+                    }
+                    run::run(plan, Arc::new(fulfil), limits, identity, journal, controls, earlier, release).await
+                };
                 let finished = tokio::select! {
                     // A panic must not look like a normal end: without a verdict, readers get an error.
                     finished = AssertUnwindSafe(driver).catch_unwind() => finished,
@@ -196,7 +203,7 @@ impl Task {
                     (Some(why), claim) => {
                         logged.left(&why);
                         // Otherwise the claim expires, so that a run that cannot be stored counts its takeovers.
-                        if let (true, Ok(claim)) = (shutdown.is_draining(), claim) {
+                        if let (true, Ok(claim)) = (has_successors && shutdown.is_draining(), claim) {
                             claim.release().await;
                         }
                     }

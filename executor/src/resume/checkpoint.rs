@@ -17,7 +17,7 @@ use crate::{
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Envelope {
-    #[prost(oneof = "Checkpoint", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
+    #[prost(oneof = "Checkpoint", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
     pub(super) checkpoint: Option<Checkpoint>,
 }
 
@@ -58,6 +58,9 @@ pub(crate) enum Checkpoint {
     /// All left-overs have been reported.
     #[prost(message, tag = "13")]
     Searched(Searched),
+    /// Committed with the first event, for each object that the caller has observed.
+    #[prost(message, tag = "14")]
+    Expected(Expected),
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -195,6 +198,17 @@ pub(crate) struct Searched {
     pub(crate) is_done: bool,
     #[prost(string, repeated, tag = "2")]
     pub(crate) warnings: Vec<String>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Expected {
+    #[prost(uint32, tag = "1")]
+    pub(crate) step: u32,
+    #[prost(uint32, tag = "2")]
+    pub(crate) cluster: u32,
+    /// `None` if the object did not exist.
+    #[prost(string, optional, tag = "3")]
+    pub(crate) uid: Option<String>,
 }
 
 impl Unit {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{
-    Claim, Claimed, Error, Store,
+    COMMAND, Claim, Claimed, Error, Store,
     database::Value::{self, Blob, Int, Text},
     digest,
     keys::Place,
@@ -12,7 +12,6 @@ use super::{
 
 /// Selects the run of a claim, given [`Claim::values`], while the claim is valid.
 const HELD: &str = "number = $1 AND id = $2 AND epoch = $3 AND owner IS NOT NULL AND finished IS NULL";
-const EXPIRED: &str = "SELECT number FROM runs WHERE finished IS NULL AND expires <= {now} ORDER BY expires LIMIT 1";
 
 impl Claim {
     /// The id is checked too: a database that was restored from a backup gives its numbers out again.
@@ -51,13 +50,17 @@ impl Store {
 
     /// Claims one run that is released or whose claim has expired. Only reads if there is none.
     pub(crate) async fn claim_expired(&self, owner: &str, term: Duration) -> Result<Option<Claimed>, Error> {
-        if self.database.reader().await?.row::<(i64,)>(EXPIRED, &[]).await?.is_none() {
+        let whose = if owner.starts_with(COMMAND) { format!("AND owner LIKE '{COMMAND}%'") } else { String::new() };
+        let expired = format!(
+            "SELECT number FROM runs WHERE finished IS NULL AND expires <= {{now}} {whose} ORDER BY expires LIMIT 1"
+        );
+        if self.database.reader().await?.row::<(i64,)>(&expired, &[]).await?.is_none() {
             return Ok(None);
         }
         let sql = format!(
             "UPDATE runs SET owner = $1, expires = {{now}} + $2, epoch = epoch + 1, \
              takeovers = takeovers + CASE WHEN owner IS NULL THEN 0 ELSE 1 END \
-             WHERE number = ({EXPIRED} {{skip_locked}}) RETURNING number, id, epoch, takeovers, cancel"
+             WHERE number = ({expired} {{skip_locked}}) RETURNING number, id, epoch, takeovers, cancel"
         );
         let values = [Text(owner), Int(millis(term))];
         let mut session = self.database.writer().await?;

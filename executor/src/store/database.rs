@@ -257,10 +257,16 @@ impl Database {
         let config = |advice| Error::Config(format!("the store {location} cannot be used: {cause}; {advice}"));
         let away = |advice| Error::Unavailable(format!("the store {location} is unavailable: {cause}; {advice}"));
         let full = "free some space on its disk, or shorten the retention";
+        let tls = "check sslmode and the certificates in the URL";
         match (error, location) {
             (sqlx::Error::ColumnDecode { .. } | sqlx::Error::Decode(_), _) => self.damaged(&cause),
-            (sqlx::Error::Tls(_) | sqlx::Error::Configuration(_), _) => {
-                config("check sslmode and the certificates in the URL")
+            (sqlx::Error::Tls(_) | sqlx::Error::Configuration(_), _) => config(tls),
+            (sqlx::Error::Io(error), _) if error.get_ref().is_some_and(|it| it.is::<rustls::Error>()) => away(tls),
+            // Over TCP, the only files are certificates and their keys.
+            (sqlx::Error::Io(error), Location::Postgres(options))
+                if error.kind() == std::io::ErrorKind::NotFound && options.get_socket().is_none() =>
+            {
+                away("check the files of sslrootcert, sslcert and sslkey in the URL")
             }
             // The low byte is SQLite's primary result code.
             (_, Location::Sqlite(_)) => match code.parse::<u32>().unwrap_or(0) & 0xff {
@@ -364,6 +370,27 @@ impl Drop for Session<'_> {
     fn drop(&mut self) {
         if let Some(connection) = self.connection.take().filter(|_| !self.in_transaction) {
             self.database.idle().push(connection);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+
+    use super::*;
+
+    #[test]
+    fn a_problem_with_certificates_is_not_blamed_on_the_server() {
+        let database = Database::new(Location::parse("postgres://db.example/runs").unwrap());
+        let unknown = rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer);
+        for (error, advice) in [
+            (io::Error::new(io::ErrorKind::InvalidData, unknown), "check sslmode and the certificates"),
+            (io::ErrorKind::NotFound.into(), "check the files of sslrootcert"),
+            (io::ErrorKind::ConnectionRefused.into(), "the server is running"),
+        ] {
+            let text = database.explain(&error.into()).to_string();
+            assert!(text.contains(advice), "{text}");
         }
     }
 }

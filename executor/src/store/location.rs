@@ -57,6 +57,9 @@ impl fmt::Display for Location {
 
 fn sqlite(path: &str) -> Result<Location, String> {
     let (first, last) = (path.split('/').next().unwrap_or(path), path.rsplit('/').next().unwrap_or(path));
+    if first == "~" {
+        return Err("a shell does not expand the ~ in it; write $HOME".into());
+    }
     let is_file = !last.is_empty() && !last.contains('?') && !first.contains(':');
     // SQLite gives some relative names a meaning of their own.
     let absolute = std::path::absolute(path).ok().filter(|_| is_file);

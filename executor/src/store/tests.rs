@@ -193,6 +193,24 @@ async fn the_first_cancel_reaches_the_owner_and_its_successor() {
 }
 
 #[tokio::test]
+async fn a_command_claims_only_the_runs_of_commands() {
+    let files = Files::new();
+    let store = files.open().await;
+    let (one, other) = (format!("{COMMAND}one"), format!("{COMMAND}other"));
+    store.release(&start(&store, &new_run("released")).await).await.unwrap();
+    for (id, owner) in [("of a server", "server"), ("of a command", &*one)] {
+        store.create(&new_run(id), owner, Duration::ZERO).await.unwrap().unwrap();
+    }
+    for (owner, wanted) in [(&*other, &["of a command"][..]), ("next", &["released", "of a server"])] {
+        let mut claimed = Vec::new();
+        while let Some(run) = store.claim_expired(owner, LONG).await.unwrap() {
+            claimed.push(run.claim.run_id);
+        }
+        assert_eq!(claimed, wanted);
+    }
+}
+
+#[tokio::test]
 async fn lists_have_the_runs_that_match_all_filters() {
     let files = Files::new();
     let store = files.open().await;

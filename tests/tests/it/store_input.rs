@@ -1,13 +1,21 @@
 //! An executor's store with wrong URLs, keys and files; key rotation, retention, and databases of earlier schemas.
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::json;
-use switchyard_proto::v1::{GetRunRequest, GetRunResponse, ListRunsRequest, Start, Verdict, execute_request::Part};
+use sqlx::{Connection as _, SqliteConnection};
+use switchyard_proto::v1::{
+    self, GetRunRequest, GetRunResponse, ListRunsRequest, Start, Verdict, execute_request::Part,
+};
 use switchyard_service::status::reason_and_message;
 use switchyard_tests::{
     client::{self, Client, Outcome},
+    fault::{Fault, Gate, Proxy, Rule},
     fleet::Watcher,
     plan::Draft,
     programs::{Preparation, Program, Running},
@@ -21,6 +29,9 @@ use crate::world::LIMIT;
 const FIXTURE_KEY: u8 = 7;
 /// The schema that this version writes.
 const SCHEMA: u32 = 2;
+
+/// The components of the fixtures' run in progress. Each depends on those before it.
+const IN_PROGRESS: [&str; 3] = ["first", "second", "third"];
 
 /// A database, and a folder for key files.
 struct Store {
@@ -154,7 +165,7 @@ async fn a_damaged_file_is_refused_and_left_as_it_is() {
 #[tokio::test]
 async fn a_wrong_key_is_refused_and_a_key_is_rotated() {
     for store in Store::both().await {
-        let start = async |keys: &[u8]| store.executor(keys).start().await.unwrap();
+        let start = async |keys: &[u8]| store.executor(keys).start_serving().await.unwrap();
         let old = run(&start(&[1]).await, "old").await.summary;
         assert_refused(store.executor(&[2]), "none of the keys").await;
 
@@ -174,13 +185,13 @@ async fn a_wrong_key_is_refused_and_a_key_is_rotated() {
 #[tokio::test]
 async fn runs_are_deleted_after_the_retention() {
     for store in Store::both().await {
-        let keeping = store.executor(&[1]).start().await.unwrap();
+        let keeping = store.executor(&[1]).start_serving().await.unwrap();
         let first = run(&keeping, "again").await.summary.run_id;
         keeping.stop().await;
-        let keeping = store.executor(&[1]).start().await.unwrap();
+        let keeping = store.executor(&[1]).start_serving().await.unwrap();
         assert_eq!(list(&keeping, ListRunsRequest::default()).await, [first.as_str()]);
 
-        let deleting = store.executor(&[1]).arg("--retention=1s").start().await.unwrap();
+        let deleting = store.executor(&[1]).arg("--retention=1s").start_serving().await.unwrap();
         let rows = "SELECT (SELECT count(*) FROM run_parts) + (SELECT count(*) FROM plan_chunks)";
         let deleted = async {
             while !list(&keeping, ListRunsRequest::default()).await.is_empty()
@@ -211,7 +222,7 @@ async fn databases_of_every_schema_are_read_and_written() {
                 Some(postgres) => drop(postgres.sql(&store.url, str::from_utf8(&fixture).unwrap()).await.unwrap()),
                 None => fs::write(store.file(), fixture).unwrap(),
             }
-            let executor = store.executor(&[FIXTURE_KEY]).arg("--retention=100years").start().await.unwrap();
+            let executor = store.executor(&[FIXTURE_KEY]).arg("--retention=100years").start_serving().await.unwrap();
             let labels = [("request".to_owned(), "fixture".to_owned())].into();
             let (design_id, cluster, verdict) = ("stored".into(), "east".into(), Verdict::Succeeded.into());
             let ids =
@@ -229,10 +240,57 @@ async fn databases_of_every_schema_are_read_and_written() {
     }
 }
 
-async fn write_fixture(store: &Store) {
-    use sqlx::{Connection as _, SqliteConnection};
+/// Only a takeover reads a run's plan and checkpoints. Both databases hold the same bytes of them.
+#[tokio::test]
+async fn run_that_an_earlier_version_has_left_in_progress_is_understood() {
+    let fixture = |schema| Store::sqlite().fixture(schema).with_extension("in-progress.db");
+    if std::env::var_os("SWITCHYARD_UPDATE").is_some() && !fixture(SCHEMA).exists() {
+        write_run_in_progress(&fixture(SCHEMA)).await;
+    }
+    for schema in 2..=SCHEMA {
+        let store = Store::sqlite();
+        fs::copy(fixture(schema), store.file()).unwrap();
+        // Whatever the clock of this machine says.
+        let mut connection = SqliteConnection::connect(&store.url).await.unwrap();
+        sqlx::query("UPDATE runs SET expires = 0").execute(&mut connection).await.unwrap();
+        let executor = store.executor(&[FIXTURE_KEY]).start_serving().await.unwrap();
+        let id = list(&executor, ListRunsRequest::default()).await.remove(0);
 
-    let executor = store.executor(&[FIXTURE_KEY]).start().await.unwrap();
+        let summary = Watcher::new(&executor.url(), &id).unwrap().finish().await.unwrap().summary;
+        let rows: Vec<_> = summary.rows.iter().map(|row| (row.component.as_str(), row.outcome())).collect();
+        // The last has no former state among the checkpoints, which proves that it was not written.
+        let wanted = [v1::Outcome::Succeeded, v1::Outcome::Indeterminate, v1::Outcome::Cancelled];
+        assert_eq!(rows, IN_PROGRESS.into_iter().zip(wanted).collect::<Vec<_>>(), "{summary:?}");
+    }
+}
+
+/// Kills an executor while the second write of a run with rollback is in flight. The cluster is a context of the executor, so
+/// that the fixture has no credentials.
+async fn write_run_in_progress(path: &Path) {
+    let (store, east) = (Store::sqlite(), Sandbox::shared().await.unwrap().east());
+    let (namespace, proxy) = (east.namespace_for("fixture").await.unwrap(), Proxy::before(east).await.unwrap());
+    proxy.add(Rule::patch("/configmaps/second", Fault::Hold(Gate::shut())));
+    let kubeconfig = store.folder.write("kubeconfig", &proxy.kubeconfig().to_string()).unwrap();
+    let mut executor = store.executor(&[FIXTURE_KEY]).arg("--kubeconfig").arg(kubeconfig).start().await.unwrap();
+    let mut draft = Draft::on(&["east"]).design(&namespace).options(|it| it.set_on_failure(v1::OnFailure::RollBack));
+    for (position, name) in IN_PROGRESS.into_iter().enumerate() {
+        let metadata = json!({"name": name, "namespace": namespace});
+        let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata});
+        draft = draft.apply(name, &IN_PROGRESS[..position], &object);
+    }
+    let _execution = connect(&executor).await.execute(draft.seal(), Vec::new()).await.unwrap();
+    proxy.wait_for(1, |seen| seen.is_apply_of("/second")).await.unwrap();
+    executor.process().kill();
+    copy_sqlite(&store, path).await;
+}
+
+async fn copy_sqlite(store: &Store, path: &Path) {
+    let mut connection = SqliteConnection::connect(&store.url).await.unwrap();
+    sqlx::query("VACUUM INTO $1").bind(path.to_str()).execute(&mut connection).await.unwrap();
+}
+
+async fn write_fixture(store: &Store) {
+    let executor = store.executor(&[FIXTURE_KEY]).start_serving().await.unwrap();
     run(&executor, "fixture").await;
     executor.stop().await;
     let path = store.fixture(SCHEMA);
@@ -242,7 +300,6 @@ async fn write_fixture(store: &Store) {
         let dump = postgres.dump(&store.url).await.unwrap();
         fs::write(path, dump.lines().filter(is_sql).flat_map(|line| [line, "\n"]).collect::<String>()).unwrap();
     } else {
-        let mut connection = SqliteConnection::connect(&store.url).await.unwrap();
-        sqlx::query("VACUUM INTO $1").bind(path.to_str()).execute(&mut connection).await.unwrap();
+        copy_sqlite(store, &path).await;
     }
 }

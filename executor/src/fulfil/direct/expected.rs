@@ -16,7 +16,7 @@ use crate::{
     cluster::discovery::{self, Absence},
     core::{
         plan::{self, Expected, Work},
-        target::{ClusterIx, StepIx},
+        target::{ClusterIx, StepIx, Target},
     },
     mask::Secrets,
     objects::object::{self, Bare, Found, METADATA_ONLY},
@@ -137,6 +137,15 @@ impl Direct {
     pub(super) async fn bind(&self, task: &mut Task<'_>, has_written: bool) -> Result<(), Verdict> {
         let Some(uid) = self.expected.get(&(task.order.step, task.at)) else { return Ok(()) };
         let Task { cluster, order, subject, resource, .. } = &*task;
+        let read = || object::read::<Bare>(cluster, subject, resource, METADATA_ONLY, order.answer_deadline);
+        // An earlier owner of the run may have created the object, or deleted it to recreate it.
+        if self.earlier.in_doubt.contains(&(order.step, Target::Cluster(task.at))) {
+            match read().await? {
+                Found::There(Bare { metadata })
+                    if Some(&metadata.uid) == uid.as_ref() || !self.state.instance.has_applied(&metadata) => {}
+                Found::There(_) | Found::NotThere => return Ok(()),
+            }
+        }
         match uid {
             Some(uid) => {
                 let mut manifest: Value = serde_json::from_slice(&self.manifest(task).await).unwrap_or_default();
@@ -145,8 +154,7 @@ impl Direct {
                 Ok(())
             }
             None if has_written => Ok(()),
-            None => match object::read::<Bare>(cluster, subject, resource, METADATA_ONLY, order.answer_deadline).await?
-            {
+            None => match read().await? {
                 Found::NotThere => Ok(()),
                 Found::There(_) => {
                     let text = format!("{} was created in the meantime", classify::name(subject));

@@ -15,7 +15,7 @@ use crate::{
     deletion::Live,
     fulfil::{Attempt, Done, Order},
     objects::look_back::{self, Dated},
-    resume::{Earlier, Recorder},
+    resume::{Checkpoint, Earlier, Recorder, checkpoint::Expected},
     wire::Metadata,
 };
 
@@ -27,6 +27,11 @@ impl Direct {
     /// Continues from what earlier owners of the run have recorded, and records what a successor needs.
     pub(crate) fn resume(&mut self, earlier: Arc<Earlier>, recorder: Recorder) {
         self.state.resume(&earlier, recorder.clone());
+        for (&(step, cluster), uid) in &self.expected {
+            recorder
+                .note(|| Checkpoint::Expected(Expected { step: step.0, cluster: cluster.0.into(), uid: uid.clone() }));
+        }
+        self.expected.extend(earlier.expected.clone());
         (self.earlier, self.recorder) = (earlier, recorder);
     }
 

@@ -20,7 +20,7 @@ use crate::{
         target::{StepIx, Target, Targets},
     },
     fulfil::{Need, Ready},
-    journal::Journal,
+    journal::{Journal, fit::listed},
     resume::{Earlier, Ended, Recorder, checkpoint::Sink},
 };
 
@@ -70,6 +70,12 @@ pub(crate) fn conclude(
         (account.is_searched, account.left_overs.warnings) = (searched.is_done, searched.warnings.clone());
     }
     account.left_overs.warnings.insert(0, reason.to_owned());
+    let names: Vec<_> = earlier.with_charts_in_doubt(&plan).map(|it| plan.steps[it].component.name.clone()).collect();
+    if !names.is_empty() {
+        let names = listed(&names, 10).join(", ");
+        let warning = format!("helm may have been working on the charts of {names}; check them with `helm list --all`");
+        account.left_overs.warnings.insert(1, warning);
+    }
     let rollback = earlier.rolling_back.or_else(|| earlier.failed().filter(|_| plan.rolls_back()));
     is_complete &= rollback.is_some() || !plan.prunes() || earlier.searched.is_some();
     if !is_complete {

@@ -318,6 +318,12 @@ async fn check_every_cut(case: &Case, second: prop::sample::Index) {
             assert_eq!(summary.warnings[0], "its executor is gone");
             let is_lost = summary.cancelled_by() == v1::CancelledBy::ExecutorLost;
             assert!(is_lost || !summary.counts.contains_key("indeterminate"), "{summary:?}");
+            let name = case.with_chart.to_string();
+            let is_reported = |event: &Entry| matches!(event, Entry::StepResult(it) if it.component.as_ref().is_some_and(|it| it.name == name));
+            let has_installed = past.iter().any(|act| matches!(act, Act::Install(_)));
+            if has_installed && earlier(&case.plan(), past).charts.is_empty() && !events(past).any(is_reported) {
+                assert!(summary.warnings[1].contains(&format!("the charts of {name};")), "{summary:?}");
+            }
             if earlier(&case.plan(), past).must_roll_back(&case.plan()) && !written(past).is_empty() {
                 assert!(is_lost && summary.warnings.iter().any(|it| it.contains("rollback was not finished")));
             }

@@ -10,10 +10,11 @@ use std::{
 use futures::future::join_all;
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
+use sqlx::{Connection as _, SqliteConnection};
 use switchyard_tests::programs::Program;
 
 use super::{LIMIT, NEVER_READY, User, config_map, config_maps};
-use crate::world::World;
+use crate::world::{World, eventually};
 
 impl User {
     fn state(&self) -> PathBuf {
@@ -204,10 +205,33 @@ async fn default_store_may_be_missing_but_not_damaged() {
     user.run(&format!("XDG_STATE_HOME=$PWD/a.yaml {deploy}")).await.ends(0, &[]).notes(&["not recorded"]);
     user.run("XDG_STATE_HOME=$PWD/a.yaml switchyard runs").await.ends(2, &[]).notes(&["no history"]);
 
+    user.run("switchyard runs --store sqlite://typo.db").await.ends(2, &[]).notes(&["typo.db does not exist"]);
+    user.run(&format!("{deploy} --store sqlite://~/runs.db")).await.ends(3, &[]).notes(&["write $HOME"]);
+    assert!(!["typo.db", "~"].iter().any(|name| user.folder.path().join(name).exists()));
+
     let damaged = "not a database ".repeat(500);
     fs::create_dir_all(user.state()).unwrap();
     fs::write(user.state().join("runs.db"), &damaged).unwrap();
     user.run(deploy).await.ends(3, &[]).notes(&["runs.db", "--store none"]);
     assert_eq!(fs::read_to_string(user.state().join("runs.db")).unwrap(), damaged);
     user.run(&format!("SWITCHYARD_STORE=none {deploy}")).await.ends(0, &["1 unchanged"]);
+}
+
+#[tokio::test]
+async fn named_store_keeps_its_runs_unless_a_retention_is_given() {
+    let (user, _) = User::of(World::shared().await.cluster(), "command-retention").await;
+    user.write("a.yaml", &config_map("one", "a"));
+    let deploy = "switchyard deploy -f a.yaml --name retention -y";
+    let old = user.deployed(deploy).await;
+    let url = format!("sqlite://{}/runs.db", user.state().display());
+    let mut store = SqliteConnection::connect(&url).await.unwrap();
+    sqlx::query("UPDATE runs SET finished = 1").execute(&mut store).await.unwrap();
+
+    user.deployed(&format!("{deploy} --store {url}")).await;
+    assert!(user.ids(&format!("--store {url}")).await.contains(&old));
+    eventually("the default retention", async || {
+        user.deployed(deploy).await;
+        !user.ids("").await.contains(&old)
+    })
+    .await;
 }

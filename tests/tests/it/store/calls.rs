@@ -1,6 +1,9 @@
 //! The calls about runs give the same answers without a store, with SQLite and with PostgreSQL, and from any executor.
 
+use std::time::Duration;
+
 use futures::future::join_all;
+use sqlx::{Connection as _, SqliteConnection};
 use switchyard_proto::v1::{
     CancelRunRequest, CancelledBy, ExecuteResponse, ListRunsRequest, Outcome, Start, Verdict, WatchRunRequest,
 };
@@ -9,7 +12,7 @@ use switchyard_tests::{fault::Gate, fleet::Watcher};
 use tonic::Status;
 use tonic_types::StatusExt as _;
 
-use super::stage::{App, Stage, Store, begin, check, connect, eventually, get, refused, within};
+use super::stage::{App, Stage, Store, TERM, begin, check, connect, eventually, get, refused, within};
 
 #[tokio::test]
 async fn calls_without_a_store() {
@@ -244,4 +247,40 @@ async fn new_runs_are_refused_while_the_database_is_away() {
     eventually("the store", async || executor.list_runs(ListRunsRequest::default()).await.is_ok()).await;
     assert_eq!(stage.run_at(&url, requested("later"), &draft).await.unwrap().verdict(), Verdict::Succeeded);
     assert_eq!(list(&url, ListRunsRequest::default()).await.0.len(), 1);
+}
+
+#[tokio::test]
+async fn nothing_is_written_unless_the_first_event_is_stored() {
+    let Some(stage) = Stage::set(Store::Postgres, 1, Some(TERM)).await else { return };
+    let (app, postgres) = (App::new().await, stage.postgres.as_ref().unwrap());
+    postgres.sql(&stage.url, "ALTER TABLE run_parts ADD CONSTRAINT no_events CHECK (kind <> 'events')").await.unwrap();
+    let execution = stage.client().await.open(stage.parts(Start::default(), &app.chain(2, "1"))).await.unwrap();
+    let is_left = async || stage.fleet.members().any(|it| it.log().contains("run left to another executor"));
+    eventually("the owner to give up", is_left).await;
+    assert_eq!(stage.proxies[0].applies("/map-0"), 0);
+
+    postgres.sql(&stage.url, "ALTER TABLE run_parts DROP CONSTRAINT no_events").await.unwrap();
+    assert_eq!(within(execution.finish()).await.unwrap().verdict(), Verdict::Succeeded);
+    assert_eq!(app.values().await, ["1"; 2]);
+}
+
+#[tokio::test]
+async fn run_that_had_to_wait_for_the_database_keeps_its_claim() {
+    let stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let (app, url) = (App::new().await, stage.fleet.url());
+    let mut other = SqliteConnection::connect(&stage.url).await.unwrap();
+    sqlx::query("BEGIN IMMEDIATE").execute(&mut other).await.unwrap();
+    let waiting = async {
+        stage.proxies[0].wait_for(1, |seen| seen.path.contains("/leases")).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(TERM - 2)).await;
+        other.close().await.unwrap();
+    };
+    let (draft, gate) = (app.chain(2, "1"), Gate::shut());
+    stage.hold("map-0", &gate);
+    let ((id, execution), ()) = tokio::join!(begin(&url, stage.parts(Start::default(), &draft)), waiting);
+    // Beyond the time for which the first claim would have lasted.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    gate.open();
+    within(execution.finish()).await.unwrap();
+    assert_eq!(stage.get(&id).await.run.unwrap().epoch, 1);
 }

@@ -1,15 +1,21 @@
 //! What becomes of a run whose owner is gone: who continues it, and when it is ended instead.
 
-use switchyard_proto::v1::{CancelRunRequest, CancelledBy, Change, OnDisconnect, OnFailure, Outcome, Start, Verdict};
+use serde_json::json;
+use switchyard_proto::v1::{
+    CancelRunRequest, CancelledBy, Change, Expectation, OnDisconnect, OnFailure, Outcome, Start, Verdict,
+    execute_request::Part,
+};
 use switchyard_service::status::Reason;
 use switchyard_tests::{
     fault::{Fault, Gate, Rule},
     fleet::Watcher,
     programs::Program,
+    sandbox::Sandbox,
 };
 use tonic::Code;
 
-use super::stage::{App, Stage, Store, TERM, eventually, refused, resumed, within};
+use super::stage::{App, Stage, Store, TERM, begin, eventually, refused, resumed, within};
+use crate::command::User;
 
 /// Waits until the result of a component is stored.
 async fn stored(stage: &Stage, run_id: &str, component: &str) {
@@ -29,8 +35,10 @@ async fn restarted_executor_continues_its_run_with_default_settings() {
     stage.replace_owner(&id).await;
 
     let outcome = stage.watch(&id).await;
-    assert_eq!((outcome.verdict(), resumed(&outcome)), (Verdict::Succeeded, vec![2]));
-    assert_eq!(stage.get(&id).await.run.unwrap().epoch, 2);
+    // On a busy machine a request for the Lease may time out, and the run is claimed once more.
+    let epoch = 2 + stage.fleet.member(0).log().matches("cannot take the run over now").count() as u32;
+    assert_eq!((outcome.verdict(), resumed(&outcome)), (Verdict::Succeeded, vec![epoch]));
+    assert_eq!(stage.get(&id).await.run.unwrap().epoch, epoch);
     assert_eq!(app.values().await, ["1"; 4]);
     let writes = [0, 1, 2, 3].map(|number| stage.proxies[0].applies(&format!("/map-{number}")));
     assert_eq!(writes, [1, 1, 2, 1], "only the write in flight is repeated");
@@ -201,4 +209,88 @@ async fn run_is_not_continued_after_another_run_of_its_design() {
     assert_eq!((outcome.summary.cancelled_by(), resumed(&outcome)), (CancelledBy::ExecutorLost, vec![]));
     assert_eq!(app.values().await, ["new"; 3]);
     assert_eq!(stage.run(&newer).await.verdict(), Verdict::Succeeded, "the design is not left locked");
+}
+
+#[tokio::test]
+async fn without_leases_the_store_shows_that_another_run_came_in_between() {
+    let mut stage = Stage::with_flags(Store::Sqlite, 2, None, &["--run-lock=process"]).await.unwrap();
+    let (overtaken, compared) = (App::new().await, App::new().await);
+    let mut ids = Vec::new();
+    for app in [&overtaken, &compared] {
+        let path = stage.hold("map-1", &Gate::shut());
+        ids.push(begin(&stage.urls()[0], stage.parts(Start::default(), &app.chain(3, "old"))).await);
+        stage.proxies[0].wait_for(1, |seen| seen.is_apply_of(&path)).await.unwrap();
+    }
+    // While their owner lives, so that both come before the takeover.
+    for draft in [overtaken.chain(3, "new"), compared.chain(3, "new").dry_run()] {
+        let outcome = stage.run_at(&stage.urls()[1], Start::default(), &draft).await.unwrap();
+        assert_eq!(outcome.verdict(), Verdict::Succeeded);
+    }
+    stage.fleet.kill(0);
+
+    let outcome = stage.watch(&ids[0].0).await;
+    assert_eq!((outcome.summary.cancelled_by(), resumed(&outcome)), (CancelledBy::ExecutorLost, vec![]));
+    assert_eq!(overtaken.values().await, ["new"; 3]);
+    assert_eq!(stage.watch(&ids[1].0).await.verdict(), Verdict::Succeeded, "a dry run overtakes nothing");
+    assert_eq!(compared.values().await, ["old"; 3]);
+}
+
+#[tokio::test]
+async fn cancel_while_the_successor_waits_for_the_lease_comes_before_any_write() {
+    let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let (app, gate) = (App::new().await, Gate::shut());
+    let (id, _execution) = stage.start_until(&app.chain(3, "1"), "map-1", &Gate::shut()).await;
+    stage.fleet.kill(0);
+    stage.proxies[0].add(Rule::any("/leases", Fault::Hold(gate.clone())));
+    stage.fleet.restart(0).await.unwrap();
+    eventually("the takeover", async || stage.get(&id).await.run.unwrap().epoch > 1).await;
+    let cancel = CancelRunRequest { run_id: id.clone(), reason: "it looks stuck".to_owned() };
+    stage.client().await.executor().cancel_run(cancel).await.unwrap();
+    gate.open();
+
+    assert_eq!(stage.watch(&id).await.summary.cancelled_by(), CancelledBy::Caller);
+    assert_eq!(["/map-1", "/map-2"].map(|path| stage.proxies[0].applies(path)), [1, 0]);
+}
+
+#[tokio::test]
+async fn successor_holds_the_run_to_what_its_caller_has_observed() {
+    let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let app = App::new().await;
+    let draft = app.chain(3, "1");
+    let preview = stage.run(&draft.clone().dry_run()).await;
+    let observed = preview.targets().map(|it| {
+        Part::Expect(Expectation { step_id: it.step_id.clone(), cluster: "east".into(), observed: it.observed.clone() })
+    });
+    let mut parts = stage.parts(Start::default(), &draft);
+    parts.splice(3..3, observed);
+    stage.hold("map-1", &Gate::shut_for_answers());
+    let (id, _execution) = begin(&stage.fleet.url(), parts).await;
+    eventually("the write in flight", async || app.values().await.len() == 2).await;
+    stage.fleet.kill(0);
+    let theirs = json!({"metadata": {"name": "map-2"}, "data": {"key": "theirs"}});
+    let request = http::Request::post(format!("/api/v1/namespaces/{}/configmaps", app.namespace));
+    let request = request.header("content-type", "application/json").body(theirs.to_string().into_bytes()).unwrap();
+    Sandbox::shared().await.unwrap().east().client().await.unwrap().request_text(request).await.unwrap();
+    stage.fleet.restart(0).await.unwrap();
+
+    let outcome = stage.watch(&id).await;
+    assert_eq!(outcome.outcomes()["map-1"], Outcome::Succeeded, "the run has created it itself");
+    assert_eq!(outcome.target("map-2", "east").unwrap().error.as_ref().unwrap().reason, "STALE");
+    assert_eq!(app.values().await, ["1", "1", "theirs"]);
+}
+
+#[tokio::test]
+async fn command_goes_on_watching_when_its_executor_is_replaced() {
+    let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let (app, user) = (App::new().await, User::new(""));
+    let (id, _execution) = stage.start_until(&app.chain(3, "1"), "map-1", &Gate::shut()).await;
+    let mut watching = user.start(&format!("switchyard watch {id} --executor {} -o json", stage.fleet.url())).await;
+    watching.until("runStarted").await;
+    assert!(stage.fleet.drain(0).await.unwrap().success());
+    watching.until("connecting again").await;
+    stage.fleet.restart(0).await.unwrap();
+
+    let watched = watching.end().await;
+    watched.ends(0, &["runResumed", "VERDICT_SUCCEEDED"]);
+    assert_eq!(watched.out.matches("runStarted").count(), 1, "{}", watched.out);
 }
