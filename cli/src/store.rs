@@ -39,7 +39,10 @@ pub(crate) fn configure(
     let no_history = |why: &str| Error::Usage(format!("there is no history: {why}; name --store or --executor"));
     // Another store may be that of executors, which keep their runs for longer.
     settings.retention = flags.retention.unwrap_or(if named.is_some() { Duration::MAX } else { settings.retention });
-    let is_missing = |url: &str| url.strip_prefix("sqlite://").is_some_and(|path| !Path::new(path).exists());
+    // What is no plain path may hold a password. The store refuses it without quoting it.
+    let is_missing = |url: &str| {
+        url.strip_prefix("sqlite://").is_some_and(|path| !path.contains([':', '?']) && !Path::new(path).exists())
+    };
     let url = match (named, need) {
         (_, Need::Nothing) => return Ok(()),
         (Some(url), Need::Record) if url == NONE => return Ok(()),

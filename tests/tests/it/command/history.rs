@@ -206,6 +206,8 @@ async fn default_store_may_be_missing_but_not_damaged() {
     user.run("XDG_STATE_HOME=$PWD/a.yaml switchyard runs").await.ends(2, &[]).notes(&["no history"]);
 
     user.run("switchyard runs --store sqlite://typo.db").await.ends(2, &[]).notes(&["typo.db does not exist"]);
+    let ran = user.run("switchyard runs --store sqlite://me:hunter2@localhost/runs").await;
+    assert!(!ran.ends(3, &[]).notes(&["the path of a file"]).err.contains("hunter2"), "{ran:?}");
     user.run(&format!("{deploy} --store sqlite://~/runs.db")).await.ends(3, &[]).notes(&["write $HOME"]);
     assert!(!["typo.db", "~"].iter().any(|name| user.folder.path().join(name).exists()));
 
