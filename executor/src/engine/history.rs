@@ -53,9 +53,14 @@ impl History {
         result
     }
 
-    /// Returns what shows that a later run of the design has worked on a cluster of `run_id`. Unlike a Lease, the store
+    /// Returns what shows that a later run of the design has worked on one of `clusters`. Unlike a Lease, the store
     /// knows only its own runs, and clusters only by their names.
-    pub(super) async fn superseded(&self, run_id: &str, plan: &Plan) -> Result<Option<String>, store::Error> {
+    pub(super) async fn superseded(
+        &self,
+        run_id: &str,
+        plan: &Plan,
+        clusters: &[&String],
+    ) -> Result<Option<String>, store::Error> {
         let of_design = v1::ListRunsRequest { design_id: plan.design.id.clone(), ..Default::default() };
         let mut before = u64::MAX;
         loop {
@@ -67,7 +72,7 @@ impl History {
                 }
                 let design = run.design.unwrap_or_default();
                 let competes = !run.dry_run && design_key(&design, &run.plan_id) == plan.design_key();
-                if competes && let Some(cluster) = plan.clusters.iter().find(|name| run.clusters.contains(name)) {
+                if competes && let Some(cluster) = clusters.iter().find(|name| run.clusters.contains(name)) {
                     return Ok(Some(format!("run {} has worked on cluster {cluster} since", run.run_id)));
                 }
             }

@@ -178,16 +178,11 @@ async fn lock_and_begin(
         None => (telemetry::trace_id_of(span).unwrap_or_default(), history.is_some().into()),
     };
     let mut locks = lock(engine, &plan, (&run_id, epoch), &clusters).instrument(span.clone()).await?;
-    if resumed.is_some()
-        && let Some(why) = locks.superseded(&run_id, plan.undeploys()).await
+    if let (Some(resumed), Some(history)) = (resumed.as_mut(), history)
+        && let Err(error) = catch_up(history, &plan, &clusters, &locks, resumed).await
     {
         locks.release(Duration::MAX, Leave::NotBegun).await;
-        return Err(Error::Superseded(why));
-    }
-    if let Some(history) = history.filter(|_| resumed.is_some() && engine.locking.is_none() && !plan.dry_run)
-        && let Some(why) = history.superseded(&run_id, &plan).await?
-    {
-        return Err(Error::Superseded(why));
+        return Err(error);
     }
     locks.warnings.extend(clusters.iter().flat_map(|cluster| of_kubeconfig(&engine.access, &plan, cluster)));
     if is_gone() && !plan.options.continues_without_client {
@@ -207,16 +202,6 @@ async fn lock_and_begin(
         if let Some(refused) = not_as_expected(&plan, checked) {
             locks.release(Duration::MAX, Leave::NotBegun).await;
             return Err(refused);
-        }
-    }
-    // A cancel may have come while the run waited for its former owner's Leases.
-    if let (Some(Resumed { cancel: cancel @ None, .. }), Some(history)) = (resumed.as_mut(), history) {
-        match history.counted(history.store.cancels(&history.owner).await) {
-            Ok(cancels) => *cancel = cancels.into_iter().find(|(id, _)| *id == run_id).map(|(_, reason)| reason),
-            Err(error) => {
-                locks.release(Duration::MAX, Leave::NotBegun).await;
-                return Err(error.into());
-            }
         }
     }
     let options = header.options.clone();
@@ -253,6 +238,30 @@ async fn lock_and_begin(
     let task = Task { run, plan, sites, names, options, controls, locks, share, claim, earlier, span: span.clone() };
     task.spawn(engine, direct, secrets, not_allowed);
     Ok(caller)
+}
+
+/// Learns what has happened since the run lost its owner: a later run of its design, which is an error, or a cancel.
+async fn catch_up(
+    history: &History,
+    plan: &Plan,
+    clusters: &Clusters<Arc<Cluster>>,
+    locks: &Locks,
+    resumed: &mut Resumed,
+) -> Result<(), Error> {
+    let run_id = &resumed.claim.stored.run_id;
+    let mut why = locks.superseded(run_id, plan.undeploys()).await;
+    let without_lease: Vec<_> = clusters.iter().filter(|it| !it.is_leased()).map(|it| &it.name).collect();
+    if why.is_none() && !plan.dry_run && !without_lease.is_empty() {
+        why = history.superseded(run_id, plan, &without_lease).await?;
+    }
+    if let Some(why) = why {
+        return Err(Error::Superseded(why));
+    }
+    if resumed.cancel.is_none() {
+        let cancels = history.counted(history.store.cancels(&history.owner).await)?;
+        resumed.cancel = cancels.into_iter().find(|(id, _)| id == run_id).map(|(_, reason)| reason);
+    }
+    Ok(())
 }
 
 /// Stores a new run with its plan, and returns the claim on it.

@@ -7,7 +7,7 @@ use switchyard_proto::v1::{
 };
 use switchyard_service::status::Reason;
 use switchyard_tests::{
-    fault::{Fault, Gate, Rule},
+    fault::{Canned, Fault, Gate, Rule},
     fleet::Watcher,
     programs::Program,
     sandbox::Sandbox,
@@ -213,7 +213,17 @@ async fn run_is_not_continued_after_another_run_of_its_design() {
 
 #[tokio::test]
 async fn without_leases_the_store_shows_that_another_run_came_in_between() {
-    let mut stage = Stage::with_flags(Store::Sqlite, 2, None, &["--run-lock=process"]).await.unwrap();
+    is_overtaken(Stage::with_flags(Store::Sqlite, 2, None, &["--run-lock=process"]).await.unwrap()).await;
+}
+
+#[tokio::test]
+async fn without_the_right_to_leases_the_store_shows_that_another_run_came_in_between() {
+    let stage = Stage::set(Store::Sqlite, 2, None).await.unwrap();
+    stage.proxies[0].add(Rule::any("/leases", Fault::Answer(Canned::status(403))));
+    is_overtaken(stage).await;
+}
+
+async fn is_overtaken(mut stage: Stage) {
     let (overtaken, compared) = (App::new().await, App::new().await);
     let mut ids = Vec::new();
     for app in [&overtaken, &compared] {
