@@ -26,13 +26,17 @@ use tokio_util::task::TaskTracker;
 use self::{callers::Callers, history::History, runs::Runs};
 pub(crate) use self::{checks::Checks, error::Error};
 use crate::{
-    adapter::{Adapters, allow::AddressPattern},
-    cluster::{access::Access, discovery::Known},
-    core::limit::Limits,
-    helm::Helm,
-    objects::{contents::Everywhere, lease::LeftBehind},
-    readiness::Rules,
-    record::locks::Locking,
+    clients::{
+        adapter::{Adapters, allow::AddressPattern},
+        helm::Helm,
+    },
+    kubernetes::{
+        client::{access::Access, discovery::Known},
+        locks::Locking,
+        objects::{contents::Everywhere, lease::LeftBehind},
+    },
+    policy::readiness::Rules,
+    run::limit::Limits,
 };
 
 /// What an engine works with.

@@ -19,20 +19,19 @@ use tracing::Instrument;
 
 use super::{Engine, Error, intake::Outlook, task::info};
 use crate::{
-    cluster::{
-        self, Connection,
-        access::{Access, Source},
-    },
-    core::{
-        plan::{Plan, Work, design_key},
-        target::Clusters,
+    clients::user_agent,
+    kubernetes::{
+        client::{
+            self, Connection,
+            access::{Access, Source},
+        },
+        objects::{
+            Cluster,
+            ahead::{self, Definitions},
+        },
     },
     mask::OfDesign,
-    objects::{
-        Cluster,
-        ahead::{self, Definitions},
-    },
-    user_agent,
+    plan::{Plan, Work, design_key, target::Clusters},
 };
 
 /// Time limit for checking a cluster: 10 s to connect, and the requests.
@@ -74,7 +73,7 @@ impl Ahead {
 struct Begun {
     at: Instant,
     source: Source,
-    check: AbortOnDropHandle<Result<Connection, cluster::Error>>,
+    check: AbortOnDropHandle<Result<Connection, client::Error>>,
     /// The connection once it is checked, until `list` takes it.
     for_reads: Option<oneshot::Receiver<Connection>>,
     list: Option<AbortOnDropHandle<Option<Definitions>>>,
@@ -234,8 +233,8 @@ impl Checks {
 }
 
 /// Leaves the executor's other contexts out of an error, since a caller may know only those that it has permissions on.
-fn for_caller(engine: &Engine, error: cluster::access::Error) -> cluster::access::Error {
-    use cluster::access::Error::UnknownContext;
+fn for_caller(engine: &Engine, error: client::access::Error) -> client::access::Error {
+    use client::access::Error::UnknownContext;
     match error {
         UnknownContext { asked, .. } if engine.callers.is_some() => {
             UnknownContext { asked, known: "no such context".into() }
@@ -250,7 +249,7 @@ async fn check(
     source: &Source,
     run_id: &str,
     caller: Option<&Identity>,
-) -> Result<Connection, cluster::Error> {
+) -> Result<Connection, client::Error> {
     // A credential plugin has its own time limit.
     let mut way = engine.access.way(name, source).await.map_err(|error| for_caller(engine, error))?;
     if engine.impersonates {

@@ -11,11 +11,13 @@ use tracing::Instrument;
 
 use super::history::History;
 use crate::{
-    attributes,
-    cluster::fence::{self, Fence},
-    journal::{Journal, Lost, Uncommitted},
-    record::locks::TIMES,
+    kubernetes::{
+        client::fence::{self, Fence},
+        locks::TIMES,
+    },
+    run::journal::{Journal, Lost, Uncommitted},
     store::{self, Batch, End},
+    telemetry::attributes,
 };
 
 /// Time after which other executors may take the run over.

@@ -10,10 +10,10 @@ use tracing::Span;
 
 use super::log;
 use crate::{
-    fulfil::handover::NotAllowed,
-    metrics,
-    record::locks::{self, Conflict},
+    actions::handover::NotAllowed,
+    kubernetes::locks::{self, Conflict},
     store,
+    telemetry::metrics,
 };
 
 /// Time after which a caller may retry if the executor is full or shutting down.

@@ -6,7 +6,7 @@ use switchyard_proto::{Kept, v1};
 use tokio::time::{Instant, sleep};
 
 use super::{Engine, history::Role, runs::Run};
-use crate::{journal::Reader, store};
+use crate::{run::journal::Reader, store};
 
 /// Pause between reads of a run that another executor has.
 const POLL: Duration = Duration::from_millis(150);

@@ -12,10 +12,10 @@ use super::{
     takeover,
 };
 use crate::{
-    core::plan::{Plan, design_key},
-    journal::fit::{MAX_LISTED, listed},
-    metrics,
+    plan::{Plan, design_key},
+    run::journal::fit::{MAX_LISTED, listed},
     store::{self, Store},
+    telemetry::metrics,
 };
 
 /// The store of an executor, and how it is used.

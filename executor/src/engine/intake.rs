@@ -25,13 +25,13 @@ use switchyard_proto::{
 use switchyard_service::budget::{Exceeded, Share};
 
 use crate::{
-    adapter::oam,
-    cluster::access::Source,
-    core::{
-        plan::{Adapter, Direct, Expected, Head, Options, Plan, Step, Work},
+    clients::adapter::oam,
+    kubernetes::client::access::Source,
+    plan::{
+        Adapter, Direct, Expected, Head, Options, Plan, Step, Work,
         target::{AdapterIx, Adapters, ClusterIx, Clusters, MAX_TARGETS, StepIx, Steps},
     },
-    report,
+    run::report,
 };
 
 /// Maximum number of unknown fields of a part that a refusal names.
@@ -510,7 +510,7 @@ fn adapter(
     let clusters = named(all_clusters, &route.clusters, &field)?;
     let declared = bounds::declaration(&route.declaration)
         .or_else(|_| invalid(format!("{field}.declaration"), "the declaration is not JSON"))?;
-    let address = crate::adapter::address(&route.host, route.port);
+    let address = crate::clients::adapter::address(&route.host, route.port);
     // An invalid address stops a real run only; a dry run calls no adapter (D21).
     let usable = !route.host.is_empty() && !route.host.contains(|c: char| c.is_whitespace() || "/@?#\\%".contains(c));
     let port = u16::try_from(route.port).ok().filter(|port| *port > 0);
@@ -594,7 +594,7 @@ fn direct(clusters: &HashMap<String, ClusterIx>, route: v1::DirectRoute, field: 
     }
     Ok(Direct {
         clusters,
-        manifest: crate::fields::without_placeholders(&head, Bytes::from(route.manifest)),
+        manifest: crate::policy::fields::without_placeholders(&head, Bytes::from(route.manifest)),
         head,
         kind_by: None,
         namespace_by: None,

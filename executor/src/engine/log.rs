@@ -8,11 +8,12 @@ use tonic::Code;
 use tracing::Span;
 
 use crate::{
-    attributes,
-    core::plan::Plan,
-    journal::{Lost, fit::listed},
-    metrics,
-    report::{Counts, Finished},
+    plan::Plan,
+    run::{
+        journal::{Lost, fit::listed},
+        report::{Counts, Finished},
+    },
+    telemetry::{attributes, metrics},
 };
 
 /// Maximum number of clusters that a line names.

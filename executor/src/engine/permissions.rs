@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use switchyard_proto::v1::Operation;
 use switchyard_service::auth::{Permission, Verb};
 
-use crate::cluster::access::Source;
+use crate::kubernetes::client::access::Source;
 
 /// Stands among contexts for a kubeconfig of the request, whose names mean nothing to the executor.
 pub(super) const UNNAMED: &str = "";

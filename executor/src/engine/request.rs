@@ -15,7 +15,7 @@ use super::{
     runs::Caller,
     start::start,
 };
-use crate::attributes;
+use crate::telemetry::attributes;
 
 /// Pause while another executor starts the run of the same request id.
 const PAUSE: Duration = Duration::from_millis(100);

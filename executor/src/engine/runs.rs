@@ -22,12 +22,10 @@ use super::{
     permissions::{Origin, request_key},
 };
 use crate::{
-    core::plan::{self, Plan},
     in_use::InUse,
-    journal::Journal,
-    record::locks::Conflict,
-    report::Finished,
-    run::Control,
+    kubernetes::locks::Conflict,
+    plan::{self, Plan},
+    run::{driver::Control, journal::Journal, report::Finished},
 };
 
 pub(crate) use self::page::Page;

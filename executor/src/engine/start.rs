@@ -21,25 +21,28 @@ use super::{
     task::Task,
 };
 use crate::{
-    attributes,
-    cluster::{
-        access::{Access, Reader},
-        fence,
-    },
-    core::{plan::Plan, schedule::Mode, target::Clusters},
-    fulfil::{
+    actions::{
         Site,
         direct::{Changed, Direct, Lists},
         handover,
     },
-    mask::OfDesign,
-    objects::{
-        Cluster,
-        lease::{LastRun, Leave},
+    clients::user_agent,
+    kubernetes::{
+        client::{
+            access::{Access, Reader},
+            fence,
+        },
+        locks::{ForRun, Locks},
+        objects::{
+            Cluster,
+            lease::{LastRun, Leave},
+        },
     },
-    record::locks::{ForRun, Locks},
-    resume::Earlier,
-    store, user_agent,
+    mask::OfDesign,
+    plan::{Mode, Plan, target::Clusters},
+    policy::resume::Earlier,
+    store,
+    telemetry::attributes,
 };
 
 /// A run that this executor has taken over.

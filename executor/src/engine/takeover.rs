@@ -23,13 +23,15 @@ use super::{
     start::{self, Resumed},
 };
 use crate::{
-    attributes,
-    cluster::fence,
-    core::plan::Plan,
-    journal::Journal,
-    report::{self, Identity},
-    resume::Earlier,
+    kubernetes::client::fence,
+    plan::Plan,
+    policy::resume::Earlier,
+    run::{
+        journal::Journal,
+        report::{self, Identity},
+    },
     store::{self, Claimed, Progress},
+    telemetry::attributes,
 };
 
 /// Number of takeovers that a run may have. Without a limit, one plan that ends its executor would end them all in turn.

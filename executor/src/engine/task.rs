@@ -19,22 +19,26 @@ use super::{
     runs::Run,
 };
 use crate::{
-    core::{plan::Plan, schedule::Mode, target::Clusters},
-    fulfil::{
+    actions::{
         CarryOut, Compare, Fulfil, Rehearse, Site,
         adapter::ByAdapter,
         chart::Charts,
         direct::{self, Direct},
         handover,
     },
-    journal::Lost,
+    kubernetes::{
+        locks::Locks,
+        objects::{Cluster, lease::Leave},
+    },
     mask::OfDesign,
-    metrics::ActiveRun,
-    objects::{Cluster, lease::Leave},
-    record::locks::Locks,
-    report::{Identity, RunEnding},
-    resume::Earlier,
-    run,
+    plan::{Mode, Plan, target::Clusters},
+    policy::resume::Earlier,
+    run::{
+        driver,
+        journal::Lost,
+        report::{Identity, RunEnding},
+    },
+    telemetry::metrics::ActiveRun,
 };
 
 /// Longest URL and version of a cluster in `RunStarted`, in bytes.
@@ -50,7 +54,7 @@ pub(super) struct Task {
     pub(super) names: Names,
     /// Options as stated in the plan's header.
     pub(super) options: Option<v1::RunOptions>,
-    pub(super) controls: mpsc::Receiver<run::Control>,
+    pub(super) controls: mpsc::Receiver<driver::Control>,
     pub(super) locks: Locks,
     /// The plan's share of the memory budget of all requests.
     pub(super) share: Share,
@@ -72,7 +76,7 @@ impl Task {
         not_allowed: Vec<handover::NotAllowed>,
     ) {
         let (plan, sites) = (self.plan.clone(), self.sites.clone());
-        let recorder = crate::report::recorder(&self.run.journal);
+        let recorder = crate::run::report::recorder(&self.run.journal);
         direct.resume(self.earlier.clone(), recorder.clone());
         let charts = Charts::new(
             plan.clone(),
@@ -181,7 +185,7 @@ impl Task {
                     if awaits_start {
                         journal.flush().await;
                     }
-                    run::run(plan, Arc::new(fulfil), limits, identity, journal, controls, earlier, release).await
+                    driver::run(plan, Arc::new(fulfil), limits, identity, journal, controls, earlier, release).await
                 };
                 let finished = tokio::select! {
                     // A panic must not look like a normal end: without a verdict, readers get an error.

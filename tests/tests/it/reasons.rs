@@ -51,7 +51,7 @@ fn tables_of_failures_follow_the_contract() {
         code.push(format!("    {variant} \"{name}\" {};", word.to_uppercase()));
     }
     generate("docs/failures.md", "| retry | what to do |\n|---|---|---|---|\n", "\n\n", &page);
-    generate("executor/src/answers/failure.rs", "\nreasons! {\n", "\n}", &code);
+    generate("executor/src/policy/responses/failure.rs", "\nreasons! {\n", "\n}", &code);
 }
 
 #[test]

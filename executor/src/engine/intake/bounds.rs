@@ -8,10 +8,7 @@ use serde::de::IgnoredAny;
 use switchyard_proto::v1::{self, execute_request::Part};
 
 use super::{Error, invalid};
-use crate::core::{
-    plan::{Adapter, Direct, Step, Work},
-    target::ClusterIx,
-};
+use crate::plan::{Adapter, Direct, Step, Work, target::ClusterIx};
 
 /// Maximum number of steps.
 const MAX_STEPS: usize = 200_000;

@@ -8,7 +8,7 @@ use switchyard_proto::{
     v1::{self, plan_step::Route},
 };
 
-use crate::core::plan::Head;
+use crate::plan::Head;
 
 /// Starts the digest with the restored header. Returns `None` if the header has lost nothing: the planner always fills in the
 /// defaults, so such a client is recognised by their absence.

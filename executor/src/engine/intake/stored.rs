@@ -229,8 +229,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        cluster::access::Source,
         engine::intake::tests::{assert_invalid, intake, plan_with, step},
+        kubernetes::client::access::Source,
     };
 
     fn share() -> Share {

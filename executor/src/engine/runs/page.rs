@@ -7,7 +7,7 @@ use switchyard_proto::v1;
 
 use super::Run;
 use crate::{
-    journal::fit::{MAX_EVENT, MAX_LISTED, fitting, listed},
+    run::journal::fit::{MAX_EVENT, MAX_LISTED, fitting, listed},
     store::Visible,
 };
 

@@ -1,0 +1,391 @@
+//! The trait [`Fulfil`]: one step's work on one target. The driver knows no kind of work.
+//!
+//! It has two implementations: [`CarryOut`], and [`Rehearse`], which has no code that writes.
+
+pub(crate) mod adapter;
+mod carry_out;
+pub(crate) mod chart;
+mod compare;
+pub(crate) mod direct;
+pub(crate) mod handover;
+mod rehearse;
+
+use std::{
+    collections::BTreeMap,
+    future::{Future, ready},
+    sync::Arc,
+};
+
+use switchyard_proto::v1;
+use tokio::{
+    sync::mpsc,
+    time::{Duration, Instant},
+};
+use tokio_util::sync::CancellationToken;
+
+pub(crate) use self::{carry_out::CarryOut, compare::Compare, rehearse::Rehearse};
+use crate::{
+    kubernetes::{
+        client::access::Reader,
+        objects::{Cluster, lease::Inventory, readiness::Report},
+    },
+    mask::Secrets,
+    plan::{
+        Plan,
+        outcome::{Standing, UnitOutcome},
+        target::{ClusterIx, StepIx, Target},
+    },
+    policy::{
+        deletion::Kept,
+        diff::changes::FieldDiff,
+        responses::{classify::Verdict, failure::Failure},
+    },
+};
+
+/// One cluster of a plan, and the access to it.
+pub(crate) struct Site {
+    pub(crate) cluster: Arc<Cluster>,
+    /// Kubeconfig for adapters: self-contained, with access to this cluster only. Empty if the plan calls no adapter.
+    pub(crate) for_adapters: String,
+}
+
+impl Site {
+    /// Returns the kubeconfig for a call of an adapter, with the current credential. If there is none, that from the start of the
+    /// run may still be valid.
+    pub(crate) async fn for_adapter_call(&self) -> String {
+        self.cluster.way().kubeconfig(Reader::Adapter).await.unwrap_or_else(|_| self.for_adapters.clone())
+    }
+}
+
+/// Request for one attempt at a unit.
+pub(crate) struct Order {
+    pub(crate) step: StepIx,
+    pub(crate) target: Target,
+    /// Number of the attempt, from 1.
+    pub(crate) attempt: u32,
+    /// Start of the first attempt, if an attempt since then may have been carried out although its answer was lost.
+    pub(crate) lost_since: Option<Instant>,
+    /// Deadline for an answer.
+    pub(crate) answer_deadline: Instant,
+    /// Deadline of the step on this target.
+    pub(crate) deadline: Instant,
+    /// Steps that had to end before this one and did not succeed on this target.
+    pub(crate) without: Vec<(StepIx, Standing)>,
+    pub(crate) progress: Progress,
+    /// Interrupts waits, never writes (D23).
+    pub(crate) stop: CancellationToken,
+}
+
+/// Progress report of an attempt.
+#[derive(Debug)]
+pub(crate) enum Update {
+    /// The write is done.
+    Written { step: StepIx, target: Target },
+    /// State of what the attempt waits for.
+    Waiting { step: StepIx, target: Target, ready: Ready },
+}
+
+/// Reports an attempt's progress to the driver.
+#[derive(Clone)]
+pub(crate) struct Progress {
+    pub(crate) step: StepIx,
+    pub(crate) target: Target,
+    pub(crate) updates: mpsc::Sender<Update>,
+}
+
+impl Progress {
+    /// Reports that the write is done and only waiting is left. This frees the attempt's place among the writes in
+    /// flight.
+    pub(crate) fn written(&self) {
+        // If the channel is full the place is freed a little later, which does no harm.
+        self.updates.try_send(Update::Written { step: self.step, target: self.target }).ok();
+    }
+
+    /// Reports the state of what the attempt waits for.
+    pub(crate) fn waiting(&self, ready: Ready) {
+        self.updates.try_send(Update::Waiting { step: self.step, target: self.target, ready }).ok();
+    }
+}
+
+/// Result of an attempt.
+pub(crate) struct Attempt {
+    pub(crate) result: Result<Done, Verdict>,
+    /// Number of write requests that were sent.
+    pub(crate) sent: u32,
+    /// Time until the one write was answered, if known.
+    pub(crate) took: Option<Duration>,
+    pub(crate) warnings: Vec<String>,
+    /// State found on each cluster, if an adapter did the work (D26).
+    pub(crate) checked: Vec<Checked>,
+    /// Observed state, in a dry run or a comparison.
+    pub(crate) observed: Option<Box<Observed>>,
+    /// Why the object was not deleted.
+    pub(crate) kept: Option<Box<Kept>>,
+}
+
+/// State found on one cluster.
+pub(crate) struct Checked {
+    pub(crate) cluster: ClusterIx,
+    pub(crate) outcome: UnitOutcome,
+    pub(crate) change: Option<v1::Change>,
+    pub(crate) failure: Option<Failure>,
+    pub(crate) object: Option<ObjectId>,
+    pub(crate) readiness: Option<Ready>,
+    pub(crate) kept: Option<Box<Kept>>,
+}
+
+/// State of an object that a dry run or a comparison is based on.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Observed {
+    /// Token for the state (L7); empty if there is none.
+    pub(crate) token: String,
+    /// How the object compares with the plan; unspecified in a dry run.
+    pub(crate) standing: v1::Standing,
+    /// The object, if it exists and is not as planned. Otherwise the result has it.
+    pub(crate) object: Option<ObjectId>,
+    /// Fields that are not as planned.
+    pub(crate) diff: Vec<FieldDiff>,
+    pub(crate) diff_left_out: u32,
+}
+
+impl Attempt {
+    /// Returns an attempt with this result, which sent this many writes.
+    pub(crate) fn new(result: Result<Done, Verdict>, sent: u32, warnings: Vec<String>) -> Self {
+        Self { result, sent, took: None, warnings, checked: Vec::new(), observed: None, kept: None }
+    }
+
+    /// Returns an attempt with proven success.
+    pub(crate) fn done(done: Done, sent: u32) -> Self {
+        Self::new(Ok(done), sent, Vec::new())
+    }
+
+    /// Returns an attempt to revert something that the run has not changed.
+    pub(crate) fn nothing_to_revert() -> Self {
+        Self::done(Done::new(v1::Change::Unspecified, None), 0)
+    }
+
+    /// Reports whether the attempt may have changed something.
+    pub(crate) fn may_have_changed(&self) -> bool {
+        self.sent > 0
+            && self.result.as_ref().map_or(true, |done| done.change != v1::Change::Unchanged || done.recorded_use)
+    }
+
+    /// Reports whether the object was waited for and is not ready on some cluster (L10).
+    pub(crate) fn is_not_ready(&self) -> bool {
+        let own = self.result.as_ref().ok().and_then(|done| done.readiness.as_ref());
+        let all = own.into_iter().chain(self.checked.iter().filter_map(|checked| checked.readiness.as_ref()));
+        all.into_iter().any(|ready| ready.readiness != v1::Readiness::Ready)
+    }
+
+    /// Returns an attempt that ended before anything was sent.
+    pub(crate) fn ended(verdict: Verdict) -> Self {
+        Self::new(Err(verdict), 0, Vec::new())
+    }
+}
+
+/// Proven success.
+#[derive(Clone, Debug)]
+pub(crate) struct Done {
+    /// Unspecified if unknown.
+    pub(crate) change: v1::Change,
+    /// None if the component is not an object.
+    pub(crate) object: Option<ObjectId>,
+    /// Fields that would change; only in a dry run.
+    pub(crate) diff: Vec<FieldDiff>,
+    /// Number of further fields that would change.
+    pub(crate) diff_left_out: u32,
+    /// Fields whose stored value differs from the value sent, if that was checked (L5).
+    pub(crate) altered: Vec<FieldDiff>,
+    /// Result of the wait for readiness, if the plan asks for one (D16).
+    pub(crate) readiness: Option<Ready>,
+    /// Design that the object belongs to, if the object was left as it is (L1).
+    pub(crate) shared_with: Option<Box<str>>,
+    /// Whether the object is unchanged but for the record of who uses it.
+    pub(crate) recorded_use: bool,
+    /// Whether the object was deleted and created again, or would be.
+    pub(crate) recreated: bool,
+    /// Evidence for the success.
+    pub(crate) evidence: v1::Evidence,
+}
+
+impl Done {
+    /// Returns success without further details.
+    pub(crate) fn new(change: v1::Change, object: Option<ObjectId>) -> Self {
+        Self {
+            change,
+            object,
+            diff: Vec::new(),
+            diff_left_out: 0,
+            altered: Vec::new(),
+            readiness: None,
+            shared_with: None,
+            recorded_use: false,
+            recreated: false,
+            evidence: v1::Evidence::Unspecified,
+        }
+    }
+}
+
+/// Identity of an object as found or left. Unknown fields are empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ObjectId {
+    pub(crate) api_version: String,
+    pub(crate) kind: String,
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+    pub(crate) uid: String,
+    pub(crate) resource_version: String,
+}
+
+/// Object of the design that the plan has no step for (L6).
+#[derive(Clone, Debug)]
+pub(crate) struct LeftOver {
+    pub(crate) cluster: ClusterIx,
+    pub(crate) object: ObjectId,
+    /// Id of its component; empty if its annotations name none.
+    pub(crate) component: String,
+    pub(crate) fate: Fate,
+    pub(crate) kept: Option<Kept>,
+}
+
+/// Result of the search for left-overs.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Search {
+    pub(crate) found: Vec<LeftOver>,
+    /// Whether there was a search.
+    pub(crate) is_done: bool,
+    /// What it may have missed, one sentence for each cluster.
+    pub(crate) warnings: Vec<String>,
+    /// What the Leases should record, by the names of their clusters.
+    pub(crate) inventories: BTreeMap<String, Inventory>,
+}
+
+/// Result for a left-over.
+#[derive(Clone, Debug)]
+pub(crate) enum Fate {
+    /// It is reported and stays.
+    Left,
+    /// It is gone from the cluster.
+    Gone(v1::Change),
+    /// It should have been removed, and was not.
+    Failed(v1::Outcome, Failure),
+}
+
+/// Result of a wait for readiness.
+#[derive(Clone, Debug)]
+pub(crate) struct Ready {
+    pub(crate) readiness: v1::Readiness,
+    /// Explanation for people.
+    pub(crate) note: Option<String>,
+}
+
+impl Ready {
+    /// Returns the result for a definition that is served. Every run waits for that.
+    fn served() -> Self {
+        Self { readiness: v1::Readiness::Ready, note: None }
+    }
+
+    /// Masks `secrets` in a report: a controller's message may repeat values of the object.
+    pub(crate) fn masked(Report { readiness, note }: Report, secrets: &Secrets) -> Self {
+        Self { readiness, note: note.map(|note| secrets.render(&note)) }
+    }
+}
+
+/// Result for the chart that a unit needs on one cluster.
+#[derive(Clone, Debug)]
+pub(crate) struct Need {
+    pub(crate) cluster: ClusterIx,
+    /// Namespace that the chart is for.
+    pub(crate) namespace: String,
+    /// Name of its release; empty if there is none.
+    pub(crate) release: String,
+    pub(crate) result: Result<NeedDone, NeedFailed>,
+}
+
+/// The chart is installed or removed, as it should be.
+#[derive(Clone, Debug)]
+pub(crate) struct NeedDone {
+    pub(crate) change: v1::Change,
+    pub(crate) note: String,
+}
+
+/// The work on the chart failed.
+#[derive(Clone, Debug)]
+pub(crate) struct NeedFailed {
+    pub(crate) outcome: UnitOutcome,
+    pub(crate) failure: Failure,
+}
+
+impl Need {
+    /// Returns a result that an earlier owner of the run has recorded.
+    pub(crate) fn recorded(plan: &Plan, recorded: &v1::PrerequisiteResult) -> Option<Self> {
+        let outcome = match recorded.outcome() {
+            v1::Outcome::Cancelled => UnitOutcome::Cancelled,
+            v1::Outcome::Indeterminate => UnitOutcome::Indeterminate,
+            _ => UnitOutcome::Failed,
+        };
+        Some(Self {
+            cluster: plan.clusters.position(|name| *name == recorded.cluster)?,
+            namespace: recorded.chart.as_ref().map(|chart| chart.namespace.clone()).unwrap_or_default(),
+            release: recorded.release.clone(),
+            result: match &recorded.error {
+                None => Ok(NeedDone { change: recorded.change(), note: recorded.note.clone() }),
+                Some(error) => Err(NeedFailed { outcome, failure: Failure::recorded(error) }),
+            },
+        })
+    }
+
+    /// Returns a failure without further details.
+    pub(crate) fn failed(cluster: ClusterIx, outcome: UnitOutcome, failure: Failure) -> Self {
+        let result = Err(NeedFailed { outcome, failure });
+        Self { cluster, namespace: String::new(), release: String::new(), result }
+    }
+}
+
+/// Results for what a unit needs, one entry per cluster.
+pub(crate) type Needs = Vec<Need>;
+
+/// Carries out attempts, and prepares what they need.
+pub(crate) trait Fulfil: Send + Sync + 'static {
+    /// Prepares what a unit needs before its first attempt. If `stop` is cancelled it ends early, but cleanly.
+    fn prepare(
+        self: Arc<Self>,
+        step: StepIx,
+        target: Target,
+        stop: CancellationToken,
+    ) -> impl Future<Output = Needs> + Send + 'static;
+
+    /// Makes one attempt and waits for its end.
+    fn attempt(self: Arc<Self>, order: Order) -> impl Future<Output = Attempt> + Send + 'static;
+
+    /// Reverts what the run has changed on the order's target (L9). The change is unspecified if there was nothing to revert, as
+    /// always where nothing is written.
+    fn roll_back(self: Arc<Self>, _: Order) -> impl Future<Output = Attempt> + Send + 'static {
+        ready(Attempt::nothing_to_revert())
+    }
+
+    /// Waits until what was restored on the order's target is ready.
+    fn await_restored(self: Arc<Self>, _: Order) -> impl Future<Output = Attempt> + Send + 'static {
+        ready(Attempt::nothing_to_revert())
+    }
+
+    /// Cleans up what a unit that succeeded no longer needs.
+    fn clear_up(self: Arc<Self>, progress: Progress) -> impl Future<Output = Needs> + Send + 'static;
+
+    /// Reports whether no cluster has a record of an earlier run of the design, so that no left-overs are expected.
+    fn is_first_run(&self) -> bool {
+        false
+    }
+
+    /// Prunes the left-overs that depend on objects which the steps of an undeploy are about to remove.
+    fn before_steps(self: Arc<Self>, _: CancellationToken) -> impl Future<Output = Search> + Send + 'static {
+        ready(Search::default())
+    }
+
+    /// Reports or removes the objects that the plan no longer has, after every step has ended with this verdict.
+    fn left_overs(
+        self: Arc<Self>,
+        verdict: v1::Verdict,
+        stop: CancellationToken,
+    ) -> impl Future<Output = Search> + Send + 'static;
+}

@@ -1,0 +1,278 @@
+//! The adapter path: checks the clusters, calls the adapter, and checks the clusters again (S15, S20, D26).
+//!
+//! The first check keeps the adapter away from objects that are not the design's, and from clusters where there is
+//! nothing to remove. The second one shows the result of the call. Both read one object on each cluster, and write
+//! only the record of who shares it. The adapter's answer and the second check together make the verdict. The table for that is in `judge`, which
+//! is pure.
+
+mod before;
+mod judge;
+mod look;
+
+use std::{borrow::Cow, sync::Arc};
+
+use futures::future::join_all;
+use switchyard_proto::v1::{self, Operation};
+use tokio::time::{Duration, Instant};
+use tokio_util::sync::CancellationToken;
+
+use self::{before::Before, judge::Judged};
+use super::{Attempt, Checked, Done, ObjectId, Order, Ready, Site};
+use crate::{
+    clients::adapter::{Adapters, Call, Error, oam},
+    kubernetes::objects::{
+        Cluster,
+        contents::Everywhere,
+        definition,
+        look::Place,
+        readiness::{self, Awaited},
+    },
+    mask::{OfDesign, Secrets, Unmasked},
+    plan::{
+        self, Plan,
+        outcome::UnitOutcome,
+        target::{ClusterIx, Clusters},
+    },
+    policy::{
+        deletion::{Judge, Live, State},
+        readiness::Written,
+        responses::classify::{self, Subject, Verdict},
+        resume::{Checkpoint, Earlier, Recorder, checkpoint},
+    },
+    wire::Metadata,
+};
+
+/// 1/`LOOK_SHARE` of a step's time is reserved for the checks of the clusters, but at most `LONGEST_LOOK`.
+const LOOK_SHARE: u32 = 10;
+const LONGEST_LOOK: Duration = Duration::from_secs(10);
+
+/// Carries out the adapter steps of one plan.
+pub(crate) struct ByAdapter {
+    pub(crate) plan: Arc<Plan>,
+    pub(crate) run_id: String,
+    pub(crate) sites: Arc<Clusters<Site>>,
+    pub(crate) adapters: Arc<Adapters>,
+    pub(crate) secrets: Arc<OfDesign>,
+    /// Objects that controllers create in every namespace.
+    pub(crate) everywhere: Arc<Everywhere>,
+    pub(crate) state: Arc<State>,
+    /// The record of the run's earlier owners.
+    pub(crate) earlier: Arc<Earlier>,
+    pub(crate) recorder: Recorder,
+}
+
+/// One attempt at a component.
+#[derive(Clone, Copy)]
+struct Task<'a> {
+    work: &'a plan::Adapter,
+    order: &'a Order,
+    /// `host:port` of the adapter.
+    address: &'a str,
+    removes: bool,
+}
+
+impl ByAdapter {
+    pub(crate) async fn carry_out(&self, work: &plan::Adapter, order: &Order) -> Attempt {
+        let adapter = self.adapters.at(&work.host, work.port);
+        let removes = self.plan.operation == Operation::Undeploy;
+        let task = Task { work, order, address: adapter.address(), removes };
+        if let Some(recorded) = self.earlier.calls.get(&order.step) {
+            return self.check_earlier_call(task, recorded).await;
+        }
+        let left = order.deadline.saturating_duration_since(Instant::now());
+        let deadline = order.deadline - (left / LOOK_SHARE).min(LONGEST_LOOK);
+        let mut turn = match adapter.turn(deadline, &order.stop).await {
+            Ok(turn) => turn,
+            Err(error) => return self.attempt(task, judge::not_called(&error), 0, Vec::new()),
+        };
+        let note = turn.note.take();
+        // During our turn no other call of this executor comes between the check and the call.
+        let before = self.look_before(task, &work.clusters, deadline.min(Instant::now() + LONGEST_LOOK)).await;
+        if let Some(judged) = before::without_call(task, &before) {
+            let checked = before.iter().map(|(at, before)| before.account(*at, removes)).collect();
+            let mut attempt = self.attempt(task, judged, 0, checked);
+            if let Ok(done) = &mut attempt.result {
+                done.shared_with = before.iter().find_map(|(_, before)| before.shared_with()).map(Into::into);
+            }
+            return attempt;
+        }
+        let (idle, called): (Vec<_>, Vec<_>) = before.iter().partition(|(_, before)| before.is_idle(removes));
+        let kubeconfigs = join_all(called.iter().map(|(at, _)| self.sites[*at].for_adapter_call())).await;
+        let declaration = self.declaration(work, deadline).await;
+        let call = Call {
+            protocol: work.protocol,
+            removes,
+            declaration: &declaration,
+            kubeconfigs: &kubeconfigs,
+            run_id: &self.run_id,
+            step_id: &self.plan.steps[order.step].id,
+            deadline,
+            hindrance: &|| self.hindrance(work, &order.stop),
+        };
+        let announced = || {
+            let clusters = called.iter().map(|(at, before)| before.stored(*at)).collect();
+            Checkpoint::Call(checkpoint::Call { step: order.step.0, clusters })
+        };
+        if let Err(failure) = self.recorder.commit(announced).await {
+            return Attempt::ended(Verdict::Refused(failure));
+        }
+        let answer = turn.call(&call).await;
+        if let Err(error) = &answer
+            && !error.may_have_acted()
+        {
+            self.recorder.note(|| Checkpoint::NotCalled(order.step.0));
+            return self.attempt(task, judge::not_called(error), 0, Vec::new());
+        }
+        self.conclude(task, &answer, &called, &idle, note).await
+    }
+
+    /// Finds out from the clusters what became of a call that an earlier owner of the run has made. The adapter may still be at
+    /// work, so it is not called again.
+    async fn check_earlier_call(&self, task: Task<'_>, recorded: &[checkpoint::BeforeCall]) -> Attempt {
+        let restored = |&at: &ClusterIx| {
+            let recorded = recorded.iter().find(|it| it.cluster == u32::from(at.0));
+            recorded.map(|it| (at, Before::restored(it))).ok_or(at)
+        };
+        let (mut called, mut others) = (Vec::new(), Vec::new());
+        for cluster in task.work.clusters.iter().map(restored) {
+            match cluster {
+                Ok(before) => called.push(before),
+                Err(at) => others.push(at),
+            }
+        }
+        let idle = self.look_before(task, &others, task.order.deadline.min(Instant::now() + LONGEST_LOOK)).await;
+        let why = "the executor that called it recorded no answer".into();
+        let answer = Err(Error::Lost { address: task.address.into(), why });
+        self.conclude(task, &answer, &Vec::from_iter(&called), &Vec::from_iter(&idle), None).await
+    }
+
+    /// Checks the clusters after a call, and returns its result.
+    async fn conclude(
+        &self,
+        task: Task<'_>,
+        answer: &Result<Unmasked, Error>,
+        called: &[&(ClusterIx, Before)],
+        idle: &[&(ClusterIx, Before)],
+        note: Option<String>,
+    ) -> Attempt {
+        let Task { work, order, removes, .. } = task;
+        let looks = self.look_after(task, answer, called).await;
+        let mut judged = judge::judge(task, answer, &looks);
+        judged.warnings.extend(note);
+        let otherwise =
+            if matches!(answer, Err(Error::Failed { .. })) { UnitOutcome::Failed } else { UnitOutcome::Indeterminate };
+        let mut checked: Vec<_> = looks.iter().map(|look| look.account(removes, otherwise)).collect();
+        checked.extend(idle.iter().map(|(at, before)| before.account(*at, removes)));
+        let mut attempt = self.attempt(task, judged, 1, checked);
+        if removes
+            && attempt.result.is_ok()
+            && let Some(plan::Direct { head, .. }) = &work.object
+        {
+            for (at, before) in called {
+                let Before::There { uid, .. } = before else { continue };
+                let metadata = &Metadata { uid: uid.clone(), name: head.metadata.name.clone(), ..Metadata::default() };
+                let object = Live { api_version: &head.api_version, kind: &head.kind, plural: "", metadata };
+                Judge { state: &self.state, at: *at, step: Some(order.step) }.removed(object);
+            }
+        }
+        if !removes && attempt.result.is_ok() {
+            attempt.warnings.extend(looks.iter().filter_map(|look| look.taken(called)));
+            if self.plan.options.wait_until_ready {
+                order.progress.written();
+                join_all(attempt.checked.iter_mut().map(|checked| self.until_ready(work, checked, order))).await;
+            }
+        }
+        attempt
+    }
+
+    fn attempt(&self, task: Task<'_>, judged: Judged, sent: u32, checked: Vec<Checked>) -> Attempt {
+        let Judged { result, warnings } = judged;
+        Attempt { checked, ..Attempt::new(result.map(|change| done(task.work, change)), sent, warnings) }
+    }
+
+    /// Returns the reason why the adapter must not be called any more: the run was stopped, or another run may hold one
+    /// of the clusters by now (case 261).
+    fn hindrance(&self, work: &plan::Adapter, stop: &CancellationToken) -> Option<String> {
+        if stop.is_cancelled() {
+            return Some("the run was stopped".into());
+        }
+        let mut clusters = work.clusters.iter().map(|at| self.cluster(*at));
+        clusters.find(|cluster| !cluster.may_be_written()).map(|cluster| classify::lock_lost(&cluster.name))
+    }
+
+    /// Returns the component as it is sent to the adapter: without a namespace if its kind is cluster-scoped, as on the
+    /// direct path (D10). The check before the call has already discovered the kind.
+    async fn declaration<'a>(&self, work: &'a plan::Adapter, deadline: Instant) -> Cow<'a, str> {
+        let declaration = Cow::Borrowed(work.declaration.as_str());
+        let Some(object) = work.object.as_ref().filter(|object| object.head.metadata.namespace.is_some()) else {
+            return declaration;
+        };
+        for &at in &work.clusters {
+            let cluster = self.cluster(at);
+            let place = cluster.locate(&self.subject(cluster, object), deadline).await;
+            if place.is_ok_and(|place| !place.resource.namespaced) {
+                return oam::without_namespace(&declaration).map_or(declaration, Cow::Owned);
+            }
+        }
+        declaration
+    }
+
+    /// Waits until a definition is served, because objects of its kind cannot be written earlier (D16). The check after
+    /// the call finds out whether it is.
+    async fn await_definition(&self, work: &plan::Adapter, stop: &CancellationToken, deadline: Instant) {
+        let Some(plan::Direct { head, manifest, .. }) = work.object.as_ref().filter(|it| it.head.is_definition())
+        else {
+            return;
+        };
+        let deadline = deadline.min(Instant::now() + LONGEST_LOOK);
+        let waits = work.clusters.iter().map(|&at| {
+            let cluster = self.cluster(at);
+            definition::served(cluster, &head.api_version, &head.metadata.name, manifest, stop, deadline)
+        });
+        join_all(waits).await;
+    }
+
+    /// Waits until the object is ready on a cluster where it was found, as the direct path does (D16).
+    async fn until_ready(&self, work: &plan::Adapter, checked: &mut Checked, order: &Order) {
+        let cluster = self.cluster(checked.cluster);
+        let (Some(object), UnitOutcome::Succeeded) = (&work.object, checked.outcome) else { return };
+        let Ok(place) = cluster.locate(&self.subject(cluster, object), order.deadline).await else { return };
+        let Place { subject, resource } = &place;
+        let design_id = &self.plan.design.id;
+        let masked = |report| Ready::masked(report, &Secrets::around(&object.manifest, &self.secrets));
+        let show = |report| order.progress.waiting(masked(report));
+        let written = Written { is_unchanged: checked.change == Some(v1::Change::Unchanged), ..Written::default() };
+        let is_required = self.plan.options.require_ready;
+        let awaited = Awaited { subject: subject.clone(), resource, design_id, written, is_required, report: &show };
+        let report = readiness::until_ready(cluster, awaited, &order.stop, order.deadline).await;
+        checked.readiness = Some(masked(report));
+    }
+
+    fn cluster(&self, at: ClusterIx) -> &Cluster {
+        &self.sites[at].cluster
+    }
+
+    fn subject<'a>(&'a self, cluster: &'a Cluster, object: &'a plan::Direct) -> Subject<'a> {
+        let head = &object.head;
+        Subject {
+            cluster: &cluster.name,
+            api_version: &head.api_version,
+            kind: &head.kind,
+            namespace: head.metadata.namespace.as_deref().unwrap_or(&self.plan.options.default_namespace),
+            name: &head.metadata.name,
+            kind_in_design: object.kind_by.is_some(),
+            namespace_in_design: object.namespace_by.is_some(),
+        }
+    }
+}
+
+fn done(work: &plan::Adapter, change: v1::Change) -> Done {
+    let object = work.object.as_ref().map(|object| ObjectId {
+        api_version: object.head.api_version.clone(),
+        kind: object.head.kind.clone(),
+        namespace: object.head.metadata.namespace.clone().unwrap_or_default(),
+        name: object.head.metadata.name.clone(),
+        ..Default::default()
+    });
+    Done::new(change, object)
+}

@@ -1,0 +1,286 @@
+//! The check before a call: whether the adapter may touch the existing object (D19, L1), and whether there is anything
+//! to do (D18).
+
+use std::sync::OnceLock;
+
+use futures::future::join_all;
+use serde_json::Value;
+use switchyard_proto::v1::Existing;
+use tokio::time::Instant;
+
+use super::{ByAdapter, Task, judge::Judged};
+use crate::{
+    actions::{Checked, direct::record_use},
+    kubernetes::{
+        client::discovery::Absence,
+        objects::{
+            Change,
+            look::{Place, Unseen},
+            metadata::Records,
+            object::{Bare, DESIGN_LABEL, Found, METADATA_ONLY},
+            remove::{self, Removal, Removed},
+        },
+    },
+    plan::{self, outcome::UnitOutcome, target::ClusterIx},
+    policy::{
+        deletion::{Judge, Kept},
+        ownership::{self, Owner},
+        responses::{
+            classify::{self, Verdict},
+            failure::{Failure, Reason},
+        },
+        resume::checkpoint::BeforeCall,
+    },
+    wire::Metadata,
+};
+
+/// Previous owner of an object that becomes the design's (L1).
+#[derive(Clone)]
+pub(super) enum Taken {
+    /// It carried no design's mark.
+    Unmarked,
+    /// It belonged to the design with this id.
+    From(String),
+}
+
+/// State of one cluster before the call.
+pub(super) enum Before {
+    /// The component is not an object, or its kind is not served, so there is nothing to check.
+    NoObject,
+    Absent,
+    There {
+        uid: String,
+        resource_version: String,
+        taken: Option<Taken>,
+    },
+    /// It belongs to the design with this id and is left as it is, which is not a failure (L1).
+    Shared(String),
+    /// It is not deleted. If that is a failure, the adapter must not be called.
+    Kept(Box<Kept>, Option<Verdict>),
+    /// The adapter must not be called, or not now.
+    Barred(Verdict),
+}
+
+impl Before {
+    /// Reports whether there is nothing to do on the cluster.
+    pub(super) fn is_idle(&self, removes: bool) -> bool {
+        matches!(self, Self::Shared(_) | Self::Kept(_, None)) || (removes && matches!(self, Self::Absent))
+    }
+
+    /// Returns the design that the object belongs to, if the object is left as it is.
+    pub(super) fn shared_with(&self) -> Option<&str> {
+        match self {
+            Self::Shared(other) => Some(other),
+            Self::Kept(kept, _) => kept.shared_with.as_deref(),
+            _ => None,
+        }
+    }
+
+    /// Returns the cluster's own result, if the adapter was not called for it.
+    pub(super) fn account(&self, cluster: ClusterIx, removes: bool) -> Checked {
+        let (outcome, change, failure) = match self {
+            Self::Kept(_, Some(verdict)) => (UnitOutcome::Failed, None, Some(verdict.failure().clone())),
+            Self::Shared(_) | Self::Kept(_, None) => (UnitOutcome::Succeeded, Some(Change::Unchanged.into()), None),
+            Self::Absent if removes => (UnitOutcome::Succeeded, Some(Change::Absent.into()), None),
+            Self::Barred(Verdict::Unknown(failure)) => (UnitOutcome::Indeterminate, None, Some(failure.clone())),
+            Self::Barred(Verdict::Refused(failure) | Verdict::Again { failure, .. }) => {
+                (UnitOutcome::Failed, None, Some(failure.clone()))
+            }
+            Self::NoObject | Self::Absent | Self::There { .. } => {
+                let text = "not attempted: the adapter was not called because of another cluster";
+                (UnitOutcome::Cancelled, None, Some(Failure::new(Reason::Cancelled, text)))
+            }
+        };
+        let kept = if let Self::Kept(kept, _) = self { Some(kept.clone()) } else { None };
+        Checked { kept, cluster, outcome, change, failure, object: None, readiness: None }
+    }
+
+    /// Returns the state of a cluster that the adapter is called for, as a successor needs it.
+    pub(super) fn stored(&self, at: ClusterIx) -> BeforeCall {
+        let cluster = at.0.into();
+        let Self::There { uid, resource_version, taken } = self else {
+            return BeforeCall { cluster, ..BeforeCall::default() };
+        };
+        let taken_from = taken.as_ref().map(|taken| match taken {
+            Taken::Unmarked => String::new(),
+            Taken::From(other) => other.clone(),
+        });
+        BeforeCall { cluster, uid: uid.clone(), resource_version: resource_version.clone(), taken_from }
+    }
+
+    pub(super) fn restored(stored: &BeforeCall) -> Self {
+        let BeforeCall { uid, resource_version, taken_from, .. } = stored.clone();
+        let taken = taken_from.map(|other| if other.is_empty() { Taken::Unmarked } else { Taken::From(other) });
+        if uid.is_empty() { Self::Absent } else { Self::There { uid, resource_version, taken } }
+    }
+
+    fn there(metadata: Metadata, taken: Option<Taken>) -> Self {
+        let Metadata { uid, resource_version, .. } = metadata;
+        Self::There { uid, resource_version, taken }
+    }
+}
+
+/// Returns the result of the step if the adapter is not called at all.
+pub(super) fn without_call(task: Task<'_>, before: &[(ClusterIx, Before)]) -> Option<Judged> {
+    let barred = before.iter().filter_map(|(_, before)| match before {
+        Before::Barred(verdict) => Some(verdict),
+        Before::Kept(_, verdict) => verdict.as_ref(),
+        Before::NoObject | Before::Absent | Before::There { .. } | Before::Shared(_) => None,
+    });
+    let is_final = |verdict: &&Verdict| matches!(verdict, Verdict::Refused(_));
+    let Some(lead) = barred.clone().find(is_final).or_else(|| barred.clone().next()) else {
+        let nothing_to_do = before.iter().all(|(_, before)| before.is_idle(task.removes));
+        let stays = before.iter().any(|(_, before)| before.is_idle(false));
+        let change = if stays { Change::Unchanged } else { Change::Absent };
+        return nothing_to_do.then(|| Judged::done(change.into()));
+    };
+    let why: Vec<_> = barred.map(|verdict| verdict.failure().message.as_str()).collect();
+    let message = format!("the adapter at {} was not called: {}", task.address, why.join("; "));
+    Some(Judged::not(lead.clone().with_message(message)))
+}
+
+impl ByAdapter {
+    /// Checks the state of these clusters before the adapter is called.
+    pub(super) async fn look_before(
+        &self,
+        task: Task<'_>,
+        clusters: &[ClusterIx],
+        deadline: Instant,
+    ) -> Vec<(ClusterIx, Before)> {
+        let looks = clusters.iter().map(|&at| async move {
+            let before = match &task.work.object {
+                None => Before::NoObject,
+                Some(object) if task.removes => self.before_removal(at, object, task, deadline).await,
+                Some(object) => self.before_write(at, object, task, deadline).await,
+            };
+            (at, before)
+        });
+        join_all(looks).await
+    }
+
+    async fn before_write(&self, at: ClusterIx, object: &plan::Direct, task: Task<'_>, deadline: Instant) -> Before {
+        let cluster = self.cluster(at);
+        let subject = self.subject(cluster, object);
+        let existing = self.plan.options.existing;
+        let metadata = match cluster.look::<Bare>(&subject, METADATA_ONLY, deadline).await {
+            Ok(Found::NotThere) => return Before::Absent,
+            Ok(Found::There(Bare { metadata })) => metadata,
+            // The adapter may install the kind, or be the only one that knows it.
+            Err(Unseen::NotServed) => return Before::NoObject,
+            Err(Unseen::Unreadable(verdict)) => return Before::Barred(verdict),
+        };
+        // Whatever is written to an object that is being deleted is lost with it (case 42).
+        if metadata.deletion_timestamp.is_some() {
+            return Before::Barred(classify::being_deleted(&subject));
+        }
+        let taken = match self.state.instance.owner_of_planned(&metadata) {
+            Owner::Ours => None,
+            Owner::Nobody if existing == Existing::RefuseUnmarked => {
+                return Before::Barred(classify::unmarked(&subject));
+            }
+            Owner::Nobody => Some(Taken::Unmarked),
+            Owner::Design(other) if existing == Existing::TakeOver => Some(Taken::From(other.to_owned())),
+            Owner::Design(other) => return self.shared(at, object, other, task, deadline).await,
+        };
+        Before::there(metadata, taken)
+    }
+
+    /// Decides about an object of another design. A namespace or a definition, which many designs contain, is left as
+    /// it is if it matches the declaration.
+    async fn shared(
+        &self,
+        at: ClusterIx,
+        object: &plan::Direct,
+        other: &str,
+        task: Task<'_>,
+        deadline: Instant,
+    ) -> Before {
+        let cluster = self.cluster(at);
+        let subject = self.subject(cluster, object);
+        let refused = |differs: &[&str]| {
+            let conflict = Failure::new(Reason::OwnedByDesign, "");
+            Before::Barred(classify::owned_by_design(&subject, other, differs, conflict))
+        };
+        let may =
+            object.head.is_namespace() || object.head.is_definition() || self.plan.options.existing == Existing::Share;
+        if !may {
+            return refused(&[]);
+        }
+        match cluster.look::<Value>(&subject, "application/json", deadline).await {
+            Ok(Found::There(found)) => {
+                let read = Metadata::of(&found);
+                let differs = self.differs(object, &ownership::without_marks(found));
+                let differs: Vec<_> =
+                    differs.iter().map(|field| field.path.as_str()).filter(|path| !is_mark(path)).collect();
+                if !differs.is_empty() {
+                    return refused(&differs);
+                }
+                let Ok(Place { subject, resource }) = &cluster.locate(&subject, deadline).await else {
+                    return Before::Barred(classify::changed_meanwhile(&subject));
+                };
+                let records = Records { cluster, subject, resource, instance: &self.state.instance, deadline };
+                let recorded = record_use(&records, &read, (&self.plan, task.order.step), "").await;
+                recorded.map_or_else(Before::Barred, |_| Before::Shared(other.to_owned()))
+            }
+            Ok(Found::NotThere) => Before::Absent,
+            Err(Unseen::NotServed) => Before::NoObject,
+            Err(Unseen::Unreadable(verdict)) => Before::Barred(verdict),
+        }
+    }
+
+    async fn before_removal(&self, at: ClusterIx, object: &plan::Direct, task: Task<'_>, deadline: Instant) -> Before {
+        let cluster = self.cluster(at);
+        let subject = self.subject(cluster, object);
+        match cluster.locate(&subject, deadline).await {
+            Ok(place) => self.examine(at, place, object, task, deadline).await,
+            Err(Unseen::Unreadable(verdict)) => Before::Barred(verdict),
+            Err(Unseen::NotServed) => match cluster.absence(subject.api_version, subject.kind, deadline).await {
+                // If the design contains the definition of the kind and the kind is not served, there is no object
+                // (D18). Any other kind may be known to the adapter alone.
+                Ok(Absence::Proven) if object.kind_by.is_some() => Before::Absent,
+                Ok(Absence::Proven) => Before::NoObject,
+                Ok(Absence::Elsewhere(api_version, resource)) => {
+                    self.examine(at, Place::new(&subject, &api_version, resource), object, task, deadline).await
+                }
+                Err(why) => Before::Barred(classify::discovery_failed(&subject, &why)),
+            },
+        }
+    }
+
+    async fn examine(
+        &self,
+        at: ClusterIx,
+        place: Place<'_>,
+        object: &plan::Direct,
+        task: Task<'_>,
+        deadline: Instant,
+    ) -> Before {
+        let cluster = self.cluster(at);
+        let first_seen = OnceLock::new();
+        let removal = Removal {
+            subject: place.subject,
+            resource: &place.resource,
+            judge: Judge { state: &self.state, at, step: Some(task.order.step) },
+            manifest: &object.manifest,
+            everywhere: &self.everywhere,
+            attempt: task.order.attempt,
+            lost_before: false,
+            first_seen: &first_seen,
+            stop: &task.order.stop,
+        };
+        match remove::examine(cluster, &removal, deadline).await {
+            Ok(Ok(metadata)) => Before::there(metadata, None),
+            Ok(Err(Removed { kept: None, .. })) => Before::Absent,
+            Ok(Err(Removed { kept: Some(kept), .. })) => {
+                let verdict = kept.as_failure(&classify::name(&removal.subject)).map(Verdict::Refused);
+                Before::Kept(kept.into(), verdict)
+            }
+            Err(verdict) => Before::Barred(verdict),
+        }
+    }
+}
+
+/// Reports whether a field belongs to the design's mark, which always differs between two designs.
+fn is_mark(path: &str) -> bool {
+    path.contains(DESIGN_LABEL)
+}

@@ -1,0 +1,120 @@
+//! Derives the verdict on an adapter's work from its answer and the state of the clusters (D26). Pure.
+
+use switchyard_proto::v1;
+
+use super::{Task, look::Look};
+use crate::{
+    clients::adapter::Error,
+    kubernetes::objects::Change,
+    mask::Unmasked,
+    policy::responses::{
+        classify::{self, Verdict},
+        failure::{Failure, Reason},
+    },
+};
+
+/// Result of an attempt.
+#[derive(Debug, PartialEq)]
+pub(super) struct Judged {
+    pub(super) result: Result<v1::Change, Verdict>,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Judged {
+    pub(super) fn done(change: v1::Change) -> Self {
+        Self { result: Ok(change), warnings: Vec::new() }
+    }
+
+    pub(super) fn not(verdict: Verdict) -> Self {
+        Self { result: Err(verdict), warnings: Vec::new() }
+    }
+
+    fn refused(reason: Reason, message: String) -> Self {
+        Self::not(Verdict::Refused(Failure::new(reason, message)))
+    }
+
+    fn unknown(reason: Reason, message: String) -> Self {
+        Self::not(Verdict::Unknown(Failure::new(reason, message)))
+    }
+
+    fn with_warning(self, warning: String) -> Self {
+        Self { warnings: vec![warning], ..self }
+    }
+}
+
+/// Returns the verdict on a call that was not made, or that the adapter did not act on.
+pub(super) fn not_called(error: &Error) -> Judged {
+    Judged::not(classify::adapter_did_nothing(error))
+}
+
+/// Returns the verdict on a call that was made.
+pub(super) fn judge(task: Task<'_>, answer: &Result<Unmasked, Error>, looks: &[Look]) -> Judged {
+    if task.removes { removed(task.address, answer, looks) } else { written(task.address, answer, looks) }
+}
+
+fn removed(address: &str, answer: &Result<Unmasked, Error>, looks: &[Look]) -> Judged {
+    let removed = || Judged::done(Change::Removed.into());
+    match answer {
+        Ok(_) if looks.iter().all(Look::is_absent) => removed(),
+        Ok(_) if looks.iter().all(|look| look.is_absent() || look.is_unknown()) => acknowledged(address, looks),
+        Ok(_) => {
+            let text = format!("the adapter at {address} reported that it removed the component, but {}", state(looks));
+            Judged::refused(Reason::AdapterFailed, text)
+        }
+        // The object is gone, whatever the adapter answered (D18).
+        Err(error) if looks.iter().all(Look::is_absent) => removed().with_warning(with_state(error, looks)),
+        Err(error) => not_done(error, looks),
+    }
+}
+
+/// Returns the verdict on a call without an OK, if the state of the clusters does not decide.
+fn not_done(error: &Error, looks: &[Look]) -> Judged {
+    Judged::not(classify::adapter_did_not_finish(error, with_state(error, looks)))
+}
+
+fn written(address: &str, answer: &Result<Unmasked, Error>, looks: &[Look]) -> Judged {
+    let changes: Option<Vec<_>> = looks.iter().map(Look::as_declared).collect();
+    match (answer, changes) {
+        (Ok(_), Some(changes)) => Judged::done(overall(&changes).into()),
+        (Ok(_), None) if looks.iter().all(|look| look.is_unknown() || look.as_declared().is_some()) => {
+            acknowledged(address, looks)
+        }
+        (Ok(_), None) => Judged::unknown(
+            Reason::AdapterFailed,
+            format!("the adapter at {address} answered OK, but {}", state(looks)),
+        ),
+        // Only a change since the check before the call can be this call's work.
+        (Err(error @ (Error::Lost { .. } | Error::Late { .. })), Some(changes))
+            if !changes.contains(&Change::Unchanged) =>
+        {
+            Judged::done(overall(&changes).into()).with_warning(with_state(error, looks))
+        }
+        (Err(error), _) => not_done(error, looks),
+    }
+}
+
+/// Returns the result for an OK that could not be checked on every cluster.
+fn acknowledged(address: &str, looks: &[Look]) -> Judged {
+    let warning =
+        format!("the adapter at {address} answered OK, which could not be checked on every cluster: {}", state(looks));
+    Judged::done(v1::Change::Acknowledged).with_warning(warning)
+}
+
+/// Combines the changes on all clusters.
+fn overall(changes: &[Change]) -> Change {
+    match changes {
+        [first, rest @ ..] if rest.iter().all(|change| change == first) => *first,
+        _ => Change::Configured,
+    }
+}
+
+fn state(looks: &[Look]) -> String {
+    looks.iter().map(Look::describe).collect::<Vec<_>>().join("; ")
+}
+
+fn with_state(error: &Error, looks: &[Look]) -> String {
+    format!("{error}; {}", state(looks))
+}
+
+#[cfg(test)]
+mod tests;

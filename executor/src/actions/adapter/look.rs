@@ -1,0 +1,302 @@
+//! The check after a call: the state of each cluster (D26).
+
+use futures::future::join_all;
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::time::{Duration, Instant, sleep_until};
+
+use super::{
+    ByAdapter, Task,
+    before::{Before, Taken},
+};
+use crate::{
+    actions::{Checked, ObjectId},
+    clients::adapter::{Error, oam},
+    kubernetes::objects::{Change, Cluster, look::Unseen, object::Found, remove},
+    mask::{Secrets, Unmasked},
+    plan::{self, outcome::UnitOutcome, target::ClusterIx},
+    policy::{
+        diff::{changes::FieldDiff, compare},
+        ownership::{Owner, owner},
+        responses::{
+            classify::Subject,
+            failure::{Failure, Reason},
+        },
+    },
+    wire::{Metadata, Object},
+};
+
+/// Time for a deletion to begin after an adapter reported it.
+const GOING: Duration = Duration::from_secs(5);
+/// Time for a deletion to complete, which depends on the object's finalizers.
+const GONE: Duration = Duration::from_secs(60);
+/// Pause between reads of an object that is being deleted.
+const PAUSE: Duration = Duration::from_millis(250);
+/// Number of fields that a message names; the others are only counted.
+const NAMED: usize = 5;
+
+/// State of one cluster after the call.
+pub(super) struct Look {
+    pub(super) at: ClusterIx,
+    pub(super) cluster: String,
+    pub(super) seen: Seen,
+}
+
+pub(super) enum Seen {
+    There(Box<There>),
+    /// Gone, or never created.
+    Absent,
+    /// Unknown, for this reason.
+    Unknown(String),
+}
+
+/// An object that is there.
+pub(super) struct There {
+    /// Reason and description of its owner, if it is not this design's.
+    pub(super) foreign: Option<(Reason, String)>,
+    /// Change since the check before the call.
+    pub(super) change: Change,
+    /// Declared fields that differ in the cluster, masked.
+    pub(super) differs: Vec<FieldDiff>,
+    /// Reason why it still exists, if it is being deleted.
+    pub(super) lingers: Option<String>,
+    pub(super) object: ObjectId,
+}
+
+impl There {
+    fn is_as_declared(&self) -> bool {
+        self.foreign.is_none() && self.lingers.is_none() && self.differs.is_empty()
+    }
+}
+
+impl Look {
+    pub(super) fn is_absent(&self) -> bool {
+        matches!(self.seen, Seen::Absent)
+    }
+
+    pub(super) fn is_unknown(&self) -> bool {
+        matches!(self.seen, Seen::Unknown(_))
+    }
+
+    /// Returns the change to this design's object, if it exists as declared.
+    pub(super) fn as_declared(&self) -> Option<Change> {
+        match &self.seen {
+            Seen::There(there) if there.is_as_declared() => Some(there.change),
+            Seen::There(_) | Seen::Absent | Seen::Unknown(_) => None,
+        }
+    }
+
+    /// Describes the state of the cluster.
+    pub(super) fn describe(&self) -> String {
+        let cluster = &self.cluster;
+        match &self.seen {
+            Seen::There(there) => match (&there.foreign, &there.lingers) {
+                (_, Some(lingers)) => format!("cluster {cluster} still has the object: {lingers}"),
+                (Some((_, what)), None) => format!("cluster {cluster} has {what}"),
+                (None, None) if there.differs.is_empty() => format!("cluster {cluster} has the object"),
+                (None, None) => {
+                    format!("cluster {cluster} has the object, but not as declared: {}", fields(&there.differs))
+                }
+            },
+            Seen::Absent => format!("cluster {cluster} does not have the object"),
+            Seen::Unknown(why) => format!("the state of cluster {cluster} is unknown: {why}"),
+        }
+    }
+
+    /// Returns the cluster's own result. `otherwise` is the outcome if the object is not as declared.
+    pub(super) fn account(&self, removes: bool, otherwise: UnitOutcome) -> Checked {
+        let because = |reason| Some(Failure::new(reason, self.describe()));
+        let (outcome, change, failure) = match (&self.seen, removes) {
+            (Seen::There(there), true) => {
+                let reason = if there.lingers.is_some() { Reason::FinalizersPending } else { Reason::AdapterFailed };
+                (UnitOutcome::Failed, None, because(reason))
+            }
+            (Seen::Absent, true) => (UnitOutcome::Succeeded, Some(Change::Removed.into()), None),
+            (Seen::There(there), false) if there.is_as_declared() => {
+                (UnitOutcome::Succeeded, Some(there.change.into()), None)
+            }
+            (Seen::There(there), false) => match (&there.foreign, &there.lingers) {
+                (_, Some(_)) => (UnitOutcome::Indeterminate, None, because(Reason::BeingDeleted)),
+                (Some((reason, _)), None) => (UnitOutcome::Indeterminate, None, because(*reason)),
+                (None, None) => (otherwise, None, because(Reason::AdapterFailed)),
+            },
+            (Seen::Absent, false) => (UnitOutcome::Failed, None, because(Reason::NotFound)),
+            (Seen::Unknown(_), _) => (UnitOutcome::Indeterminate, None, because(Reason::KindUnknown)),
+        };
+        let object = match &self.seen {
+            Seen::There(there) => Some(there.object.clone()),
+            Seen::Absent | Seen::Unknown(_) => None,
+        };
+        Checked { cluster: self.at, outcome, change, failure, object, readiness: None, kept: None }
+    }
+
+    /// Returns a warning if an existing object has become the design's (L1).
+    pub(super) fn taken(&self, before: &[&(ClusterIx, Before)]) -> Option<String> {
+        self.as_declared()?;
+        let (_, before) = before.iter().find(|(at, _)| *at == self.at)?;
+        let Before::There { taken: Some(taken), .. } = before else { return None };
+        let cluster = &self.cluster;
+        Some(match taken {
+            Taken::Unmarked => {
+                format!(
+                    "the object existed on cluster {cluster} without any design's mark; it is now removed with the \
+                     design"
+                )
+            }
+            Taken::From(other) => format!("on cluster {cluster} it belonged to design {other} and was taken over"),
+        })
+    }
+}
+
+/// Describes the fields that differ.
+fn fields(differs: &[FieldDiff]) -> String {
+    let named = differs.iter().take(NAMED).map(|FieldDiff { path, before, after, .. }| {
+        format!("{path} is {}, declared as {}", before.in_sentence(), after.in_sentence())
+    });
+    let mut text = named.collect::<Vec<_>>().join(", ");
+    if differs.len() > NAMED {
+        text.push_str(&format!(", and {} more", differs.len() - NAMED));
+    }
+    text
+}
+
+impl ByAdapter {
+    /// Checks the state of each cluster that the adapter was called for.
+    pub(super) async fn look_after(
+        &self,
+        task: Task<'_>,
+        answer: &Result<Unmasked, Error>,
+        called: &[&(ClusterIx, Before)],
+    ) -> Vec<Look> {
+        if !task.removes && answer.is_ok() {
+            self.await_definition(task.work, &task.order.stop, task.order.deadline).await;
+        }
+        let looks = called.iter().map(|(at, before)| async move {
+            let cluster = self.cluster(*at);
+            let seen = match &task.work.object {
+                None => Seen::Unknown("the component is not a Kubernetes object".into()),
+                Some(object) if task.removes => self.going(cluster, object, task, before, answer.is_ok()).await,
+                Some(object) => self.written(cluster, object, before, task.order.deadline).await,
+            };
+            Look { at: *at, cluster: cluster.name.clone(), seen }
+        });
+        join_all(looks).await
+    }
+
+    /// Checks whether the object is gone. If the adapter reported its removal, the deletion is given time to complete.
+    async fn going(
+        &self,
+        cluster: &Cluster,
+        object: &plan::Direct,
+        task: Task<'_>,
+        before: &Before,
+        is_ok: bool,
+    ) -> Seen {
+        let subject = self.subject(cluster, object);
+        let (began, deadline) = (Instant::now(), task.order.deadline);
+        loop {
+            let look = cluster.look_in_any_version::<Object>(&subject, remove::accept(&subject), deadline).await;
+            let object = match look {
+                Ok(Some(Found::There(object))) if !is_another(&object.metadata, before) => object,
+                // It is gone; another one may be in its place (D18).
+                Ok(Some(Found::There(_) | Found::NotThere)) => return Seen::Absent,
+                // The kind was removed with its definition, and the object with it.
+                Ok(None) if matches!(before, Before::There { .. }) => return Seen::Absent,
+                Ok(None) => return unknown(&subject, Unseen::NotServed),
+                Err(verdict) => return unknown(&subject, Unseen::Unreadable(verdict)),
+            };
+            let is_deleted = object.metadata.deletion_timestamp.is_some();
+            let limit = if is_deleted {
+                GONE
+            } else if is_ok {
+                GOING
+            } else {
+                Duration::ZERO
+            };
+            let next = Instant::now() + PAUSE;
+            if next > (began + limit).min(deadline) || task.order.stop.is_cancelled() {
+                let lingers = is_deleted.then(|| remove::lingering(cluster, &object));
+                return self.there(&subject, object.metadata, before, Vec::new(), lingers);
+            }
+            if is_deleted {
+                task.order.progress.written();
+            }
+            sleep_until(next).await;
+        }
+    }
+
+    /// Checks whether the object exists as declared.
+    async fn written(&self, cluster: &Cluster, object: &plan::Direct, before: &Before, deadline: Instant) -> Seen {
+        let subject = self.subject(cluster, object);
+        let found: Value = match cluster.look(&subject, "application/json", deadline).await {
+            Ok(Found::There(found)) => found,
+            Ok(Found::NotThere) => return Seen::Absent,
+            Err(unseen) => return unknown(&subject, unseen),
+        };
+        match Metadata::deserialize(&found["metadata"]) {
+            Ok(metadata) => {
+                let lingers = metadata.deletion_timestamp.as_ref().map(|since| format!("being deleted since {since}"));
+                self.there(&subject, metadata, before, self.differs(object, &found), lingers)
+            }
+            Err(_) => Seen::Unknown("the answer is not an object".into()),
+        }
+    }
+
+    /// Returns the declared fields that differ in the cluster, masked.
+    pub(super) fn differs(&self, object: &plan::Direct, found: &Value) -> Vec<FieldDiff> {
+        let Ok(declared) = serde_json::from_slice::<Value>(&object.manifest) else { return Vec::new() };
+        let differs = compare::differences(&declared, found);
+        let as_spec = || oam::as_spec(&declared).is_some_and(|object| compare::differences(&object, found).is_empty());
+        if differs.is_empty() || as_spec() {
+            return Vec::new();
+        }
+        let secrets = Secrets::between(&object.manifest, found, &self.secrets);
+        compare::to_diffs(&differs, |text| secrets.mask(text))
+    }
+
+    fn there(
+        &self,
+        subject: &Subject<'_>,
+        metadata: Metadata,
+        before: &Before,
+        differs: Vec<FieldDiff>,
+        lingers: Option<String>,
+    ) -> Seen {
+        let change = match before {
+            Before::There { uid, resource_version, .. } if *uid == metadata.uid => {
+                if *resource_version == metadata.resource_version { Change::Unchanged } else { Change::Configured }
+            }
+            Before::NoObject
+            | Before::Absent
+            | Before::There { .. }
+            | Before::Shared(_)
+            | Before::Kept(..)
+            | Before::Barred(_) => Change::Created,
+        };
+        let foreign = match owner(&metadata, &self.plan.design.id) {
+            Owner::Ours => None,
+            Owner::Nobody => Some((Reason::NotOurs, "an object without the design's mark".to_owned())),
+            Owner::Design(other) => Some((Reason::OwnedByDesign, format!("an object of design {other}"))),
+        };
+        let object = ObjectId {
+            api_version: subject.api_version.into(),
+            kind: subject.kind.into(),
+            namespace: metadata.namespace,
+            name: metadata.name,
+            uid: metadata.uid,
+            resource_version: metadata.resource_version,
+        };
+        Seen::There(Box::new(There { foreign, change, differs, lingers, object }))
+    }
+}
+
+fn is_another(metadata: &Metadata, before: &Before) -> bool {
+    matches!(before, Before::There { uid, .. } if *uid != metadata.uid)
+}
+
+fn unknown(subject: &Subject<'_>, unseen: Unseen) -> Seen {
+    Seen::Unknown(match unseen {
+        Unseen::NotServed => format!("kind {} of {} is not served", subject.kind, subject.api_version),
+        Unseen::Unreadable(verdict) => verdict.failure().message.clone(),
+    })
+}

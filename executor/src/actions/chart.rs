@@ -1,0 +1,414 @@
+//! Helm charts that components need, installed once per namespace and cluster (S19, D17).
+//!
+//! A chart never decides the outcome of a component: a failed installation is reported, and the component is applied
+//! anyway. A release that Switchyard installed carries the chart's mark. By that mark it is found again without
+//! fetching the chart, and releases that somebody else installed are never changed or removed.
+
+mod fetch;
+mod foreign;
+mod identity;
+mod install;
+mod manifest;
+mod release;
+mod removal;
+mod turn;
+mod values;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex},
+};
+
+use futures::future::join_all;
+use switchyard_proto::v1::{self, Change};
+use switchyard_service::attributes as common;
+use tokio::{
+    sync::OnceCell,
+    time::{Duration, Instant},
+};
+use tokio_util::sync::CancellationToken;
+use tracing::{Instrument as _, Span, field::Empty};
+
+use self::{fetch::Fetched, identity::Identity, values::Values};
+use super::{Need, NeedDone, NeedFailed, Needs, Progress, Site};
+use crate::{
+    clients::helm::{Bounds, Helm, Places},
+    kubernetes::{
+        locks::Locking,
+        objects::{Cluster, contents::Everywhere},
+    },
+    mask::OfDesign,
+    plan::{
+        Mode, Plan,
+        outcome::UnitOutcome,
+        target::{ClusterIx, Clusters, StepIx, Target},
+    },
+    policy::{
+        deletion::State,
+        responses::{
+            classify,
+            failure::{Failure, Reason},
+        },
+        resume::Earlier,
+    },
+    telemetry::attributes,
+};
+
+/// Time limit for the work on one chart on one cluster, unless the plan limits the time of a step. It is helm's own
+/// default for hooks.
+const BUDGET: Duration = Duration::from_secs(300);
+/// Shortest wait that a message mentions.
+const LONG_WAIT: Duration = Duration::from_secs(1);
+
+/// One chart in one namespace of one cluster.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    cluster: ClusterIx,
+    /// May hold credentials.
+    url: String,
+    /// Empty if the URL names it.
+    version: String,
+    namespace: String,
+}
+
+type Once<K, V> = Mutex<BTreeMap<K, Arc<OnceCell<V>>>>;
+
+/// Installs and removes the charts of one run.
+pub(crate) struct Charts {
+    plan: Arc<Plan>,
+    sites: Arc<Clusters<Site>>,
+    manner: &'static Manner,
+    helm: Arc<Helm>,
+    places: Places,
+    /// Namespaces that components want a chart in, by cluster and chart.
+    namespaces: BTreeMap<(ClusterIx, Identity), BTreeSet<String>>,
+    /// One step for each distinct text of values that components want a release with, by cluster, chart and namespace.
+    values: BTreeMap<(ClusterIx, Identity, String), Vec<StepIx>>,
+    /// Steps that need a chart and have not been undeployed yet, by cluster and chart.
+    left: Mutex<BTreeMap<(ClusterIx, Identity), BTreeSet<StepIx>>>,
+    /// Charts that were fetched, by URL and version.
+    fetched: Once<(String, String), Result<Arc<Fetched>, Failure>>,
+    /// Results that are the same for all units that need the chart.
+    results: Once<Key, Need>,
+    secrets: Arc<OfDesign>,
+    /// Objects that controllers create in every namespace.
+    everywhere: Arc<Everywhere>,
+    /// None if other executors are not excluded.
+    locking: Option<Locking>,
+    state: Arc<State>,
+}
+
+/// Work on one chart on one cluster.
+#[derive(Clone, Copy)]
+struct Task<'a> {
+    key: &'a Key,
+    cluster: &'a Cluster,
+    kubeconfig: &'a str,
+    bounds: Bounds<'a>,
+    /// Values to put the chart with. None: helm keeps those that the release has.
+    values: Option<&'a Values<'a>>,
+    /// Values that the release has, once they have been read.
+    recorded: Option<&'a serde_json::Value>,
+}
+
+/// Whether the work on a chart may change anything on the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Work {
+    Look,
+    /// Only one run at a time may do this (case 345).
+    Change,
+}
+
+/// Flags for helm and wording of messages, for a run or for a dry run.
+struct Manner {
+    work: Work,
+    /// Flags for every command that would change something.
+    flags: &'static [&'static str],
+    was: &'static str,
+    was_not: &'static str,
+    /// Reservation about a chart that was installed.
+    caveat: &'static str,
+    /// Note on a release that was removed.
+    removed: &'static str,
+}
+
+const CARRY_OUT: Manner =
+    Manner { work: Work::Change, flags: &[], was: "was", was_not: "was not", caveat: "", removed: "" };
+const REHEARSE: Manner = Manner {
+    work: Work::Look,
+    flags: &["--dry-run=server", "--hide-secret"],
+    was: "would be",
+    was_not: "would not be",
+    caveat: "; it was rendered, and its objects and hooks were not tried",
+    removed: "it would be removed",
+};
+
+/// Result of the work on a chart. In a dry run, the expected one.
+struct Done {
+    change: Change,
+    release: String,
+    note: String,
+}
+
+/// Failure of the work on a chart.
+struct Failed {
+    outcome: UnitOutcome,
+    failure: Failure,
+    release: String,
+}
+
+impl From<Failure> for Failed {
+    fn from(failure: Failure) -> Self {
+        Self { outcome: UnitOutcome::Failed, failure, release: String::new() }
+    }
+}
+
+impl Key {
+    /// Returns the chart's URL for messages, without credentials.
+    fn shown(&self) -> String {
+        switchyard_proto::presentable(&self.url)
+    }
+
+    fn identity(&self) -> Identity {
+        Identity::of(&self.url)
+    }
+
+    /// Refuses values that helm would not read as the URL of a chart and a namespace.
+    fn check(&self) -> Result<(), Failure> {
+        let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+        let what = if !self.url.starts_with("https://") && !self.url.starts_with("oci://") {
+            "its URL must start with https:// or oci://".to_owned()
+        } else if !identity::names_a_file(&self.url) {
+            "its URL names no file".to_owned()
+        } else if self.namespace.len() > 63 || !self.namespace.chars().all(is_plain) || self.namespace.starts_with('-')
+        {
+            format!("`{}` is not the name of a namespace", self.namespace)
+        } else {
+            return Ok(());
+        };
+        Err(Failure::new(Reason::ChartRefused, format!("chart {} is refused: {what}", self.shown())))
+    }
+}
+
+impl Charts {
+    /// Returns the charts of a plan and its clusters. Does no work yet.
+    pub(crate) fn new(
+        plan: Arc<Plan>,
+        sites: Arc<Clusters<Site>>,
+        (helm, caller): (Arc<Helm>, &str),
+        secrets: Arc<OfDesign>,
+        everywhere: Arc<Everywhere>,
+        locking: Option<Locking>,
+        state: Arc<State>,
+    ) -> Self {
+        let mut left = BTreeMap::<_, BTreeSet<_>>::new();
+        let mut namespaces = BTreeMap::<_, BTreeSet<_>>::new();
+        let mut values = BTreeMap::<_, Vec<StepIx>>::new();
+        let values_of = |step: StepIx| plan.steps[step].chart.as_ref().map(|chart| &chart.values);
+        for (ix, step) in plan.steps.iter_enumerated() {
+            for target in plan.targets(step) {
+                for key in keys(&plan, ix, target) {
+                    let chart = (key.cluster, key.identity());
+                    let known = values.entry((key.cluster, key.identity(), key.namespace.clone())).or_default();
+                    if known.iter().all(|&other| values_of(other) != values_of(ix)) {
+                        known.push(ix);
+                    }
+                    namespaces.entry(chart.clone()).or_default().insert(key.namespace);
+                    left.entry(chart).or_default().insert(ix);
+                }
+            }
+        }
+        Self {
+            places: helm.places(caller, sites.len()),
+            manner: match plan.mode() {
+                Mode::CarryOut => &CARRY_OUT,
+                Mode::Rehearse => &REHEARSE,
+            },
+            namespaces,
+            values,
+            left: Mutex::new(left),
+            fetched: Mutex::default(),
+            results: Mutex::default(),
+            plan,
+            sites,
+            helm,
+            secrets,
+            everywhere,
+            locking,
+            state,
+        }
+    }
+
+    /// Takes over the results that earlier owners of the run have recorded, so that their work is not repeated.
+    pub(crate) fn resume(&self, earlier: &Earlier) {
+        for (&(step, target), results) in &earlier.charts {
+            let needs = results.iter().filter_map(|it| Need::recorded(&self.plan, it));
+            for (key, need) in keys(&self.plan, step, target).iter().zip(needs) {
+                if self.plan.undeploys() {
+                    self.without(key, step);
+                }
+                once(&self.results, key).set(need).ok();
+            }
+        }
+    }
+
+    /// Installs what a unit needs, on each cluster that it acts on.
+    pub(crate) async fn prepare(&self, step: StepIx, target: Target, stop: &CancellationToken) -> Needs {
+        let keys = keys(&self.plan, step, target);
+        join_all(keys.iter().map(|key| async {
+            let cell = once(&self.results, key);
+            let work = self.manner.work;
+            cell.get_or_init(|| self.work_on(key, stop, work, async |task| self.install(task).await)).await.clone()
+        }))
+        .await
+    }
+
+    /// Removes what a removed unit needed, if nothing else needs it.
+    pub(crate) async fn clear_up(&self, progress: &Progress) -> Needs {
+        if self.plan.operation != v1::Operation::Undeploy {
+            return Vec::new();
+        }
+        // The removal of the component itself is already proven. What follows ignores a cancellation, because nobody
+        // would notice a release that is half removed.
+        let stop = CancellationToken::new();
+        let keys = keys(&self.plan, progress.step, progress.target);
+        if !keys.is_empty() {
+            progress.written();
+        }
+        join_all(keys.iter().map(|key| async {
+            let others = self.without(key, progress.step);
+            let removes = self.plan.options.remove_dependencies && others.is_empty();
+            let work = if removes { self.manner.work } else { Work::Look };
+            let leave_or_remove =
+                || self.work_on(key, &stop, work, async |task| self.leave_or_remove(task, &others).await);
+            match self.plan.options.remove_dependencies {
+                true => leave_or_remove().await,
+                // The result is the same for all units.
+                false => once(&self.results, key).get_or_init(leave_or_remove).await.clone(),
+            }
+        }))
+        .await
+    }
+
+    /// Records that a step no longer needs the chart, unless its object is kept. Returns the components that still do, in any namespace.
+    fn without(&self, key: &Key, step: StepIx) -> Vec<&str> {
+        let mut left = self.left.lock().expect("nothing panics while it holds the lock");
+        let left = left.entry((key.cluster, key.identity())).or_default();
+        if !self.state.stays(step, key.cluster) {
+            left.remove(&step);
+        }
+        left.iter().map(|step| self.plan.steps[*step].component.name.as_str()).collect()
+    }
+
+    /// Does `work` on one chart on one cluster, and reports the result.
+    async fn work_on(
+        &self,
+        key: &Key,
+        stop: &CancellationToken,
+        kind: Work,
+        work: impl AsyncFnOnce(&Task<'_>) -> Result<Done, Failed>,
+    ) -> Need {
+        let cluster = &self.sites[key.cluster].cluster;
+        let span = span(key, cluster);
+        let result = self.in_turn(key, stop, kind, work).instrument(span.clone()).await;
+        let (release, result) = match result {
+            Ok(Done { change, release, note }) => {
+                span.record(attributes::RELEASE, &release).record(attributes::CHART_NOTE, &note);
+                (release, Ok(NeedDone { change, note }))
+            }
+            Err(Failed { outcome, failure, release }) => {
+                tracing::warn!(
+                    { attributes::CLUSTER } = cluster.name,
+                    chart = key.shown(),
+                    reason = failure.reason.as_str(),
+                    message = failure.message,
+                    "the work on a component's chart failed"
+                );
+                span.record(attributes::RELEASE, &release).record(attributes::CHART_NOTE, &failure.message);
+                span.record(common::OTEL_STATUS_CODE, "error").record(common::ERROR_TYPE, failure.reason.as_str());
+                (release, Err(NeedFailed { outcome, failure }))
+            }
+        };
+        Need { cluster: key.cluster, namespace: key.namespace.clone(), release, result }
+    }
+
+    /// Waits in line and then does the work. The time limit only begins then (case 346).
+    async fn in_turn(
+        &self,
+        key: &Key,
+        stop: &CancellationToken,
+        kind: Work,
+        work: impl AsyncFnOnce(&Task<'_>) -> Result<Done, Failed>,
+    ) -> Result<Done, Failed> {
+        key.check()?;
+        let Site { cluster, .. } = &self.sites[key.cluster];
+        let asked = Instant::now();
+        let budget = self.plan.options.step_timeout.unwrap_or(BUDGET);
+        let turn = async {
+            let alone = match kind {
+                Work::Look => None,
+                Work::Change => Some(self.alone(key, cluster, asked + budget).await?),
+            };
+            let place = self.places.take(key.cluster).await;
+            // After the wait, during which a credential may expire.
+            let kubeconfig =
+                cluster.way().kubeconfig(crate::kubernetes::client::access::Reader::Helm).await.map_err(|why| {
+                    Failure::new(Reason::ChartFailed, format!("helm cannot access cluster {}: {why}", cluster.name))
+                })?;
+            Ok(((alone, place), kubeconfig))
+        };
+        let stopped = || {
+            let text = format!("the run was stopped before the work on chart {} began", key.shown());
+            Err(Failure::new(Reason::Cancelled, text))
+        };
+        let (_turn, kubeconfig) = stop.run_until_cancelled(turn).await.unwrap_or_else(stopped)?;
+        if !cluster.may_be_written() {
+            return Err(Failure::new(Reason::Cancelled, classify::lock_lost(&cluster.name)).into());
+        }
+        let (waited, bounds) = (asked.elapsed(), Bounds { deadline: Instant::now() + budget, stop });
+        let task = Task { key, cluster, kubeconfig: &kubeconfig, bounds, values: None, recorded: None };
+        work(&task).await.map_err(|mut failed| {
+            if waited >= LONG_WAIT {
+                failed.failure.message.push_str(&format!("; it had waited in line for {waited:.1?}"));
+            }
+            failed
+        })
+    }
+
+    /// Fetches and checks the chart, once per run.
+    async fn fetch(&self, key: &Key, bounds: Bounds<'_>) -> Result<Arc<Fetched>, Failed> {
+        let cell = once(&self.fetched, &(key.url.clone(), key.version.clone()));
+        let fetched = cell.get_or_init(|| async { fetch::fetch(&self.helm, key, bounds).await.map(Arc::new) });
+        Ok(fetched.await.clone()?)
+    }
+}
+
+/// Returns the span for the work on a chart on a cluster, below that of the step that asked first.
+fn span(key: &Key, cluster: &Cluster) -> Span {
+    tracing::info_span!(
+        "chart",
+        { common::OTEL_NAME } = format_args!("chart {}", key.identity().name),
+        { common::OTEL_STATUS_CODE } = Empty,
+        { common::ERROR_TYPE } = Empty,
+        { attributes::CHART } = key.shown(),
+        { attributes::NAMESPACE } = attributes::non_empty(&key.namespace),
+        { attributes::CLUSTER } = cluster.name,
+        { attributes::RELEASE } = Empty,
+        { attributes::CHART_NOTE } = Empty,
+    )
+}
+
+/// Returns the charts that a unit needs, one for each cluster that it acts on.
+fn keys(plan: &Plan, ix: StepIx, target: Target) -> Vec<Key> {
+    let step = &plan.steps[ix];
+    let Some(v1::Chart { url, version, namespace, .. }) = &step.chart else { return Vec::new() };
+    let of_component = || step.object().and_then(|object| object.head.metadata.namespace.clone());
+    let namespace = Some(namespace.clone()).filter(|namespace| !namespace.is_empty()).or_else(of_component);
+    let namespace = namespace.unwrap_or_else(|| plan.options.default_namespace.clone());
+    let key = |&cluster| Key { cluster, url: url.clone(), version: version.clone(), namespace: namespace.clone() };
+    plan.clusters_of(ix, &target).iter().map(key).collect()
+}
+
+fn once<K: Clone + Ord, V>(map: &Once<K, V>, key: &K) -> Arc<OnceCell<V>> {
+    map.lock().expect("nothing panics while it holds the lock").entry(key.clone()).or_default().clone()
+}

@@ -1,0 +1,178 @@
+//! Installs or upgrades a chart before its components are applied, or leaves it as it is.
+//!
+//! A chart counts as installed if there is a release of it (case 341). The kinds that it defines prove nothing: helm
+//! leaves definitions behind when a release is removed, and some clusters come with their own.
+
+use std::cmp::Ordering;
+
+use switchyard_proto::v1::Change;
+
+use super::{
+    Charts, Done, Failed, Task,
+    fetch::Fetched,
+    release::{Listed, Put, Whose, version},
+    values::Values,
+};
+use crate::policy::responses::failure::{Failure, Reason};
+
+impl Charts {
+    /// Installs the chart, unless it is installed already.
+    pub(super) async fn install(&self, task: &Task<'_>) -> Result<Done, Failed> {
+        let values = self.wanted(task.key)?;
+        let task = &Task { values: values.as_ref(), ..*task };
+        let namespace = &task.key.namespace;
+        if !self.plan.options.upgrade_dependencies {
+            // Its mark identifies the release without fetching the chart.
+            let ours = self.releases(task, Whose::OfChart).await?;
+            let there = ours.into_iter().find(|release| {
+                release.namespace == *namespace && release.is_deployed() && release.version_of(&release.name).is_some()
+            });
+            if let Some(release) = there {
+                let note = match self.has_other_values(task, &release).await? {
+                    true => "installed already, with other values; set upgrade_dependencies to change them",
+                    false => "installed already",
+                };
+                return Ok(unchanged(&release, note.into()));
+            }
+        }
+        let chart = self.fetch(task.key, task.bounds).await?;
+        let name = chart.about.name.as_str();
+        let releases = self.releases(task, Whose::Anybodys).await?;
+        let under_its_name = releases.iter().find(|release| release.name == name && release.namespace == *namespace);
+        if let Some(release) = under_its_name {
+            return self.over(task, &chart, release).await.map_err(|failed| Failed { release: name.into(), ..failed });
+        }
+        for release in releases.iter().filter(|release| release.is_deployed() && release.version_of(name).is_some()) {
+            if release.namespace == *namespace || self.is_for_the_cluster(task, &chart, release).await? {
+                return self.left(task, release, self.elsewhere(task, release)).await;
+            }
+        }
+        self.put(task, &chart, Put::Install).await
+    }
+
+    /// Handles a release that already has the chart's name (case 343).
+    async fn over(&self, task: &Task<'_>, chart: &Fetched, release: &Listed) -> Result<Done, Failed> {
+        let upgrades = self.plan.options.upgrade_dependencies;
+        let name = chart.about.name.as_str();
+        let place = task.place(release);
+        let conflict = |text| Err(Failure::new(Reason::ChartConflict, text).into());
+        let Some(there) = release.version_of(name) else {
+            let wanted = format!("{name}-{}", chart.about.version);
+            return conflict(format!(
+                "{place} belongs to another chart, {}, so {wanted} cannot be installed",
+                release.chart
+            ));
+        };
+        match release.status.as_str() {
+            "deployed" if upgrades => {
+                let recorded = self.recorded(task, release).await?;
+                self.upgrade(&Task { recorded: Some(&recorded), ..*task }, chart, release, there).await
+            }
+            "deployed" => self.left(task, release, format!("installed already, from {}", release.chart)).await,
+            "failed" if !self.is_ours(task, release).await? => conflict(format!(
+                "{place} has failed and was not installed by Switchyard, so it is left as it is; repair it, or remove it with \
+                 `helm uninstall {name} --namespace {}`, and deploy again",
+                release.namespace
+            )),
+            "failed" => {
+                let recorded = self.recorded(task, release).await?;
+                let task = &Task { recorded: Some(&recorded), ..*task };
+                let history = self.history(task, release).await?;
+                let worked_once = history.iter().any(|revision| revision.worked());
+                match history.last() {
+                    Some(last) if worked_once && !upgrades => {
+                        let why = self.secrets(task).render(&last.description);
+                        let text = format!(
+                            "the last upgrade of {place} failed: {why}; set upgrade_dependencies to try it again"
+                        );
+                        Err(Failure::new(Reason::ChartFailed, text).into())
+                    }
+                    Some(_) if worked_once => self.upgrade(task, chart, release, there).await,
+                    _ => self.put(task, chart, Put::InstallAnew).await,
+                }
+            }
+            // Only its history is left.
+            "uninstalled" => self.put(task, chart, Put::InstallAnew).await,
+            status if status.starts_with("pending") || status == "uninstalling" => {
+                let history = self.history(task, release).await?;
+                // A release that once worked should be rolled back, not removed.
+                let how = if history.iter().any(|revision| revision.worked()) { "rollback" } else { "uninstall" };
+                let text = format!(
+                    "{place} is {status}: helm is working on it, or was interrupted; if it stays so, run \
+                     `helm {how} {name} --namespace {}` and deploy again",
+                    release.namespace
+                );
+                Err(Failure::new(Reason::ChartPending, text).into())
+            }
+            status => {
+                let text = format!("{place} has the unknown status {status}");
+                Err(Failure::new(Reason::ChartFailed, text).into())
+            }
+        }
+    }
+
+    /// Upgrades a release that Switchyard installed, if its version or its values differ. It is only downgraded if the registry
+    /// names the version beside the chart's URL.
+    async fn upgrade(&self, task: &Task<'_>, chart: &Fetched, release: &Listed, there: &str) -> Result<Done, Failed> {
+        let wanted = chart.about.version.as_str();
+        let order = match (version(there), version(wanted)) {
+            (Some(there), Some(wanted)) => wanted.cmp_precedence(&there),
+            // Helm accepts no such version.
+            _ => Ordering::Greater,
+        };
+        let defaults = Values::defaults();
+        let values = if self.has_lost_its_values(task, release).await? { Some(&defaults) } else { task.values };
+        let task = &Task { values, ..*task };
+        let has_values = values.is_none_or(|values| task.recorded.is_some_and(|recorded| values.are(recorded)));
+        if release.is_deployed() && there == wanted && has_values {
+            return Ok(unchanged(release, format!("installed already, from {}", release.chart)));
+        }
+        if !self.is_ours(task, release).await? {
+            let to = if there == wanted { "the registry's values" } else { wanted };
+            let note = format!(
+                "installed already, from {}, but not by Switchyard: it is left as it is and not changed to {to}",
+                release.chart
+            );
+            return Ok(unchanged(release, note));
+        }
+        if order == Ordering::Less && task.key.version.is_empty() {
+            let text = format!(
+                "{} has version {there}, newer than {wanted} in the registry; it is left as it is. To downgrade it, name \
+                 the version beside the chart's URL in the registry",
+                task.place(release)
+            );
+            return Err(Failure::new(Reason::ChartConflict, text).into());
+        }
+        self.may_be_upgraded(task, chart, release).await?;
+        let put = match order {
+            Ordering::Less => Put::Downgrade,
+            _ if there == wanted && !has_values => Put::Values,
+            _ => Put::Upgrade,
+        };
+        self.put(task, chart, put).await
+    }
+
+    /// Returns the result for a release that is left as it is, whatever its values are.
+    async fn left(&self, task: &Task<'_>, release: &Listed, mut note: String) -> Result<Done, Failed> {
+        if self.has_other_values(task, release).await? {
+            note.push_str("; its values are not those in the registry");
+        }
+        Ok(unchanged(release, note))
+    }
+
+    /// Returns the note on a chart that is installed as a release of another name or namespace.
+    fn elsewhere(&self, task: &Task<'_>, release: &Listed) -> String {
+        let Listed { name, namespace, chart, .. } = release;
+        let mut note = format!("installed already, as release {name} in namespace {namespace}, from {chart}");
+        let wanted = self.namespaces.get(&(task.key.cluster, task.key.identity()));
+        if let Some(wanted) = wanted.filter(|wanted| wanted.len() > 1) {
+            let wanted: Vec<_> = wanted.iter().map(String::as_str).collect();
+            note.push_str(&format!("; components disagree on its namespace: {}", wanted.join(", ")));
+        }
+        note
+    }
+}
+
+fn unchanged(release: &Listed, note: String) -> Done {
+    Done { change: Change::Unchanged, release: release.name.clone(), note }
+}

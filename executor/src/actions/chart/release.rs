@@ -1,0 +1,327 @@
+//! Helm commands for one release on one cluster.
+
+use semver::Version;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+use switchyard_proto::v1::Change;
+
+use super::{Charts, Done, Failed, Task, Work, fetch::Fetched, identity, values};
+use crate::{
+    clients::helm::{self, Action, Call},
+    kubernetes::objects::namespace,
+    mask::{Secrets, Unmasked},
+    plan::outcome::UnitOutcome,
+    policy::responses::{
+        classify,
+        failure::{Failure, Reason},
+    },
+};
+
+/// Memory limit for helm's work on a cluster, in bytes. The largest charts need about a third of it.
+const MEMORY: u64 = 1024 * 1024 * 1024;
+/// Flags of every install and upgrade. A chart's schema can refer to any URL or file, which helm would read to check the
+/// values against it.
+const PINS: [&str; 2] = ["--skip-schema-validation", "--hide-notes"];
+
+/// Way in which a chart is put onto a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Put {
+    Install,
+    /// Replaces a release that never worked. An upgrade would skip what the chart does before it is installed.
+    InstallAnew,
+    Upgrade,
+    /// An upgrade to an older version.
+    Downgrade,
+    /// An upgrade to other values, with the same version.
+    Values,
+}
+
+/// Filter for releases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Whose {
+    /// Those that Switchyard installed from this chart.
+    OfChart,
+    /// Those that Switchyard installed from any chart.
+    Ours,
+    /// Those that Switchyard gave values.
+    WithValues,
+    Anybodys,
+}
+
+/// Line of `helm list`: the last revision of a release.
+#[derive(Debug, Deserialize)]
+pub(super) struct Listed {
+    pub(super) name: String,
+    pub(super) namespace: String,
+    pub(super) status: String,
+    /// Name and version.
+    pub(super) chart: String,
+}
+
+impl Listed {
+    pub(super) fn is_deployed(&self) -> bool {
+        self.status == "deployed"
+    }
+
+    /// Returns the chart's version, if the release is of the chart with this name.
+    pub(super) fn version_of(&self, chart: &str) -> Option<&str> {
+        let version = self.chart.strip_prefix(chart)?.strip_prefix('-')?;
+        self::version(version).map(|_| version)
+    }
+}
+
+/// Reads a chart's version as helm does: a `v` may come before it, and minor and patch may be left out.
+pub(super) fn version(text: &str) -> Option<Version> {
+    let text = text.strip_prefix('v').unwrap_or(text);
+    let (core, rest) = text.split_at(text.find(['-', '+']).unwrap_or(text.len()));
+    let missing = 2_usize.checked_sub(core.matches('.').count())?;
+    Version::parse(&format!("{core}{}{rest}", ".0".repeat(missing))).ok()
+}
+
+/// Output of `helm upgrade`.
+#[derive(Deserialize)]
+struct Rendered {
+    manifest: String,
+}
+
+/// Line of `helm history`, which begins with the oldest revision.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Revision {
+    status: String,
+    pub(super) description: Unmasked,
+}
+
+impl Revision {
+    /// Reports whether this revision was once deployed.
+    pub(super) fn worked(&self) -> bool {
+        ["deployed", "superseded"].contains(&self.status.as_str())
+    }
+}
+
+impl Task<'_> {
+    /// Returns the name of a release for messages.
+    pub(super) fn place(&self, release: &Listed) -> String {
+        format!("release {} in namespace {} of cluster {}", release.name, release.namespace, self.cluster.name)
+    }
+}
+
+impl Charts {
+    /// Installs or upgrades the chart, or does a dry run of that.
+    pub(super) async fn put(&self, task: &Task<'_>, chart: &Fetched, put: Put) -> Result<Done, Failed> {
+        let Task { key, cluster, .. } = task;
+        let release = chart.about.name.as_str();
+        let mut arguments = vec![release.to_owned(), chart.path.display().to_string()];
+        arguments.extend(PINS.map(str::to_owned));
+        if put == Put::InstallAnew {
+            arguments.push("--replace".into());
+        }
+        let (command, done, change) = match put {
+            Put::Install | Put::InstallAnew => ("install", "installed", Change::Created),
+            Put::Upgrade | Put::Values => ("upgrade", "upgraded", Change::Configured),
+            Put::Downgrade => ("upgrade", "downgraded", Change::Configured),
+        };
+        let installs = change == Change::Created;
+        // With server-side apply helm 4.3.1 also changes existing definitions that are in the chart's crds, or fails on
+        // them. Without it they stay as they are, whoever installed them (case 341).
+        let action = Action::Put { server_side: !(installs && chart.about.has_definitions) };
+        let with_values = task.values.map(|_| format!(",{}=registry", values::LABEL)).unwrap_or_default();
+        arguments.push(format!("--labels={}{with_values}", key.identity().mark()));
+        if installs && namespace::is_to_be_created(cluster, &key.namespace, task.bounds.deadline).await {
+            // As Meshery does it: a chart often has a namespace of its own.
+            arguments.push("--create-namespace".into());
+        }
+        let manner = self.manner;
+        arguments.extend(manner.flags.iter().map(|&flag| flag.to_owned()));
+        let of = format!("{release}-{}", chart.about.version);
+        let error = match self.helm(task, release, &key.namespace, (command, action), arguments).await {
+            Ok(_) => {
+                let was = manner.was;
+                let mut note = match put {
+                    Put::Install | Put::InstallAnew => format!("{of} {was} installed"),
+                    Put::Upgrade | Put::Downgrade => format!("it {was} {done} to {of}"),
+                    Put::Values => format!("{of} {was} upgraded to other values"),
+                };
+                // Helm installs definitions and never touches them again (case 99).
+                if !installs && chart.about.has_definitions {
+                    note.push_str(", without the definitions in its crds, which stay as they are");
+                }
+                note.push_str(manner.caveat);
+                return Ok(Done { change, release: release.into(), note });
+            }
+            Err(error) => error,
+        };
+        let was_not = manner.was_not;
+        let text = format!(
+            "{of} {was_not} {done} as release {release} in namespace {} of cluster {}",
+            key.namespace, cluster.name
+        );
+        let secrets = self.secrets(task);
+        let failure = match classify::object_in_the_way(&error) {
+            Some(why) => Failure::new(Reason::ChartConflict, format!("{text}: {}", secrets.render(&why))),
+            None => classify::helm_failed(Reason::ChartFailed, &text, &error, &secrets),
+        };
+        let mut failed = Failed { release: release.into(), ..failure.into() };
+        // In a dry run the kinds that a chart installs do not exist, so objects of these kinds cannot be checked (D20).
+        if manner.work == Work::Look
+            && matches!(&error, helm::Error::Refused(why) if why.contains("no matches for kind"))
+        {
+            failed.outcome = UnitOutcome::Indeterminate;
+            failed.failure.message = format!("cannot be determined in a dry run: {}", failed.failure.message);
+        }
+        Err(failed)
+    }
+
+    /// Removes a release.
+    pub(super) async fn uninstall(&self, task: &Task<'_>, release: &Listed) -> Result<(), Failed> {
+        let Listed { name, namespace, .. } = release;
+        let command = ("uninstall", Action::Uninstall);
+        let Err(error) = self.helm(task, name, namespace, command, vec![name.clone()]).await else { return Ok(()) };
+        let text = format!("release {name} in namespace {namespace} was not removed");
+        Err(self.failed(task, Reason::ChartFailed, &text, &error))
+    }
+
+    /// Lists the releases on the cluster. Credentials that cannot list all namespaces only show those in the chart's
+    /// own.
+    pub(super) async fn releases(&self, task: &Task<'_>, whose: Whose) -> Result<Vec<Listed>, Failed> {
+        let mut arguments = vec!["--output=json".into(), "--max=0".into()];
+        match whose {
+            Whose::OfChart => arguments.push(format!("--selector={}", task.key.identity().mark())),
+            Whose::Ours => arguments.push(format!("--selector={}", identity::LABEL)),
+            Whose::WithValues => arguments.push(format!("--selector={}", values::LABEL)),
+            Whose::Anybodys => {}
+        }
+        let everywhere = [arguments.as_slice(), &["--all-namespaces".into()]].concat();
+        let listed = match self.helm(task, "", &task.key.namespace, ("list", Action::List), everywhere).await {
+            Err(helm::Error::Refused(why)) if why.contains("is forbidden") => {
+                self.helm(task, "", &task.key.namespace, ("list", Action::List), arguments).await
+            }
+            listed => listed,
+        };
+        self.read(task, "the releases of cluster", listed)
+    }
+
+    /// Reports whether Switchyard installed a release.
+    pub(super) async fn is_ours(&self, task: &Task<'_>, release: &Listed) -> Result<bool, Failed> {
+        self.is_among(task, Whose::Ours, release).await
+    }
+
+    /// Reports whether a release passes a filter.
+    pub(super) async fn is_among(&self, task: &Task<'_>, whose: Whose, release: &Listed) -> Result<bool, Failed> {
+        let listed = self.releases(task, whose).await?;
+        Ok(listed.iter().any(|listed| (&listed.name, &listed.namespace) == (&release.name, &release.namespace)))
+    }
+
+    /// Returns the values that helm recorded for the last revision of a release, without the chart's defaults.
+    pub(super) async fn recorded(&self, task: &Task<'_>, release: &Listed) -> Result<Value, Failed> {
+        let arguments = vec!["values".into(), release.name.clone(), "--output=json".into()];
+        let output = self.helm(task, &release.name, &release.namespace, ("get", Action::Other), arguments).await;
+        let values: Option<Map<_, _>> = self.read(task, "the values of the release on cluster", output)?;
+        Ok(Value::Object(values.unwrap_or_default()))
+    }
+
+    /// Returns the manifest that helm recorded for a release.
+    pub(super) async fn manifest(&self, task: &Task<'_>, release: &Listed) -> Result<String, Failed> {
+        let arguments = vec!["manifest".into(), release.name.clone()];
+        let output = self.helm(task, &release.name, &release.namespace, ("get", Action::Other), arguments).await;
+        let what = format!("cannot read the manifest of {}", task.place(release));
+        output.map_err(|error| self.failed(task, Reason::ChartFailed, &what, &error))
+    }
+
+    /// Returns the manifest that helm would record for a release after an upgrade.
+    pub(super) async fn rendering(&self, task: &Task<'_>, chart: &Fetched, release: &Listed) -> Result<String, Failed> {
+        let mut arguments = vec![release.name.clone(), chart.path.display().to_string()];
+        arguments.extend(PINS.map(str::to_owned));
+        arguments.extend(["--dry-run=server", "--hide-secret", "--output=json"].map(str::to_owned));
+        let command = ("upgrade", Action::Put { server_side: true });
+        let output = self.helm(task, &release.name, &release.namespace, command, arguments).await;
+        let rendered: Rendered = self.read(task, "the result of a trial upgrade on cluster", output)?;
+        Ok(rendered.manifest)
+    }
+
+    /// Returns the last revisions of a release.
+    pub(super) async fn history(&self, task: &Task<'_>, release: &Listed) -> Result<Vec<Revision>, Failed> {
+        let arguments = vec![release.name.clone(), "--max=256".into(), "--output=json".into()];
+        let output = self.helm(task, &release.name, &release.namespace, ("history", Action::Other), arguments).await;
+        self.read(task, "the history of the release on cluster", output)
+    }
+
+    fn read<T: for<'de> Deserialize<'de>>(
+        &self,
+        task: &Task<'_>,
+        what: &str,
+        output: Result<String, helm::Error>,
+    ) -> Result<T, Failed> {
+        let what = format!("cannot read {what} {}", task.cluster.name);
+        let output = output.map_err(|error| self.failed(task, Reason::ChartFailed, &what, &error))?;
+        serde_json::from_str(&output)
+            .map_err(|_| Failure::new(Reason::ChartFailed, format!("{what}: unexpected output of helm")).into())
+    }
+
+    /// Runs helm on the cluster. An install or upgrade gets the task's values.
+    async fn helm(
+        &self,
+        task: &Task<'_>,
+        release: &str,
+        namespace: &str,
+        (command, action): (&'static str, Action),
+        mut arguments: Vec<String>,
+    ) -> Result<String, helm::Error> {
+        let flags = self.helm.major(task.bounds).await?.flags(action);
+        arguments.extend(flags.iter().map(|&flag| flag.to_owned()));
+        let kubeconfig = "kubeconfig";
+        arguments.push(format!("--kubeconfig={}", Call::file(kubeconfig)));
+        arguments.push(format!("--namespace={namespace}"));
+        let chart = task.key.shown();
+        let about = helm::About { chart: &chart, release, namespace, cluster: &task.cluster.name };
+        let mut files = vec![(kubeconfig, task.kubeconfig.to_owned())];
+        if let (Action::Put { .. }, Some(values)) = (action, task.values) {
+            let name = "values.json";
+            files.push((name, values.text.to_owned()));
+            arguments.push(format!("--values={}", Call::file(name)));
+            // Otherwise helm takes an empty map for a request to keep the release's values.
+            arguments.extend((command == "upgrade").then(|| "--reset-values".to_owned()));
+        }
+        let waits = ["install", "upgrade", "uninstall"].contains(&command);
+        let call = Call { command, arguments, waits, files, memory: MEMORY, about };
+        self.helm.call(&call, task.bounds).await
+    }
+
+    fn failed(&self, task: &Task<'_>, reason: Reason, what: &str, error: &helm::Error) -> Failed {
+        classify::helm_failed(reason, what, error, &self.secrets(task)).into()
+    }
+
+    /// Returns the secrets to mask in helm's messages: those of the design, the kubeconfig, and the chart's URL and values.
+    pub(super) fn secrets(&self, task: &Task<'_>) -> Secrets {
+        let secrets = Secrets::around(b"", &self.secrets).and(Secrets::of_url(&task.key.url));
+        secrets.and(Secrets::of_kubeconfig(task.kubeconfig)).and(self.secret_values(task))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn listed(chart: &str) -> Listed {
+        Listed { name: "a".into(), namespace: "b".into(), status: "deployed".into(), chart: chart.into() }
+    }
+
+    #[test]
+    fn chart_of_a_release_is_recognized_by_its_whole_name() {
+        assert_eq!(listed("app-1.2.3").version_of("app"), Some("1.2.3"));
+        assert_eq!(listed("app-v1.2").version_of("app"), Some("v1.2"));
+        assert_eq!(listed("app-2-1.2.3-rc.1+x").version_of("app-2"), Some("1.2.3-rc.1+x"));
+        for other in ["app-crds-1.2.3", "ap-1.2.3", "app", "app-", "app-x", "MISSING"] {
+            assert_eq!(listed(other).version_of("app"), None, "{other}");
+        }
+    }
+
+    #[test]
+    fn versions_are_read_as_helm_reads_them() {
+        let of = |text| version(text).map(|version| version.to_string());
+        assert_eq!(of("v1.2.3-rc.1").as_deref(), Some("1.2.3-rc.1"));
+        assert_eq!(of("1").as_deref(), Some("1.0.0"));
+        assert_eq!(of("1.2+b").as_deref(), Some("1.2.0+b"));
+        assert_eq!([of("1.2.3.4"), of("x"), of("")], [None, None, None]);
+    }
+}

@@ -1,0 +1,106 @@
+//! Defaults and checks of the settings that the server and the embedded executor share.
+
+use std::{
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use switchyard_service::{config::ByteSize, program};
+use tonic::transport::{Certificate, ClientTlsConfig, Identity};
+
+use crate::{
+    clients::helm::Helm,
+    engine::history::{History, Role},
+    policy::readiness::Rules,
+    store::{self, Store},
+};
+
+pub(crate) const MAX_RUNS: u16 = 64;
+pub(crate) const MAX_PLAN_BYTES: ByteSize = ByteSize(256 << 20);
+pub(crate) const PLAN_TIMEOUT: &str = "10m";
+pub(crate) const RETENTION: &str = "30d";
+pub(crate) const LOCK_NAMESPACE: &str = "kube-system";
+pub(crate) const RUN_LOCK: RunLock = RunLock::Lease;
+pub(crate) const IN_EVERY_NAMESPACE: &str = "configmaps/kube-root-ca.crt,configmaps/istio-ca-root-cert,serviceaccounts/default,\
+    configmaps/openshift-service-ca.crt,serviceaccounts/builder,serviceaccounts/deployer,\
+    rolebindings.rbac.authorization.k8s.io/system:deployers,\
+    rolebindings.rbac.authorization.k8s.io/system:image-builders,\
+    rolebindings.rbac.authorization.k8s.io/system:image-pullers";
+
+/// Scope of the lock that prevents concurrent runs of a design on one cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum RunLock {
+    /// All executors, by a Lease in each cluster.
+    Lease,
+    /// This process only.
+    Process,
+}
+
+/// Parses the name of a namespace: an RFC 1123 label (section 2.1), as Kubernetes requires.
+pub(crate) fn namespace(text: &str) -> Result<String, &'static str> {
+    let is_inside = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    let fits = (1..=63).contains(&text.len()) && text.chars().all(is_inside);
+    let is_name = fits && !text.starts_with('-') && !text.ends_with('-');
+    is_name.then(|| text.to_owned()).ok_or("must be the name of a namespace: lower-case letters, digits and dashes")
+}
+
+/// Returns the helm at `program`, or else the one on `PATH`.
+pub(crate) fn helm(program: Option<PathBuf>) -> Result<Helm, program::Error> {
+    let is_program =
+        |path: &Path| path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0);
+    match program {
+        Some(path) if !is_program(&path) => {
+            Err(program::Error::usage(format!("--helm {}: not an executable file", path.display())))
+        }
+        // Helm is started in another directory.
+        Some(path) => match std::path::absolute(&path) {
+            Ok(path) => Ok(Helm::new(Some(path))),
+            Err(error) => Err(program::Error::usage(format!("--helm {}: {error}", path.display()))),
+        },
+        None => Ok(Helm::new(None)),
+    }
+}
+
+/// Returns the shipped health rules, with those of `file` if there is one.
+pub(crate) fn health_rules(file: Option<&Path>) -> Result<Rules, program::Error> {
+    let Some(path) = file else { return Ok(Rules::default()) };
+    let text = std::fs::read_to_string(path).map_err(|error| format!("it cannot be read: {error}"));
+    text.and_then(|text| Rules::parse(&text))
+        .map_err(|why| program::Error::usage(format!("--health-rules {}: {why}", path.display())))
+}
+
+/// Opens the store at `url`, if there is one.
+pub(crate) async fn history(
+    url: Option<&str>,
+    key_file: Option<&Path>,
+    retention: Duration,
+    role: Role,
+) -> Result<Option<History>, program::Error> {
+    let Some(url) = url.filter(|url| *url != "none") else { return Ok(None) };
+    if retention.is_zero() {
+        return Err(program::Error::usage("--retention 0: runs would be deleted as they end; use a time such as 30d"));
+    }
+    match Store::open(url, key_file).await {
+        Ok(store) => Ok(Some(History::new(store, retention, role))),
+        Err(store::Error::Unavailable(why)) => Err(program::Error::failed(format!("--store: {why}"))),
+        Err(error) => Err(program::Error::usage(format!("--store: {error}"))),
+    }
+}
+
+/// Returns the TLS settings for connections to adapters; `None` means plaintext.
+pub(crate) fn adapter_tls(
+    ca: Option<&Path>,
+    own: Option<(&Path, &Path)>,
+) -> Result<Option<ClientTlsConfig>, program::Error> {
+    let read = |flag: &str, path: &Path| {
+        let unreadable = |error| program::Error::usage(format!("{flag} {} cannot be read: {error}", path.display()));
+        std::fs::read(path).map_err(unreadable)
+    };
+    let Some(ca) = ca else { return Ok(None) };
+    let mut tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read("--adapter-ca", ca)?));
+    if let Some((certificate, key)) = own {
+        tls = tls.identity(Identity::from_pem(read("--adapter-cert", certificate)?, read("--adapter-key", key)?));
+    }
+    Ok(Some(tls))
+}

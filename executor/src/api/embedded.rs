@@ -1,0 +1,242 @@
+//! The executor inside another program, such as the `switchyard` command.
+//!
+//! It opens no listening socket, and installs neither a tracing subscriber nor a signal handler. A program that installs
+//! charts calls [`become_helm`](crate::become_helm) first in its `main`.
+
+use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
+
+use switchyard_service::{
+    Shutdown,
+    budget::Budget,
+    config::{MAX_HELD_BYTES, duration},
+    program,
+};
+use tokio_util::task::TaskTracker;
+use tonic::service::Routes;
+
+use crate::{
+    api::{
+        config::{self, RunLock},
+        grpc,
+    },
+    clients::{
+        adapter::{Adapters, allow::AddressPattern},
+        addresses::Reach,
+        helm,
+    },
+    engine::{self, Engine, history::Role},
+    kubernetes::client::{access::Access, plugin::User},
+};
+
+/// Settings of an [`Embedded`] executor. The defaults are those of the flags in [`Flags`](crate::Flags).
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct Settings {
+    /// The kubeconfig, or several separated by colons, merged as kubectl does. Files that do not exist are skipped.
+    pub kubeconfig: Option<PathBuf>,
+    /// Namespace of the Leases that prevent concurrent runs of a design on one cluster.
+    pub lock_namespace: String,
+    /// Scope of that lock.
+    pub run_lock: RunLock,
+    /// The helm program; `None` uses the one on `PATH`.
+    pub helm: Option<PathBuf>,
+    /// Adapters that may receive credentials of the kubeconfig.
+    pub adapter_allow: Vec<AddressPattern>,
+    /// PEM file with the certificate authorities of adapters; `None` means plaintext.
+    pub adapter_ca: Option<PathBuf>,
+    /// File with health rules, which add to the shipped ones.
+    pub health_rules: Option<PathBuf>,
+    /// Whether exec plugins get this process's standard input and standard error, so that a person can log in. Set it only
+    /// if standard input is a terminal that nothing else reads.
+    pub interactive: bool,
+    /// URL of the store for runs that may change something; `None` keeps them in memory. Runs that another program has left there
+    /// are ended when runs are read, and never continued.
+    pub store: Option<String>,
+    /// File with the keys of the store; `None` is the one beside an SQLite database.
+    pub store_key_file: Option<PathBuf>,
+    /// How long the store keeps a run after its end.
+    pub retention: Duration,
+}
+
+/// An executor in this process. End it with [`finish`](Self::finish).
+pub struct Embedded {
+    engine: Arc<Engine>,
+    routes: Routes,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            kubeconfig: None,
+            lock_namespace: config::LOCK_NAMESPACE.into(),
+            run_lock: config::RUN_LOCK,
+            helm: None,
+            adapter_allow: Vec::new(),
+            adapter_ca: None,
+            health_rules: None,
+            interactive: false,
+            store: None,
+            store_key_file: None,
+            retention: duration(config::RETENTION).expect("the default is valid"),
+        }
+    }
+}
+
+impl Embedded {
+    /// Reads the kubeconfig and starts the executor. No cluster is contacted before a plan or
+    /// [`connect`](Self::connect) names it.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`program::Error::Usage`] if a setting is invalid or names a file that cannot be used.
+    pub async fn start(settings: Settings) -> Result<Self, program::Error> {
+        let Settings {
+            kubeconfig,
+            lock_namespace,
+            run_lock,
+            helm,
+            adapter_allow,
+            adapter_ca,
+            health_rules,
+            interactive,
+            store,
+            store_key_file,
+            retention,
+        } = settings;
+        program::install_crypto();
+        let lock_namespace = config::namespace(&lock_namespace)
+            .map_err(|why| program::Error::usage(format!("--lock-namespace {lock_namespace}: {why}")))?;
+        let tls = config::adapter_tls(adapter_ca.as_deref(), None)?;
+        let user = if interactive { User::AtTerminal } else { User::Local };
+        let access = Access::of_user(kubeconfig.as_deref(), user)
+            .map_err(|error| program::Error::usage(format!("{}: {error}", kubeconfig.unwrap_or_default().display())))?;
+        let everywhere =
+            config::IN_EVERY_NAMESPACE.split(',').map(|object| object.parse().expect("the default is valid"));
+        let engine = Engine::new(engine::Config {
+            access,
+            adapters: Adapters::new(tls, adapter_allow.clone(), Reach::All),
+            adapter_allow,
+            helm: config::helm(helm)?,
+            rules: config::health_rules(health_rules.as_deref())?,
+            everywhere: everywhere.collect(),
+            lock_namespace: (run_lock == RunLock::Lease).then_some(lock_namespace),
+            max_runs: config::MAX_RUNS.into(),
+            max_in_flight: None,
+            budget: Budget::new(MAX_HELD_BYTES.bytes()),
+            shutdown: Shutdown::new(),
+            history: config::history(store.as_deref(), store_key_file.as_deref(), retention, Role::Command).await?,
+            callers: None,
+            impersonates: false,
+        });
+        // In the background, because the folder for temporary files can be large.
+        engine.tasks.spawn_blocking(helm::sweep);
+        let limits = grpc::Limits {
+            max_message_bytes: config::MAX_PLAN_BYTES.bytes(),
+            max_plan_bytes: config::MAX_PLAN_BYTES.bytes(),
+            plan_timeout: duration(config::PLAN_TIMEOUT).expect("the default is valid"),
+        };
+        // `finish` does not wait for streams: its caller may hold one that it no longer reads.
+        let routes = Routes::new(grpc::Executor::server(engine.clone(), limits, TaskTracker::new())).prepare();
+        Ok(Self { engine, routes })
+    }
+
+    /// Returns `switchyard.v1.ExecutorService` as a tower service, which a tonic client takes in place of a channel.
+    pub fn routes(&self) -> Routes {
+        self.routes.clone()
+    }
+
+    /// Begins to connect to these contexts for the next run, which saves time while its plan is made. Nothing is written, and
+    /// failures are reported by that run. Contexts with an exec plugin are left to it. Needs a Tokio runtime.
+    pub fn connect(&self, contexts: &[String]) {
+        engine::Checks::begin_ahead(&self.engine, contexts);
+    }
+
+    /// Returns the `current-context` of the first file of the kubeconfig that sets one.
+    pub fn current_context(&self) -> Option<String> {
+        self.engine.access.current_context()
+    }
+
+    /// Returns the namespace of a context; `None` if it sets none or does not exist.
+    pub fn namespace_of(&self, context: &str) -> Option<String> {
+        self.engine.access.namespace_of(context)
+    }
+
+    /// Cancels the runs in progress, and waits until their writes in flight have ended, their Leases are released and helm's
+    /// folders are removed. Later plans are refused.
+    pub async fn finish(self) {
+        self.engine.ahead.stop();
+        self.engine.shutdown.drain();
+        self.engine.tasks.close();
+        self.engine.tasks.wait().await;
+        if let Some(history) = &self.engine.history {
+            // In a task without a span: SQLite's threads would hold the caller's span beyond the export of its trace.
+            let store = history.store.clone();
+            tokio::spawn(async move { store.close().await }).await.ok();
+        }
+    }
+}
+
+impl fmt::Debug for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // The URL of the store may contain a password.
+        f.debug_struct("Settings").field("kubeconfig", &self.kubeconfig).finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Embedded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Embedded").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Starts with a list of kubeconfigs. `None` is a file that does not exist.
+    async fn start(files: &[Option<&str>]) -> Result<Embedded, program::Error> {
+        let folder = tempfile::tempdir().unwrap();
+        let paths = files.iter().enumerate().map(|(number, text)| {
+            let path = folder.path().join(number.to_string());
+            text.inspect(|text| std::fs::write(&path, text).unwrap());
+            path
+        });
+        let kubeconfig = Some(std::env::join_paths(paths).unwrap().into());
+        Embedded::start(Settings { kubeconfig, ..Settings::default() }).await
+    }
+
+    #[tokio::test]
+    async fn first_file_that_sets_a_value_wins() {
+        let executor = start(&[
+            None,
+            Some(""),
+            Some("current-context: ''\nusers: null\ncontexts: [{name: a, context: {cluster: k, namespace: ''}}]"),
+            Some("current-context: b\ncontexts: [{name: a, context: {cluster: k, namespace: late}}]"),
+            Some("current-context: c\ncontexts: [{name: b, context: {cluster: k, namespace: shop}}]"),
+        ]);
+        let executor = executor.await.unwrap();
+        assert_eq!(executor.current_context().as_deref(), Some("b"));
+        assert_eq!(["a", "b", "c"].map(|context| executor.namespace_of(context)), [None, Some("shop".into()), None]);
+    }
+
+    #[tokio::test]
+    async fn kubeconfig_without_a_file_is_empty() {
+        for files in [&[][..], &[None], &[None, None]] {
+            assert_eq!(start(files).await.unwrap().current_context(), None);
+        }
+    }
+
+    #[tokio::test]
+    async fn settings_that_cannot_be_used_are_named() {
+        let broken = start(&[Some("users: [{token: canary-7f1")]).await.unwrap_err().to_string();
+        assert!(broken.contains("/0: the kubeconfig cannot be read") && !broken.contains("canary"), "{broken}");
+        for (settings, named) in [
+            (Settings { lock_namespace: "Not_Valid".into(), ..Settings::default() }, "--lock-namespace Not_Valid"),
+            (Settings { helm: Some("/nonexistent".into()), ..Settings::default() }, "--helm /nonexistent"),
+            (Settings { adapter_ca: Some("/nonexistent".into()), ..Settings::default() }, "--adapter-ca /nonexistent"),
+        ] {
+            let error = Embedded::start(settings).await.unwrap_err();
+            assert!(matches!(&error, program::Error::Usage(text) if text.starts_with(named)), "{error}");
+        }
+    }
+}

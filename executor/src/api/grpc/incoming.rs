@@ -1,0 +1,179 @@
+//! Limits for the plans being received: their number, memory and time (cases 247, 323).
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use switchyard_proto::v1::{self, ExecuteRequest, execute_request::Part};
+use switchyard_service::{auth::Identity, received::Received};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::{Instant, timeout_at},
+};
+use tonic::{Status, Streaming};
+
+use crate::{
+    api::grpc::refuse,
+    engine::{
+        Engine,
+        callers::Action,
+        history::History,
+        intake::{self, Accepted, Intake, Outlook},
+    },
+    in_use::InUse,
+};
+
+/// Time that a stream may be silent before its plan is complete. Long enough for a person who types.
+const SILENCE: Duration = Duration::from_secs(300);
+/// The same while [`CROWD`] or more plans are being received.
+const SILENCE_IN_CROWD: Duration = Duration::from_secs(10);
+/// Number of plans from which silent streams get less time. A program sends a plan within milliseconds.
+const CROWD: usize = 64;
+/// Maximum number of plans being received.
+const MOST: usize = 1024;
+/// The same for one authenticated caller.
+const MOST_OF_CALLER: usize = MOST / 4;
+/// Interval between two checks of a silent stream.
+const CHECK_EVERY: Duration = Duration::from_secs(5);
+
+/// The plans being received.
+pub(crate) struct Incoming {
+    engine: Arc<Engine>,
+    /// Bytes that one plan may hold.
+    pub(crate) max_plan_bytes: usize,
+    /// Time limit for receiving a plan, up to its trailer.
+    pub(crate) timeout: Duration,
+    number: AtomicUsize,
+    of_callers: InUse<String, Semaphore>,
+}
+
+/// A place among the plans being received, given up on drop.
+struct Place<'a> {
+    number: &'a AtomicUsize,
+    of_caller: Option<OwnedSemaphorePermit>,
+}
+
+impl Place<'_> {
+    /// Returns how long its stream may be silent at the moment. The streams of one caller do not shorten that for another.
+    fn patience(&self) -> Duration {
+        let all = self.number.load(Ordering::Relaxed);
+        let is_crowded = match &self.of_caller {
+            Some(own) => MOST_OF_CALLER - own.semaphore().available_permits() >= CROWD || all >= MOST / 2,
+            None => all >= CROWD,
+        };
+        if is_crowded { SILENCE_IN_CROWD } else { SILENCE }
+    }
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        self.number.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl Incoming {
+    pub(crate) fn new(engine: Arc<Engine>, max_plan_bytes: usize, timeout: Duration) -> Self {
+        Self { engine, max_plan_bytes, timeout, number: AtomicUsize::new(0), of_callers: InUse::default() }
+    }
+
+    /// Reads messages until the plan is complete. `deadline` is the caller's. `begun` is called after each message from the
+    /// first step on. A stored plan comes with the clusters that its run was on.
+    pub(crate) async fn receive(
+        &self,
+        caller: Option<&Identity>,
+        requests: &mut Streaming<ExecuteRequest>,
+        waiting: Option<&Received>,
+        deadline: Option<Instant>,
+        mut begun: impl FnMut(&Outlook<'_>),
+    ) -> Result<(Accepted, Vec<v1::ClusterInfo>), Status> {
+        let place = self.enter(caller)?;
+        let mut intake = Intake::new(self.engine.budget.share(self.max_plan_bytes));
+        if self.engine.history.is_some() {
+            intake = intake.keeping();
+        }
+        let end = Instant::now() + self.timeout;
+        loop {
+            let message = self.next(&place, requests, end, deadline).await?;
+            if let Some(waiting) = waiting {
+                waiting.taken_out();
+            }
+            let Some(message) = message else { return Err(refuse::intake(&intake.cut_short())) };
+            if let (Some(Part::Stored(stored)), Some(history)) = (&message.part, &self.engine.history) {
+                let permitted = self.engine.permit(caller, Action::Repeat, &stored.run_id).await?;
+                permitted.ok_or_else(|| refuse::unknown_run(&stored.run_id))?;
+                return load(history, stored, intake).await;
+            }
+            match intake.take(message.part) {
+                Ok(None) => {
+                    if let Some(outlook) = intake.outlook() {
+                        begun(&outlook);
+                    }
+                }
+                Ok(Some(accepted)) => return Ok((accepted, Vec::new())),
+                Err(error) => return Err(refuse::intake(&error)),
+            }
+        }
+    }
+
+    fn enter(&self, caller: Option<&Identity>) -> Result<Place<'_>, Status> {
+        let places = caller.map(|caller| self.of_callers.get(caller.name.clone(), || Semaphore::new(MOST_OF_CALLER)));
+        let of_caller = places.map(Semaphore::try_acquire_owned).transpose();
+        let of_caller = of_caller.map_err(|_| refuse::too_many_plans_of_caller(MOST_OF_CALLER))?;
+        let number = self.number.fetch_add(1, Ordering::Relaxed);
+        let place = Place { number: &self.number, of_caller };
+        if number < MOST { Ok(place) } else { Err(refuse::too_many_plans(MOST)) }
+    }
+
+    /// Returns the next message, or `None` at the end of the stream.
+    async fn next(
+        &self,
+        place: &Place<'_>,
+        requests: &mut Streaming<ExecuteRequest>,
+        end: Instant,
+        deadline: Option<Instant>,
+    ) -> Result<Option<ExecuteRequest>, Status> {
+        let since = Instant::now();
+        loop {
+            let check = [Some(end), deadline, Some(Instant::now() + CHECK_EVERY)];
+            let check = check.into_iter().flatten().min().unwrap_or(end);
+            if let Ok(message) = timeout_at(check, requests.message()).await {
+                return message;
+            }
+            let now = Instant::now();
+            if deadline.is_some_and(|deadline| deadline <= now) {
+                return Err(refuse::late("the plan is incomplete and nothing was started"));
+            }
+            let patience = place.patience();
+            let late = if now >= end {
+                format!("it was not received within {:?} (--plan-timeout)", self.timeout)
+            } else if now >= since + patience {
+                format!("no message was received for {} s", patience.as_secs())
+            } else {
+                continue;
+            };
+            return Err(refuse::intake(&intake::Error::Incomplete(late)));
+        }
+    }
+}
+
+/// Completes a request with the plan of an earlier run.
+async fn load(
+    history: &History,
+    stored: &v1::StoredPlan,
+    mut intake: Intake,
+) -> Result<(Accepted, Vec<v1::ClusterInfo>), Status> {
+    let _place = history.loads.acquire().await;
+    let plan = history.counted(history.store.plan(&stored.run_id).await)?;
+    let plan = plan.ok_or_else(|| refuse::unknown_run(&stored.run_id))?;
+    let clusters = history.clusters_of(&stored.run_id).await?;
+    let accepted = intake.take_stored(stored, &plan.head, &plan.steps).map_err(|error| refuse::intake(&error))?;
+    if accepted.plan.clusters.len() > clusters.iter().filter(|cluster| !cluster.server.is_empty()).count() {
+        let what = "the API servers of that run are not recorded; plan its design again".to_owned();
+        return Err(refuse::intake(&intake::Error::Invalid { field: "stored.run_id".into(), what }));
+    }
+    Ok((accepted, clusters))
+}

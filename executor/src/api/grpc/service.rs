@@ -1,0 +1,263 @@
+//! The gRPC service of the executor.
+
+use std::{pin::Pin, sync::Arc, time::Duration};
+
+use futures::{Stream, StreamExt, TryStreamExt, stream};
+use switchyard_proto::{
+    Kept, KeptWatchRunResponse,
+    serving::executor_service_server::{ExecutorService, ExecutorServiceServer},
+    v1,
+};
+use switchyard_service::{
+    auth::{Credential, Identity, Permission},
+    received::Received,
+    rpc, status,
+    trace::Unparented,
+};
+use tokio::{sync::mpsc, time::Instant};
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::task::TaskTracker;
+use tonic::{Request, Response, Status, Streaming, codec::CompressionEncoding};
+use tracing::Instrument;
+
+use crate::{
+    api::grpc::{
+        incoming::Incoming,
+        refuse,
+        session::{Session, hand_on},
+    },
+    engine::{Engine, callers::Action, feed::Feed, runs::Page},
+    run::journal::{BATCH, fit::MAX_LISTED},
+};
+
+/// Maximum number of event batches that wait for the transport. Further events stay in the run's journal.
+const ANSWERS: usize = 256 / BATCH;
+
+/// Pause between two checks of the permissions that a stream relies on. Nearly all are answered from the cache.
+const RECHECK: Duration = Duration::from_millis(250);
+
+/// Features of the contract, beyond its first version, that this executor supports.
+const FEATURES: [&str; 15] = [
+    "encoded",
+    "start",
+    "existing",
+    "get_run",
+    "step_progress",
+    "unchanged",
+    "prune",
+    "on_failure",
+    "require_ready",
+    "compare",
+    "expect",
+    "partial",
+    "instance",
+    "allow_prune_all",
+    "kept",
+];
+
+/// Further features, with a store.
+const WITH_STORE: [&str; 2] = ["store", "stored_plan"];
+
+/// Limits for the plans that the service receives.
+pub(crate) struct Limits {
+    pub(crate) max_message_bytes: usize,
+    pub(crate) max_plan_bytes: usize,
+    /// Time limit for receiving a plan.
+    pub(crate) plan_timeout: Duration,
+}
+
+/// Serves `switchyard.v1.ExecutorService`.
+#[derive(Clone)]
+pub(crate) struct Executor {
+    engine: Arc<Engine>,
+    incoming: Arc<Incoming>,
+    /// The tasks that serve streams.
+    streams: TaskTracker,
+    /// The answer to GetCapabilities, except for `has_helm` and `contexts`, which may change.
+    capabilities: v1::ExecutorServiceGetCapabilitiesResponse,
+}
+
+type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+
+impl Executor {
+    /// Returns the service of an engine. The tasks that serve its streams are added to `streams`.
+    pub(crate) fn server(engine: Arc<Engine>, limits: Limits, streams: TaskTracker) -> ExecutorServiceServer<Self> {
+        let Limits { max_message_bytes, max_plan_bytes, plan_timeout } = limits;
+        let capabilities = v1::ExecutorServiceGetCapabilitiesResponse {
+            version: env!("CARGO_PKG_VERSION").into(),
+            features: FEATURES
+                .into_iter()
+                .chain(engine.history.iter().flat_map(|_| WITH_STORE))
+                .chain(engine.callers.is_some().then_some("callers"))
+                .chain(engine.impersonates.then_some("impersonate"))
+                .map(String::from)
+                .collect(),
+            max_message_bytes: max_message_bytes as u64,
+            max_plan_bytes: max_plan_bytes as u64,
+            max_runs: engine.runs.most as u32,
+            max_in_flight: engine.max_in_flight.unwrap_or_default() as u32,
+            has_helm: false,
+            takes_kubeconfigs: engine.access.takes_kubeconfigs(),
+            contexts: Vec::new(),
+        };
+        let incoming = Arc::new(Incoming::new(engine.clone(), max_plan_bytes, plan_timeout));
+        ExecutorServiceServer::new(Self { engine, incoming, streams, capabilities })
+            .accept_compressed(CompressionEncoding::Gzip)
+            .max_decoding_message_size(max_message_bytes)
+    }
+
+    /// Returns who makes a call; `None` without authentication.
+    fn caller<T>(&self, request: &Request<T>) -> Result<Option<Arc<Identity>>, Status> {
+        match request.extensions().get::<Arc<Identity>>() {
+            None if self.engine.callers.is_some() => Err(status::internal().into_status()),
+            caller => Ok(caller.cloned()),
+        }
+    }
+
+    /// Checks that the caller may act on a run, and returns the permissions that allow it.
+    async fn permit(&self, caller: Option<&Identity>, action: Action, run_id: &str) -> Result<Vec<Permission>, Status> {
+        self.engine.permit(caller, action, run_id).await?.ok_or_else(|| refuse::unknown_run(run_id))
+    }
+
+    /// Starts the session of an Execute or Compare call.
+    fn conduct(
+        &self,
+        request: Request<Streaming<v1::ExecuteRequest>>,
+        compares: bool,
+    ) -> Result<Response<Answers<Kept<v1::ExecuteResponse>>>, Status> {
+        let caller = self.caller(&request)?;
+        // Answered before the first message is read: a client may wait for headers before it sends (case 108).
+        let (answers, batches) = mpsc::channel(ANSWERS);
+        let deadline = deadline(request.metadata());
+        let unparented = request.extensions().get::<Unparented>().cloned();
+        let waiting = request.extensions().get::<Received>().cloned();
+        let credential = request.extensions().get::<Credential>().cloned();
+        let requests = request.into_inner();
+        let (engine, incoming) = (self.engine.clone(), self.incoming.clone());
+        let session = Session { engine, incoming, caller, credential, requests, waiting, answers, compares, deadline };
+        self.streams.spawn(session.conduct(unparented).in_current_span());
+        Ok(Response::new(Box::pin(one_by_one(batches))))
+    }
+}
+
+#[tonic::async_trait]
+impl ExecutorService for Executor {
+    type ExecuteStream = Answers<Kept<v1::ExecuteResponse>>;
+    type CompareStream = Self::ExecuteStream;
+    type WatchRunStream = Answers<KeptWatchRunResponse>;
+
+    async fn execute(
+        &self,
+        request: Request<Streaming<v1::ExecuteRequest>>,
+    ) -> Result<Response<Self::ExecuteStream>, Status> {
+        self.conduct(request, false)
+    }
+
+    async fn compare(
+        &self,
+        request: Request<Streaming<v1::ExecuteRequest>>,
+    ) -> Result<Response<Self::CompareStream>, Status> {
+        self.conduct(request, true)
+    }
+
+    async fn watch_run(&self, request: Request<v1::WatchRunRequest>) -> Result<Response<Self::WatchRunStream>, Status> {
+        let (engine, caller) = (self.engine.clone(), self.caller(&request)?);
+        let credential = request.extensions().get::<Credential>().cloned();
+        let v1::WatchRunRequest { run_id, after_sequence } = request.into_inner();
+        let permissions = self.permit(caller.as_deref(), Action::Read, &run_id).await?;
+        let feed = Feed::after(self.engine.clone(), run_id.clone(), after_sequence).await;
+        let feed =
+            feed.map_err(|end| refuse::ended(&run_id, end).err().unwrap_or_else(|| refuse::unknown_run(&run_id)))?;
+        let (answers, batches) = mpsc::channel(ANSWERS);
+        let reading = async move {
+            tokio::select! {
+                end = hand_on(feed, &answers) => match end {
+                    Some(Ok(())) => {}
+                    Some(Err(status)) => _ = answers.send(Err(status)).await,
+                    None => tracing::warn!(run_id, "the client stopped reading; closing its WatchRun stream"),
+                },
+                status = revoked(&engine, caller.as_deref().zip(credential), &permissions) => {
+                    answers.send(Err(status)).await.ok();
+                }
+                () = answers.closed() => {}
+            }
+        };
+        self.streams.spawn(reading.in_current_span());
+        let events = one_by_one(batches).map_ok(|event| KeptWatchRunResponse { event: Some(event) });
+        Ok(Response::new(Box::pin(events)))
+    }
+
+    async fn list_runs(&self, request: Request<v1::ListRunsRequest>) -> Result<Response<v1::ListRunsResponse>, Status> {
+        let caller = self.caller(&request)?;
+        let page = Page::of(request.get_ref()).map_err(|(field, what)| refuse::request(field, what))?;
+        Ok(Response::new(self.engine.list(caller.as_deref(), &page).await?))
+    }
+
+    async fn get_run(&self, request: Request<v1::GetRunRequest>) -> Result<Response<v1::GetRunResponse>, Status> {
+        let caller = self.caller(&request)?;
+        let v1::GetRunRequest { run_id } = request.into_inner();
+        self.permit(caller.as_deref(), Action::Read, &run_id).await?;
+        self.engine.get(&run_id).await?.map(Response::new).ok_or_else(|| refuse::unknown_run(&run_id))
+    }
+
+    async fn get_capabilities(
+        &self,
+        request: Request<v1::ExecutorServiceGetCapabilitiesRequest>,
+    ) -> Result<Response<v1::ExecutorServiceGetCapabilitiesResponse>, Status> {
+        let caller = self.caller(&request)?;
+        let mut contexts = self.engine.usable(caller.as_deref(), &self.engine.access.contexts()).await?;
+        contexts.truncate(MAX_LISTED);
+        let helm = self.engine.helm.clone();
+        let has_helm = tokio::task::spawn_blocking(move || helm.is_there()).await.unwrap_or(false);
+        Ok(Response::new(v1::ExecutorServiceGetCapabilitiesResponse {
+            has_helm,
+            contexts,
+            ..self.capabilities.clone()
+        }))
+    }
+
+    async fn cancel_run(
+        &self,
+        request: Request<v1::CancelRunRequest>,
+    ) -> Result<Response<v1::CancelRunResponse>, Status> {
+        let caller = self.caller(&request)?;
+        let v1::CancelRunRequest { run_id, reason } = request.into_inner();
+        self.permit(caller.as_deref(), Action::Cancel, &run_id).await?;
+        let reason = if reason.is_empty() { "cancelled by CancelRun".into() } else { reason };
+        let run = self.engine.cancel(&run_id, &reason).await?.ok_or_else(|| refuse::unknown_run(&run_id))?;
+        Ok(Response::new(v1::CancelRunResponse { run: Some(run) }))
+    }
+}
+
+/// Returns once the caller has lost its credential or one of these permissions, or they cannot be checked. A stream that needs no
+/// permission is that of the caller's own run, and goes on.
+async fn revoked(engine: &Engine, caller: Option<(&Identity, Credential)>, permissions: &[Permission]) -> Status {
+    let Some(((caller, credential), callers)) = caller.zip(engine.callers.as_ref()).filter(|_| !permissions.is_empty())
+    else {
+        return std::future::pending().await;
+    };
+    loop {
+        tokio::time::sleep(RECHECK).await;
+        if let Err(status) = credential.check(caller).await {
+            return status;
+        }
+        if let Err(error) = callers.auth.require(caller, permissions).await {
+            return error.into();
+        }
+    }
+}
+
+/// Flattens batches into events. All events of a batch are ready at once, so that the transport sends them together.
+fn one_by_one(
+    batches: mpsc::Receiver<Result<Vec<Kept<v1::ExecuteResponse>>, Status>>,
+) -> impl Stream<Item = Result<Kept<v1::ExecuteResponse>, Status>> {
+    ReceiverStream::new(batches).flat_map(|batch| match batch {
+        Ok(events) => stream::iter(events).map(Ok).left_stream(),
+        Err(status) => stream::iter([Err(status)]).right_stream(),
+    })
+}
+
+/// Returns the caller's deadline. The guard applies it to the handler only, which returns at once here (case 113).
+fn deadline(metadata: &tonic::metadata::MetadataMap) -> Option<Instant> {
+    Instant::now().checked_add(rpc::timeout(metadata.as_ref())?)
+}

@@ -1,0 +1,140 @@
+//! Streams the events of a run to its client, and passes the client's cancel on to the run.
+
+use std::{sync::Arc, time::Duration};
+
+use switchyard_proto::v1::{CancelledBy, ExecuteRequest, execute_request::Part};
+use switchyard_service::received::Received;
+use tokio::time::Instant;
+use tonic::{Status, Streaming};
+
+use super::{Answers, why_closed};
+use crate::{
+    api::grpc::refuse,
+    engine::{Engine, feed::Feed, intake, runs::Caller},
+    telemetry::attributes,
+};
+
+/// Time after which a client that does not read loses its stream.
+const PATIENCE_WITH_READER: Duration = Duration::from_secs(600);
+
+/// Time that writes in flight at the caller's deadline may take before the stream ends without their results (case 113). The run
+/// continues to its end, and WatchRun can read it.
+const AFTER_DEADLINE: Duration = Duration::from_secs(1);
+
+/// Streams the run's events to their end, and listens for a cancel from the client.
+pub(super) async fn follow(
+    caller: Caller,
+    (requests, waiting): (Streaming<ExecuteRequest>, Option<Received>),
+    answers: &Answers,
+    deadline: Option<Instant>,
+    engine: &Arc<Engine>,
+) -> Result<(), Status> {
+    let (run_id, run) = (caller.run_id.clone(), caller.run.clone());
+    let feed = Feed::of(engine.clone(), run_id.clone(), run.as_deref());
+    let mut late = false;
+    let mut due = deadline;
+    let mut outgoing = std::pin::pin!(hand_on(feed, answers));
+    let mut incoming = std::pin::pin!(listen(engine, &run_id, requests, waiting));
+    loop {
+        tokio::select! {
+            end = &mut outgoing => {
+                caller.leave();
+                return match end {
+                    Some(Ok(())) if late => Err(refuse::late("the run was stopped")),
+                    Some(end) => end,
+                    None => {
+                        tracing::warn!({ attributes::RUN_ID } = run_id, "the client stopped reading; closing its stream");
+                        Ok(())
+                    }
+                };
+            }
+            // Only the stream ends with an error; the run is not affected (cases 116, 269).
+            breach = &mut incoming => {
+                caller.leave();
+                return Err(breach);
+            }
+            () = answers.closed() => {
+                let run_continues = caller.run_continues();
+                tracing::info!({ attributes::RUN_ID } = run_id, run_continues, "{}", why_closed(&engine.shutdown));
+                return Ok(());
+            }
+            () = at(due) => {
+                if caller.run_continues() {
+                    caller.leave();
+                    let text = format!("run {} continues; use WatchRun to read it", run_id);
+                    return Err(refuse::late(&text));
+                }
+                if late {
+                    caller.leave();
+                    let text = format!("run {} was stopped and waits for writes in flight; use WatchRun to read it", run_id);
+                    return Err(refuse::late(&text));
+                }
+                late = true;
+                due = Some(Instant::now() + AFTER_DEADLINE);
+                if let Some(run) = &run {
+                    run.cancel(CancelledBy::Deadline, "the caller's deadline has passed").await;
+                }
+            }
+        }
+    }
+}
+
+async fn at(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => tokio::time::sleep_until(deadline).await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Sends the events of `feed`, and returns how the stream ends; `None` if the client has stopped reading. If the client disconnects,
+/// this never returns; the caller must watch for that.
+pub(crate) async fn hand_on(mut feed: Feed, answers: &Answers) -> Option<Result<(), Status>> {
+    loop {
+        let events = match feed.next().await {
+            Ok(events) => events,
+            Err(end) => return Some(refuse::ended(&feed.run_id, end)),
+        };
+        // The client has disconnected, which the caller notices.
+        if tokio::time::timeout(PATIENCE_WITH_READER, answers.send(Ok(events))).await.ok()?.is_err() {
+            return std::future::pending().await;
+        }
+    }
+}
+
+/// Passes cancels on to the run. Returns only if the client violates the protocol. If it stops sending, the run continues.
+async fn listen(
+    engine: &Engine,
+    run_id: &str,
+    mut requests: Streaming<ExecuteRequest>,
+    waiting: Option<Received>,
+) -> Status {
+    let mut cancelled = false;
+    while let Ok(Some(message)) = requests.message().await {
+        if let Some(waiting) = &waiting {
+            waiting.taken_out();
+        }
+        match message.part {
+            Some(Part::Cancel(cancel)) => {
+                cancelled = true;
+                let reason = if cancel.reason.is_empty() { "cancelled by the client".into() } else { cancel.reason };
+                // The client must not believe that a run in another executor was stopped.
+                if let (Err(error), None) = (engine.cancel(run_id, &reason).await, engine.runs.find(run_id)) {
+                    return error.into();
+                }
+            }
+            _ => {
+                let after = if cancelled { "a cancel" } else { "the trailer" };
+                return refuse::intake(&intake::Error::Invalid {
+                    field: "part".into(),
+                    what: format!(
+                        "only cancel may follow {after}; a stream carries one plan. Run {} continues: use WatchRun to read it, \
+                         CancelRun to stop it",
+                        run_id
+                    ),
+                });
+            }
+        }
+    }
+    // A disconnect is noticed where the answers are sent.
+    std::future::pending().await
+}

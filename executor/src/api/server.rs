@@ -1,0 +1,146 @@
+//! Builds the executor from its flags, and serves it.
+
+use std::{path::Path, time::Duration};
+
+use switchyard_service::{
+    auth::{Auth, AuthArgs},
+    config::duration,
+    program,
+    serve::{Drained, Server},
+    shutdown::Shutdown,
+};
+use tokio::net::TcpListener;
+
+use super::{
+    config::{self, RunLock},
+    flags::{Args, Flags},
+    grpc,
+};
+use crate::{
+    clients::{adapter::Adapters, addresses::Reach, helm},
+    engine::{self, Engine, callers::Callers, history::Role},
+    kubernetes::client::access::Access,
+};
+
+/// Path of the method whose plan may carry the call's trace context.
+const EXECUTE: &str = "/switchyard.v1.ExecutorService/Execute";
+
+/// Paths of the methods that describe the executor and its runs, or cancel a run. They are served until the end of a drain,
+/// when they are needed most.
+const ABOUT_RUNS: [&str; 5] = [
+    "/switchyard.v1.ExecutorService/GetCapabilities",
+    "/switchyard.v1.ExecutorService/GetRun",
+    "/switchyard.v1.ExecutorService/ListRuns",
+    "/switchyard.v1.ExecutorService/WatchRun",
+    "/switchyard.v1.ExecutorService/CancelRun",
+];
+
+/// Paths of the methods that check what their caller may do. With authentication, any other is denied.
+const WITH_RULE: &[&str] = &[
+    EXECUTE,
+    "/switchyard.v1.ExecutorService/Compare",
+    "/switchyard.v1.ExecutorService/GetCapabilities",
+    "/switchyard.v1.ExecutorService/GetRun",
+    "/switchyard.v1.ExecutorService/ListRuns",
+    "/switchyard.v1.ExecutorService/WatchRun",
+    "/switchyard.v1.ExecutorService/CancelRun",
+];
+
+/// Like [`run_with`], with the defaults of the other [`Flags`].
+///
+/// # Errors
+///
+/// As [`run_with`].
+pub async fn run(args: Args, listener: TcpListener, shutdown: Shutdown) -> Result<Drained, program::Error> {
+    let retention = duration(config::RETENTION).map_err(program::Error::usage)?;
+    let flags = Flags {
+        args,
+        health_rules: None,
+        store: None,
+        store_key_file: None,
+        retention,
+        auth: AuthArgs::default(),
+        impersonate: false,
+        max_runs_per_caller: None,
+    };
+    run_with(flags, listener, shutdown).await
+}
+
+/// Serves on `listener` until `shutdown` is requested and the drain has ended.
+///
+/// # Errors
+///
+/// Returns an error if a file named by a flag cannot be used, or if serving fails.
+pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -> Result<Drained, program::Error> {
+    let Flags { args, health_rules, store, store_key_file, retention, auth, impersonate, max_runs_per_caller } = flags;
+    let Args {
+        serve,
+        kubeconfig,
+        deny_request_kubeconfigs,
+        deny_private_addresses,
+        max_in_flight,
+        max_runs,
+        max_plan_bytes,
+        plan_timeout,
+        lock_namespace: namespace,
+        run_lock,
+        in_every_namespace,
+        helm,
+        adapter_allow,
+        adapter_ca,
+        adapter_cert,
+        adapter_key,
+    } = args;
+    let tls = config::adapter_tls(adapter_ca.as_deref(), adapter_cert.as_deref().zip(adapter_key.as_deref()))?;
+    let reach = if deny_private_addresses { Reach::Public } else { Reach::All };
+    let access = Access::new(kubeconfig.as_deref(), deny_request_kubeconfigs, reach).map_err(|error| {
+        let path = kubeconfig.as_deref().unwrap_or(Path::new(""));
+        program::Error::usage(format!("--kubeconfig {}: {error}", path.display()))
+    })?;
+    let auth = Auth::new(&auth, kubeconfig.as_deref()).await?;
+    if auth.is_none() && (impersonate || max_runs_per_caller.is_some()) {
+        return Err(program::Error::usage("--impersonate and --max-runs-per-caller require --auth-cluster"));
+    }
+    let helm = config::helm(helm)?;
+    let rules = config::health_rules(health_rules.as_deref())?;
+    let url = store.as_ref().map(|url| url.0.as_str());
+    let history = config::history(url, store_key_file.as_deref(), retention, Role::Server).await?;
+    let store = history.as_ref().map(|history| history.store.clone());
+    // Failing to remove old folders must not prevent the start.
+    tokio::task::spawn_blocking(helm::sweep).await.ok();
+    for trouble in access.problems() {
+        tracing::warn!(trouble, "a context of --kubeconfig cannot be used");
+    }
+    let server = Server::new(&serve, shutdown.clone()).auth(auth.clone(), WITH_RULE);
+    let engine = Engine::new(engine::Config {
+        access,
+        adapters: Adapters::new(tls, adapter_allow.clone(), reach),
+        adapter_allow,
+        helm,
+        rules,
+        everywhere: in_every_namespace.into_iter().collect(),
+        lock_namespace: (run_lock == RunLock::Lease).then_some(namespace),
+        max_runs: max_runs.into(),
+        max_in_flight: max_in_flight.map(usize::from),
+        budget: server.budget(),
+        shutdown,
+        history,
+        callers: auth.map(|auth| Callers::new(auth, max_runs_per_caller.map(usize::from))),
+        impersonates: impersonate,
+    });
+    let limits = grpc::Limits {
+        max_message_bytes: serve.max_message_bytes(),
+        max_plan_bytes: max_plan_bytes.bytes(),
+        plan_timeout,
+    };
+    // The drain waits for streams as it does for runs.
+    let tasks = engine.tasks.clone();
+    let service = grpc::Executor::server(engine, limits, tasks.clone());
+    let server = ABOUT_RUNS.into_iter().fold(server, Server::to_the_end);
+    let drained = server.add(service).parent_in_first_message(EXECUTE).tasks(tasks).serve(listener).await?;
+    if let Some(store) = store {
+        // A database that does not answer must not delay the exit.
+        tokio::time::timeout(Duration::from_secs(1), store.close()).await.ok();
+    }
+    Ok(drained)
+}

@@ -1,0 +1,673 @@
+//! The connection to one cluster: kubeconfig, credentials, transport, retries, API discovery, and requests with a deadline and a
+//! span.
+//!
+//! This module does not depend on plans or runs. What is done to objects is in [`crate::kubernetes::objects`].
+
+pub(crate) mod access;
+mod breaker;
+pub(crate) mod discovery;
+pub(crate) mod fence;
+mod identity;
+mod obstacle;
+pub(crate) mod plugin;
+mod schemas;
+mod spread;
+mod transport;
+
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use futures::TryFutureExt;
+use http::{HeaderMap, HeaderValue, Request, StatusCode, header};
+use http_body_util::{BodyExt, Limited};
+use kube::client::Body;
+use opentelemetry::{KeyValue, StringValue};
+use serde::de::IgnoredAny;
+pub(crate) use switchyard_service::cluster::throttle::Deadline;
+use switchyard_service::{
+    attributes as common,
+    cluster::{
+        Version,
+        throttle::{self, Repeats},
+    },
+    telemetry,
+};
+use tokio::time::Instant;
+use tracing::{Span, field::Empty};
+
+use self::{access::Way, breaker::Breaker, discovery::Discovery, fence::Fence, plugin::Plugin, schemas::Schemas};
+use crate::{
+    mask::{OfCluster, OfDesign, Secrets, Unmasked},
+    policy::responses::classify::{Answer, Obstacle, Unanswered},
+    telemetry::{attributes, metrics},
+    wire::{List, Status, discovery::ServerVersion},
+};
+
+/// Largest response body that is read, in bytes. A request holds at most 3 MiB; managed fields and discovery need more.
+const MAX_ANSWER: usize = 32 * 1024 * 1024;
+
+/// Highest number of connections to an API server without HTTP/2.
+const CONNECTIONS: usize = 96;
+
+/// Response headers with the flow schema and the priority level of a request
+/// (<https://kubernetes.io/docs/concepts/cluster-administration/flow-control/#diagnostics>).
+const FLOW_SCHEMA: &str = "x-kubernetes-pf-flowschema-uid";
+const PRIORITY_LEVEL: &str = "x-kubernetes-pf-prioritylevel-uid";
+
+/// Connection to a cluster whose API server has answered and accepted the credentials.
+pub(crate) struct Connection {
+    /// Its name in the plan.
+    pub(crate) name: String,
+    /// URL of its API server, without credentials.
+    pub(crate) server: String,
+    /// Host and port of the API server.
+    place: (String, u16),
+    /// Attribute that identifies the cluster in metrics.
+    label: KeyValue,
+    /// Version of its API server.
+    pub(crate) version: String,
+    client: transport::Client,
+    /// Client for watches, created with the first watch.
+    watching: OnceLock<transport::Client>,
+    way: Arc<Way>,
+    /// Exec plugin that issues the credentials, if there is one.
+    plugin: Option<Arc<Plugin>>,
+    /// Secrets to redact in texts from this cluster.
+    secrets: OfCluster,
+    discovery: Arc<Discovery>,
+    schemas: Schemas,
+    /// Resource version at the time of the first connection, if the credentials may read it. Higher versions were written
+    /// later.
+    baseline: Option<u64>,
+    /// Unset if the run has no lock: it changes nothing, or it needs no lock, or it may not take one.
+    fence: OnceLock<Arc<Fence>>,
+    /// The same for this executor's claim on the run; unset if the run is not stored.
+    claim: OnceLock<Arc<Fence>>,
+}
+
+/// Reason why a cluster cannot be used. The text contains no secrets.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error(transparent)]
+    Access(#[from] access::Error),
+    #[error("its credentials are not usable: {0}")]
+    Credentials(&'static str),
+    #[error("{0}")]
+    Unanswered(Unanswered),
+    #[error("its API server does not accept the credentials ({0})")]
+    Rejected(StatusCode),
+    #[error("the executor may not act as the caller there; grant its credentials the verb `impersonate` on {0}")]
+    MayNotImpersonate(String),
+    #[error("its API server answered {status} to {path}")]
+    Odd { status: StatusCode, path: &'static str },
+    #[error("the server at {server} is not a Kubernetes API server")]
+    NotKubernetes { server: String },
+}
+
+/// Subject of a request, for its span.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Target<'a> {
+    pub(crate) method: &'static str,
+    pub(crate) resource: &'a str,
+    pub(crate) api_version: &'a str,
+    pub(crate) kind: &'a str,
+    pub(crate) namespace: &'a str,
+    pub(crate) name: &'a str,
+    /// Number of the attempt, from 1.
+    pub(crate) attempt: u32,
+}
+
+/// Whether a write needs proof that the run holds its lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fenced {
+    Yes,
+    No,
+}
+
+/// A complete response.
+pub(crate) struct Reply {
+    pub(crate) status: StatusCode,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Bytes,
+}
+
+impl Reply {
+    /// Returns the parts of the response that are used to classify it.
+    pub(crate) fn answer(&self) -> Answer<'_> {
+        Answer {
+            status: self.status,
+            retry_after: throttle::retry_after(&self.headers),
+            priority_level: uid(&self.headers, PRIORITY_LEVEL),
+            body: &self.body,
+        }
+    }
+
+    /// Reports whether a 404 names the missing object, as the API server does for paths that it serves.
+    pub(crate) fn names_an_object(&self) -> bool {
+        Status::subject_of(&self.body).is_some()
+    }
+}
+
+impl std::fmt::Display for Unanswered {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Fenced => f.write_str("nothing was sent: the run can no longer prove that it holds its lock there"),
+            Self::NotSent(_, why) => write!(f, "it cannot be reached: {why}"),
+            Self::Lost(_, why) => write!(f, "the connection broke: {why}"),
+            Self::Silent(limit) => write!(f, "no answer within {limit:.1?}"),
+        }
+    }
+}
+
+impl Connection {
+    /// Creates the connection without sending a request.
+    fn unproven(name: &str, way: Way, discovery: Arc<Discovery>) -> Result<Self, Error> {
+        Ok(Self {
+            name: name.to_owned(),
+            server: without_credentials(&way.config.cluster_url),
+            place: place(&way.config.cluster_url),
+            label: label(way.known_as.as_deref()),
+            version: String::new(),
+            client: Self::dial(&way, Version::Http2)?,
+            watching: OnceLock::new(),
+            plugin: way.plugin.clone(),
+            secrets: OfCluster { credentials: way.credentials.clone(), design: Arc::default() },
+            way: Arc::new(way),
+            discovery,
+            schemas: Schemas::default(),
+            baseline: None,
+            fence: OnceLock::new(),
+            claim: OnceLock::new(),
+        })
+    }
+
+    fn dial(way: &Way, version: Version) -> Result<transport::Client, Error> {
+        let breaker = Arc::new(Breaker::default());
+        transport::client(way, version, breaker).map_err(|error| Error::Credentials(access::unusable(&error)))
+    }
+
+    /// Connects to the cluster and checks that its API server answers and accepts the credentials. Sends only reads.
+    /// `discovery` caches the kinds of the cluster.
+    pub(crate) async fn connect(
+        name: &str,
+        way: Way,
+        discovery: Arc<Discovery>,
+        deadline: Instant,
+    ) -> Result<Self, Error> {
+        let mut cluster = Self::unproven(name, way, discovery)?;
+        let mut answers = cluster.prove(deadline).await;
+        if matches!(&answers.0, Err(Error::Unanswered(why)) if is_worth_retrying(why)) {
+            // Servers and proxies without HTTP/2 fail in many ways. If HTTP/2 was not the reason, the second attempt fails with
+            // the real one.
+            cluster.client = Self::dial(&cluster.way, Version::Http1)?;
+            answers = cluster.prove(deadline).await;
+        }
+        let (version, discovered, baseline) = answers;
+        let version: ServerVersion = serde_json::from_slice(&version?.body)
+            .map_err(|_| Error::NotKubernetes { server: cluster.server.clone() })?;
+        cluster.version = cluster.render(&version.git_version);
+        discovered?;
+        cluster.baseline = baseline;
+        Ok(cluster)
+    }
+
+    /// Returns a second handle on the same connection, for reads beside those of this one. It knows no secrets of a design.
+    pub(crate) fn for_reads(&self) -> Self {
+        Self {
+            name: self.name.clone(),
+            server: self.server.clone(),
+            place: self.place.clone(),
+            label: self.label.clone(),
+            version: self.version.clone(),
+            client: self.client.clone(),
+            watching: OnceLock::new(),
+            way: self.way.clone(),
+            plugin: self.plugin.clone(),
+            secrets: OfCluster { credentials: self.way.credentials.clone(), design: Arc::default() },
+            discovery: self.discovery.clone(),
+            schemas: Schemas::default(),
+            baseline: self.baseline,
+            fence: OnceLock::new(),
+            claim: OnceLock::new(),
+        }
+    }
+
+    /// Redacts the secrets of `design`, too, in texts from the cluster.
+    pub(crate) fn redacting(mut self, design: Arc<OfDesign>) -> Self {
+        self.version = design.secrets().mask(&self.version);
+        self.secrets.design = design;
+        self
+    }
+
+    /// Sends the requests that check the API server and the credentials, all at once, so that a distant server costs one round
+    /// trip. Most clusters serve `/version` to anonymous users; discovery (`/api`) requires authentication.
+    async fn prove(&self, deadline: Instant) -> (Result<Reply, Error>, Result<Reply, Error>, Option<u64>) {
+        let deadline = Deadline::without_pauses(deadline);
+        tokio::join!(self.get_by("/version", deadline), self.get_by("/api", deadline), self.read_baseline(deadline))
+    }
+
+    /// Returns the highest number of requests that should be in flight at once, if there is one. With HTTP/1.1 each needs a
+    /// connection of its own.
+    pub(crate) fn most_in_flight(&self) -> Option<usize> {
+        (self.client.version() == Version::Http1).then_some(CONNECTIONS)
+    }
+
+    /// Returns the client for watches, which has its own connection. After a 429 it sends a request again.
+    pub(crate) fn watching(&self) -> kube::Client {
+        let client = self.watching.get_or_init(|| {
+            let client = transport::client(&self.way, self.client.version(), Arc::default());
+            // The first client was built from the same configuration, so this fails only if a file has since been removed.
+            client.unwrap_or_else(|_| self.client.clone())
+        });
+        throttle::repeating(client.kube())
+    }
+
+    /// Redacts secrets in a text from the cluster.
+    pub(crate) fn render(&self, text: &Unmasked) -> String {
+        self.with_issued(self.secrets.secrets()).render(text)
+    }
+
+    /// Returns the secrets to redact in texts about an object, which is JSON.
+    pub(crate) fn secrets_around(&self, manifest: &[u8]) -> Secrets {
+        self.with_issued(self.secrets.around(manifest))
+    }
+
+    /// Adds the credentials that the exec plugin has issued since the start.
+    fn with_issued(&self, secrets: Secrets) -> Secrets {
+        match &self.plugin {
+            Some(plugin) => secrets.and(plugin.secrets()),
+            None => secrets,
+        }
+    }
+
+    async fn get(&self, path: &'static str, deadline: Instant) -> Result<Reply, Error> {
+        self.get_by(path, Deadline::fixed(deadline)).await
+    }
+
+    async fn get_by(&self, path: &'static str, mut deadline: Deadline) -> Result<Reply, Error> {
+        let target = Target { method: "GET", resource: path, ..Target::default() };
+        let request = || Request::get(path).body(Body::empty()).expect("the path is a constant");
+        let mut reply = self.repeat(request(), &target, &mut deadline, Fenced::Yes, |_| ()).await;
+        for _ in 0..2 {
+            // API servers close connections, with all requests on them, to reject one or to rebalance clients.
+            if reply.as_ref().is_err_and(is_worth_retrying) {
+                reply = self.repeat(request(), &target, &mut deadline, Fenced::Yes, |_| ()).await;
+            }
+        }
+        // The cached credential of an exec plugin may have been revoked. The next request uses a new one.
+        if self.plugin.is_some() && reply.as_ref().is_ok_and(|reply| reply.status == StatusCode::UNAUTHORIZED) {
+            reply = self.repeat(request(), &target, &mut deadline, Fenced::Yes, |_| ()).await;
+        }
+        let reply = reply.map_err(Error::Unanswered)?;
+        match reply.status {
+            StatusCode::OK => Ok(reply),
+            StatusCode::FORBIDDEN
+                if let Some(caller) = &self.way.caller
+                    && String::from_utf8_lossy(&reply.body).contains("cannot impersonate") =>
+            {
+                Err(Error::MayNotImpersonate(caller.resources()))
+            }
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(Error::Rejected(reply.status)),
+            status => Err(Error::Odd { status, path }),
+        }
+    }
+
+    /// Returns the resource version of a list, which is that of the whole store. `None` if the credentials may not list.
+    async fn read_baseline(&self, deadline: Deadline) -> Option<u64> {
+        // After a write to another kind, an API server that lists from its cache first waits until etcd confirms that the cache is
+        // current, at most once in 100 ms for each kind. So this lists a kind that designs rarely have, or the run's own list of
+        // namespaces would wait.
+        for path in ["/api/v1/replicationcontrollers?limit=1", "/api/v1/namespaces?limit=1"] {
+            match self.get_by(path, deadline).await {
+                Ok(reply) => {
+                    let list: List<IgnoredAny> = serde_json::from_slice(&reply.body).ok()?;
+                    return list.metadata.resource_version.parse().ok();
+                }
+                // The credentials may permit the other one.
+                Err(Error::Rejected(_)) => {}
+                Err(_) => return None,
+            }
+        }
+        None
+    }
+
+    /// Sends writes only while `fence` is open, from now on.
+    pub(crate) fn guard_with(&self, fence: Arc<Fence>) {
+        self.fence.set(fence).expect("a run locks its clusters once");
+    }
+
+    /// Reports whether the run has taken the design's Lease on the cluster.
+    pub(crate) fn is_leased(&self) -> bool {
+        self.fence.get().is_some()
+    }
+
+    /// Sends writes only while this executor can prove that the run is its own, from now on.
+    pub(crate) fn guard_with_claim(&self, fence: Arc<Fence>) {
+        self.claim.set(fence).expect("a run is claimed once");
+    }
+
+    /// Reports whether the run may write to the cluster: it can prove that it holds its lock and its claim, if it has them.
+    pub(crate) fn may_be_written(&self) -> bool {
+        [&self.fence, &self.claim].into_iter().filter_map(OnceLock::get).all(|fence| fence.left(fence::now()).is_some())
+    }
+
+    /// Sends a request and reads the whole response, with a deadline and its own span. After a 429 it is sent again. Bodies are not
+    /// logged. Writes are not sent if the run can no longer prove that it holds its lock.
+    pub(crate) async fn send(
+        &self,
+        request: Request<Body>,
+        target: &Target<'_>,
+        deadline: Instant,
+    ) -> Result<Reply, Unanswered> {
+        self.repeat(request, target, &mut Deadline::fixed(deadline), Fenced::Yes, |_| ()).await
+    }
+
+    /// Like [`Self::send`], but returns a 429. This is for a step's own write. The scheduler repeats that, because it has to lower
+    /// the number of writes in flight first, and must not send the write again after a cancel.
+    pub(crate) async fn send_once(
+        &self,
+        request: Request<Body>,
+        target: &Target<'_>,
+        deadline: Instant,
+    ) -> Result<Reply, Unanswered> {
+        self.round_trip(request, target, deadline, Fenced::Yes, &mut None::<fn(&[u8])>).await
+    }
+
+    /// Like [`Self::send`]. `begun` is called with the beginning of the body of a successful response, while the rest is still on
+    /// its way.
+    pub(crate) async fn exchange(
+        &self,
+        request: Request<Body>,
+        target: &Target<'_>,
+        deadline: Instant,
+        fenced: Fenced,
+        begun: impl FnOnce(&[u8]),
+    ) -> Result<Reply, Unanswered> {
+        self.repeat(request, target, &mut Deadline::fixed(deadline), fenced, begun).await
+    }
+
+    /// Like [`Self::send`], for the lock itself, which is written without proof that the run holds it. It is sent as the
+    /// executor, because a caller without rights to Leases would run unlocked.
+    pub(crate) async fn send_for_lock(
+        &self,
+        mut request: Request<Body>,
+        target: &Target<'_>,
+        deadline: &mut Deadline,
+    ) -> Result<Reply, Unanswered> {
+        request.extensions_mut().insert(transport::AsExecutor);
+        self.repeat(request, target, deadline, Fenced::No, |_| ()).await
+    }
+
+    /// Sends a request, and again after a 429.
+    async fn repeat(
+        &self,
+        mut request: Request<Body>,
+        target: &Target<'_>,
+        deadline: &mut Deadline,
+        fenced: Fenced,
+        begun: impl FnOnce(&[u8]),
+    ) -> Result<Reply, Unanswered> {
+        let (mut repeats, mut begun) = (Repeats::default(), Some(begun));
+        loop {
+            let again = throttle::copy(&request);
+            let target = Target { attempt: target.attempt.max(1) + repeats.count, ..*target };
+            // Boxed, because the future of every step contains this one several times.
+            let reply = Box::pin(self.round_trip(request, &target, deadline.at(), fenced, &mut begun)).await?;
+            let Some(again) = again else { return Ok(reply) };
+            if !repeats.wait(reply.status, &reply.headers, deadline).await {
+                return Ok(reply);
+            }
+            request = again;
+        }
+    }
+
+    /// Sends one request and reads its response.
+    async fn round_trip(
+        &self,
+        mut request: Request<Body>,
+        target: &Target<'_>,
+        deadline: Instant,
+        fenced: Fenced,
+        begun: &mut Option<impl FnOnce(&[u8])>,
+    ) -> Result<Reply, Unanswered> {
+        if fenced == Fenced::Yes && !request.method().is_safe() && !self.may_be_written() {
+            return Err(Unanswered::Fenced);
+        }
+        let span = self.span(target, request.uri());
+        telemetry::inject(&span, request.headers_mut());
+        // Links the span to the server's audit log. Without a span, the server generates the ID.
+        let audit_id = (!span.is_disabled()).then(|| uuid::Uuid::new_v4().to_string());
+        if let Some(audit_id) = &audit_id {
+            request.headers_mut().insert("audit-id", HeaderValue::from_str(audit_id).expect("a uuid is ASCII"));
+        }
+        let counted = metrics::Request::begin(target.method, &self.label);
+        let started = Instant::now();
+        let exchange = async {
+            let response = self.client.send(request).await.map_err(|error| {
+                let (obstacle, why) = (obstacle::of(&*error), self.render(&transport::innermost(&*error)));
+                if transport::was_not_sent(&*error) {
+                    Unanswered::NotSent(obstacle, why)
+                } else {
+                    Unanswered::Lost(obstacle, why)
+                }
+            })?;
+            let (head, body) = response.into_parts();
+            let mut begun = begun.take_if(|_| head.status.is_success());
+            let body = body.map_frame(|frame| {
+                if let Some((begun, data)) = begun.take().zip(frame.data_ref()) {
+                    begun(data);
+                }
+                frame
+            });
+            let body = Limited::new(body, MAX_ANSWER).collect().await;
+            let lost = |error: tower::BoxError| {
+                Unanswered::Lost(obstacle::of(&*error), self.render(&transport::innermost(&*error)))
+            };
+            let body = body.map_err(lost)?.to_bytes();
+            Ok(Reply { status: head.status, headers: head.headers, body })
+        };
+        // The span is not entered: nothing logs inside, and entering costs time on every poll.
+        let result = tokio::time::timeout_at(deadline, exchange)
+            .unwrap_or_else(|_| Err(Unanswered::Silent(started.elapsed())))
+            .await;
+        counted.ended(status_code(&result));
+        if !span.is_disabled() {
+            record(&span, &result, audit_id.as_deref());
+        }
+        if let Ok(reply) = &result
+            && reply.status == StatusCode::NOT_FOUND
+            && !target.kind.is_empty()
+            && !reply.names_an_object()
+        {
+            // The path is not served, so the cached discovery of this kind is out of date.
+            self.discovery.forget(target.api_version);
+        }
+        result
+    }
+
+    /// Creates the span of a request to `path`.
+    pub(crate) fn span(&self, target: &Target<'_>, path: &http::Uri) -> Span {
+        tracing::debug_span!(
+            "request",
+            { common::OTEL_NAME } = format_args!("{} {}", target.method, target.resource),
+            { common::OTEL_KIND } = "client",
+            { common::OTEL_STATUS_CODE } = Empty,
+            { common::ERROR_TYPE } = Empty,
+            { common::SERVER_ADDRESS } = self.place.0,
+            { common::SERVER_PORT } = i64::from(self.place.1),
+            { attributes::URL } = format_args!("{}{path}", self.server),
+            { attributes::METHOD } = attributes::method(target.method),
+            { attributes::STATUS_CODE } = Empty,
+            { attributes::RESEND_COUNT } = target.attempt.checked_sub(1).filter(|again| *again > 0).map(i64::from),
+            { attributes::CLUSTER } = self.name,
+            { attributes::API_VERSION } = attributes::non_empty(target.api_version),
+            { attributes::OBJECT_KIND } = attributes::non_empty(target.kind),
+            { attributes::NAMESPACE } = attributes::non_empty(target.namespace),
+            { attributes::OBJECT_NAME } = attributes::non_empty(target.name),
+            { attributes::AUDIT_ID } = Empty,
+            { attributes::FLOW_SCHEMA } = Empty,
+            { attributes::PRIORITY_LEVEL } = Empty,
+        )
+    }
+
+    /// Finds a kind. If it is unknown, asks the API server again, unless the cached answer is newer than `since`.
+    pub(crate) async fn find(
+        &self,
+        api_version: &str,
+        kind: &str,
+        since: Instant,
+        deadline: Instant,
+    ) -> Result<discovery::Resource, discovery::Error> {
+        self.discovery.find(self, api_version, kind, since, deadline).await
+    }
+
+    /// Checks whether any version of its group serves a kind that was not found.
+    pub(crate) async fn absence(
+        &self,
+        api_version: &str,
+        kind: &str,
+        deadline: Instant,
+    ) -> Result<discovery::Absence, String> {
+        self.discovery.absence(self, api_version, kind, deadline).await
+    }
+
+    /// Drops the cached discovery of a group whose kinds have changed.
+    pub(crate) fn forget_group(&self, group: &str) {
+        self.discovery.forget_group(group);
+    }
+
+    /// Returns another version of the group that serves the kind; `None` if there is none or it cannot be determined.
+    pub(crate) async fn other_version(&self, api_version: &str, kind: &str, deadline: Instant) -> Option<String> {
+        self.discovery.other_version(self, api_version, kind, deadline).await
+    }
+
+    /// Reports whether `resource_version` was written after the first connection; `None` if that is unknown.
+    pub(crate) fn is_since_baseline(&self, resource_version: &str) -> Option<bool> {
+        Some(resource_version.parse::<u64>().ok()? > self.baseline?)
+    }
+}
+
+/// Returns the status code of a request, or the reason why there is none.
+fn status_code(result: &Result<Reply, Unanswered>) -> Result<u16, &'static str> {
+    match result {
+        Ok(reply) => Ok(reply.status.as_u16()),
+        Err(Unanswered::Fenced | Unanswered::NotSent(..)) => Err("not_sent"),
+        Err(Unanswered::Lost(..)) => Err("lost"),
+        Err(Unanswered::Silent(_)) => Err("timeout"),
+    }
+}
+
+fn record(span: &Span, result: &Result<Reply, Unanswered>, audit_id: Option<&str>) {
+    if !matches!(result, Err(Unanswered::Fenced | Unanswered::NotSent(..))) {
+        span.record(attributes::AUDIT_ID, audit_id);
+    }
+    match result {
+        Ok(reply) => {
+            span.record(attributes::STATUS_CODE, i64::from(reply.status.as_u16()));
+            if !reply.status.is_success() {
+                span.record(common::OTEL_STATUS_CODE, "error");
+                span.record(common::ERROR_TYPE, reply.status.as_str());
+                // These identify the share of the server that throttled the request.
+                span.record(attributes::FLOW_SCHEMA, uid(&reply.headers, FLOW_SCHEMA));
+                span.record(attributes::PRIORITY_LEVEL, uid(&reply.headers, PRIORITY_LEVEL));
+            }
+        }
+        Err(_) => {
+            span.record(common::OTEL_STATUS_CODE, "error");
+            span.record(common::ERROR_TYPE, status_code(result).err());
+        }
+    }
+}
+
+/// Returns host and port of an API server.
+fn place(url: &http::Uri) -> (String, u16) {
+    let by_scheme = if url.scheme_str() == Some("http") { 80 } else { 443 };
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    (host.to_owned(), url.port_u16().unwrap_or(by_scheme))
+}
+
+/// Returns the attribute of a cluster in metrics. Only contexts of the executor's own kubeconfig are named: they are a closed
+/// set, and names in requests are not (case 139).
+fn label(known_as: Option<&str>) -> KeyValue {
+    // An `Arc`, because every request clones it.
+    let name: Arc<str> = known_as.unwrap_or("(of a request)").into();
+    KeyValue::new(attributes::CLUSTER, StringValue::from(name))
+}
+
+/// Reports whether the request may succeed on a new connection or with another version of HTTP.
+fn is_worth_retrying(why: &Unanswered) -> bool {
+    match why {
+        Unanswered::Lost(Obstacle::Timeout, _) => true,
+        Unanswered::Lost(obstacle, _) | Unanswered::NotSent(obstacle, _) => !obstacle.stays(),
+        Unanswered::Fenced | Unanswered::Silent(_) => false,
+    }
+}
+
+/// Returns the URL without user name and password.
+fn without_credentials(url: &http::Uri) -> String {
+    let host = url.host().unwrap_or_default();
+    let port = url.port().map_or_else(String::new, |port| format!(":{port}"));
+    let path = url.path().trim_end_matches('/');
+    format!("{}://{host}{port}{path}", url.scheme_str().unwrap_or("https"))
+}
+
+/// Returns the warnings of a response (RFC 9111 section 5.5, in the form that Kubernetes uses: `299 - "text"`).
+pub(crate) fn warnings(headers: &HeaderMap) -> Vec<Unmasked> {
+    let values = headers.get_all(header::WARNING).into_iter().filter_map(|value| value.to_str().ok());
+    values
+        .map(|value| match value.split_once('"').and_then(|(_, rest)| rest.rsplit_once('"')) {
+            Some((text, _)) => text.replace("\\\"", "\"").replace("\\\\", "\\").into(),
+            None => value.into(),
+        })
+        .collect()
+}
+
+/// Returns the UID in a response header, if it is valid.
+fn uid<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    let is_of_a_uid = |c: char| c.is_ascii_hexdigit() || c == '-';
+    headers.get(name)?.to_str().ok().filter(|uid| (1..=64).contains(&uid.len()) && uid.chars().all(is_of_a_uid))
+}
+
+#[cfg(test)]
+mod tests {
+    use http::Method;
+    use tokio::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn warnings_are_unquoted() {
+        let mut headers = HeaderMap::new();
+        headers.append(header::WARNING, HeaderValue::from_static("299 - \"unknown field \\\"spec.x\\\"\""));
+        headers.append(header::WARNING, HeaderValue::from_static("299 - \"deprecated\""));
+        assert_eq!(warnings(&headers), ["unknown field \"spec.x\"".into(), "deprecated".into()]);
+    }
+
+    /// Case 261: writes are refused at once, and reads are still sent.
+    #[tokio::test]
+    async fn nothing_that_writes_is_sent_once_the_fence_is_shut() {
+        // Nothing listens on this port, so a request that is sent fails as not sent.
+        let kubeconfig = r#"{"clusters": [{"name": "c", "cluster": {"server": "http://127.0.0.1:1"}}], "contexts": [
+            {"name": "c", "context": {"cluster": "c", "user": "c"}}], "users": [{"name": "c"}], "current-context": "c"}"#;
+        let way = access::Access::default().way("c", &access::Source::Kubeconfig(kubeconfig.into())).await.unwrap();
+        let cluster = Connection::unproven("c", way, Arc::default()).unwrap();
+        let send = async |method: Method| {
+            let request = Request::builder().method(method).uri("/api/v1/x").body(Body::empty()).unwrap();
+            cluster.send(request, &Target::default(), Instant::now() + Duration::from_secs(10)).await.map(|_| ())
+        };
+        let fence = Arc::new(Fence::open_until(fence::now() + Duration::from_secs(60)));
+        cluster.guard_with(fence.clone());
+        assert!(matches!(send(Method::PATCH).await, Err(Unanswered::NotSent(..))));
+        fence.shut();
+        for method in [Method::PATCH, Method::DELETE, Method::POST, Method::PUT] {
+            assert!(matches!(send(method).await, Err(Unanswered::Fenced)));
+        }
+        assert!(matches!(send(Method::GET).await, Err(Unanswered::NotSent(..))));
+    }
+
+    #[test]
+    fn url_is_shown_without_credentials() {
+        let url = "https://user:canary@host:6443/k8s/clusters/c-1/".parse().unwrap();
+        assert_eq!(without_credentials(&url), "https://host:6443/k8s/clusters/c-1");
+    }
+}

@@ -1,0 +1,316 @@
+//! Turns credentials into a checked client configuration. All access to clusters goes through this module.
+//!
+//! There are no fallbacks: anything broken or missing is an error and never selects another cluster.
+
+mod entries;
+mod error;
+mod export;
+pub(crate) mod impersonate;
+mod own;
+mod request;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::BTreeMap,
+    path::Path,
+    sync::{Arc, Mutex},
+};
+
+use kube::config::{AuthInfo, Config, ExecAuthCluster, Kubeconfig};
+use secrecy::ExposeSecret;
+use sha2::{Digest, Sha256};
+use switchyard_service::{auth::Identity, cluster::proxy::Proxy};
+
+pub(crate) use self::error::{Error, unusable};
+use self::{
+    entries::{Selected, load, minify, namespace, select},
+    error::{not_in_cluster, unusable_kubeconfig},
+    impersonate::Impersonation,
+    own::Own,
+    request::parse,
+};
+use super::{
+    discovery::Asker,
+    plugin::{self, Plugin},
+};
+use crate::{clients::addresses::Reach, mask::Secrets};
+
+/// Source of the access to a cluster of the plan.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) enum Source {
+    /// A kubeconfig from the request.
+    Kubeconfig(String),
+    /// A context of the executor's own kubeconfig, named in the request.
+    Context(String),
+    /// The request gives no access. The cluster's name is a context of the executor's own kubeconfig, or `in-cluster`.
+    Name,
+}
+
+/// Recipient of a kubeconfig.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reader {
+    /// Runs elsewhere, so the kubeconfig must not refer to files.
+    Adapter,
+    /// Runs on this machine, for one short call.
+    Helm,
+}
+
+/// The executor's own access to clusters, and its policy for kubeconfigs in requests.
+#[derive(Default)]
+pub(crate) struct Access {
+    own: Option<Own>,
+    deny_request_kubeconfigs: bool,
+    /// Addresses that kubeconfigs in requests may use.
+    reach: Reach,
+    user: plugin::User,
+    /// Exec plugins by context.
+    plugins: Mutex<BTreeMap<String, Arc<Plugin>>>,
+}
+
+/// Access to one cluster.
+pub(crate) struct Way {
+    pub(crate) config: Config,
+    /// Exec plugin that issues the credentials, if they are not in the configuration.
+    pub(crate) plugin: Option<Arc<Plugin>>,
+    /// Addresses that may be connected to.
+    pub(crate) reach: Reach,
+    /// Credentials, to redact them.
+    pub(crate) credentials: Secrets,
+    /// Context of the executor's own kubeconfig; `None` for a kubeconfig in a request, where names are arbitrary.
+    pub(crate) known_as: Option<String>,
+    /// Who all requests but those for Leases act as; `None` if the credentials act for themselves.
+    pub(super) caller: Option<Impersonation>,
+    /// Proxy to connect through. A kubeconfig in a request never has one.
+    pub(super) proxy: Option<Proxy>,
+    /// The context with its cluster and its user, without an exec plugin.
+    entries: Box<Kubeconfig>,
+    /// What is ambiguous about these entries in their kubeconfig.
+    pub(crate) warnings: Vec<String>,
+}
+
+impl Way {
+    fn new(config: Config, plugin: Option<Arc<Plugin>>, entries: Kubeconfig) -> Self {
+        let AuthInfo { password, token, client_key_data, .. } = &config.auth_info;
+        let credentials = [password, token, client_key_data].into_iter().flatten();
+        let credentials = Secrets::of_values(credentials.map(|secret| secret.expose_secret()));
+        let (entries, warnings) = (Box::new(entries), Vec::new());
+        let (known_as, caller, proxy) = (None, None, None);
+        Self { config, plugin, reach: Reach::All, credentials, known_as, caller, proxy, entries, warnings }
+    }
+
+    /// Makes the executor's own credentials act as `caller`, and refuses them to a run without one. A kubeconfig in a request is
+    /// the caller's own already.
+    pub(crate) fn act_as(&mut self, caller: Option<&Identity>) -> Result<(), Error> {
+        if self.known_as.is_some() {
+            self.caller = Some(Impersonation::of(caller.ok_or(impersonate::Error::NoCaller)?)?);
+        }
+        Ok(())
+    }
+}
+
+impl Access {
+    /// Reads the executor's own kubeconfig, if it has one.
+    pub(crate) fn new(own: Option<&Path>, deny_request_kubeconfigs: bool, reach: Reach) -> Result<Self, Error> {
+        let own = own.map(Own::read).transpose()?.inspect(Own::warn);
+        Ok(Self { own, deny_request_kubeconfigs, reach, ..Self::default() })
+    }
+
+    /// Reads the kubeconfig of the user who runs this process. As for kubectl, it is empty if none of its files exists.
+    pub(crate) fn of_user(own: Option<&Path>, user: plugin::User) -> Result<Self, Error> {
+        let own = own.filter(|own| own.exists() || std::env::split_paths(own).any(|path| path.exists()));
+        Ok(Self { user, own: own.map(Own::read).transpose()?, reach: Reach::All, ..Self::default() })
+    }
+
+    /// Returns the `current-context` of the executor's own kubeconfig.
+    pub(crate) fn current_context(&self) -> Option<String> {
+        self.own.as_ref()?.last().current_context.clone()
+    }
+
+    /// Returns the namespace that a context of the executor's own kubeconfig sets.
+    pub(crate) fn namespace_of(&self, context: &str) -> Option<String> {
+        let own = self.own.as_ref()?.last();
+        namespace(own.contexts.iter().find(|named| named.name == context)?).map(str::to_owned)
+    }
+
+    /// Returns the namespace of a context if its user would expect objects there instead of in `default`. A program that embeds
+    /// the executor chooses the namespace itself.
+    pub(crate) fn ignored_namespace<'a>(&self, way: &'a Way) -> Option<&'a str> {
+        namespace(way.entries.contexts.first()?).filter(|name| *name != "default" && self.user == plugin::User::Remote)
+    }
+
+    fn refresh(&self) {
+        if let Some(own) = &self.own {
+            own.refresh(self.user != plugin::User::Remote);
+        }
+    }
+
+    /// Returns the access to the cluster that has this name in the plan.
+    pub(crate) async fn way(&self, name: &str, source: &Source) -> Result<Way, Error> {
+        let known_as = match source {
+            Source::Kubeconfig(_) => None,
+            Source::Context(context) => Some(context.clone()),
+            Source::Name => Some(name.to_owned()),
+        };
+        if known_as.is_some() {
+            self.refresh();
+        }
+        Ok(Way { known_as, ..self.way_of(name, source).await? })
+    }
+
+    async fn way_of(&self, name: &str, source: &Source) -> Result<Way, Error> {
+        match source {
+            Source::Kubeconfig(_) if self.deny_request_kubeconfigs => Err(Error::Denied),
+            Source::Kubeconfig(text) => {
+                let (entries, warnings) = minify(&parse(text)?, None)?;
+                Ok(Way { reach: self.reach, warnings, ..Way::new(load(entries.clone(), None).await?, None, entries) })
+            }
+            Source::Context(context) => self.own(context, || format!("context `{context}` was requested")).await,
+            Source::Name if name == "in-cluster" && !self.has_context(name) => {
+                Ok(Way::new(Config::incluster().map_err(|error| not_in_cluster(&error))?, None, in_cluster()?))
+            }
+            Source::Name => self.own(name, || format!("no access to `{name}` was sent")).await,
+        }
+    }
+
+    /// Returns a digest that identifies the access to a cluster, and who uses it.
+    pub(crate) fn asker(name: &str, source: &Source, way: &Way, caller: Option<&Identity>) -> Asker {
+        let (how, what) = match source {
+            Source::Kubeconfig(text) => ("kubeconfig", text.as_str()),
+            Source::Context(context) => ("context", context.as_str()),
+            Source::Name => ("name", name),
+        };
+        let who = serde_json::json!([caller.map(|caller| &caller.name), way.caller]).to_string();
+        // A context may lead elsewhere once its file has changed.
+        let parts = [how, what, &who, &way.config.cluster_url.to_string()].map(Sha256::digest);
+        parts.iter().fold(Sha256::new(), |digest, part| digest.chain_update(part)).finalize().into()
+    }
+
+    /// Returns the problems of the executor's own contexts that can be found without a request: one message each.
+    pub(crate) fn problems(&self) -> Vec<String> {
+        let Some(own) = &self.own.as_ref().map(Own::last) else { return Vec::new() };
+        let each = own.contexts.iter().filter_map(|context| {
+            let of_context = |what: &dyn std::fmt::Display| format!("context `{}`: {what}", context.name);
+            let Selected { cluster, user, .. } = match select(own, Some(&context.name)) {
+                Ok(selected) => selected,
+                Err(error) => return Some(of_context(&error)),
+            };
+            let (of_cluster, of_user) = (cluster.cluster.as_ref()?, user.auth_info.as_ref()?);
+            let files = [
+                ("certificate-authority", &of_cluster.certificate_authority),
+                ("client-certificate", &of_user.client_certificate),
+                ("client-key", &of_user.client_key),
+                ("tokenFile", &of_user.token_file),
+            ];
+            files.into_iter().find_map(|(field, file)| {
+                let error = std::fs::File::open(file.as_ref()?).err()?;
+                Some(of_context(&format_args!("the file of `{field}` cannot be read ({})", error.kind())))
+            })
+        });
+        each.collect()
+    }
+
+    /// Reports whether a context of the executor's own kubeconfig gets its credentials from an exec plugin.
+    pub(crate) fn has_plugin(&self, context: &str) -> bool {
+        let own = self.own.as_ref().map(Own::last);
+        let user = own.as_ref().and_then(|own| select(own, Some(context)).ok()?.user.auth_info.as_ref());
+        user.is_some_and(|user| user.exec.is_some())
+    }
+
+    fn has_context(&self, name: &str) -> bool {
+        self.own.as_ref().is_some_and(|own| own.last().contexts.iter().any(|context| context.name == name))
+    }
+
+    /// Returns the sorted names of the contexts in the executor's own kubeconfig.
+    pub(crate) fn contexts(&self) -> Vec<String> {
+        self.refresh();
+        let own = self.own.as_ref().map(Own::last);
+        let contexts = own.iter().flat_map(|own| &own.contexts);
+        let mut names: Vec<_> = contexts.map(|context| context.name.clone()).collect();
+        names.sort_unstable();
+        names
+    }
+
+    /// Reports whether kubeconfigs in requests are accepted.
+    pub(crate) fn takes_kubeconfigs(&self) -> bool {
+        !self.deny_request_kubeconfigs
+    }
+
+    async fn own(&self, context: &str, asked: impl FnOnce() -> String) -> Result<Way, Error> {
+        match &self.own.as_ref().map(Own::last) {
+            Some(own) if self.has_context(context) => {
+                let (entries, warnings) = minify(own, Some(context))?;
+                let way = self.with_plugin(entries, context).await?;
+                let proxy_url = way.entries.clusters.iter().find_map(|it| it.cluster.as_ref()?.proxy_url.as_deref());
+                let proxy = Proxy::of(&way.config.cluster_url, proxy_url).map_err(Error::Unusable)?;
+                Ok(Way { proxy, warnings, ..way })
+            }
+            Some(own) if own.contexts.is_empty() => Err(Error::UnknownContext {
+                asked: asked(),
+                known: "a kubeconfig that is empty or has no contexts".into(),
+            }),
+            Some(own) => {
+                let names: Vec<_> = own.contexts.iter().map(|context| context.name.as_str()).collect();
+                Err(Error::UnknownContext { asked: asked(), known: format!("the contexts {}", names.join(", ")) })
+            }
+            None => Err(Error::UnknownContext { asked: asked(), known: "no kubeconfig of its own".into() }),
+        }
+    }
+
+    /// Returns the access of a context of the executor's own kubeconfig, with credentials from its exec plugin if it has one.
+    async fn with_plugin(&self, mut own: Kubeconfig, context: &str) -> Result<Way, Error> {
+        let of_user = select(&own, Some(context))?.user.auth_info.clone().unwrap_or_default();
+        // Neither kube nor a recipient of the kubeconfig may run the plugin.
+        for user in own.auth_infos.iter_mut().filter_map(|named| named.auth_info.as_mut()) {
+            user.exec = None;
+        }
+        let entries = own.clone();
+        // For these, kube would run a program on a thread of the runtime.
+        if let Some(provider) = of_user.auth_provider.as_ref().filter(|provider| provider.name != "oidc") {
+            let name = &provider.name;
+            let text = format!("auth-provider `{name}` was removed in Kubernetes 1.26; use its exec plugin");
+            return Err(Error::Unusable(text));
+        }
+        let has_own = of_user.token.is_some() || of_user.token_file.is_some() || of_user.username.is_some();
+        let Some(exec) = of_user.exec.filter(|_| !has_own) else {
+            return Ok(Way::new(load(own, Some(context)).await?, None, entries));
+        };
+        let info = select(&own, Some(context))?.cluster.cluster.as_ref().map(ExecAuthCluster::try_from).transpose();
+        let info = info.map_err(|error| unusable_kubeconfig(&error))?;
+        let plugin = self.plugin(context, Plugin::new(exec, info, self.user));
+        let answer = plugin.answer().await?;
+        for entry in &mut own.auth_infos {
+            answer.fill(entry.auth_info.get_or_insert_default());
+        }
+        let mut config = load(own, Some(context)).await?;
+        // The plugin adds the current token to each request.
+        config.auth_info.token = None;
+        Ok(Way::new(config, Some(plugin), entries))
+    }
+
+    /// Returns the plugin that the context already has, with its credential, unless the kubeconfig now describes another.
+    fn plugin(&self, context: &str, new: Plugin) -> Arc<Plugin> {
+        let mut plugins = self.plugins.lock().expect("nothing panics while it holds the lock");
+        if plugins.get(context).is_some_and(|known| !known.is_like(&new)) {
+            plugins.remove(context);
+        }
+        plugins.entry(context.to_owned()).or_insert_with(|| Arc::new(new)).clone()
+    }
+}
+
+/// Returns a kubeconfig of the cluster that the executor runs in. It refers to the token file, since the token is short-lived.
+fn in_cluster() -> Result<Kubeconfig, Error> {
+    /// Directory in a pod with the token and the CA certificate of its service account.
+    const FOLDER: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+    let config = Config::incluster().map_err(|error| not_in_cluster(&error))?;
+    let entry = serde_json::json!({
+        "current-context": "in-cluster",
+        "contexts": [{"name": "in-cluster", "context": {"cluster": "in-cluster", "user": "in-cluster"}}],
+        "clusters": [{"name": "in-cluster", "cluster": {
+            "server": config.cluster_url.to_string(),
+            "certificate-authority": format!("{FOLDER}/ca.crt"),
+        }}],
+        "users": [{"name": "in-cluster", "user": {"tokenFile": format!("{FOLDER}/token")}}],
+    });
+    serde_json::from_value(entry).map_err(|_| Error::Unusable("it cannot be serialized".into()))
+}

@@ -1,0 +1,181 @@
+//! Reads all kinds that a cluster serves: in one response if the API server supports aggregated discovery, or else one group
+//! version at a time (case 314).
+//!
+//! Aggregated discovery has the format `apidiscovery.k8s.io/v2` since Kubernetes 1.30 and `v2beta1` before. Both are parsed alike.
+
+use http::{Request, StatusCode, header};
+use kube::client::Body;
+use serde::Deserialize;
+use tokio::time::Instant;
+
+use super::{Resource, plain};
+use crate::{
+    kubernetes::client::{Connection, Target},
+    wire::discovery::{CoreVersions, Form, GroupList, GroupMetadata, Groups, NamedGroup, Served, Version},
+};
+
+pub(crate) use crate::wire::discovery::Group;
+
+/// `Accept` header with both versions of aggregated discovery, and plain discovery, which every API server supports.
+const ACCEPT: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,\
+                      application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList,\
+                      application/json";
+
+/// Discovery paths of the core group and of all other groups.
+pub(crate) const CORE: &str = "/api";
+pub(crate) const NAMED: &str = "/apis";
+
+/// One version of a group.
+pub(crate) struct GroupVersion {
+    pub(crate) api_version: String,
+    /// Whether the list of kinds may be outdated, because the group's own server does not answer.
+    pub(crate) is_stale: bool,
+    pub(crate) kinds: Vec<Kind>,
+}
+
+/// A kind that is served.
+pub(crate) struct Kind {
+    pub(crate) kind: String,
+    pub(crate) resource: Resource,
+    pub(crate) can_be_listed: bool,
+    pub(crate) can_be_deleted: bool,
+}
+
+/// Response in one of the supported formats.
+enum Answer {
+    /// Aggregated discovery.
+    Everything(Vec<Group>),
+    /// Plain discovery: the groups and their versions. The kinds need further requests.
+    Names(Vec<NamedGroup>),
+}
+
+/// Value of `freshness` for a version whose own server does not answer.
+pub(super) const STALE: &str = "Stale";
+/// Value of `scope` for namespaced kinds.
+pub(super) const NAMESPACED: &str = "Namespaced";
+
+impl Group {
+    /// Returns the name, which is empty for the core group.
+    pub(crate) fn name(&self) -> &str {
+        &self.metadata.name
+    }
+
+    /// Returns the versions, the preferred one first.
+    pub(crate) fn versions(self) -> impl Iterator<Item = GroupVersion> {
+        let Self { metadata: GroupMetadata { name }, versions } = self;
+        versions.into_iter().map(move |Version { version, freshness, resources }| GroupVersion {
+            api_version: if name.is_empty() { version } else { format!("{name}/{version}") },
+            is_stale: freshness == STALE,
+            kinds: resources.into_iter().map(Kind::from).collect(),
+        })
+    }
+}
+
+impl From<Served> for Kind {
+    fn from(Served { resource: plural, response_kind, scope, verbs, subresources }: Served) -> Self {
+        let has_status = subresources.iter().any(|part| part.subresource == "status");
+        let can = |wanted: &str| verbs.iter().any(|verb| verb == wanted);
+        Self {
+            kind: response_kind.kind,
+            resource: Resource { plural, namespaced: scope == NAMESPACED, has_status },
+            can_be_listed: can("list"),
+            can_be_deleted: can("delete"),
+        }
+    }
+}
+
+/// Reads all groups at `path`, which is [`CORE`] or [`NAMED`]. A version whose kinds cannot be read is marked as stale.
+pub(crate) async fn read(cluster: &Connection, path: &'static str, deadline: Instant) -> Result<Vec<Group>, String> {
+    match ask(cluster, path, deadline).await? {
+        Answer::Everything(groups) => Ok(groups),
+        Answer::Names(names) => Ok(plain::fill(cluster, names, deadline).await),
+    }
+}
+
+/// Returns all groups but the core group if the API server supports aggregated discovery, and else an empty list.
+pub(super) async fn at_once(cluster: &Connection, deadline: Instant) -> Vec<Group> {
+    match ask(cluster, NAMED, deadline).await {
+        Ok(Answer::Everything(groups)) => groups,
+        Ok(Answer::Names(_)) | Err(_) => Vec::new(),
+    }
+}
+
+async fn ask(cluster: &Connection, path: &'static str, deadline: Instant) -> Result<Answer, String> {
+    let request = Request::get(path).header(header::ACCEPT, ACCEPT).body(Body::empty());
+    let request = request.expect("both are constants");
+    let target = Target { method: "GET", resource: "discovery", ..Target::default() };
+    let reply = cluster.send(request, &target, deadline).await.map_err(|why| why.to_string())?;
+    if reply.status != StatusCode::OK {
+        return Err(format!("discovery failed with {}", reply.status));
+    }
+    answer(&reply.body).map_err(|why| format!("the discovery document at {path} cannot be read: {why}"))
+}
+
+/// Parses a response by its `kind`. Any other kind is an error: it must not be taken for an empty list of groups.
+fn answer(body: &[u8]) -> Result<Answer, String> {
+    let Form { kind } = parse(body)?;
+    match kind.as_str() {
+        "APIGroupDiscoveryList" => parse(body).map(|Groups { items }| Answer::Everything(items)),
+        "APIVersions" => parse(body).map(|core: CoreVersions| Answer::Names(vec![plain::core(core)])),
+        "APIGroupList" => parse(body).map(|list: GroupList| Answer::Names(list.groups)),
+        _ => Err("it is not a list of API groups".to_owned()),
+    }
+}
+
+pub(super) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, String> {
+    serde_json::from_slice(body).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_forms_of_aggregated_discovery_are_read() {
+        for version in ["v2", "v2beta1"] {
+            let body = serde_json::json!({
+                "kind": "APIGroupDiscoveryList",
+                "apiVersion": format!("apidiscovery.k8s.io/{version}"),
+                "items": [{"metadata": {"name": "apps"}, "versions": [
+                    {"version": "v1", "freshness": "Current", "resources": [
+                        {"resource": "deployments", "responseKind": {"group": "apps", "version": "v1", "kind": "Deployment"},
+                         "scope": "Namespaced", "verbs": ["get", "list"], "subresources": [
+                            {"subresource": "status", "responseKind": null, "verbs": ["get"]}]},
+                        {"resource": "odd", "responseKind": null, "scope": "Cluster", "verbs": null},
+                    ]},
+                    {"version": "v2alpha1", "freshness": "Stale"},
+                ]}],
+            });
+            let Ok(Answer::Everything(groups)) = answer(body.to_string().as_bytes()) else { panic!("{body}") };
+            let group = groups.into_iter().next().expect("there is one");
+            assert_eq!(group.name(), "apps");
+            let versions: Vec<_> = group.versions().collect();
+            let seen: Vec<_> = versions.iter().map(|it| (it.api_version.as_str(), it.is_stale)).collect();
+            assert_eq!(seen, [("apps/v1", false), ("apps/v2alpha1", true)]);
+            let deployment = &versions[0].kinds[0];
+            assert!(deployment.can_be_listed && deployment.resource.namespaced && deployment.resource.has_status);
+        }
+    }
+
+    #[test]
+    fn answer_of_somebody_else_is_not_taken_for_no_groups() {
+        for body in [
+            "<html>",
+            "{}",
+            r#"{"kind":"Status"}"#,
+            r#"{"kind":"APIGroupList"}"#,
+            r#"{"kind":"APIVersions"}"#,
+            r#"{"kind":"APIGroupDiscoveryList"}"#,
+        ] {
+            assert!(answer(body.as_bytes()).is_err(), "{body}");
+        }
+    }
+
+    #[test]
+    fn plain_answers_name_the_groups() {
+        let groups = br#"{"kind":"APIGroupList","groups":[{"name":"apps","versions":[{"groupVersion":"apps/v1","version":"v1"}]}]}"#;
+        assert!(matches!(answer(groups), Ok(Answer::Names(names)) if names[0].name == "apps"));
+        let core = br#"{"kind":"APIVersions","versions":["v1"]}"#;
+        assert!(matches!(answer(core), Ok(Answer::Names(names)) if names[0].name.is_empty()));
+    }
+}

@@ -1,0 +1,70 @@
+//! Reads the versions of a group from plain discovery, which every API server supports.
+
+use http::{Request, StatusCode, header};
+use kube::client::Body;
+use tokio::time::Instant;
+
+use crate::{
+    kubernetes::client::{Connection, Target},
+    wire::discovery::{CoreVersions, GroupList, NamedGroup},
+};
+
+/// Returns the apiVersions of a group. Empty if the API server's list of groups lacks it.
+///
+/// # Errors
+///
+/// Returns a message if the response is anything but 200 with the list.
+pub(super) async fn versions(cluster: &Connection, group: &str, deadline: Instant) -> Result<Vec<String>, String> {
+    let path = if group.is_empty() { "/api" } else { "/apis" };
+    let request = Request::get(path).header(header::ACCEPT, "application/json").body(Body::empty());
+    let request = request.expect("both are constants");
+    let target = Target { method: "GET", resource: "discovery", ..Target::default() };
+    let reply = cluster.send(request, &target, deadline).await.map_err(|why| why.to_string())?;
+    if reply.status != StatusCode::OK {
+        return Err(format!("listing its API groups failed with {}", reply.status));
+    }
+    read(group, &reply.body).ok_or_else(|| "its answer is not a list of API groups".to_owned())
+}
+
+/// Returns the apiVersions of one group with a request for this group alone. `None` does not prove that there is no
+/// such group.
+pub(super) async fn versions_of(cluster: &Connection, group: &str, deadline: Instant) -> Option<Vec<String>> {
+    // The core group has one version.
+    if group.is_empty() {
+        return None;
+    }
+    let request = Request::get(format!("/apis/{group}")).header(header::ACCEPT, "application/json");
+    let target = Target { method: "GET", resource: "discovery", ..Target::default() };
+    let reply = cluster.send(request.body(Body::empty()).ok()?, &target, deadline).await.ok()?;
+    let group: NamedGroup = serde_json::from_slice(&reply.body).ok().filter(|_| reply.status == StatusCode::OK)?;
+    Some(group.versions.into_iter().map(|version| version.group_version).collect())
+}
+
+fn read(group: &str, body: &[u8]) -> Option<Vec<String>> {
+    if group.is_empty() {
+        let core: CoreVersions =
+            serde_json::from_slice(body).ok().filter(|core: &CoreVersions| core.kind == "APIVersions")?;
+        return Some(core.versions);
+    }
+    let all: GroupList = serde_json::from_slice(body).ok().filter(|all: &GroupList| all.kind == "APIGroupList")?;
+    let group = all.groups.into_iter().find(|it| it.name == group);
+    let versions = group.into_iter().flat_map(|group| group.versions);
+    Some(versions.map(|version| version.group_version).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_list_that_lacks_a_group_says_that_there_is_none() {
+        let list =
+            br#"{"kind":"APIGroupList","groups":[{"name":"a.example","versions":[{"groupVersion":"a.example/v2"}]}]}"#;
+        assert_eq!(read("a.example", list), Some(vec!["a.example/v2".to_owned()]));
+        assert_eq!(read("b.example", list), Some(Vec::new()));
+        assert_eq!(read("", br#"{"kind":"APIVersions","versions":["v1"]}"#), Some(vec!["v1".to_owned()]));
+        for body in ["{}", "<html></html>", r#"{"kind":"APIGroupList"}"#, r#"{"kind":"Status","groups":[]}"#] {
+            assert_eq!(read("a.example", body.as_bytes()), None, "{body}");
+        }
+    }
+}

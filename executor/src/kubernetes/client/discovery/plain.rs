@@ -1,0 +1,88 @@
+//! Plain discovery, one group version at a time, which every API server supports.
+
+use futures::{StreamExt, future::join_all, stream};
+use http::{Request, StatusCode};
+use kube::client::Body;
+use tokio::time::Instant;
+
+use super::{aggregated, root};
+use crate::{
+    kubernetes::client::{Connection, Target},
+    wire::discovery::{
+        CoreVersions, Group, GroupMetadata, GroupVersion, NamedGroup, ResourceEntry, ResourceList, ResponseKind,
+        Served, Subresource, Version,
+    },
+};
+
+/// Number of groups that are read concurrently.
+const AT_ONCE: usize = 8;
+
+/// Returns the core group in the form of the other groups.
+pub(super) fn core(CoreVersions { versions, .. }: CoreVersions) -> NamedGroup {
+    let versions = versions.into_iter().map(|group_version| GroupVersion { group_version });
+    NamedGroup { name: String::new(), versions: versions.collect() }
+}
+
+/// Reads the kinds of each version of the groups and returns them in the form of aggregated discovery.
+pub(super) async fn fill(cluster: &Connection, groups: Vec<NamedGroup>, deadline: Instant) -> Vec<Group> {
+    let filled = groups.into_iter().map(|group| fill_one(cluster, group, deadline));
+    stream::iter(filled).buffered(AT_ONCE).collect().await
+}
+
+async fn fill_one(cluster: &Connection, NamedGroup { name, versions }: NamedGroup, deadline: Instant) -> Group {
+    let filled = versions.into_iter().map(|known| async move {
+        let version = known.version().to_owned();
+        match kinds(cluster, &known.group_version, deadline).await {
+            Some(resources) => Version { version, freshness: String::new(), resources },
+            // The version is just being added or removed, or its own server does not answer.
+            None => Version { version, freshness: aggregated::STALE.to_owned(), resources: Vec::new() },
+        }
+    });
+    let versions = join_all(filled).await;
+    Group { metadata: GroupMetadata { name }, versions }
+}
+
+/// Returns the kinds of one group version; `None` if they cannot be read.
+async fn kinds(cluster: &Connection, api_version: &str, deadline: Instant) -> Option<Vec<Served>> {
+    let request = Request::get(root(api_version)).body(Body::empty()).ok()?;
+    let target = Target { method: "GET", resource: "discovery", api_version, ..Target::default() };
+    let reply = cluster.send(request, &target, deadline).await.ok()?;
+    if reply.status != StatusCode::OK {
+        return None;
+    }
+    let list: ResourceList = aggregated::parse(&reply.body).ok()?;
+    (list.kind == "APIResourceList").then(|| served(list.resources))
+}
+
+fn served(resources: Vec<ResourceEntry>) -> Vec<Served> {
+    let (kinds, parts): (Vec<_>, Vec<_>) = resources.into_iter().partition(|entry| !entry.name.contains('/'));
+    let one = |ResourceEntry { name: resource, kind, namespaced, verbs }| {
+        let own = parts.iter().filter_map(|part| part.name.strip_prefix(&resource)?.strip_prefix('/'));
+        let subresources = own.map(|name| Subresource { subresource: name.to_owned() }).collect();
+        let scope = if namespaced { aggregated::NAMESPACED } else { "Cluster" }.to_owned();
+        Served { resource, response_kind: ResponseKind { kind }, scope, verbs, subresources }
+    };
+    kinds.into_iter().map(one).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_discovery_finds_the_same_kinds_as_aggregated_discovery() {
+        let list = r#"{"kind":"APIResourceList","resources":[
+            {"name":"deployments","kind":"Deployment","namespaced":true,"verbs":["list","delete"]},
+            {"name":"deployments/status","kind":"Deployment","namespaced":true},
+            {"name":"nodes","kind":"Node","namespaced":false,"verbs":["list"]}]}"#;
+        let ResourceList { resources, .. } = aggregated::parse(list.as_bytes()).unwrap();
+        let kinds: Vec<_> = served(resources).into_iter().map(aggregated::Kind::from).collect();
+        let seen: Vec<_> = kinds
+            .iter()
+            .map(|it| {
+                (it.kind.as_str(), it.resource.namespaced, it.resource.has_status, it.can_be_listed, it.can_be_deleted)
+            })
+            .collect();
+        assert_eq!(seen, [("Deployment", true, true, true, true), ("Node", false, false, true, false)]);
+    }
+}

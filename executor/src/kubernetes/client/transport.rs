@@ -1,0 +1,219 @@
+//! HTTP client with kube's configuration and authentication, but its own connection.
+//!
+//! kube's connector uses HTTP/1.1 without `TCP_NODELAY`. Its TLS handshake per connection and stalls of 40 ms cost half of the
+//! throughput. This client uses HTTP/2 on one connection, or on several for a distant server, or HTTP/1.1 if the server does
+//! not support HTTP/2. kube's client also hands each request to a separate task; this one passes it directly to the connection.
+
+use std::{
+    panic::AssertUnwindSafe,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use futures::{FutureExt, StreamExt, future::BoxFuture};
+use http::{Request, Response, Uri};
+use hyper::{body::Incoming, rt::Executor};
+use hyper_rustls::HttpsConnector;
+use hyper_util::{client::legacy::Client as HyperClient, rt::TokioTimer};
+use kube::client::{Body, ConfigExt};
+use switchyard_service::cluster::{Version, connector, proxy::Connector, token};
+use tower::{BoxError, Service, ServiceBuilder, ServiceExt, layer::layer_fn, util::BoxCloneSyncService};
+
+use super::{
+    access::Way,
+    breaker::{Breaker, Open},
+    obstacle,
+    plugin::{self, WithToken},
+    spread::{STREAMS, Spread},
+};
+use crate::{
+    clients::addresses::Reach,
+    mask::{Unmasked, sources},
+    together::{Spawner, Together},
+};
+
+/// Timeout for connecting, TLS included. A cluster on another continent needs about one second.
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Client for one cluster, with its credentials.
+#[derive(Clone, Debug)]
+pub(crate) struct Client {
+    service: Layered,
+    /// The same connections without impersonating the caller.
+    as_executor: Layered,
+    version: Version,
+}
+
+type Layered = BoxCloneSyncService<Request<Body>, Response<Incoming>, BoxError>;
+
+/// Extension of a request that is sent as the executor, even if all others act as a caller.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct AsExecutor;
+
+impl Client {
+    /// Sends one request.
+    pub(crate) fn send(
+        &self,
+        request: Request<Body>,
+    ) -> impl Future<Output = Result<Response<Incoming>, BoxError>> + use<> {
+        let service =
+            if request.extensions().get::<AsExecutor>().is_some() { &self.as_executor } else { &self.service };
+        service.clone().oneshot(request)
+    }
+
+    /// Returns the version of HTTP that the client uses.
+    pub(crate) fn version(&self) -> Version {
+        self.version
+    }
+
+    /// Returns kube's own client over the same connection, for features that this one lacks.
+    pub(crate) fn kube(&self) -> kube::Client {
+        kube::Client::new(self.service.clone(), "default")
+    }
+}
+
+/// Creates a client for the cluster in `config`. It connects on the first request.
+pub(crate) fn client(
+    Way { config, plugin, reach, proxy, caller, .. }: &Way,
+    version: Version,
+    breaker: Arc<Breaker>,
+) -> Result<Client, kube::Error> {
+    let mut http = reach.connector();
+    http.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    let https = connector(config, proxy.as_ref(), http, version)?;
+    let mut hyper = HyperClient::builder(OneTask::start());
+    hyper.pool_timer(TokioTimer::new()).timer(TokioTimer::new());
+    if version == Version::Http2 {
+        hyper
+            .http2_only(true)
+            // Responses are larger than requests. With small windows the server would have to wait for us.
+            .http2_initial_stream_window_size(1 << 20)
+            .http2_initial_connection_window_size(1 << 24)
+            .http2_keep_alive_interval(Duration::from_secs(20))
+            .http2_keep_alive_timeout(Duration::from_secs(10));
+    }
+    // With HTTP/1.1, hyper's client opens a connection for each request in flight.
+    let most = if version == Version::Http2 { STREAMS } else { usize::MAX };
+    let dial = Dial { https, reach: *reach, breaker };
+    let connections = Spread::new(most, move || hyper.build::<_, Body>(dial.clone()));
+    let (bearer, other) = token::credentials(config)?;
+    let authenticated = ServiceBuilder::new()
+        .map_request(move |request: Request<Body>| bearer.add_to(request))
+        .option_layer(other)
+        .option_layer(plugin.clone().map(|plugin| layer_fn(move |inner| WithToken { inner, plugin: plugin.clone() })))
+        .map_err(BoxError::from)
+        .service(connections);
+    let layered = |config: &kube::Config| {
+        let layers = ServiceBuilder::new().layer(config.base_uri_layer()).layer(config.extra_headers_layer()?);
+        Ok::<Layered, kube::Error>(BoxCloneSyncService::new(layers.service(authenticated.clone())))
+    };
+    let as_executor = layered(config)?;
+    let service = match caller {
+        Some(caller) => {
+            let mut config = config.clone();
+            caller.apply(&mut config.auth_info);
+            layered(&config)?
+        }
+        None => as_executor.clone(),
+    };
+    Ok(Client { service, as_executor, version })
+}
+
+/// Executor that runs all futures of a client's connections in one task. For an HTTP/2 connection hyper spawns one future that
+/// accepts requests, one that reads and writes, and two per request. As separate tasks they would wake each other's threads
+/// several times per request.
+#[derive(Clone, Debug)]
+struct OneTask(Spawner<()>);
+
+impl OneTask {
+    /// Starts the task. It ends when all connections are closed and the client is dropped.
+    fn start() -> Self {
+        let mut together = Together::new();
+        let spawner = together.spawner();
+        tokio::spawn(async move { while together.next().await.is_some() {} });
+        Self(spawner)
+    }
+}
+
+impl<F: Future<Output = ()> + Send + 'static> Executor<F> for OneTask {
+    fn execute(&self, future: F) {
+        // As with tasks, a panic ends only this future.
+        self.0.spawn(AssertUnwindSafe(future).catch_unwind().map(drop).boxed());
+    }
+}
+
+/// Error for a connection that took longer than [`CONNECT_TIMEOUT`].
+#[derive(Debug, thiserror::Error)]
+#[error("no connection within {} s", CONNECT_TIMEOUT.as_secs())]
+pub(super) struct TooLate;
+
+/// Connector with a circuit breaker (case 90): does not dial while the breaker is open, and reports each result to it.
+#[derive(Clone)]
+struct Dial {
+    https: HttpsConnector<Connector>,
+    reach: Reach,
+    breaker: Arc<Breaker>,
+}
+
+impl Service<Uri> for Dial {
+    type Response = <HttpsConnector<Connector> as Service<Uri>>::Response;
+    type Error = BoxError;
+    type Future = BoxFuture<'static, Result<Self::Response, BoxError>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        self.https.poll_ready(context)
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        if let Err(denied) = self.reach.check(uri.host().unwrap_or_default()) {
+            return Box::pin(async move { Err(denied.into()) });
+        }
+        if let Err(open) = self.breaker.permit() {
+            return Box::pin(async move { Err(open.into()) });
+        }
+        let dialling = self.https.call(uri);
+        let breaker = self.breaker.clone();
+        Box::pin(async move {
+            let outcome = match tokio::time::timeout(CONNECT_TIMEOUT, dialling).await {
+                Ok(outcome) => outcome,
+                Err(_) => Err(TooLate.into()),
+            };
+            match &outcome {
+                Ok(_) => breaker.closed(),
+                Err(error) => breaker.failed(obstacle::of(&**error), innermost(&**error)),
+            }
+            outcome
+        })
+    }
+}
+
+/// Returns the text of the innermost cause. If the breaker is open, returns why the last connection failed.
+pub(crate) fn innermost(error: &(dyn std::error::Error + 'static)) -> Unmasked {
+    let open = sources::sources(error).last().and_then(|error| error.downcast_ref::<Open>());
+    open.map_or_else(|| sources::innermost(error), Open::why)
+}
+
+/// Reports whether the server cannot have processed the request: there was no connection, or the server has stated that it did
+/// not process it (RFC 9113 sections 6.8 and 8.7), as it does when it shuts down or rebalances clients.
+pub(crate) fn was_not_sent(error: &(dyn std::error::Error + 'static)) -> bool {
+    let mut source = Some(error);
+    while let Some(error) = source {
+        // Without credentials no request is sent.
+        if error.is::<plugin::Error>() {
+            return true;
+        }
+        if let Some(error) = error.downcast_ref::<hyper_util::client::legacy::Error>()
+            && error.is_connect()
+        {
+            return true;
+        }
+        if let Some(error) = error.downcast_ref::<h2::Error>() {
+            let refused = error.reason() == Some(h2::Reason::REFUSED_STREAM);
+            let goes_away = error.is_go_away() && error.reason() == Some(h2::Reason::NO_ERROR);
+            return error.is_remote() && (refused || goes_away);
+        }
+        source = error.source();
+    }
+    false
+}

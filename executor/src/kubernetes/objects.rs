@@ -1,0 +1,79 @@
+//! What is done to the objects of one cluster: apply, read, list, watch and delete, and the Lease that locks a design.
+//!
+//! This module does not depend on plans or runs. Its requests go through a [`Connection`].
+
+pub(crate) mod ahead;
+pub(crate) mod apply;
+pub(crate) mod contents;
+pub(crate) mod definition;
+mod deletions;
+pub(crate) mod holdings;
+pub(crate) mod lease;
+pub(crate) mod listing;
+pub(crate) mod look;
+pub(crate) mod look_back;
+pub(crate) mod metadata;
+pub(crate) mod namespace;
+pub(crate) mod object;
+pub(crate) mod readiness;
+pub(crate) mod remove;
+mod replace;
+mod states;
+mod watch;
+
+use std::{ops::Deref, sync::Arc};
+
+use self::{ahead::Ahead, deletions::Deletions, readiness::Definitions, states::Watches};
+use crate::{kubernetes::client::Connection, policy::readiness::Rules};
+
+/// A cluster during one run: the connection to it, and what the run's waits share.
+pub(crate) struct Cluster {
+    connection: Connection,
+    watches: Watches,
+    deletions: Deletions,
+    /// Health rules of the installation.
+    rules: Arc<Rules>,
+    definitions: Definitions,
+    pub(crate) ahead: Ahead,
+}
+
+/// Whether the API server stores the result of a request. `No` is a dry run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Storing {
+    Yes,
+    No,
+}
+
+/// Change to an object; in a dry run, the change that would be made.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Change {
+    Created,
+    Configured,
+    Unchanged,
+    Removed,
+    /// There was no object to remove.
+    #[default]
+    Absent,
+}
+
+impl Cluster {
+    /// Returns the cluster behind `connection`. Readiness is judged by `rules`.
+    pub(crate) fn new(connection: Connection, rules: Arc<Rules>) -> Self {
+        Self {
+            connection,
+            watches: Watches::default(),
+            deletions: Deletions::default(),
+            rules,
+            definitions: Definitions::default(),
+            ahead: Ahead::default(),
+        }
+    }
+}
+
+impl Deref for Cluster {
+    type Target = Connection;
+
+    fn deref(&self) -> &Connection {
+        &self.connection
+    }
+}

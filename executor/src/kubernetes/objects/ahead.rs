@@ -1,0 +1,76 @@
+//! A list of a design's CRDs that is requested while its plan is still arriving.
+//!
+//! An API server takes longer for megabytes of schemas than for all other lists of a run together. The list begins before the run has
+//! its lock, so it counts only if the Lease shows that no other run came in between.
+
+use std::sync::{Mutex, OnceLock};
+
+use switchyard_service::budget::{Budget, Share};
+use tokio::time::{Instant, timeout_at};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{Cluster, holdings, lease::LastRun};
+use crate::{kubernetes::client::discovery::Resource, policy::proof::DESIGN_LABEL};
+
+const API_VERSION: &str = "apiextensions.k8s.io/v1";
+const KIND: &str = "CustomResourceDefinition";
+
+/// The list that a run may use in place of its own.
+#[derive(Default)]
+pub(crate) struct Ahead {
+    list: Mutex<Option<AbortOnDropHandle<Option<Definitions>>>>,
+    /// The run before this one, once this one has the lock.
+    locked_after: OnceLock<Option<LastRun>>,
+}
+
+/// A complete list.
+pub(crate) struct Definitions {
+    /// The run that had the lock last when the list was requested.
+    after: LastRun,
+    /// Each CRD as JSON.
+    pub(crate) items: Vec<Box<str>>,
+    _memory: Share,
+}
+
+/// Lists the CRDs of a design; `None` if that fails. `after` must have been read before.
+pub(crate) async fn list(
+    cluster: &Cluster,
+    design_id: &str,
+    after: LastRun,
+    room: &Budget,
+    deadline: Instant,
+) -> Option<Definitions> {
+    let wanted = holdings::Wanted {
+        label: (DESIGN_LABEL, design_id),
+        api_version: API_VERSION,
+        kind: KIND,
+        resource: Resource { plural: "customresourcedefinitions".into(), namespaced: false, has_status: true },
+        namespaces: &[].into(),
+        metadata_only: false,
+    };
+    let mut memory = room.share(usize::MAX);
+    let keep = |text: &str| Some(memory.take(text.len()).ok().map(|()| Box::<str>::from(text)));
+    let listed = holdings::objects(cluster, &wanted, room, deadline, keep).await.ok()?;
+    Some(Definitions { after, items: listed.kept.into_iter().collect::<Option<_>>()?, _memory: memory })
+}
+
+impl Ahead {
+    pub(crate) fn set(&self, list: AbortOnDropHandle<Option<Definitions>>) {
+        *self.list.lock().expect("nothing panics while it holds the lock") = Some(list);
+    }
+
+    /// Notes that the run has acquired its Lease, and which run had it before.
+    pub(crate) fn locked_after(&self, before: Option<&LastRun>) {
+        self.locked_after.get_or_init(|| before.cloned());
+    }
+
+    /// Waits for the list of this kind, if there is one that counts.
+    pub(crate) async fn take(&self, api_version: &str, kind: &str, deadline: Instant) -> Option<Definitions> {
+        if (api_version, kind) != (API_VERSION, KIND) {
+            return None;
+        }
+        let list = self.list.lock().expect("nothing panics while it holds the lock").take()?;
+        let list = timeout_at(deadline, list).await.ok()?.ok()??;
+        self.locked_after.get().is_none_or(|before| before.as_ref() == Some(&list.after)).then_some(list)
+    }
+}

@@ -1,0 +1,499 @@
+//! Server-side apply of one object to one cluster: one PATCH, whose response proves the result (S18, D12).
+
+mod around;
+
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use http::{Method, Request, StatusCode, header};
+use kube::client::Body;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
+use tokio::time::Instant;
+
+pub(crate) use self::around::{autoscalers, validate_as_new};
+use super::{
+    Change, Cluster, Storing, listing,
+    object::{self, Found},
+};
+use crate::{
+    kubernetes::client::{Reply, discovery::Resource, warnings},
+    policy::{
+        diff::changes::{self, FieldDiff},
+        ownership::{is_of_a_design, without_marks},
+        responses::classify::{self, Subject, Verdict},
+    },
+    wire::{
+        List, Metadata,
+        borrowed::{ManagedFields, Object},
+    },
+};
+
+/// An object to apply.
+#[derive(Clone)]
+pub(crate) struct Patch<'a> {
+    pub(crate) subject: Subject<'a>,
+    pub(crate) resource: &'a Resource,
+    /// The object as JSON, sent unchanged. The namespace is in the path.
+    pub(crate) manifest: Bytes,
+    /// Resource version before the request, if known. If it stays the same, nothing was written (L4).
+    pub(crate) known_version: Option<&'a str>,
+    /// Field manager of the design (S18, L1).
+    pub(crate) manager: &'a str,
+    /// Takes over fields that another manager owns (D13).
+    pub(crate) force: bool,
+    /// Number of the attempt, from 1.
+    pub(crate) attempt: u32,
+    /// Start of the first attempt, if the answer to an earlier attempt was lost and it may have been carried out.
+    pub(crate) lost_since: Option<Instant>,
+}
+
+/// The object in the cluster after the request.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Applied {
+    pub(crate) change: Change,
+    pub(crate) namespace: String,
+    pub(crate) uid: String,
+    pub(crate) resource_version: String,
+    /// Whether others have written it so recently that the response does not show who changed it.
+    pub(crate) unsure: bool,
+    /// Whether another field manager of Switchyard has fields in it.
+    pub(crate) has_other_designs: bool,
+    /// Whether a manager that is no design has fields in it, other than through a subresource.
+    pub(crate) has_other_managers: bool,
+    /// Whether records were written, even if the object counts as unchanged: the design's annotations, or managed fields.
+    pub(crate) only_records: bool,
+    /// The whole object as JSON, as returned by the write; empty if there was none.
+    pub(crate) body: Bytes,
+}
+
+/// Result of a dry run.
+#[derive(Default)]
+pub(crate) struct Rehearsed {
+    /// The current object, with the change that would be made.
+    pub(crate) applied: Applied,
+    pub(crate) diff: Vec<FieldDiff>,
+    /// Number of further fields that differ.
+    pub(crate) diff_left_out: u32,
+    /// The object as it is; `None` if it does not exist.
+    pub(crate) before: Option<Value>,
+    /// The object after the change.
+    pub(crate) after: Option<Value>,
+    /// Whether the object exists and carries no design's mark.
+    pub(crate) adopts: bool,
+}
+
+/// Whether the design's marks count as a difference.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Marks {
+    Count,
+    Aside,
+}
+
+/// Result of a PATCH, and the server's warnings.
+pub(crate) struct Outcome<T> {
+    pub(crate) result: Result<T, Verdict>,
+    pub(crate) warnings: Vec<String>,
+}
+
+/// Applies the object.
+pub(crate) async fn apply(cluster: &Cluster, what: &Patch<'_>, deadline: Instant) -> Outcome<Applied> {
+    let sent = Instant::now();
+    let reply = match send(cluster, what, Storing::Yes, deadline).await {
+        Ok(reply) => reply,
+        Err(verdict) => return Outcome { result: Err(verdict), warnings: Vec::new() },
+    };
+    let date = reply.headers.get(header::DATE).and_then(|date| date.to_str().ok());
+    let date = date.and_then(|date| httpdate::parse_http_date(date).ok());
+    // A write by an earlier attempt whose answer was lost counts as a write by this step.
+    let took = what.lost_since.unwrap_or(sent).elapsed();
+    let answered = Answered { created: reply.status == StatusCode::CREATED, date, took };
+    let warnings = masked_warnings(cluster, &reply, what);
+    let result = serde_json::from_slice(&reply.body)
+        .map_err(|_| classify::unexpected_answer(&what.subject, "it is not an object"))
+        .and_then(|object| proof(cluster, what, object, &answered))
+        .map(|applied| Applied { body: reply.body.clone(), ..applied });
+    let result = match result {
+        Ok(applied) if applied.unsure && Box::pin(was_the_same(cluster, what, &applied, deadline)).await => {
+            Ok(Applied { change: Change::Unchanged, ..applied })
+        }
+        result => result,
+    };
+    Outcome { result, warnings }
+}
+
+/// Sets the managed fields of an object and changes nothing else. Reports whether that succeeded; it does not if the object has
+/// another resource version by now.
+pub(crate) async fn set_owners(
+    cluster: &Cluster,
+    what: &Patch<'_>,
+    owners: &Value,
+    resource_version: &str,
+    deadline: Instant,
+) -> bool {
+    // An API server ignores an empty list.
+    let none = serde_json::json!([{}]);
+    let owners = if owners.as_array().is_some_and(Vec::is_empty) { &none } else { owners };
+    let patch = serde_json::json!([
+        {"op": "replace", "path": "/metadata/managedFields", "value": owners},
+        {"op": "replace", "path": "/metadata/resourceVersion", "value": resource_version},
+    ]);
+    send_json_patch(cluster, what, &patch, deadline).await
+}
+
+async fn send_json_patch(cluster: &Cluster, what: &Patch<'_>, patch: &Value, deadline: Instant) -> bool {
+    let path = format!("{}?fieldManager={}", object::path(&what.subject, what.resource), what.manager);
+    let request = Request::patch(path).header(header::CONTENT_TYPE, "application/json-patch+json");
+    let Ok(request) = request.body(Body::from(Bytes::from(patch.to_string()))) else { return false };
+    let target = object::target("PATCH", &what.subject, what.resource, what.attempt);
+    cluster.send(request, &target, deadline).await.is_ok_and(|reply| reply.status == StatusCode::OK)
+}
+
+/// Applies the object in a dry run (S22): the API server processes the request but does not store the result. `before` is the object
+/// as it is, if that is known; otherwise it is read if it exists.
+pub(crate) async fn rehearse(
+    cluster: &Cluster,
+    what: &Patch<'_>,
+    marks: Marks,
+    before: Option<Value>,
+    deadline: Instant,
+) -> Outcome<Rehearsed> {
+    let failed = |verdict| Outcome { result: Err(verdict), warnings: Vec::new() };
+    let reply = match send(cluster, what, Storing::No, deadline).await {
+        Ok(reply) => reply,
+        Err(verdict) => return failed(verdict),
+    };
+    let after = serde_json::from_slice::<Value>(&reply.body);
+    let before = match &after {
+        Ok(after) if reply.status != StatusCode::CREATED => match basis(cluster, what, before, after, deadline).await {
+            Ok(before) => before,
+            Err(verdict) => return failed(verdict),
+        },
+        Ok(_) | Err(_) => None,
+    };
+    let result = match after {
+        Ok(after) if after["metadata"]["name"] == what.subject.name => {
+            let secrets = || cluster.secrets_around(&what.manifest);
+            let (diff, diff_left_out) = match marks {
+                Marks::Count => changes::diff(before.as_ref(), &after, secrets),
+                Marks::Aside => {
+                    changes::diff(before.clone().map(without_marks).as_ref(), &without_marks(after.clone()), secrets)
+                }
+            };
+            let change = match (&before, diff.is_empty()) {
+                (None, _) => Change::Created,
+                (Some(_), false) => Change::Configured,
+                (Some(_), true) => Change::Unchanged,
+            };
+            let namespace = after["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
+            let of_before =
+                |key: &str| before.as_ref().and_then(|it| it["metadata"][key].as_str()).unwrap_or_default().to_owned();
+            let applied = Applied {
+                change,
+                namespace,
+                uid: of_before("uid"),
+                resource_version: of_before("resourceVersion"),
+                ..Applied::default()
+            };
+            let adopts = before.as_ref().is_some_and(|it| it["metadata"]["labels"][object::DESIGN_LABEL].is_null());
+            Ok(Rehearsed { applied, diff, diff_left_out, before, after: Some(after), adopts })
+        }
+        _ => Err(classify::unexpected_answer(&what.subject, "it is not the object")),
+    };
+    Outcome { result, warnings: masked_warnings(cluster, &reply, what) }
+}
+
+/// Returns the object that a dry run was applied to. Its result has the resource version of that object. Any other state may differ
+/// by what a controller has written in between, which is no change by the design.
+async fn basis(
+    cluster: &Cluster,
+    what: &Patch<'_>,
+    known: Option<Value>,
+    after: &Value,
+    deadline: Instant,
+) -> Result<Option<Value>, Verdict> {
+    let Patch { subject, resource, .. } = what;
+    let version = &after["metadata"]["resourceVersion"];
+    let is_basis = |object: &Value| object["metadata"]["resourceVersion"] == *version;
+    if known.as_ref().is_some_and(is_basis) {
+        return Ok(known);
+    }
+    let read = match object::read::<Value>(cluster, subject, resource, "application/json", deadline).await {
+        Ok(Found::There(object)) => object,
+        Ok(Found::NotThere) => return Ok(None),
+        Err(verdict) => return known.map(Some).ok_or(verdict),
+    };
+    let Some(revision) = version.as_str().and_then(|it| it.parse().ok()).filter(|_| !is_basis(&read)) else {
+        return Ok(Some(read));
+    };
+    let items =
+        Box::pin(at_revision::<Value>(cluster, subject, resource, revision, "application/json", deadline)).await;
+    Ok(Some(items.into_iter().flatten().find(is_basis).map_or(read, |mut object| {
+        // Items of a list do not always name their kind.
+        (object["apiVersion"], object["kind"]) = (after["apiVersion"].clone(), after["kind"].clone());
+        object
+    })))
+}
+
+/// Sends the PATCH. Any response but 200 and 201 is classified as a failure.
+async fn send(cluster: &Cluster, what: &Patch<'_>, storing: Storing, deadline: Instant) -> Result<Reply, Verdict> {
+    let subject = &what.subject;
+    let request = patch(what, storing).map_err(|error| classify::no_path(&error))?;
+    let target = object::target("PATCH", subject, what.resource, what.attempt);
+    let reply =
+        cluster.send_once(request, &target, deadline).await.map_err(|why| classify::unanswered(subject, &why))?;
+    match reply.status {
+        StatusCode::OK | StatusCode::CREATED => Ok(reply),
+        status if status.is_success() => Err(classify::unproven(subject, status)),
+        _ => Err(classify::answered(subject, &reply.answer(), &cluster.secrets_around(&what.manifest))),
+    }
+}
+
+/// Returns the warnings of the response without secrets of the object.
+fn masked_warnings(cluster: &Cluster, reply: &Reply, what: &Patch<'_>) -> Vec<String> {
+    let warnings = warnings(&reply.headers);
+    if warnings.is_empty() {
+        return Vec::new();
+    }
+    let secrets = cluster.secrets_around(&what.manifest);
+    warnings.iter().map(|warning| secrets.render(warning)).collect()
+}
+
+fn patch(what: &Patch<'_>, storing: Storing) -> Result<Request<Body>, http::Error> {
+    let mut path = object::path(&what.subject, what.resource);
+    path.push_str("?fieldManager=");
+    path.push_str(what.manager);
+    path.push_str("&fieldValidation=Strict");
+    if what.force {
+        path.push_str("&force=true");
+    }
+    if storing == Storing::No {
+        path.push_str("&dryRun=All");
+    }
+    Request::builder()
+        .method(Method::PATCH)
+        .uri(path)
+        .header(header::CONTENT_TYPE, "application/apply-patch+yaml")
+        .header(header::ACCEPT, "application/json")
+        .body(Body::from(what.manifest.clone()))
+}
+
+struct Answered {
+    created: bool,
+    /// Time of the response by the server's clock.
+    date: Option<SystemTime>,
+    /// Time from the first request that may have written the object to this response.
+    took: Duration,
+}
+
+/// Checks that the response shows the object that was sent, and determines what changed.
+fn proof(cluster: &Cluster, what: &Patch<'_>, object: Object<'_>, answered: &Answered) -> Result<Applied, Verdict> {
+    let subject = &what.subject;
+    let metadata = object.metadata;
+    if metadata.name != subject.name
+        || (!object.kind.is_empty() && object.kind != subject.kind)
+        || metadata.uid.is_empty()
+    {
+        let text = format!("it is {} {}", object.kind, metadata.name);
+        return Err(classify::unexpected_answer(subject, &cluster.render(&text.into())));
+    }
+    if metadata.deletion_timestamp.is_some() {
+        return Err(classify::being_deleted(subject));
+    }
+    let mut unsure = false;
+    let change = if answered.created {
+        Change::Created
+    } else {
+        let ours = metadata
+            .managed_fields
+            .iter()
+            .find(|entry| entry.manager == what.manager && entry.operation == "Apply" && entry.subresource.is_empty());
+        let entry_time = ours.map(|entry| &*entry.time);
+        // Writes by others in the same second or later, such as of the status, also change the resource version (case 315).
+        let is_later = |entry: &ManagedFields| entry_time.is_some_and(|ours| *entry.time >= *ours);
+        let of_others =
+            metadata.managed_fields.iter().filter(|entry| !ours.is_some_and(|ours| std::ptr::eq(*entry, ours)));
+        unsure = what.lost_since.is_none() && of_others.into_iter().any(is_later);
+        let is_known = what.known_version == Some(&*metadata.resource_version);
+        let wrote = !is_known
+            && (ours.is_none()
+                || may_be_of_this_request(entry_time, answered)
+                    && cluster.is_since_baseline(&metadata.resource_version).unwrap_or(true));
+        match wrote {
+            // If a lost attempt created the object, the object is as old as our entry.
+            true if what.lost_since.is_some() && entry_time == Some(&*metadata.creation_timestamp) => Change::Created,
+            true => Change::Configured,
+            false => Change::Unchanged,
+        }
+    };
+    let is_own = |entry: &ManagedFields| entry.manager == what.manager && entry.operation == "Apply";
+    let has_other_designs =
+        metadata.managed_fields.iter().any(|entry| !is_own(entry) && is_of_a_design(&entry.manager));
+    let has_other_managers =
+        metadata.managed_fields.iter().any(|entry| entry.subresource.is_empty() && !is_of_a_design(&entry.manager));
+    Ok(Applied {
+        has_other_designs,
+        has_other_managers,
+        change,
+        namespace: metadata.namespace,
+        uid: metadata.uid,
+        resource_version: metadata.resource_version,
+        unsure: unsure && change == Change::Configured,
+        only_records: false,
+        body: Bytes::new(),
+    })
+}
+
+/// Reports whether the fields in the design had the same values before the last write. If so, somebody else made that write,
+/// such as a controller (case 315).
+async fn was_the_same(cluster: &Cluster, what: &Patch<'_>, applied: &Applied, deadline: Instant) -> bool {
+    let before = revision_before::<Value>(cluster, &what.subject, what.resource, applied, "application/json", deadline);
+    let (Some(items), Ok(after)) = (before.await, serde_json::from_slice::<Value>(&applied.body)) else { return false };
+    let ours = |object: &Value| {
+        let entries = object["metadata"]["managedFields"].as_array().map_or(&[][..], Vec::as_slice);
+        let is_ours = |entry: &&Value| {
+            entry["manager"] == what.manager && entry["operation"] == "Apply" && entry["subresource"].is_null()
+        };
+        entries.iter().find(is_ours).map(|entry| entry["fieldsV1"].clone())
+    };
+    let Ok(declared) = serde_json::from_slice::<Value>(&what.manifest) else { return false };
+    items.into_iter().filter(|before| before["metadata"]["uid"] == applied.uid.as_str()).any(|before| {
+        ours(&before).is_some() && ours(&before) == ours(&after) && is_same_where_declared(&declared, &before, &after)
+    })
+}
+
+/// Reports whether all declared fields are equal before and after. Lists are compared as a whole.
+fn is_same_where_declared(declared: &Value, before: &Value, after: &Value) -> bool {
+    // The API server moves `stringData` into `data`.
+    if declared.get("stringData").is_some() && before["data"] != after["data"] {
+        return false;
+    }
+    let same = |(key, declared): (&String, &Value)| match key.as_str() {
+        // Objects in lists may lack these fields.
+        "apiVersion" | "kind" => true,
+        key => is_same(declared, &before[key], &after[key]),
+    };
+    declared.as_object().is_some_and(|declared| declared.iter().all(same))
+}
+
+fn is_same(declared: &Value, before: &Value, after: &Value) -> bool {
+    match declared {
+        Value::Object(declared) if before.is_object() && after.is_object() => {
+            declared.iter().all(|(key, declared)| is_same(declared, &before[key], &after[key]))
+        }
+        _ => before == after,
+    }
+}
+
+/// Returns the metadata of the object right before the write that `applied` describes; `None` if it cannot be determined.
+pub(crate) async fn before(
+    cluster: &Cluster,
+    subject: &Subject<'_>,
+    resource: &Resource,
+    applied: &Applied,
+    deadline: Instant,
+) -> Option<Metadata> {
+    let items = revision_before::<object::Bare>(cluster, subject, resource, applied, listing::METADATA_LIST, deadline);
+    items.await?.into_iter().map(|item| item.metadata).find(|metadata| metadata.uid == applied.uid)
+}
+
+/// Returns the objects with this name in the revision before the write.
+async fn revision_before<T: serde::de::DeserializeOwned>(
+    cluster: &Cluster,
+    subject: &Subject<'_>,
+    resource: &Resource,
+    applied: &Applied,
+    accept: &'static str,
+    deadline: Instant,
+) -> Option<Vec<T>> {
+    // Resource versions are revisions of the whole store (https://kubernetes.io/docs/reference/using-api/api-concepts/,
+    // "Resource versions"), so the one before shows the object without this write.
+    let revision = applied.resource_version.parse::<u64>().ok()?.checked_sub(1)?;
+    at_revision(cluster, subject, resource, revision, accept, deadline).await
+}
+
+/// Returns the object right before the write that `applied` describes; `None` if it cannot be determined.
+pub(crate) async fn whole_before(
+    cluster: &Cluster,
+    what: &Patch<'_>,
+    applied: &Applied,
+    deadline: Instant,
+) -> Option<Value> {
+    let items = revision_before::<Value>(cluster, &what.subject, what.resource, applied, "application/json", deadline);
+    items.await?.into_iter().find(|item| item["metadata"]["uid"] == applied.uid.as_str())
+}
+
+/// Returns the objects with this name in a revision.
+async fn at_revision<T: serde::de::DeserializeOwned>(
+    cluster: &Cluster,
+    subject: &Subject<'_>,
+    resource: &Resource,
+    revision: u64,
+    accept: &'static str,
+    deadline: Instant,
+) -> Option<Vec<T>> {
+    let mut path = object::collection(subject.api_version, resource, subject.namespace);
+    path.push_str("?fieldSelector=metadata.name%3D");
+    path.extend(utf8_percent_encode(subject.name, NON_ALPHANUMERIC));
+    path.push_str(&format!("&resourceVersion={revision}&resourceVersionMatch=Exact"));
+    let request = Request::get(&path).header(header::ACCEPT, accept).body(Body::empty()).ok()?;
+    let reply = cluster.send(request, &object::target("LIST", subject, resource, 1), deadline).await.ok()?;
+    if reply.status != StatusCode::OK {
+        return None;
+    }
+    serde_json::from_slice::<List<T>>(&reply.body).ok().map(|list| list.items)
+}
+
+/// Reports whether this request may have written the field manager's entry. Both times are the server's, in whole seconds, and
+/// the entry was written at some time between the request and the response.
+fn may_be_of_this_request(entry: Option<&str>, answered: &Answered) -> bool {
+    let entry = entry.and_then(|time| humantime::parse_rfc3339(time).ok());
+    let (Some(entry), Some(date)) = (entry, answered.date) else { return true };
+    date.duration_since(entry).map_or(true, |age| age.as_secs() <= answered.took.as_secs() + 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn answered(date: &str) -> Answered {
+        Answered { created: false, date: httpdate::parse_http_date(date).ok(), took: Duration::from_millis(5) }
+    }
+
+    #[test]
+    fn clearly_older_entry_is_of_an_earlier_request() {
+        let answered = answered("Sun, 29 Nov 2026 10:00:05 GMT");
+        assert!(!may_be_of_this_request(Some("2026-11-29T10:00:03Z"), &answered));
+        assert!(may_be_of_this_request(Some("2026-11-29T10:00:04Z"), &answered));
+        assert!(may_be_of_this_request(Some("2026-11-29T10:00:05Z"), &answered));
+    }
+
+    /// Case 315.
+    #[test]
+    fn what_others_wrote_is_no_change_of_what_is_declared() {
+        let declared =
+            json!({"kind": "A", "metadata": {"name": "a", "labels": {"x": "1"}}, "spec": {"replicas": 1, "list": [1]}});
+        let before = json!({"metadata": {"name": "a", "labels": {"x": "1"}}, "spec": {"replicas": 1, "list": [1]}});
+        let same = |change: fn(&mut Value)| {
+            let mut after = before.clone();
+            change(&mut after);
+            is_same_where_declared(&declared, &before, &after)
+        };
+        assert!(same(|it| it["status"] = json!({"ready": true})));
+        assert!(same(|it| it["metadata"]["annotations"] = json!({"deployment.kubernetes.io/revision": "1"})));
+        assert!(same(|it| it["spec"]["other"] = json!(1)));
+        assert!(!same(|it| it["spec"]["replicas"] = json!(2)));
+        assert!(!same(|it| it["spec"]["list"] = json!([1, 2])));
+        assert!(!same(|it| it["metadata"]["labels"] = json!({"x": "2"})));
+        let secret = json!({"stringData": {"a": "b"}});
+        assert!(!is_same_where_declared(&secret, &json!({"data": {"a": "MQ=="}}), &json!({"data": {"a": "Yg=="}})));
+    }
+
+    #[test]
+    fn slow_answer_widens_what_may_be_of_this_request() {
+        let slow = Answered { took: Duration::from_secs(10), ..answered("Sun, 29 Nov 2026 10:00:15 GMT") };
+        assert!(may_be_of_this_request(Some("2026-11-29T10:00:05Z"), &slow));
+    }
+}

@@ -1,0 +1,335 @@
+//! Finds the objects outside the design that would be deleted together with a definition or a namespace (D19, cases 70, 71,
+//! 201–207).
+//!
+//! If they cannot be determined, the result is an error, and the caller must not delete the definition or namespace.
+
+mod everywhere;
+mod weigh;
+
+pub(crate) use self::everywhere::Everywhere;
+pub use self::everywhere::Place;
+
+use futures::{StreamExt, TryStreamExt, stream};
+use tokio::time::{Duration, Instant, sleep_until};
+
+use self::weigh::{Holder, Item, Standing};
+use super::{
+    Cluster,
+    listing::{self, Kind, Listed, Unlisted},
+    object::{self, Found},
+};
+use crate::{
+    kubernetes::client::discovery::Resource,
+    policy::{
+        deletion::{Content, Contents, Live},
+        responses::classify::Subject,
+    },
+    wire::{
+        OwnerReference,
+        definition::{Definition, Spec},
+    },
+};
+
+/// Number of objects that are named in messages; the rest is counted.
+const NAMED: usize = 5;
+/// Number of concurrent LIST requests.
+const AT_ONCE: usize = 8;
+
+/// Time to wait for the garbage collector to remove objects whose owner is gone.
+const COLLECTION: Duration = Duration::from_secs(10);
+/// Maximum number of failed attempts. Between discovery and list a kind may be removed, or a server may restart.
+const FAILED_LOOKS: u32 = 4;
+/// Pauses between attempts.
+const FIRST_PAUSE: Duration = Duration::from_millis(250);
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+
+/// Says which objects may be deleted with their Namespace or CRD.
+#[derive(Clone, Copy)]
+pub(crate) struct Own<'a> {
+    pub(crate) judge: &'a (dyn Fn(Live<'_>) -> Content + Sync),
+    /// Whether foreign objects may. Then it does not matter if the credentials or the cluster do not let some be listed.
+    pub(crate) deletes_foreign: bool,
+}
+
+/// Objects that do not belong to the caller.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Foreign {
+    pub(crate) count: usize,
+    /// The first few of them, such as `configmaps shop/settings`.
+    pub(crate) names: Vec<String>,
+    /// Whether there are more objects than were counted.
+    more: bool,
+    /// Whether the owners of all these objects are gone, so that the garbage collector is about to remove them.
+    orphaned: bool,
+    /// The objects that count and are not foreign.
+    others: Vec<(Content, String)>,
+}
+
+impl Own<'_> {
+    fn tolerate(&self, listed: Result<Listed<Item>, Unlisted>) -> Result<Listed<Item>, String> {
+        match listed {
+            Err(Unlisted::Forbidden(_)) if self.deletes_foreign => Ok(Listed { items: Vec::new(), more: false }),
+            listed => Ok(listed?),
+        }
+    }
+}
+
+impl Foreign {
+    fn add(&mut self, name: String) {
+        self.count += 1;
+        if self.names.len() < NAMED {
+            self.names.push(name);
+        }
+    }
+
+    fn note(&mut self, item: &Item) {
+        match item.standing {
+            Standing::Foreign => self.add(item.label.clone()),
+            Standing::Other(content) => self.others.push((content, item.label.clone())),
+            Standing::NoLoss | Standing::Held(_) => {}
+        }
+    }
+
+    /// Names the first objects with this meaning; `None` if there are none.
+    pub(crate) fn named(&self, content: Content) -> Option<String> {
+        let all: Vec<_> =
+            self.others.iter().filter(|(its, _)| *its == content).map(|(_, name)| name.as_str()).collect();
+        let more = if all.len() > NAMED { format!(" and {} more", all.len() - NAMED) } else { String::new() };
+        (!all.is_empty()).then(|| all[..all.len().min(NAMED)].join(", ") + &more)
+    }
+
+    /// Returns what stands against the deletion.
+    pub(crate) fn contents(&self) -> Contents {
+        let (count, names) = (self.count_text(), self.names.join(", "));
+        let foreign = format!(
+            "{count} outside the design, which would go with it: {names}; remove them, or undeploy the whole design and set \
+             delete_foreign"
+        );
+        Contents {
+            kept: self.named(Content::Kept).map(|names| format!("objects that are kept: {names}")),
+            foreign: (self.count > 0).then_some(foreign),
+            remaining: self.named(Content::Remaining).map(|names| format!("objects that were not removed: {names}")),
+        }
+    }
+
+    fn merge(&mut self, other: Self) {
+        self.others.extend(other.others);
+        if other.count == 0 {
+            return;
+        }
+        self.orphaned = other.orphaned && (self.count == 0 || self.orphaned);
+        self.count += other.count;
+        self.more |= other.more;
+        self.names.extend(other.names);
+        self.names.truncate(NAMED);
+    }
+
+    /// Returns the count as text: "3 objects", or "500 objects or more" if not all were counted.
+    pub(crate) fn count_text(&self) -> String {
+        match (self.count, self.more) {
+            (1, false) => "1 object".into(),
+            (count, false) => format!("{count} objects"),
+            (count, true) => format!("{count} objects or more"),
+        }
+    }
+}
+
+/// Returns the objects in a namespace that do not belong to the caller.
+///
+/// Objects that exist in every namespace (`everywhere`) do not count, nor do objects with an owner in the namespace: the owner
+/// itself is checked. Objects whose owner is outside the namespace count.
+///
+/// # Errors
+///
+/// Returns a message if they cannot be determined.
+pub(crate) async fn of_namespace(
+    cluster: &Cluster,
+    namespace: &str,
+    own: &Own<'_>,
+    everywhere: &Everywhere,
+    deadline: Instant,
+) -> Result<Foreign, String> {
+    settled(cluster, &Holds::Namespace { name: namespace, everywhere }, own, deadline).await
+}
+
+/// Returns the objects of the kinds of these definitions, in all namespaces, that do not belong to the caller. Objects with an
+/// owner count too, since the owner may belong to anybody. `names` are the names of the definitions, such as
+/// `widgets.example.com`; missing definitions are ignored.
+///
+/// # Errors
+///
+/// Returns a message if they cannot be determined.
+pub(crate) async fn of_definitions(
+    cluster: &Cluster,
+    names: &[&str],
+    own: &Own<'_>,
+    deadline: Instant,
+) -> Result<Foreign, String> {
+    settled(cluster, &Holds::Definitions { names }, own, deadline).await
+}
+
+/// Containers whose objects are listed.
+enum Holds<'a> {
+    Namespace { name: &'a str, everywhere: &'a Everywhere },
+    Definitions { names: &'a [&'a str] },
+}
+
+/// Lists the objects again after a failure, and as long as the garbage collector is about to remove all that were found.
+async fn settled(cluster: &Cluster, what: &Holds<'_>, own: &Own<'_>, deadline: Instant) -> Result<Foreign, String> {
+    let collected = deadline.min(Instant::now() + COLLECTION);
+    let (mut pause, mut failed) = (FIRST_PAUSE, 0);
+    let mut uncollected = None;
+    loop {
+        let seen = match what {
+            Holds::Namespace { name, everywhere } => {
+                look_into_namespace(cluster, name, own, everywhere, deadline).await
+            }
+            Holds::Definitions { names } => look_into_definitions(cluster, names, own, deadline).await,
+        };
+        if seen.is_err()
+            && Instant::now() >= deadline
+            && let Some(foreign) = uncollected
+        {
+            // There was no time left for this look. What the one before found is still the reason.
+            return Ok(foreign);
+        }
+        failed += u32::from(seen.is_err());
+        let may_change = match &seen {
+            Ok(foreign) => foreign.orphaned,
+            Err(_) => failed < FAILED_LOOKS,
+        };
+        let next = Instant::now() + pause;
+        if !may_change || next >= collected {
+            return seen;
+        }
+        uncollected = seen.ok();
+        sleep_until(next).await;
+        pause = (pause * 2).min(LONGEST_PAUSE);
+    }
+}
+
+async fn look_into_namespace(
+    cluster: &Cluster,
+    namespace: &str,
+    own: &Own<'_>,
+    everywhere: &Everywhere,
+    deadline: Instant,
+) -> Result<Foreign, String> {
+    let (mut kinds, unknown) = listing::all_kinds(cluster, deadline).await;
+    if let Some(why) = unknown.into_iter().next().filter(|_| !own.deletes_foreign || kinds.is_empty()) {
+        return Err(why);
+    }
+    kinds.retain(|kind| kind.resource.namespaced);
+    let lists = stream::iter(kinds.clone()).map(|kind| async move {
+        let judge = |metadata| weigh::in_namespace(&kind, metadata, own, everywhere);
+        own.tolerate(listing::list(cluster, &kind, namespace, deadline, judge, weigh::some_is_foreign).await)
+    });
+    let lists: Vec<_> = lists.buffered(AT_ONCE).try_collect().await?;
+    Ok(weigh::namespace(&kinds, lists))
+}
+
+async fn look_into_definitions(
+    cluster: &Cluster,
+    names: &[&str],
+    own: &Own<'_>,
+    deadline: Instant,
+) -> Result<Foreign, String> {
+    let names: Vec<_> = names.iter().map(|name| (*name).to_owned()).collect();
+    let each = stream::iter(names).map(|name| async move { of_definition(cluster, &name, own, deadline).await });
+    let each: Vec<_> = each.buffered(AT_ONCE).try_collect().await?;
+    let mut all = Foreign::default();
+    each.into_iter().for_each(|foreign| all.merge(foreign));
+    Ok(all)
+}
+
+impl Definition {
+    /// Reports whether the kind was ever served. `Established` never becomes false again, so without it there are no objects.
+    fn was_ever_served(&self) -> bool {
+        self.status.conditions.iter().any(|condition| condition.kind == "Established" && condition.status == "True")
+    }
+
+    /// Returns the kind in a served version, preferably the stored one, which needs no conversion.
+    fn kind(self) -> Option<Kind> {
+        let Spec { group, names, scope, versions } = self.spec;
+        let served = || versions.iter().filter(|version| version.served);
+        let version = served().find(|version| version.storage).or_else(|| served().next())?;
+        Some(Kind {
+            api_version: format!("{group}/{}", version.name),
+            kind: names.kind,
+            resource: Resource { plural: names.plural, namespaced: scope == "Namespaced", has_status: false },
+        })
+    }
+}
+
+async fn of_definition(cluster: &Cluster, name: &str, own: &Own<'_>, deadline: Instant) -> Result<Foreign, String> {
+    let Some(definition) = definition(cluster, name, deadline).await? else { return Ok(Foreign::default()) };
+    if !definition.was_ever_served() {
+        return Ok(Foreign::default());
+    }
+    let Some(kind) = definition.kind() else {
+        if own.deletes_foreign {
+            return Ok(Foreign::default());
+        }
+        return Err(format!("definition {name} serves no version, so its objects cannot be listed"));
+    };
+    let judge = |metadata| weigh::of_kind(&kind, metadata, own);
+    let listed = own.tolerate(listing::list(cluster, &kind, "", deadline, judge, weigh::some_is_foreign).await)?;
+    let mut foreign = Foreign { more: listed.more, ..Foreign::default() };
+    let (held, free): (Vec<_>, Vec<_>) =
+        listed.items.into_iter().partition(|item| matches!(item.standing, Standing::Held(_)));
+    free.iter().for_each(|item| foreign.note(item));
+    foreign.orphaned = foreign.count == 0 && !held.is_empty() && all_orphaned(cluster, &held, deadline).await;
+    held.into_iter().for_each(|item| foreign.add(item.label));
+    Ok(foreign)
+}
+
+async fn definition(cluster: &Cluster, name: &str, deadline: Instant) -> Result<Option<Definition>, String> {
+    let unreadable = || format!("definition {name} cannot be read");
+    let subject = Subject {
+        cluster: &cluster.name,
+        api_version: "apiextensions.k8s.io/v1",
+        kind: "CustomResourceDefinition",
+        namespace: "",
+        name,
+        kind_in_design: false,
+        namespace_in_design: false,
+    };
+    let resource = Resource { plural: "customresourcedefinitions".into(), namespaced: false, has_status: true };
+    match object::read(cluster, &subject, &resource, "application/json", deadline).await {
+        Ok(Found::There(definition)) => Ok(Some(definition)),
+        Ok(Found::NotThere) => Ok(None),
+        Err(_) => Err(unreadable()),
+    }
+}
+
+/// Reports whether the owners of these objects are gone. Checks only the first few: one existing owner is enough to know that
+/// not all objects are about to be collected.
+async fn all_orphaned(cluster: &Cluster, held: &[Item], deadline: Instant) -> bool {
+    for item in held.iter().take(NAMED) {
+        for holder in item.holders() {
+            if !is_gone(cluster, holder, &item.namespace, deadline).await {
+                return false;
+            }
+        }
+    }
+    true
+}
+
+async fn is_gone(cluster: &Cluster, holder: &Holder, namespace: &str, deadline: Instant) -> bool {
+    let Holder::Owner(OwnerReference { uid, api_version, kind, name }) = holder else { return false };
+    let Ok(resource) = cluster.find(api_version, kind, Instant::now(), deadline).await else { return false };
+    let subject = Subject {
+        cluster: &cluster.name,
+        api_version,
+        kind,
+        namespace: if resource.namespaced { namespace } else { "" },
+        name,
+        kind_in_design: false,
+        namespace_in_design: false,
+    };
+    match object::read::<object::Bare>(cluster, &subject, &resource, object::METADATA_ONLY, deadline).await {
+        Ok(Found::NotThere) => true,
+        Ok(Found::There(object::Bare { metadata })) => metadata.uid != *uid,
+        Err(_) => false,
+    }
+}

@@ -1,0 +1,329 @@
+//! Decides which of the listed objects would be lost. Pure functions.
+
+use std::collections::HashSet;
+
+use super::{Everywhere, Foreign, Own};
+use crate::{
+    kubernetes::{
+        client::discovery,
+        objects::listing::{Kind, Listed},
+    },
+    policy::deletion::{Content, Live},
+    wire::{Metadata, OwnerReference},
+};
+
+/// Maximum length of a chain of owners. Objects at the end of a longer one, or with owners in a cycle, count as foreign.
+const CHAIN: usize = 32;
+
+/// A listed object.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Item {
+    /// Name in messages; empty if the object is not reported.
+    pub(super) label: String,
+    pub(super) namespace: String,
+    uid: String,
+    /// Resource and name, if other objects can belong to this one by name.
+    named: Option<(&'static str, String)>,
+    pub(super) standing: Standing,
+}
+
+impl Item {
+    /// Returns the objects that this one belongs to, if its standing is [`Standing::Held`].
+    pub(super) fn holders(&self) -> &[Holder] {
+        match &self.standing {
+            Standing::Held(holders) => holders,
+            Standing::NoLoss | Standing::Foreign | Standing::Other(_) => &[],
+        }
+    }
+}
+
+/// Relation of an object to the caller.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Standing {
+    /// The object belongs to the caller, or the cluster creates it by itself.
+    NoLoss,
+    /// The object belongs to somebody else.
+    Foreign,
+    /// The object belongs to other objects and is deleted with them.
+    Held(Vec<Holder>),
+    /// The object is not foreign, but is reported.
+    Other(Content),
+}
+
+/// An object that another one belongs to.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Holder {
+    /// An owner reference.
+    Owner(OwnerReference),
+    /// Resource and name of an object in the same namespace.
+    Named(&'static str, String),
+}
+
+/// Reports whether any of the objects certainly belongs to somebody else.
+pub(super) fn some_is_foreign(items: &[Item]) -> bool {
+    items.iter().any(|item| item.standing == Standing::Foreign)
+}
+
+/// Judges one object of a namespace.
+pub(super) fn in_namespace(kind: &Kind, metadata: Metadata, own: &Own<'_>, everywhere: &Everywhere) -> Item {
+    let (plural, group) = (kind.resource.plural.as_str(), kind.group());
+    // Events only describe other objects, and expire.
+    let no_loss = (plural == "events" && matches!(group, "" | "events.k8s.io"))
+        || everywhere.includes(plural, group, &metadata.name);
+    let if_foreign = || if no_loss { Standing::NoLoss } else { standing(holders(plural, group, &metadata), &metadata) };
+    let standing = judged(kind, &metadata, own).unwrap_or_else(if_foreign);
+    let named = match (group, plural) {
+        ("", "services") => Some("services"),
+        ("", "serviceaccounts") => Some("serviceaccounts"),
+        _ => None,
+    };
+    let named = named.map(|resource| (resource, metadata.name.clone()));
+    item(kind, metadata, named, standing)
+}
+
+/// Judges one object of a definition's kind.
+pub(super) fn of_kind(kind: &Kind, metadata: Metadata, own: &Own<'_>) -> Item {
+    let standing = judged(kind, &metadata, own).unwrap_or_else(|| standing(owners(&metadata), &metadata));
+    item(kind, metadata, None, standing)
+}
+
+/// Returns the standing of an object that is not foreign.
+fn judged(Kind { api_version, kind, resource }: &Kind, metadata: &Metadata, own: &Own<'_>) -> Option<Standing> {
+    match (own.judge)(Live { api_version, kind, plural: &resource.plural, metadata }) {
+        Content::Foreign => None,
+        Content::NoLoss => Some(Standing::NoLoss),
+        content => Some(Standing::Other(content)),
+    }
+}
+
+fn standing(holders: Vec<Holder>, metadata: &Metadata) -> Standing {
+    match holders.is_empty() {
+        true => Standing::Foreign,
+        // It is being deleted already, together with its owner.
+        false if metadata.deletion_timestamp.is_some() => Standing::NoLoss,
+        false => Standing::Held(holders),
+    }
+}
+
+fn item(kind: &Kind, metadata: Metadata, named: Option<(&'static str, String)>, standing: Standing) -> Item {
+    let Metadata { name, namespace, uid, .. } = metadata;
+    let label = match standing {
+        Standing::NoLoss => String::new(),
+        _ if namespace.is_empty() => format!("{} {name}", kind.resource.plural),
+        _ => format!("{} {namespace}/{name}", kind.resource.plural),
+    };
+    Item { label, namespace, uid, named, standing }
+}
+
+fn owners(metadata: &Metadata) -> Vec<Holder> {
+    metadata.owner_references.iter().cloned().map(Holder::Owner).collect()
+}
+
+/// Returns the objects that an object belongs to: its owners, or the object for which a Kubernetes controller created it without
+/// an owner reference.
+fn holders(plural: &str, group: &str, metadata: &Metadata) -> Vec<Holder> {
+    let owners = owners(metadata);
+    if !owners.is_empty() || !group.is_empty() {
+        return owners;
+    }
+    match plural {
+        "endpoints" => vec![Holder::Named("services", metadata.name.clone())],
+        "secrets" => {
+            let account =
+                ["kubernetes.io/service-account.name", "openshift.io/internal-registry-auth-token.service-account"];
+            let account = account.into_iter().find_map(|key| metadata.annotations.get(key));
+            account.map(|account| Holder::Named("serviceaccounts", account.clone())).into_iter().collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// Returns the foreign objects among all that were listed in one namespace. `kinds` are the kinds that were listed.
+pub(super) fn namespace(kinds: &[Kind], lists: Vec<Listed<Item>>) -> Foreign {
+    let mut foreign = Foreign { more: lists.iter().any(|list| list.more), ..Foreign::default() };
+    let items: Vec<_> = lists.into_iter().flat_map(|list| list.items).collect();
+    let (held, free): (Vec<_>, Vec<_>) = items.into_iter().partition(|item| matches!(item.standing, Standing::Held(_)));
+    free.iter().for_each(|item| foreign.note(item));
+    if foreign.more {
+        // The lists are incomplete, so owners may be missing. The objects found so far are enough to refuse the deletion.
+        return foreign;
+    }
+    let mut seen = Seen::default();
+    free.iter().for_each(|item| seen.add(item));
+    let mut held: Vec<_> = held.iter().collect();
+    for _ in 0..CHAIN {
+        let is_held = |item: &&Item| item.holders().iter().all(|holder| seen.has(holder));
+        let (now, later): (Vec<&Item>, Vec<&Item>) = held.iter().copied().partition(is_held);
+        if now.is_empty() {
+            break;
+        }
+        now.into_iter().for_each(|item| seen.add(item));
+        held = later;
+    }
+    let kinds: HashSet<_> = kinds.iter().map(|kind| (kind.group(), kind.kind.as_str())).collect();
+    // The owner of a namespaced kind must be in this namespace. If it was not listed it is gone, and the garbage collector is
+    // about to remove what it owned.
+    let is_gone = |holder: &Holder| match holder {
+        Holder::Owner(owner) => kinds.contains(&(discovery::group(&owner.api_version), owner.kind.as_str())),
+        Holder::Named(..) => true,
+    };
+    let orphaned = |item: &&Item| item.holders().iter().all(|holder| seen.has(holder) || is_gone(holder));
+    foreign.orphaned = foreign.count == 0 && !held.is_empty() && held.iter().all(orphaned);
+    held.into_iter().for_each(|item| foreign.add(item.label.clone()));
+    foreign
+}
+
+/// Objects that belong to no other object, or only to objects in this set.
+#[derive(Default)]
+struct Seen<'a> {
+    uids: HashSet<&'a str>,
+    names: HashSet<(&'static str, &'a str)>,
+}
+
+impl<'a> Seen<'a> {
+    fn add(&mut self, item: &'a Item) {
+        self.uids.insert(&item.uid);
+        self.names.extend(item.named.as_ref().map(|(resource, name)| (*resource, name.as_str())));
+    }
+
+    fn has(&self, holder: &Holder) -> bool {
+        match holder {
+            Holder::Owner(owner) => self.uids.contains(owner.uid.as_str()),
+            Holder::Named(resource, name) => self.names.contains(&(*resource, name.as_str())),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kubernetes::{client::discovery::Resource, objects::object::DESIGN_LABEL};
+
+    const OWN: Own<'static> = Own { judge: &by_label, deletes_foreign: false };
+
+    fn by_label(object: Live<'_>) -> Content {
+        if object.metadata.labels.get(DESIGN_LABEL).is_some_and(|id| id == "ours") {
+            Content::NoLoss
+        } else {
+            Content::Foreign
+        }
+    }
+
+    fn kind(api_version: &str, kind: &str, plural: &str) -> Kind {
+        let resource = Resource { plural: plural.into(), namespaced: true, has_status: false };
+        Kind { api_version: api_version.into(), kind: kind.into(), resource }
+    }
+
+    fn object(name: &str) -> Metadata {
+        Metadata { name: name.into(), namespace: "shop".into(), uid: format!("uid of {name}"), ..Metadata::default() }
+    }
+
+    fn marked(name: &str, design: &str) -> Metadata {
+        Metadata { labels: [(DESIGN_LABEL.to_owned(), design.to_owned())].into(), ..object(name) }
+    }
+
+    fn owned(name: &str, owners: &[(&str, &str, &str)]) -> Metadata {
+        let owner = |&(api_version, kind, name): &(&str, &str, &str)| OwnerReference {
+            api_version: api_version.into(),
+            kind: kind.into(),
+            name: name.into(),
+            uid: format!("uid of {name}"),
+        };
+        Metadata { owner_references: owners.iter().map(owner).collect(), ..object(name) }
+    }
+
+    fn weighed(objects: Vec<(&Kind, Metadata)>) -> Foreign {
+        let kinds: Vec<_> = ["ConfigMap", "Secret", "Service", "ServiceAccount", "Endpoints", "Pod"]
+            .map(|name| kind("v1", name, &name.to_lowercase()))
+            .into();
+        let everywhere = ["configmaps/kube-root-ca.crt", "serviceaccounts/default"];
+        let everywhere = everywhere.map(|place| place.parse().unwrap()).into_iter().collect();
+        let items = objects.into_iter().map(|(kind, object)| in_namespace(kind, object, &OWN, &everywhere)).collect();
+        namespace(&kinds, vec![Listed { items, more: false }])
+    }
+
+    #[test]
+    fn what_is_not_of_the_design_is_named() {
+        let maps = kind("v1", "ConfigMap", "configmaps");
+        let foreign = weighed(vec![(&maps, marked("a", "ours")), (&maps, marked("b", "theirs")), (&maps, object("c"))]);
+        assert_eq!(foreign.names, ["configmaps shop/b", "configmaps shop/c"]);
+        assert!(!foreign.orphaned);
+    }
+
+    #[test]
+    fn an_owned_object_goes_with_an_owner_that_was_seen() {
+        let maps = kind("v1", "ConfigMap", "configmaps");
+        let child = owned("child", &[("v1", "ConfigMap", "parent")]);
+        let grandchild = owned("grandchild", &[("v1", "ConfigMap", "child")]);
+        let ours = vec![(&maps, grandchild.clone()), (&maps, child.clone()), (&maps, marked("parent", "ours"))];
+        assert_eq!(weighed(ours).count, 0);
+        // If the owner is foreign, only the owner is reported.
+        let theirs = vec![(&maps, grandchild), (&maps, child), (&maps, object("parent"))];
+        assert_eq!(weighed(theirs).names, ["configmaps shop/parent"]);
+    }
+
+    #[test]
+    fn an_owner_outside_the_namespace_keeps_nothing_from_being_lost() {
+        let maps = kind("v1", "ConfigMap", "configmaps");
+        let foreign = weighed(vec![(&maps, owned("child", &[("v1", "Node", "n"), ("v1", "ConfigMap", "gone")]))]);
+        assert_eq!((foreign.count, foreign.orphaned), (1, false));
+        let both = owned("both", &[("v1", "Node", "n"), ("v1", "ConfigMap", "parent")]);
+        assert_eq!(weighed(vec![(&maps, both), (&maps, marked("parent", "ours"))]).count, 1);
+    }
+
+    #[test]
+    fn an_owner_that_is_gone_leaves_what_the_garbage_collector_takes() {
+        let maps = kind("v1", "ConfigMap", "configmaps");
+        let child = owned("child", &[("v1", "ConfigMap", "parent")]);
+        let foreign = weighed(vec![(&maps, child.clone())]);
+        assert_eq!((foreign.count, foreign.orphaned), (1, true));
+        let going = Metadata { deletion_timestamp: Some("2026-11-30T10:00:00Z".into()), ..child.clone() };
+        assert_eq!(weighed(vec![(&maps, going)]).count, 0);
+        assert!(!weighed(vec![(&maps, child), (&maps, object("other"))]).orphaned);
+    }
+
+    #[test]
+    fn owners_in_a_circle_vouch_for_nobody() {
+        let maps = kind("v1", "ConfigMap", "configmaps");
+        let (a, b) = (owned("a", &[("v1", "ConfigMap", "b")]), owned("b", &[("v1", "ConfigMap", "a")]));
+        assert_eq!(weighed(vec![(&maps, a), (&maps, b)]).count, 2);
+    }
+
+    #[test]
+    fn what_controllers_make_is_nobodys_loss() {
+        let of = |name, plural| kind("v1", name, plural);
+        let (maps, secrets) = (of("ConfigMap", "configmaps"), of("Secret", "secrets"));
+        let (accounts, services) = (of("ServiceAccount", "serviceaccounts"), of("Service", "services"));
+        let endpoints = of("Endpoints", "endpoints");
+        let token = |account: &str| Metadata {
+            annotations: [("kubernetes.io/service-account.name".to_owned(), account.to_owned())].into(),
+            ..object("token")
+        };
+        let nobodys = vec![
+            (&maps, object("kube-root-ca.crt")),
+            (&accounts, object("default")),
+            (&secrets, token("default")),
+            (&services, marked("web", "ours")),
+            (&endpoints, object("web")),
+        ];
+        assert_eq!(weighed(nobodys).count, 0);
+        // Created by hand, or for an object that does not exist.
+        for (kind, object) in [(&secrets, token("ci")), (&endpoints, object("external")), (&secrets, object("tls"))] {
+            assert_eq!(weighed(vec![(kind, object)]).count, 1);
+        }
+        let slices = kind("discovery.k8s.io/v1", "EndpointSlice", "endpointslices");
+        assert_eq!(weighed(vec![(&slices, object("by-hand"))]).count, 1);
+        let events = kind("events.k8s.io/v1", "Event", "events");
+        let theirs = kind("calendar.example/v1", "Event", "events");
+        assert_eq!(weighed(vec![(&events, object("e")), (&theirs, object("party"))]).count, 1);
+    }
+
+    #[test]
+    fn of_a_kind_owned_objects_count_too() {
+        let widgets = kind("a.example/v1", "Widget", "widgets");
+        let standing = |object| of_kind(&widgets, object, &OWN).standing;
+        assert_eq!(standing(marked("a", "ours")), Standing::NoLoss);
+        assert_eq!(standing(object("a")), Standing::Foreign);
+        assert!(matches!(standing(owned("a", &[("v1", "Service", "s")])), Standing::Held(_)));
+    }
+}

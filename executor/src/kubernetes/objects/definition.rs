@@ -1,0 +1,203 @@
+//! Waits until a CustomResourceDefinition is served (D16), since its objects cannot be written before.
+//!
+//! The condition `Established` is not enough: the API server sets it before its discovery lists the kind, and other replicas
+//! lag (case 23). So discovery is checked too.
+
+use http::{Request, StatusCode};
+use kube::client::Body;
+use tokio::time::{Duration, Instant, sleep, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+use super::Cluster;
+use crate::{
+    kubernetes::client::{Target, discovery},
+    mask::Unmasked,
+    policy::responses::{
+        classify::{Unanswered, Verdict},
+        failure::{Failure, Reason},
+    },
+    wire::{
+        Condition,
+        definition::{New as Definition, NewSpec},
+    },
+};
+
+/// Pauses between reads. Most definitions are served within 100 ms.
+const FIRST_PAUSE: Duration = Duration::from_millis(20);
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// Size in bytes from which discovery is polled before a definition is read. Reading half a megabyte costs an API server 100 ms of
+/// CPU time, which it needs to establish the definition.
+const LARGE: usize = 32 * 1024;
+/// Pause between these polls, and their time limit: only a read shows that a definition is rejected.
+const DISCOVERY_PAUSE: Duration = Duration::from_millis(40);
+const DISCOVERY_LIMIT: Duration = Duration::from_secs(10);
+
+impl Definition {
+    /// Returns the reasons that the API server gives, such as a `caBundle` that has not been filled in yet (case 284).
+    fn why_not_established(&self, render: impl Fn(&Unmasked) -> String) -> String {
+        let reasons = self.condition("Established", "False").into_iter();
+        let reasons = reasons.chain(self.condition("NonStructuralSchema", "True"));
+        let reasons = reasons.filter(|condition| !condition.message.is(""));
+        let reasons: Vec<_> = reasons.map(|it| format!("{}: {}", render(&it.reason), render(&it.message))).collect();
+        match reasons.is_empty() {
+            true => "it is not established".into(),
+            false => format!("it is not established ({})", reasons.join("; ")),
+        }
+    }
+
+    fn condition(&self, kind: &str, status: &str) -> Option<&Condition> {
+        self.status.conditions.iter().find(|condition| condition.kind == kind && condition.status == status)
+    }
+}
+
+/// Waits until the cluster serves the kind of the definition `name`, which was written from `manifest`, or reports that it never
+/// will. If `stop` is cancelled, the result is unknown.
+pub(crate) async fn served(
+    cluster: &Cluster,
+    api_version: &str,
+    name: &str,
+    manifest: &[u8],
+    stop: &CancellationToken,
+    deadline: Instant,
+) -> Result<(), Verdict> {
+    let wait = until_served(cluster, api_version, name, manifest, deadline);
+    match stop.run_until_cancelled(wait).await {
+        Some(served) => served.map_err(Verdict::Refused),
+        None => {
+            let text =
+                format!("{name} was stored on cluster {}; the run was stopped before it was served", cluster.name);
+            Err(Verdict::Unknown(Failure::new(Reason::Cancelled, text)))
+        }
+    }
+}
+
+/// Reports whether the cluster serves the kind of a definition that a list has shown.
+pub(crate) async fn is_served(cluster: &Cluster, listed: &Definition, deadline: Instant) -> bool {
+    matches!(look(cluster, listed, deadline).await, Ok(None))
+}
+
+/// Waits until discovery has the kind of a definition, but leaves at least half of the time for reading it.
+async fn until_discovered(cluster: &Cluster, manifest: &[u8], deadline: Instant) {
+    let Ok(Definition { spec, .. }) = serde_json::from_slice(manifest) else { return };
+    let Some(version) = spec.versions.iter().find(|version| version.served) else { return };
+    let (api_version, now) = (format!("{}/{}", spec.group, version.name), Instant::now());
+    let end = now + (deadline.saturating_duration_since(now) / 2).min(DISCOVERY_LIMIT);
+    while Instant::now() < end && cluster.find(&api_version, &spec.names.kind, Instant::now(), end).await.is_err() {
+        sleep(DISCOVERY_PAUSE).await;
+    }
+}
+
+async fn until_served(
+    cluster: &Cluster,
+    api_version: &str,
+    name: &str,
+    manifest: &[u8],
+    deadline: Instant,
+) -> Result<(), Failure> {
+    let path = format!("{}/customresourcedefinitions/{name}", discovery::root(api_version));
+    let target = Target {
+        method: "GET",
+        resource: "customresourcedefinitions",
+        api_version,
+        kind: "CustomResourceDefinition",
+        name,
+        ..Target::default()
+    };
+    let began = Instant::now();
+    // The cached discovery of the group may be from before the write. The name of a definition is `plural.group`.
+    if let Some((_, group)) = name.split_once('.') {
+        cluster.forget_group(group);
+    }
+    if manifest.len() >= LARGE {
+        until_discovered(cluster, manifest, deadline).await;
+    }
+    let mut pause = FIRST_PAUSE;
+    let mut not_yet = String::new();
+    loop {
+        let request = Request::get(&path).body(Body::empty());
+        let request = request.map_err(|error| Failure::new(Reason::ManifestInvalid, error.to_string()))?;
+        not_yet = match cluster.send(request, &target, deadline).await {
+            // The reason seen before the deadline is more useful than the timeout.
+            Err(Unanswered::Silent(_)) if !not_yet.is_empty() => not_yet,
+            Err(why) => why.to_string(),
+            Ok(reply) if reply.status != StatusCode::OK => format!("the API server answered {}", reply.status),
+            Ok(reply) => {
+                let definition: Definition = serde_json::from_slice(&reply.body).map_err(|_| {
+                    Failure::new(Reason::UnexpectedAnswer, "the answer is not a CustomResourceDefinition")
+                })?;
+                match look(cluster, &definition, deadline).await? {
+                    None => return Ok(()),
+                    Some(why) => why,
+                }
+            }
+        };
+        let next = Instant::now() + pause;
+        if next >= deadline {
+            return Err(Failure::new(
+                Reason::DefinitionNotServed,
+                format!(
+                    "{name} was stored on cluster {} but is not served after {:.1?}: {not_yet}",
+                    cluster.name,
+                    began.elapsed()
+                ),
+            ));
+        }
+        sleep_until(next).await;
+        pause = (pause * 2).min(LONGEST_PAUSE);
+    }
+}
+
+/// Returns the reason why the definition is not served yet; `None` if it is served.
+async fn look(cluster: &Cluster, definition: &Definition, deadline: Instant) -> Result<Option<String>, Failure> {
+    let name = &cluster.name;
+    if definition.metadata.deletion_timestamp.is_some() {
+        let text = format!("the definition is being deleted on cluster {name}; deploy again when it is gone");
+        return Err(Failure::new(Reason::BeingDeleted, text));
+    }
+    if let Some(condition) = definition.condition("NamesAccepted", "False") {
+        let text = format!(
+            "cluster {name} stored the definition but will not serve it: {}",
+            cluster.render(&condition.message)
+        );
+        return Err(Failure::new(Reason::DefinitionRejected, text));
+    }
+    if definition.condition("Established", "True").is_none() {
+        return Ok(Some(definition.why_not_established(|text| cluster.render(text))));
+    }
+    let NewSpec { group, names, versions } = &definition.spec;
+    for version in versions.iter().filter(|version| version.served) {
+        let api_version = format!("{group}/{}", version.name);
+        // Discovery cached before now may be older than the definition.
+        let now = Instant::now();
+        if cluster.find(&api_version, &names.kind, now, deadline).await.is_err() {
+            return Ok(Some(format!("discovery does not list {} in {api_version} yet", names.kind)));
+        }
+    }
+    Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mask::Secrets;
+
+    #[test]
+    fn why_a_definition_is_not_established_is_reported_in_the_api_servers_words() {
+        let text = r#"{"status":{"conditions":[{"type":"Established","status":"False","reason":"InvalidCABundle",
+            "message":"The conversion webhook's caBundle is invalid"}]}}"#;
+        let definition: Definition = serde_json::from_str(text).unwrap();
+        let wanted = "it is not established (InvalidCABundle: The conversion webhook's caBundle is invalid)";
+        let render = |text: &Unmasked| Secrets::default().render(text);
+        assert_eq!(definition.why_not_established(render), wanted);
+        assert_eq!(Definition::default().why_not_established(render), "it is not established");
+    }
+
+    #[test]
+    fn definition_of_the_first_moment_is_readable() {
+        let text =
+            r#"{"metadata":{},"spec":{"group":"a","names":{"kind":"B"},"versions":null},"status":{"conditions":null}}"#;
+        let definition: Definition = serde_json::from_str(text).unwrap();
+        assert!(definition.condition("Established", "True").is_none());
+        assert!(definition.spec.versions.is_empty());
+    }
+}

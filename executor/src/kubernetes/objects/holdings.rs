@@ -1,0 +1,79 @@
+//! Lists the objects of a design in a cluster: one LIST per kind, by the design's label (L3).
+
+use std::collections::BTreeSet;
+
+use serde_json::value::RawValue;
+use switchyard_service::budget::Budget;
+use tokio::time::Instant;
+
+use super::{
+    Cluster,
+    listing::{self, Ask, Kind, METADATA_LIST, Piece, Unlisted},
+};
+use crate::{kubernetes::client::discovery::Resource, wire::List};
+
+/// Objects to list.
+pub(crate) struct Wanted<'a> {
+    /// Key and value of the label that they have.
+    pub(crate) label: (&'a str, &'a str),
+    pub(crate) api_version: &'a str,
+    pub(crate) kind: &'a str,
+    pub(crate) resource: Resource,
+    /// Namespaces to list one by one if the credentials may not list all namespaces.
+    pub(crate) namespaces: &'a BTreeSet<String>,
+    /// Lists only the metadata of the objects.
+    pub(crate) metadata_only: bool,
+}
+
+/// The objects of a kind.
+pub(crate) struct Listed<T> {
+    pub(crate) kept: Vec<T>,
+    /// Whether all namespaces were listed, and not only those in [`Wanted`].
+    pub(crate) of_all_namespaces: bool,
+}
+
+/// Lists all objects of a kind that carry the design's label. Calls `keep` with each object as JSON and returns what it keeps.
+/// While a page is in memory, its bytes count against `room`.
+///
+/// # Errors
+///
+/// Fails if the list is incomplete or a page does not fit into `room`.
+pub(crate) async fn objects<T>(
+    cluster: &Cluster,
+    wanted: &Wanted<'_>,
+    room: &Budget,
+    deadline: Instant,
+    mut keep: impl FnMut(&str) -> Option<T>,
+) -> Result<Listed<T>, Unlisted> {
+    let Wanted { label, api_version, kind, resource, namespaces, metadata_only } = wanted;
+    let kind = Kind { api_version: (*api_version).into(), kind: (*kind).into(), resource: resource.clone() };
+    let label = Some(*label);
+    let accept = if *metadata_only { METADATA_LIST } else { "application/json" };
+    let mut list = async |namespace: &str| {
+        let ask = Ask { accept, label, whole: true };
+        let mut kept = Vec::new();
+        let take = |piece: Piece<'_>| {
+            let Piece::Page(reply) = piece else {
+                kept.clear();
+                return Ok(None);
+            };
+            let mut share = room.share(usize::MAX);
+            share.take(reply.body.len()).map_err(|why| Unlisted::Failed(why.to_string()))?;
+            let page: List<&RawValue> = listing::page(&kind, reply)?;
+            kept.extend(page.items.iter().filter_map(|item| keep(item.get())));
+            Ok(page.next())
+        };
+        listing::pages(cluster, &kind, namespace, ask, deadline, take).await?;
+        Ok(kept)
+    };
+    match list("").await {
+        Err(Unlisted::Forbidden(_)) if resource.namespaced => {
+            let mut kept = Vec::new();
+            for namespace in *namespaces {
+                kept.extend(list(namespace).await?);
+            }
+            Ok(Listed { kept, of_all_namespaces: false })
+        }
+        listed => Ok(Listed { kept: listed?, of_all_namespaces: true }),
+    }
+}

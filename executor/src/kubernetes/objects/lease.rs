@@ -1,0 +1,599 @@
+//! A lock on a cluster, as a Lease with one holder at a time (D24). It keeps two runs of one design off the same cluster, even if
+//! they belong to different executors. The Lease of a design stays between runs, without a holder, and records what the design has
+//! in the cluster (L2).
+//!
+//! The Lease is acquired with a patch that first tests its holder, so the API server itself refuses a second one. A renewal tests
+//! the Lease's UID, so that it does not renew one that was deleted and created again. Expiry is determined by the API server's
+//! clock alone: from the time of the holder's last write, which has its own field manager, and the `Date` of the response. Clocks
+//! of different machines are never compared. The holder itself relies on a shorter time: see [`HELD_FOR`].
+
+mod record;
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard},
+    time::SystemTime,
+};
+
+use http::{Method, Request, StatusCode, header};
+use kube::client::Body;
+use serde_json::{Value, json};
+use switchyard_proto::v1;
+use tokio::time::{Duration, Instant, sleep};
+
+pub(crate) use self::record::{Inventory, Kinds, LastRun};
+use self::record::{KINDS, KINDS_COMPLETE, LAST_RUN, RUN_BEFORE};
+use super::{Cluster, object};
+use crate::{
+    kubernetes::client::{Deadline, Reply, discovery::Resource},
+    policy::responses::classify::Subject,
+    wire::{Lease, Metadata},
+};
+
+const API_VERSION: &str = "coordination.k8s.io/v1";
+/// Time after which a Lease expires without a renewal. Long enough for an API server to restart.
+pub(crate) const TERM: Duration = Duration::from_secs(30);
+/// Time for which the holder relies on the Lease after it has sent a renewal. Shorter than the term, to allow for clock skew
+/// between the API servers of a cluster and for writes in flight.
+pub(crate) const HELD_FOR: Duration = Duration::from_secs(25);
+const _: () = assert!(HELD_FOR.as_secs() < TERM.as_secs());
+/// Pause between renewals.
+pub(crate) const RENEWAL: Duration = Duration::from_secs(10);
+/// Pause before a failed renewal is retried.
+pub(crate) const RENEWAL_AGAIN: Duration = Duration::from_secs(2);
+/// Time limit for acquiring or releasing a Lease. A cluster that has just been checked answers sooner.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of attempts if others change the Lease at the same time, or the API server fails.
+const TRIES: u32 = 4;
+/// Pause before the second attempt if the API server fails. It grows with each attempt.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// Reason why a Lease was not acquired or renewed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Error {
+    /// Another holder has the Lease. If that one no longer runs, the Lease expires after `free_in`.
+    Held { holder: String, free_in: Duration },
+    /// The Lease was ours and has been deleted, and perhaps created again. Others may have held it in between.
+    Gone,
+    /// The credentials have no right to Leases there.
+    Forbidden,
+    /// The namespace of the Lease does not exist.
+    NoNamespace,
+    /// The API server cannot call this admission webhook for Leases (case 286).
+    Barred(String),
+    /// Any other failure, with its reason.
+    Failed(String),
+}
+
+/// A Lease to acquire, and its holder.
+#[derive(Clone, Debug)]
+pub(crate) struct Claim {
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+    /// Purpose of the Lease, for people who read it.
+    pub(crate) purpose: String,
+    pub(crate) holder: String,
+    /// Time after which others may take the Lease unless it is renewed.
+    pub(crate) term: Duration,
+    /// Data to keep between runs. A Lease without it is deleted on release.
+    pub(crate) record: Option<Record>,
+    pub(crate) left_behind: LeftBehind,
+}
+
+/// Data that a Lease keeps between runs.
+#[derive(Clone, Debug)]
+pub(crate) struct Record {
+    pub(crate) run: LastRun,
+    /// Kinds that the run may create, without those that it only removes.
+    pub(crate) kinds: Kinds,
+}
+
+/// State of the run when its Lease is released.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Leave {
+    /// The run has done nothing.
+    NotBegun,
+    /// It is unknown whether the run has ended.
+    Unknown,
+    /// The run has ended, and the design still has objects in the cluster.
+    Ended(v1::Verdict),
+    /// The run has removed all objects of the design.
+    AllGone,
+}
+
+/// Holders that have ended in this executor but could not release their Leases. These Leases may be taken over at once.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LeftBehind(Arc<Mutex<BTreeMap<String, Instant>>>);
+
+impl LeftBehind {
+    /// Remembers a holder until its Leases have expired.
+    pub(crate) fn add(&self, holder: &str) {
+        self.lock().insert(holder.to_owned(), Instant::now() + TERM);
+    }
+
+    fn holds(&self, holder: &str) -> bool {
+        let mut known = self.lock();
+        known.retain(|_, until| Instant::now() < *until);
+        known.contains_key(holder)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
+        self.0.lock().expect("nothing panics while it holds the lock")
+    }
+}
+
+/// A Lease that was acquired, as last seen by its holder.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Taken {
+    uid: String,
+    resource_version: String,
+    /// Kinds that the design had in the cluster before.
+    pub(crate) inventory: Inventory,
+    /// The previous run, if there was one.
+    pub(crate) before: Option<Box<LastRun>>,
+}
+
+impl Claim {
+    /// Acquires the Lease, and creates it if it does not exist.
+    pub(crate) async fn take(&self, cluster: &Cluster, deadline: &mut Deadline) -> Result<Taken, Error> {
+        let mut seen = None;
+        for attempt in 1..=TRIES {
+            let reply = match self.seize(cluster, seen.as_ref(), deadline).await {
+                Ok(reply) if !reply.status.is_server_error() => reply,
+                // If the request was carried out after all, the next attempt finds its result.
+                answer if attempt == TRIES || Instant::now() + PAUSE * attempt >= deadline.at() => {
+                    return Err(refusal(&answer?));
+                }
+                _ => {
+                    sleep(PAUSE * attempt).await;
+                    continue;
+                }
+            };
+            match reply.status {
+                StatusCode::OK | StatusCode::CREATED => return self.proof(&reply),
+                StatusCode::CONFLICT | StatusCode::UNPROCESSABLE_ENTITY => {}
+                _ => return Err(refusal(&reply)),
+            }
+            seen = match self.holder_now(cluster, deadline).await.map_err(unseen)? {
+                None => None,
+                // An earlier attempt succeeded, but its answer was lost.
+                Some((lease, _)) if lease.spec.holder_identity == self.holder => return Ok(lease.into()),
+                Some((lease, Some(left))) if !self.left_behind.holds(&lease.spec.holder_identity) => {
+                    return Err(Error::Held { holder: lease.spec.holder_identity, free_in: left });
+                }
+                Some((lease, _)) => Some(lease),
+            };
+        }
+        Err(Error::Failed("its Lease changes hands too quickly".into()))
+    }
+
+    /// Acquires the Lease if it has no holder or, with `seen`, if it has not changed since. Creates it if it does not exist.
+    async fn seize(&self, cluster: &Cluster, seen: Option<&Lease>, deadline: &mut Deadline) -> Result<Reply, Error> {
+        let mut changes = vec![match seen {
+            None => json!({"op": "test", "path": "/spec/holderIdentity", "value": ""}),
+            Some(seen) => {
+                let version = &seen.metadata.resource_version;
+                json!({"op": "test", "path": "/metadata/resourceVersion", "value": version})
+            }
+        }];
+        if let Some(record) = &self.record {
+            let annotations = seen.map(|seen| &seen.metadata.annotations);
+            if annotations.is_some_and(BTreeMap::is_empty) {
+                changes.push(json!({"op": "add", "path": "/metadata/annotations", "value": {}}));
+            }
+            // So that the response contains the previous run.
+            if annotations.is_none_or(|annotations| annotations.contains_key(LAST_RUN)) {
+                changes.push(json!({"op": "copy", "from": annotation(LAST_RUN), "path": annotation(RUN_BEFORE)}));
+            }
+            changes.push(set(LAST_RUN, &record.run));
+        }
+        changes.push(json!({"op": "add", "path": "/spec", "value": self.spec()}));
+        let reply = self.patch(cluster, &changes, deadline).await?;
+        if !object::is_not_found(&reply, &self.subject(cluster)) {
+            return Ok(reply);
+        }
+        let mut annotations = json!({ "switchyard.meshery.io/purpose": self.purpose });
+        if let Some(Record { run, kinds }) = &self.record {
+            annotations[LAST_RUN] = run.to_string().into();
+            annotations[KINDS] = kinds.to_string().into();
+        }
+        let lease = json!({
+            "apiVersion": API_VERSION,
+            "kind": "Lease",
+            "metadata": {
+                "name": self.name,
+                "namespace": self.namespace,
+                "labels": { "app.kubernetes.io/managed-by": "switchyard" },
+                "annotations": annotations,
+            },
+            "spec": self.spec(),
+        });
+        self.send(cluster, Method::POST, lease.to_string(), deadline).await
+    }
+
+    fn spec(&self) -> Value {
+        json!({
+            "holderIdentity": self.holder,
+            "leaseDurationSeconds": self.term.as_secs(),
+            "renewTime": now(),
+        })
+    }
+
+    /// Adds the kinds of this run to the Lease, before the first object of a new kind is created (L2).
+    pub(crate) async fn note_kinds(
+        &self,
+        cluster: &Cluster,
+        taken: &Taken,
+        deadline: &mut Deadline,
+    ) -> Result<(), Error> {
+        let Some(Record { kinds, .. }) = &self.record else { return Ok(()) };
+        if taken.inventory.kinds.holds(kinds) {
+            return Ok(());
+        }
+        let reply =
+            self.patch(cluster, &[self.is_ours(), set(KINDS, &taken.inventory.kinds.and(kinds))], deadline).await?;
+        if reply.status == StatusCode::OK { Ok(()) } else { Err(refusal(&reply)) }
+    }
+
+    /// Records the result of a search of all kinds.
+    pub(crate) async fn note_inventory(
+        &self,
+        cluster: &Cluster,
+        inventory: &Inventory,
+        deadline: &mut Deadline,
+    ) -> Result<(), Error> {
+        let mut changes = vec![self.is_ours(), set(KINDS, &inventory.kinds)];
+        changes.extend(inventory.is_complete.map(|it| set(KINDS_COMPLETE, &it)));
+        let reply = self.patch(cluster, &changes, deadline).await?;
+        if reply.status == StatusCode::OK { Ok(()) } else { Err(refusal(&reply)) }
+    }
+
+    /// Returns the kinds that the Lease records, without acquiring it; `None` if there is no Lease.
+    pub(crate) async fn kinds(&self, cluster: &Cluster, deadline: &mut Deadline) -> Result<Option<Inventory>, Error> {
+        Ok(self.holder_now(cluster, deadline).await?.map(|(lease, _)| Taken::from(lease).inventory))
+    }
+
+    /// Returns the last run other than the holder's own; `None` if that cannot be read, or another run has the Lease.
+    pub(crate) async fn last_run(&self, cluster: &Cluster, deadline: &mut Deadline) -> Option<LastRun> {
+        let (Lease { metadata, spec }, _) = self.holder_now(cluster, deadline).await.ok()??;
+        let key = match spec.holder_identity.as_str() {
+            "" => LAST_RUN,
+            holder if holder.split('.').next() == Some(&self.holder) => RUN_BEFORE,
+            _ => return None,
+        };
+        LastRun::parse(metadata.annotations.get(key)?)
+    }
+
+    /// Renews the Lease.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Held`] if it has another holder, and [`Error::Gone`] if it is not the Lease that was acquired.
+    pub(crate) async fn renew(
+        &self,
+        cluster: &Cluster,
+        taken: &Taken,
+        deadline: &mut Deadline,
+    ) -> Result<Taken, Error> {
+        let changes = [
+            json!({"op": "test", "path": "/metadata/uid", "value": taken.uid}),
+            self.is_ours(),
+            json!({"op": "add", "path": "/spec/renewTime", "value": now()}),
+        ];
+        let reply = self.patch(cluster, &changes, deadline).await?;
+        match reply.status {
+            StatusCode::OK => {
+                let renewed = self.proof(&reply)?;
+                Ok(Taken { resource_version: renewed.resource_version, ..taken.clone() })
+            }
+            _ if object::is_not_found(&reply, &self.subject(cluster)) => Err(Error::Gone),
+            StatusCode::CONFLICT | StatusCode::UNPROCESSABLE_ENTITY => {
+                match self.holder_now(cluster, deadline).await? {
+                    None => Err(Error::Gone),
+                    Some((lease, left)) if lease.spec.holder_identity != self.holder => {
+                        Err(Error::Held { holder: lease.spec.holder_identity, free_in: left.unwrap_or_default() })
+                    }
+                    Some((lease, _)) if lease.metadata.uid != taken.uid => Err(Error::Gone),
+                    Some(_) => Err(Error::Failed("its Lease is being written by others".into())),
+                }
+            }
+            _ => Err(refusal(&reply)),
+        }
+    }
+
+    /// Releases the Lease if it is still ours. If that fails, the Lease expires after its term. `taken` is its last known state;
+    /// without it, the Lease is read first.
+    pub(crate) async fn release(
+        &self,
+        cluster: &Cluster,
+        taken: Option<Taken>,
+        end: Leave,
+        deadline: &mut Deadline,
+    ) -> Result<(), Error> {
+        let mut known = taken;
+        for attempt in 1..=TRIES {
+            let taken = match known.take() {
+                Some(taken) => taken,
+                None => match self.holder_now(cluster, deadline).await? {
+                    Some((lease, _)) if lease.spec.holder_identity == self.holder => lease.into(),
+                    // It has another holder, or none.
+                    _ => return Ok(()),
+                },
+            };
+            let reply = match (&self.record, end) {
+                (None, _) | (_, Leave::AllGone) => self.remove(cluster, &taken, deadline).await?,
+                // This run created the Lease.
+                (_, Leave::NotBegun) if taken.before.is_none() => self.remove(cluster, &taken, deadline).await?,
+                (Some(record), end) => self.patch(cluster, &self.leave(record, end), deadline).await?,
+            };
+            match reply.status {
+                status if status.is_success() => return Ok(()),
+                StatusCode::NOT_FOUND => return Ok(()),
+                // A renewal whose answer was lost, or somebody else, has changed the Lease: read it again.
+                StatusCode::CONFLICT | StatusCode::UNPROCESSABLE_ENTITY => {}
+                status
+                    if status.is_server_error()
+                        && attempt < TRIES
+                        && Instant::now() + PAUSE * attempt < deadline.at() =>
+                {
+                    sleep(PAUSE * attempt).await;
+                }
+                _ => return Err(refusal(&reply)),
+            }
+        }
+        Err(Error::Failed("its Lease is being written by others".into()))
+    }
+
+    /// Returns the patch that releases a Lease without deleting it.
+    fn leave(&self, record: &Record, end: Leave) -> Vec<Value> {
+        let mut changes = vec![self.is_ours()];
+        match end {
+            Leave::NotBegun => {
+                changes.push(json!({"op": "move", "from": annotation(RUN_BEFORE), "path": annotation(LAST_RUN)}));
+            }
+            Leave::Ended(verdict) => changes.push(set(LAST_RUN, &record.run.ended(verdict))),
+            Leave::Unknown | Leave::AllGone => {}
+        }
+        changes.push(json!({"op": "add", "path": "/spec/holderIdentity", "value": ""}));
+        changes
+    }
+
+    async fn remove(&self, cluster: &Cluster, taken: &Taken, deadline: &mut Deadline) -> Result<Reply, Error> {
+        let options = json!({
+            "apiVersion": "v1",
+            "kind": "DeleteOptions",
+            "preconditions": { "resourceVersion": taken.resource_version },
+        });
+        self.send(cluster, Method::DELETE, options.to_string(), deadline).await
+    }
+
+    fn is_ours(&self) -> Value {
+        json!({"op": "test", "path": "/spec/holderIdentity", "value": self.holder})
+    }
+
+    /// Applies a JSON patch (RFC 6902), which is atomic.
+    async fn patch(&self, cluster: &Cluster, changes: &[Value], deadline: &mut Deadline) -> Result<Reply, Error> {
+        self.send(cluster, Method::PATCH, json!(changes).to_string(), deadline).await
+    }
+
+    /// Reads the Lease, and how long its holder still has it; `None` if it has expired.
+    async fn holder_now(
+        &self,
+        cluster: &Cluster,
+        deadline: &mut Deadline,
+    ) -> Result<Option<(Lease, Option<Duration>)>, Error> {
+        let reply = self.send(cluster, Method::GET, String::new(), deadline).await?;
+        match reply.status {
+            StatusCode::OK => {}
+            StatusCode::NOT_FOUND => return Ok(None),
+            _ => return Err(refusal(&reply)),
+        }
+        let lease: Lease =
+            serde_json::from_slice(&reply.body).map_err(|_| Error::Failed("the answer is not a Lease".into()))?;
+        let date = reply.headers.get(header::DATE).and_then(|date| date.to_str().ok());
+        let date = date.and_then(|date| httpdate::parse_http_date(date).ok());
+        let left = left(&lease, date);
+        Ok(Some((lease, left)))
+    }
+
+    fn proof(&self, reply: &Reply) -> Result<Taken, Error> {
+        match serde_json::from_slice::<Lease>(&reply.body) {
+            Ok(lease) if lease.spec.holder_identity == self.holder => Ok(lease.into()),
+            _ => Err(Error::Failed("the answer is not the Lease that was written".into())),
+        }
+    }
+
+    fn subject<'a>(&'a self, cluster: &'a Cluster) -> Subject<'a> {
+        Subject {
+            cluster: &cluster.name,
+            api_version: API_VERSION,
+            kind: "Lease",
+            namespace: &self.namespace,
+            name: &self.name,
+            kind_in_design: false,
+            namespace_in_design: false,
+        }
+    }
+
+    async fn send(
+        &self,
+        cluster: &Cluster,
+        method: Method,
+        body: String,
+        deadline: &mut Deadline,
+    ) -> Result<Reply, Error> {
+        let resource = Resource { plural: "leases".into(), namespaced: true, has_status: false };
+        let subject = self.subject(cluster);
+        let (method_name, content) = match method {
+            Method::PATCH => ("PATCH", "application/json-patch+json"),
+            Method::POST => ("POST", "application/json"),
+            Method::DELETE => ("DELETE", "application/json"),
+            _ => ("GET", "application/json"),
+        };
+        let mut uri = match method {
+            Method::POST => object::collection(API_VERSION, &resource, &self.namespace),
+            _ => object::path(&subject, &resource),
+        };
+        if matches!(method, Method::PATCH | Method::POST) {
+            uri.push_str(&format!("?fieldManager=switchyard-{}", self.holder));
+        }
+        let request = Request::builder()
+            .method(method)
+            .uri(uri)
+            .header(header::CONTENT_TYPE, content)
+            .header(header::ACCEPT, "application/json")
+            .body(Body::from(body.into_bytes()))
+            .map_err(|error| Error::Failed(error.to_string()))?;
+        let target = object::target(method_name, &subject, &resource, 1);
+        cluster.send_for_lock(request, &target, deadline).await.map_err(|why| Error::Failed(why.to_string()))
+    }
+}
+
+/// Returns the deadline for work on a Lease that begins now.
+pub(crate) fn deadline() -> Deadline {
+    Deadline::without_pauses(Instant::now() + TIMEOUT)
+}
+
+/// Returns the path of an annotation as a JSON pointer (RFC 6901).
+fn annotation(key: &str) -> String {
+    format!("/metadata/annotations/{}", key.replace('~', "~0").replace('/', "~1"))
+}
+
+fn set(key: &str, value: &impl ToString) -> Value {
+    json!({"op": "add", "path": annotation(key), "value": value.to_string()})
+}
+
+fn now() -> String {
+    humantime::format_rfc3339_micros(SystemTime::now()).to_string()
+}
+
+/// Returns how long the holder still has the Lease by the server's clock; `None` if it has expired or has no holder. If its age is
+/// unknown, the whole term is left.
+fn left(lease: &Lease, date: Option<SystemTime>) -> Option<Duration> {
+    if lease.spec.holder_identity.is_empty() {
+        return None;
+    }
+    let term = Duration::from_secs(lease.spec.lease_duration_seconds.max(1));
+    let written =
+        lease.metadata.managed_fields.iter().filter(|entry| entry.manager.ends_with(&lease.spec.holder_identity));
+    let written = written.filter_map(|entry| humantime::parse_rfc3339(&entry.time).ok()).max();
+    let (Some(written), Some(date)) = (written, date) else { return Some(term) };
+    // Both times are in whole seconds, so the age may be one second too high.
+    let age = date.duration_since(written).unwrap_or_default().saturating_sub(Duration::from_secs(1));
+    term.checked_sub(age).filter(|left| !left.is_zero())
+}
+
+impl From<Lease> for Taken {
+    fn from(lease: Lease) -> Self {
+        let Metadata { uid, resource_version, annotations, .. } = lease.metadata;
+        let kinds = annotations.get(KINDS).map(|kinds| Kinds::parse(kinds)).unwrap_or_default();
+        let before = annotations.get(RUN_BEFORE).and_then(|run| LastRun::parse(run)).map(Box::new);
+        let is_complete = annotations.get(KINDS_COMPLETE).map(|text| text == "true");
+        Self { uid, resource_version, inventory: Inventory { kinds, is_complete }, before }
+    }
+}
+
+/// Classifies a response that is no success. Only missing rights are [`Error::Forbidden`]: then the run continues without a lock,
+/// since no run could take one. After any other failure it must not.
+fn refusal(reply: &Reply) -> Error {
+    let text = String::from_utf8_lossy(&reply.body);
+    match reply.status {
+        StatusCode::FORBIDDEN if text.contains("NamespaceTerminating") => {
+            Error::Failed("its namespace is being terminated".into())
+        }
+        StatusCode::FORBIDDEN if text.contains("denied the request") || text.contains("ValidatingAdmissionPolicy") => {
+            Error::Failed("an admission webhook or policy denies it".into())
+        }
+        StatusCode::FORBIDDEN => Error::Forbidden,
+        StatusCode::NOT_FOUND => Error::NoNamespace,
+        StatusCode::INTERNAL_SERVER_ERROR if let Some(webhook) = webhook(&reply.body) => Error::Barred(webhook),
+        status => Error::Failed(format!("it answered {status}")),
+    }
+}
+
+/// Returns the name of the webhook that could not be called.
+fn webhook(body: &[u8]) -> Option<String> {
+    let status: serde_json::Value = serde_json::from_slice(body).ok()?;
+    let (_, rest) = status["message"].as_str()?.split_once("failed calling webhook \"")?;
+    rest.split_once('"').map(|(name, _)| name.to_owned())
+}
+
+/// Converts an error of reading a Lease that could not be acquired. Missing rights do not mean that there is no lock: another run
+/// may hold it.
+fn unseen(error: Error) -> Error {
+    match error {
+        Error::Forbidden => {
+            Error::Failed("another run may hold it, and the credentials may not read the holder".into())
+        }
+        other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lease(written: &str) -> Lease {
+        let lease = json!({
+            "metadata": {"managedFields": [
+                {"manager": "switchyard-mine", "time": written},
+                {"manager": "switchyard-other", "time": "2026-11-30T12:00:00Z"},
+            ]},
+            "spec": {"holderIdentity": "mine", "leaseDurationSeconds": 30},
+        });
+        serde_json::from_value(lease).unwrap()
+    }
+
+    fn at(date: &str) -> Option<SystemTime> {
+        humantime::parse_rfc3339(date).ok()
+    }
+
+    #[test]
+    fn lease_is_held_for_its_term_by_the_servers_clock() {
+        let lease = lease("2026-11-30T10:00:00Z");
+        assert_eq!(left(&lease, at("2026-11-30T10:00:11Z")), Some(Duration::from_secs(20)));
+        assert_eq!(left(&lease, at("2026-11-30T10:00:30Z")), Some(Duration::from_secs(1)));
+        assert_eq!(left(&lease, at("2026-11-30T10:00:31Z")), None);
+        assert_eq!(left(&lease, at("2026-11-30T09:59:59Z")), Some(Duration::from_secs(30)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn who_has_ended_here_keeps_nobody_off_for_as_long_as_its_lease_may_be_there() {
+        let left_behind = LeftBehind::default();
+        left_behind.clone().add("ended");
+        assert!(left_behind.holds("ended") && !left_behind.holds("other"));
+        tokio::time::advance(TERM).await;
+        assert!(!left_behind.holds("ended"));
+    }
+
+    #[test]
+    fn lease_of_unknown_age_is_held() {
+        assert_eq!(left(&lease("soon"), at("2026-11-30T10:00:11Z")), Some(Duration::from_secs(30)));
+        assert_eq!(left(&lease("2026-11-30T10:00:00Z"), None), Some(Duration::from_secs(30)));
+    }
+
+    fn refused(code: u16, body: &str) -> Error {
+        let status = StatusCode::from_u16(code).unwrap();
+        refusal(&Reply { status, headers: http::HeaderMap::new(), body: bytes::Bytes::from(body.to_owned()) })
+    }
+
+    /// Case 261: a run must not continue without a lock that others could take.
+    #[test]
+    fn only_a_lack_of_rights_lets_a_run_go_without_a_lock() {
+        let lack = r#"leases.coordination.k8s.io "a" is forbidden: User "u" cannot patch resource "leases""#;
+        assert_eq!(refused(403, lack), Error::Forbidden);
+        for (code, body) in [
+            (401, "Unauthorized"),
+            (403, r#"{"details": {"causes": [{"reason": "NamespaceTerminating"}]}}"#),
+            (403, r#"admission webhook "a.b" denied the request"#),
+            (429, ""),
+            (503, ""),
+        ] {
+            assert!(matches!(refused(code, body), Error::Failed(_)), "{code} {body}");
+        }
+        let away =
+            r#"{"message": "Internal error occurred: failed calling webhook \"a.b\": failed to call webhook: EOF"}"#;
+        assert_eq!(refused(500, away), Error::Barred("a.b".into()));
+        assert!(matches!(unseen(Error::Forbidden), Error::Failed(_)));
+    }
+}

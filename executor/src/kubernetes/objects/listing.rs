@@ -1,0 +1,359 @@
+//! Complete lists: all pages of a kind, and all namespaced kinds (cases 201, 202, 204, 206).
+//!
+//! All checks for foreign objects in a cluster use this module. A list is complete or an error: a response that may not come from
+//! the API server, such as a proxy's 404 or an empty page that is not a list, never counts as "no objects".
+
+use futures::{StreamExt, stream::FuturesOrdered};
+use http::{Request, StatusCode, header};
+use kube::client::Body;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::{Deserialize, de::IgnoredAny};
+use tokio::{sync::oneshot, time::Instant};
+
+use super::{Cluster, object};
+use crate::{
+    kubernetes::client::{
+        Reply, Target,
+        discovery::{self, Resource, aggregated},
+    },
+    wire::{List, Metadata},
+};
+
+/// `Accept` header for lists of metadata alone. Aggregated API servers that do not support it return whole objects.
+pub(super) const METADATA_LIST: &str =
+    "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json";
+/// Number of objects per page.
+const PAGE: usize = 500;
+/// Maximum number of restarts of a list whose continue token has expired (410). A token is valid for about five minutes.
+const RESTARTS: usize = 3;
+
+/// Groups that serve only metrics of other objects. Their kinds cannot be deleted, so it does not matter if a metrics server is
+/// down.
+const MEASUREMENTS: [&str; 3] = ["metrics.k8s.io", "custom.metrics.k8s.io", "external.metrics.k8s.io"];
+
+/// A kind, with the version in which it is listed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Kind {
+    pub(crate) api_version: String,
+    pub(crate) kind: String,
+    pub(crate) resource: Resource,
+}
+
+impl Kind {
+    pub(super) fn group(&self) -> &str {
+        discovery::group(&self.api_version)
+    }
+}
+
+/// Result of a list.
+#[derive(Debug)]
+pub(super) struct Listed<T> {
+    pub(super) items: Vec<T>,
+    /// Whether there are more objects, because the caller had enough.
+    pub(super) more: bool,
+}
+
+/// Options of a list request.
+#[derive(Clone, Copy)]
+pub(super) struct Ask<'a> {
+    pub(super) accept: &'static str,
+    /// Label and value that the objects must have, if set.
+    pub(super) label: Option<(&'a str, &'a str)>,
+    /// Whether the caller needs all pages. Each is then requested while the one before is still arriving.
+    pub(super) whole: bool,
+}
+
+/// Part of a list that is read page by page.
+pub(super) enum Piece<'a> {
+    /// The list starts again. Discard all earlier pages.
+    Restart,
+    /// A page.
+    Page(&'a Reply),
+}
+
+/// Reason why a list is incomplete.
+#[derive(Debug)]
+pub(crate) enum Unlisted {
+    /// The credentials may not list the kind there.
+    Forbidden(String),
+    Failed(String),
+}
+
+impl From<Unlisted> for String {
+    fn from(why: Unlisted) -> Self {
+        match why {
+            Unlisted::Forbidden(why) | Unlisted::Failed(why) => why,
+        }
+    }
+}
+
+/// Lists the objects of a kind, in all namespaces if `namespace` is empty. Stops early if `enough` returns true after a page.
+/// `keep` converts the metadata of each object to an item.
+///
+/// # Errors
+///
+/// Returns a message if there is no answer for a page, or the answer is not a list.
+pub(super) async fn list<T>(
+    cluster: &Cluster,
+    kind: &Kind,
+    namespace: &str,
+    deadline: Instant,
+    mut keep: impl FnMut(Metadata) -> T,
+    enough: impl Fn(&[T]) -> bool,
+) -> Result<Listed<T>, Unlisted> {
+    let mut listed = Listed { items: Vec::new(), more: false };
+    let ask = Ask { accept: METADATA_LIST, label: None, whole: false };
+    pages(cluster, kind, namespace, ask, deadline, |piece| {
+        let Piece::Page(reply) = piece else {
+            listed.items.clear();
+            return Ok(None);
+        };
+        let page: List<object::Bare> = page(kind, reply)?;
+        let next = page.next();
+        listed.items.extend(page.items.into_iter().map(|item| keep(item.metadata)));
+        listed.more = next.is_some() && enough(&listed.items);
+        Ok(next.filter(|_| !listed.more))
+    })
+    .await?;
+    Ok(listed)
+}
+
+/// Lists the objects of a kind page by page, in all namespaces if `namespace` is empty. `take` returns the continue token of the
+/// next page, or `None` to stop. The request sets no `resourceVersion`, so that the answer does not come from an outdated cache.
+///
+/// # Errors
+///
+/// Returns an error if there is no answer for a page, or if `take` fails.
+pub(super) async fn pages(
+    cluster: &Cluster,
+    kind: &Kind,
+    namespace: &str,
+    ask: Ask<'_>,
+    deadline: Instant,
+    mut take: impl FnMut(Piece<'_>) -> Result<Option<String>, Unlisted>,
+) -> Result<(), Unlisted> {
+    let path = object::collection(&kind.api_version, &kind.resource, namespace);
+    let target = Target {
+        method: "LIST",
+        resource: &kind.resource.plural,
+        api_version: &kind.api_version,
+        kind: &kind.kind,
+        namespace,
+        ..Target::default()
+    };
+    // Returns the answer, and the continue token of the page after it as soon as the beginning has arrived.
+    let request = |token: &str| {
+        let (tell, next) = oneshot::channel();
+        let request = Request::get(page_path(&path, ask.label, token)).header(header::ACCEPT, ask.accept);
+        let reply = async {
+            let request = request.body(Body::empty()).map_err(|error| Unlisted::Failed(error.to_string()))?;
+            // Telling fails only if nobody asks for the next page yet.
+            let begun = |beginning: &[u8]| drop(next_of(beginning).map(|next| tell.send(next)));
+            let reply =
+                cluster.exchange(request, &target, deadline, crate::kubernetes::client::Fenced::Yes, begun).await;
+            reply.map_err(|why| Unlisted::Failed(format!("listing {} failed: {why}", kind.resource.plural)))
+        };
+        (reply, next)
+    };
+    // The page that is awaited, and perhaps the one after it.
+    let mut requested = FuturesOrdered::new();
+    let (_, mut next) = oneshot::channel();
+    let (mut token, mut due, mut restarts) = (String::new(), Some(String::new()), 0);
+    loop {
+        if let Some(token) = due.take() {
+            let (page, after) = request(&token);
+            requested.push_back(page);
+            next = after;
+        }
+        let reply = tokio::select! {
+            biased;
+            Some(reply) = requested.next() => reply?,
+            Ok(early) = &mut next, if ask.whole && requested.len() == 1 => {
+                due = Some(early);
+                continue;
+            }
+        };
+        let following = if reply.status == StatusCode::GONE && !token.is_empty() && restarts < RESTARTS {
+            restarts += 1;
+            requested.clear();
+            take(Piece::Restart)?;
+            String::new()
+        } else {
+            match take(Piece::Page(&reply))? {
+                None => return Ok(()),
+                Some(following) if following == token => {
+                    return Err(Unlisted::Failed(format!("the list of {} repeats a page", kind.resource.plural)));
+                }
+                Some(following) => following,
+            }
+        };
+        due = requested.is_empty().then(|| following.clone());
+        token = following;
+    }
+}
+
+/// Returns the continue token in the beginning of a page, if it is there: API servers write the metadata of a list before its
+/// items.
+fn next_of(beginning: &[u8]) -> Option<String> {
+    const ITEMS: &[u8] = br#""items":"#;
+    let end = beginning.windows(ITEMS.len()).position(|window| window == ITEMS)?;
+    let list = [&beginning[..end], ITEMS, b"[]}"].concat();
+    serde_json::from_slice::<List<IgnoredAny>>(&list).ok()?.next()
+}
+
+fn page_path(path: &str, label: Option<(&str, &str)>, token: &str) -> String {
+    let mut path = format!("{path}?limit={PAGE}");
+    if let Some((label, value)) = label {
+        path.push_str("&labelSelector=");
+        path.extend(utf8_percent_encode(label, NON_ALPHANUMERIC));
+        path.push_str("%3D");
+        path.extend(utf8_percent_encode(value, NON_ALPHANUMERIC));
+    }
+    if !token.is_empty() {
+        path.push_str("&continue=");
+        path.extend(utf8_percent_encode(token, NON_ALPHANUMERIC));
+    }
+    path
+}
+
+/// Parses a page.
+pub(super) fn page<'a, T: Deserialize<'a>>(kind: &Kind, reply: &'a Reply) -> Result<List<T>, Unlisted> {
+    let plural = &kind.resource.plural;
+    if reply.status != StatusCode::OK {
+        let why = format!("listing {plural} of {} failed with {}", kind.api_version, reply.status);
+        return Err(match reply.status {
+            StatusCode::FORBIDDEN => Unlisted::Forbidden(why),
+            _ => Unlisted::Failed(why),
+        });
+    }
+    let page = serde_json::from_slice::<List<T>>(&reply.body).ok().filter(|page| page.kind.ends_with("List"));
+    page.ok_or_else(|| {
+        let why = format!("listing {plural} of {} did not return a list", kind.api_version);
+        Unlisted::Failed(why)
+    })
+}
+
+/// Returns all kinds that can be listed and deleted, each in the first version of its group that serves it, and a message for each
+/// part of the API whose kinds are unknown.
+pub(crate) async fn all_kinds(cluster: &Cluster, deadline: Instant) -> (Vec<Kind>, Vec<String>) {
+    let (mut found, mut unknown) = (Vec::new(), Vec::new());
+    for path in [aggregated::CORE, aggregated::NAMED] {
+        let groups =
+            aggregated::read(cluster, path, deadline).await.map_err(|why| unknown.push(why)).unwrap_or_default();
+        for group in groups.into_iter().filter(|group| !MEASUREMENTS.contains(&group.name())) {
+            found.extend(contents_of(group).map_err(|why| unknown.push(why)).unwrap_or_default());
+        }
+    }
+    (found, unknown)
+}
+
+fn contents_of(group: aggregated::Group) -> Result<Vec<Kind>, String> {
+    let mut found = Vec::<Kind>::new();
+    for version in group.versions() {
+        let api_version = version.api_version;
+        if version.is_stale {
+            return Err(format!("the server of {api_version} does not answer"));
+        }
+        for aggregated::Kind { kind, resource, can_be_listed, can_be_deleted } in version.kinds {
+            let is_known = found.iter().any(|known| known.resource.plural == resource.plural);
+            if can_be_listed && can_be_deleted && !is_known {
+                found.push(Kind { api_version: api_version.clone(), kind, resource });
+            }
+        }
+    }
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use http::HeaderMap;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn group(versions: &Value) -> aggregated::Group {
+        serde_json::from_value(json!({"metadata": {"name": "a.example"}, "versions": versions})).unwrap()
+    }
+
+    fn served(plural: &str, scope: &str, verbs: &[&str]) -> Value {
+        json!({"resource": plural, "responseKind": {"kind": plural}, "scope": scope, "verbs": verbs})
+    }
+
+    const ALL: &[&str] = &["delete", "get", "list"];
+
+    #[test]
+    fn each_kind_is_listed_in_the_first_version_that_serves_it() {
+        let group = group(&json!([
+            {"version": "v1", "resources": [served("both", "Namespaced", ALL)]},
+            {"version": "v1beta1", "resources": [served("both", "Namespaced", ALL), served("late", "Namespaced", ALL)]},
+        ]));
+        let found: Vec<_> =
+            contents_of(group).unwrap().into_iter().map(|kind| (kind.api_version, kind.resource.plural)).collect();
+        let wanted = [("a.example/v1", "both"), ("a.example/v1beta1", "late")];
+        assert_eq!(found, wanted.map(|(version, plural)| (version.to_owned(), plural.to_owned())));
+    }
+
+    #[test]
+    fn kinds_that_cannot_be_listed_and_deleted_are_left_out() {
+        let group = group(&json!([{"version": "v1", "resources": [
+            served("views", "Namespaced", &["get", "list"]),
+            served("commands", "Namespaced", &["create"]),
+            served("wide", "Cluster", ALL),
+            served("things", "Namespaced", ALL),
+        ]}]));
+        let found: Vec<_> = contents_of(group).unwrap().into_iter().map(|kind| kind.resource.plural).collect();
+        assert_eq!(found, ["wide", "things"]);
+    }
+
+    #[test]
+    fn a_version_whose_server_is_down_hides_what_it_holds() {
+        let things = served("things", "Namespaced", ALL);
+        let group = group(&json!([
+            {"version": "v1", "resources": [things]},
+            {"version": "v1beta1", "freshness": "Stale", "resources": []},
+        ]));
+        assert!(contents_of(group).is_err());
+    }
+
+    #[test]
+    fn next_page_is_known_from_the_beginning_of_a_page() {
+        let page = br#"{"kind":"ConfigMapList","metadata":{"resourceVersion":"7","continue":"a\u003d"},"items":[{"metadata":{"na"#;
+        assert_eq!(next_of(page).as_deref(), Some("a="));
+        for other in [
+            &page[..60],
+            br#"{"kind":"ConfigMapList","metadata":{"resourceVersion":"7"},"items":[]}"#,
+            br#"{"items":[{"metadata":{"continue":"a"}}]}"#,
+            br#"{"kind":"Status","message":"gone"}"#,
+            b"",
+        ] {
+            assert_eq!(next_of(other), None);
+        }
+    }
+
+    #[test]
+    fn only_a_list_is_taken_for_one() {
+        let kind = Kind {
+            api_version: "v1".into(),
+            kind: "ConfigMap".into(),
+            resource: Resource { plural: "configmaps".into(), namespaced: true, has_status: false },
+        };
+        let read = |status: u16, body: &str| {
+            let status = StatusCode::from_u16(status).unwrap();
+            let reply = Reply { status, headers: HeaderMap::new(), body: Bytes::from(body.to_owned()) };
+            page::<object::Bare>(&kind, &reply).map(|page| page.items.len()).map_err(String::from)
+        };
+        assert_eq!(read(200, r#"{"kind":"PartialObjectMetadataList","metadata":{},"items":null}"#), Ok(0));
+        assert_eq!(read(200, r#"{"kind":"ConfigMapList","metadata":{},"items":[{"metadata":{"name":"a"}}]}"#), Ok(1));
+        for (status, body) in [
+            (200, "{}"),
+            (200, "<html>welcome</html>"),
+            (200, r#"{"kind":"ConfigMap","metadata":{}}"#),
+            (404, "404 page not found"),
+            (404, r#"{"kind":"Status","reason":"NotFound","details":{}}"#),
+            (405, ""),
+        ] {
+            assert!(read(status, body).is_err(), "{status} {body}");
+        }
+    }
+}

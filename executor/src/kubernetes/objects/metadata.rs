@@ -1,0 +1,156 @@
+//! Changes the records in an object's metadata: its owner, its users and its field managers.
+//!
+//! These are merge patches, which touch no field that they do not name. Each is conditional on the resource version that it was
+//! computed from, because other designs change the same records under other Leases.
+
+use http::{Request, StatusCode, header};
+use kube::client::Body;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::{
+    Cluster,
+    apply::{self, Patch},
+    object::{self, DESIGN_LABEL, Found},
+};
+use crate::{
+    kubernetes::client::discovery::Resource,
+    policy::{
+        deletion::Exit,
+        ownership::{
+            self, COMPONENT_ID, Instance, MARKS, Owner, managers,
+            tracking::{User, user_key},
+        },
+        proof::{APPLIED, DEPENDS_ON, TRACKING},
+        responses::classify::{self, Subject, Verdict},
+    },
+    wire::Metadata,
+};
+
+/// Number of times that the managed fields are computed again, if controllers write the object in between.
+const TRIES: u32 = 10;
+
+/// An object whose records are changed.
+pub(crate) struct Records<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) subject: &'a Subject<'a>,
+    pub(crate) resource: &'a Resource,
+    pub(crate) instance: &'a Instance,
+    pub(crate) deadline: Instant,
+}
+
+impl Records<'_> {
+    /// Reads the object; `None` if it does not exist.
+    pub(crate) async fn read(&self) -> Result<Option<Value>, Verdict> {
+        Ok(match object::read(self.cluster, self.subject, self.resource, "application/json", self.deadline).await? {
+            Found::There(object) => Some(object),
+            Found::NotThere => None,
+        })
+    }
+
+    /// Sets or removes the record that the instance uses the object, as it was read.
+    pub(crate) async fn set_user(&self, read: &Metadata, user: Option<&User>) -> Result<(), Verdict> {
+        let key = user_key(&self.instance.id);
+        let changes = json!({"labels": {&key: user.map(|_| "true")}, "annotations": {&key: user.map(User::text)}});
+        self.change(&self.instance.manager, read, changes).await.map(drop)
+    }
+
+    /// Ends the instance's use of the object, as it was read.
+    pub(super) async fn leave(&self, read: &Metadata, exit: &Exit) -> Result<(), Verdict> {
+        let (manager, changes) = match exit {
+            Exit::User(user) => return self.set_user(read, user.as_ref()).await,
+            Exit::RemoveFields => return self.remove_fields(read).await,
+            Exit::Owner(tracking) => (self.instance.manager.clone(), json!({"annotations": {TRACKING: tracking}})),
+            Exit::PassTo(User { tracking, component, depends_on }) => {
+                let (key, depends_on) = (user_key(&tracking.id), Some(depends_on).filter(|it| !it.is_empty()));
+                let annotations = json!({&key: null, APPLIED: null, TRACKING: tracking, COMPONENT_ID: component, DEPENDS_ON: depends_on});
+                let labels = json!({&key: null, DESIGN_LABEL: tracking.id});
+                (ownership::manager(&tracking.id), json!({"labels": labels, "annotations": annotations}))
+            }
+        };
+        let object = self.change(&manager, read, changes).await?;
+        // If this fails, the owner's next deployment does it.
+        self.migrate(object, &manager).await.ok();
+        Ok(())
+    }
+
+    async fn remove_fields(&self, read: &Metadata) -> Result<(), Verdict> {
+        let Self { cluster, subject, resource, instance, deadline } = *self;
+        let manager = &instance.manager;
+        if let Some(object) = self.read().await?.filter(|object| managers::needs_migration(object, instance)) {
+            self.migrate(object, manager).await?;
+        }
+        // Applying nothing removes the fields that no other manager owns. With the uid it cannot create the object.
+        let metadata = json!({"name": subject.name, "uid": read.uid});
+        let manifest =
+            json!({"apiVersion": subject.api_version, "kind": subject.kind, "metadata": metadata}).to_string().into();
+        let subject = subject.clone();
+        let patch = Patch {
+            subject,
+            resource,
+            manifest,
+            known_version: None,
+            manager,
+            force: false,
+            attempt: 1,
+            lost_since: None,
+        };
+        let body = apply::apply(cluster, &patch, deadline).await.result?.body;
+        let rest = Metadata::of(&serde_json::from_slice(&body).unwrap_or_default());
+        // What an adapter or a merge patch wrote is no part of the apply.
+        if instance.owner_of_planned(&rest) == Owner::Ours {
+            let annotations: Value = MARKS.into_iter().map(|key| (key, Value::Null)).collect();
+            self.change(manager, &rest, json!({"labels": {DESIGN_LABEL: null}, "annotations": annotations})).await?;
+        } else if rest.annotations.contains_key(&user_key(&instance.id)) {
+            self.set_user(&rest, None).await?;
+        }
+        Ok(())
+    }
+
+    /// Moves the fields of former managers to `manager`, whose design owns the object. No value changes, so no pod restarts.
+    pub(crate) async fn migrate(&self, mut object: Value, manager: &str) -> Result<(), Verdict> {
+        let owner = |object: &Value| object["metadata"]["labels"][DESIGN_LABEL].clone();
+        for _ in 0..TRIES {
+            let Some(entries) = managers::merged(&object, manager) else { return Ok(()) };
+            let changes = json!({"managedFields": entries, "resourceVersion": object["metadata"]["resourceVersion"]});
+            if self.patch(manager, changes).await?.is_some() {
+                return Ok(());
+            }
+            match self.read().await? {
+                Some(now) if owner(&now) == owner(&object) => object = now,
+                _ => break,
+            }
+        }
+        Err(classify::changed_meanwhile(self.subject))
+    }
+
+    async fn change(&self, manager: &str, read: &Metadata, mut changes: Value) -> Result<Value, Verdict> {
+        changes["resourceVersion"] = read.resource_version.as_str().into();
+        self.patch(manager, changes).await?.ok_or_else(|| classify::changed_meanwhile(self.subject))
+    }
+
+    /// Returns the patched object; `None` if it has changed or is gone.
+    async fn patch(&self, manager: &str, metadata: Value) -> Result<Option<Value>, Verdict> {
+        let Self { cluster, subject, resource, deadline, .. } = *self;
+        let request = Request::patch(format!("{}?fieldManager={manager}", object::path(subject, resource)))
+            .header(header::CONTENT_TYPE, "application/merge-patch+json")
+            .body(Body::from(json!({"metadata": metadata}).to_string().into_bytes()))
+            .map_err(|error| classify::no_path(&error))?;
+        let target = object::target("PATCH", subject, resource, 1);
+        let reply =
+            cluster.send(request, &target, deadline).await.map_err(|why| classify::unanswered(subject, &why))?;
+        match reply.status {
+            StatusCode::OK => match serde_json::from_slice::<Value>(&reply.body) {
+                Ok(object) if object["metadata"]["name"] == subject.name => Ok(Some(object)),
+                _ => Err(classify::unexpected_answer(subject, "it is not the object")),
+            },
+            StatusCode::CONFLICT => Ok(None),
+            _ if object::is_not_found(&reply, subject) => Ok(None),
+            _ => {
+                // A webhook may quote the object's values.
+                let live = self.read().await.ok().flatten().unwrap_or_default().to_string();
+                Err(classify::answered(subject, &reply.answer(), &cluster.secrets_around(live.as_bytes())))
+            }
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! One object in a cluster: its path, and reads of it.
+
+use http::{Request, StatusCode, header};
+use kube::client::Body;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use tokio::time::Instant;
+
+use super::Cluster;
+use crate::{
+    kubernetes::client::{
+        Reply, Target,
+        discovery::{self, Resource},
+    },
+    policy::responses::classify::{self, Subject, Verdict},
+    wire::Status,
+};
+
+pub(crate) use crate::wire::Bare;
+
+/// Characters to escape in a path segment: all but RFC 3986 `unreserved`.
+const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
+/// `Accept` header for the metadata alone, so that no secret is transferred where only marks are read. Aggregated API servers
+/// that do not support it return the whole object.
+pub(crate) const METADATA_ONLY: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
+
+/// Initial capacity of a path with its query, in bytes. Most paths need no second allocation.
+const PATH: usize = 224;
+
+/// Returns the path of the object.
+pub(crate) fn path(subject: &Subject<'_>, resource: &Resource) -> String {
+    let mut path = collection(subject.api_version, resource, subject.namespace);
+    path.push('/');
+    path.extend(utf8_percent_encode(subject.name, SEGMENT));
+    path
+}
+
+/// Returns the path of all objects of the kind, in all namespaces if `namespace` is empty.
+pub(crate) fn collection(api_version: &str, resource: &Resource, namespace: &str) -> String {
+    let mut path = String::with_capacity(PATH);
+    path.push_str(&discovery::root(api_version));
+    if resource.namespaced && !namespace.is_empty() {
+        path.push_str("/namespaces/");
+        path.extend(utf8_percent_encode(namespace, SEGMENT));
+    }
+    path.push('/');
+    path.push_str(&resource.plural);
+    path
+}
+
+pub(crate) use crate::policy::proof::DESIGN_LABEL;
+
+/// Result of a read.
+pub(crate) enum Found<T> {
+    /// The object exists.
+    There(T),
+    /// The API server itself has answered that the object does not exist. Nothing else counts as proof (case 74).
+    NotThere,
+}
+
+/// Reports whether the response is the API server's 404 for this object. A 404 from a proxy, for a path that is not served, or
+/// about a namespace of the same name does not count.
+pub(crate) fn is_not_found(reply: &Reply, subject: &Subject<'_>) -> bool {
+    if reply.status != StatusCode::NOT_FOUND {
+        return false;
+    }
+    Status::not_found(&reply.body).is_some_and(|details| {
+        details.name == subject.name && (details.kind != "namespaces" || subject.kind == "Namespace")
+    })
+}
+
+/// Reads the object as `T`.
+pub(crate) async fn read<T: serde::de::DeserializeOwned>(
+    cluster: &Cluster,
+    subject: &Subject<'_>,
+    resource: &Resource,
+    accept: &'static str,
+    deadline: Instant,
+) -> Result<Found<T>, Verdict> {
+    let request = Request::get(path(subject, resource)).header(header::ACCEPT, accept).body(Body::empty());
+    let request = request.map_err(|error| classify::no_path(&error))?;
+    let target = target("GET", subject, resource, 1);
+    let reply = cluster.send(request, &target, deadline).await.map_err(|why| classify::unread(subject, &why))?;
+    if is_not_found(&reply, subject) {
+        return Ok(Found::NotThere);
+    }
+    if reply.status != StatusCode::OK {
+        return Err(classify::answered(subject, &reply.answer(), &cluster.secrets_around(b"")));
+    }
+    serde_json::from_slice(&reply.body)
+        .map(Found::There)
+        .map_err(|_| classify::unexpected_answer(subject, "it is not an object"))
+}
+
+/// Returns the subject of a request about the object, for its span.
+pub(crate) fn target<'a>(
+    method: &'static str,
+    subject: &Subject<'a>,
+    resource: &'a Resource,
+    attempt: u32,
+) -> Target<'a> {
+    Target {
+        method,
+        resource: &resource.plural,
+        api_version: subject.api_version,
+        kind: subject.kind,
+        namespace: subject.namespace,
+        name: subject.name,
+        attempt,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use http::HeaderMap;
+
+    use super::*;
+
+    fn subject(name: &'static str) -> Subject<'static> {
+        Subject {
+            cluster: "east",
+            api_version: "v1",
+            kind: "ConfigMap",
+            namespace: "a b",
+            name,
+            kind_in_design: false,
+            namespace_in_design: false,
+        }
+    }
+
+    #[test]
+    fn names_are_escaped_in_the_path() {
+        let subject = subject("x/../y?z");
+        let resource = Resource { plural: "configmaps".into(), namespaced: true, has_status: false };
+        assert_eq!(path(&subject, &resource), "/api/v1/namespaces/a%20b/configmaps/x%2F..%2Fy%3Fz");
+    }
+
+    #[test]
+    fn only_the_api_servers_own_word_means_that_an_object_is_not_there() {
+        let reply =
+            |status, body: &str| Reply { status, headers: HeaderMap::new(), body: Bytes::from(body.to_owned()) };
+        let word = r#"{"kind":"Status","reason":"NotFound","details":{"name":"a","kind":"configmaps"}}"#;
+        assert!(is_not_found(&reply(StatusCode::NOT_FOUND, word), &subject("a")));
+        assert!(!is_not_found(&reply(StatusCode::NOT_FOUND, word), &subject("b")));
+        assert!(!is_not_found(&reply(StatusCode::NOT_FOUND, "<html>not found</html>"), &subject("a")));
+        assert!(!is_not_found(&reply(StatusCode::NOT_FOUND, ""), &subject("a")));
+        assert!(!is_not_found(&reply(StatusCode::OK, word), &subject("a")));
+        let namespace = r#"{"kind":"Status","reason":"NotFound","details":{"name":"a","kind":"namespaces"}}"#;
+        assert!(!is_not_found(&reply(StatusCode::NOT_FOUND, namespace), &subject("a")));
+    }
+}

@@ -1,0 +1,246 @@
+//! Waits until an object that was written is ready (D16): with a watch, a deadline and cancellation.
+//!
+//! The result is reported next to the outcome. [`crate::policy::readiness`] judges what the wait sees.
+
+mod context;
+
+use std::sync::Arc;
+
+use serde_json::Value;
+use switchyard_proto::v1::Readiness;
+use tokio::time::{Duration, Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+pub(super) use self::context::Definitions;
+use super::{
+    Cluster,
+    object::{self, Found},
+    states::Look,
+};
+use crate::{
+    kubernetes::client::discovery::Resource,
+    mask::Unmasked,
+    policy::{
+        readiness::{Judge, SinceWrite, State, Written, pods},
+        responses::{
+            classify::{Subject, Verdict},
+            failure::Reason,
+        },
+    },
+};
+
+/// Time after which a wait ends if nothing indicates that a status which tells will come.
+const FIRST_STATUS: Duration = Duration::from_secs(10);
+/// Delay before the first progress report on a wait, and the interval between later ones.
+const FIRST_REPORT: Duration = Duration::from_secs(3);
+const REPORT_EVERY: Duration = Duration::from_secs(5);
+/// Pause between reads where watching is not permitted.
+const BETWEEN_READS: Duration = Duration::from_secs(2);
+/// Longest pause between reads of the pods of a late workload, and the time before the deadline at which they are read last.
+const BETWEEN_DIAGNOSES: Duration = Duration::from_secs(30);
+const LAST_DIAGNOSIS: Duration = Duration::from_secs(1);
+
+const RULE_HINT: &str = "a health rule (--health-rules) can say when this kind is ready";
+
+/// An object to wait for.
+pub(crate) struct Awaited<'a> {
+    pub(crate) subject: Subject<'a>,
+    pub(crate) resource: &'a Resource,
+    /// The design whose mark the object carries.
+    pub(crate) design_id: &'a str,
+    pub(crate) written: Written,
+    /// Whether the run fails unless the object is ready. A slow controller then gets all the time there is.
+    pub(crate) is_required: bool,
+    /// Called now and then with the progress of a long wait.
+    pub(crate) report: &'a (dyn Fn(Report) + Send + Sync),
+}
+
+/// Result of a wait for readiness.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Report {
+    pub(crate) readiness: Readiness,
+    /// Explanation for the user.
+    pub(crate) note: Option<Unmasked>,
+}
+
+impl Report {
+    const READY: Self = Self { readiness: Readiness::Ready, note: None };
+
+    /// Returns the report on an object in `state`. `end` states when the wait ended, such as "after 5s". `cause` is what its pods
+    /// show.
+    fn of(state: &State, end: &str, cause: Option<&str>) -> Self {
+        let cause = cause.map(|cause| format!("; {cause}")).unwrap_or_default();
+        let unknown = |why: &str| (Readiness::Unknown, format!("not known to be ready {end}: {why}"));
+        let (readiness, note) = match state {
+            State::Ready => return Self::READY,
+            State::Progressing(why) => (Readiness::Progressing, format!("not ready {end}: {why}{cause}")),
+            State::Stalled(why) => (Readiness::Stalled, format!("it will not become ready: {why}{cause}")),
+            State::Silent => {
+                unknown(&format!("no status was reported; check that its controller runs. If it has none, {RULE_HINT}"))
+            }
+            State::Unclear(why) => unknown(&format!("{why}; {RULE_HINT}")),
+            State::Outdated => {
+                unknown("its status may be about an earlier generation, since it has not changed after the write")
+            }
+        };
+        Self { readiness, note: Some(note.into()) }
+    }
+
+    fn unknown(note: String) -> Self {
+        Self { readiness: Readiness::Unknown, note: Some(note.into()) }
+    }
+}
+
+/// Waits until the object is ready or has stalled, until `deadline`, or until `stop` is cancelled.
+pub(crate) async fn until_ready(
+    cluster: &Cluster,
+    what: Awaited<'_>,
+    stop: &CancellationToken,
+    deadline: Instant,
+) -> Report {
+    let judge = Judge::new(&cluster.rules, what.subject.api_version, what.subject.kind, what.resource.has_status);
+    let hints = match judge.wants_hints() {
+        true => stop.run_until_cancelled(Box::pin(context::hints(cluster, &what, deadline))).await,
+        false => None,
+    };
+    let judge = match &hints {
+        Some(hints) => judge.with(hints),
+        None => judge,
+    };
+    if judge.is_configuration() {
+        return Report::READY;
+    }
+    let mut since = SinceWrite::new(&judge, &what.written);
+    let state = what.written.object.as_ref().map_or(State::Silent, |object| since.state(object));
+    // Most objects are ready once they are stored and need no watch.
+    if state == State::Ready {
+        return Report::READY;
+    }
+    if Box::pin(context::is_bound_later(cluster, &what, deadline)).await {
+        let note = "it is bound when the first pod that uses it is scheduled (WaitForFirstConsumer)";
+        return Report { readiness: Readiness::Ready, note: Some(note.into()) };
+    }
+    let latest = what.written.object.clone().map(Arc::new);
+    let wait = Wait { cluster, what: &what, stop, deadline, judge: &judge, since, state, latest, cause: None };
+    Box::pin(wait.run()).await
+}
+
+/// Reports whether an object that is left as it is says that it will not become ready.
+pub(crate) fn has_stalled(cluster: &Cluster, object: &Value) -> bool {
+    let [api_version, kind] = ["apiVersion", "kind"].map(|field| object[field].as_str().unwrap_or_default());
+    matches!(Judge::new(&cluster.rules, api_version, kind, true).state(object), State::Stalled(_))
+}
+
+/// The wait for an object that was not ready when it was written.
+struct Wait<'a> {
+    cluster: &'a Cluster,
+    what: &'a Awaited<'a>,
+    stop: &'a CancellationToken,
+    deadline: Instant,
+    judge: &'a Judge<'a>,
+    since: SinceWrite<'a>,
+    state: State,
+    /// The object that is in this state.
+    latest: Option<Arc<Value>>,
+    /// What its pods showed when they were last read.
+    cause: Option<String>,
+}
+
+impl Wait<'_> {
+    async fn run(mut self) -> Report {
+        let Self { cluster, what, stop, deadline, .. } = self;
+        let began = Instant::now();
+        let after = || format!("after {:.1?}", began.elapsed());
+        let least = what.written.object.as_ref().and_then(version);
+        let last_diagnosis = deadline.checked_sub(LAST_DIAGNOSIS).unwrap_or(deadline).max(began + LAST_DIAGNOSIS / 2);
+        let mut next_diagnosis = Some(last_diagnosis.min(began + FIRST_REPORT));
+        let mut next_report = began + FIRST_REPORT;
+        // Set once the watch has been refused.
+        let mut next_read = None;
+        let subscribe = || cluster.watches.looks(cluster, &what.subject, what.resource, what.design_id);
+        let mut looks = subscribe();
+        while !matches!(self.state, State::Ready | State::Stalled(_)) {
+            let look = tokio::select! {
+                // Cancellation is checked first: a busy watch could starve it.
+                biased;
+                () = stop.cancelled() => return self.report("when the wait was cancelled"),
+                () = sleep_until(deadline) => return self.report(&after()),
+                () = sleep_until(began + FIRST_STATUS), if self.may_stay_unknown() => return self.report(&after()),
+                () = sleep_until(next_diagnosis.unwrap_or(deadline)) => {
+                    let now = Instant::now();
+                    let next = now + (now - began).min(BETWEEN_DIAGNOSES);
+                    next_diagnosis = (now < last_diagnosis).then(|| next.min(last_diagnosis));
+                    self.diagnose().await;
+                    continue;
+                }
+                () = sleep_until(next_report) => {
+                    (what.report)(self.report("yet"));
+                    next_report = Instant::now() + REPORT_EVERY;
+                    continue;
+                }
+                () = sleep_until(next_read.unwrap_or(deadline)) => {
+                    let read = object::read::<Value>(cluster, &what.subject, what.resource, "application/json", deadline);
+                    let read = stop.run_until_cancelled(read).await;
+                    next_read = Some(Instant::now() + BETWEEN_READS);
+                    match read {
+                        Some(Ok(Found::There(object))) => Look::There(Arc::new(object)),
+                        Some(Ok(Found::NotThere)) => Look::Gone,
+                        Some(Err(Verdict::Refused(failure))) if failure.reason == Reason::Forbidden => {
+                            let why = "not known to be ready: the credentials may neither watch nor get it (403)";
+                            return Report::unknown(format!("{why}: {}", failure.message));
+                        }
+                        Some(Err(_)) | None => Look::Nothing,
+                    }
+                }
+                look = looks.next(), if next_read.is_none() => look,
+            };
+            match look {
+                // An existing watch may still show the object from before the write.
+                Look::There(object) if version(&object) < least => {}
+                Look::There(object) => {
+                    self.state = self.since.state(&object);
+                    self.latest = Some(object);
+                }
+                Look::Nothing => {}
+                Look::Gone => return Report::unknown("it was deleted during the wait".into()),
+                Look::Refused if looks.is_wide() => looks = subscribe(),
+                Look::Refused => next_read = Some(Instant::now()),
+            }
+        }
+        if self.state != State::Ready {
+            self.diagnose().await;
+        }
+        self.report("")
+    }
+
+    /// Reports whether a status that tells may never come: some kinds get none, and a controller does not write one that has not
+    /// changed.
+    fn may_stay_unknown(&self) -> bool {
+        let may_stay = match self.state {
+            State::Outdated => true,
+            State::Silent | State::Unclear(_) => !self.judge.expects_status(),
+            State::Ready | State::Progressing(_) | State::Stalled(_) => false,
+        };
+        may_stay && !self.what.is_required
+    }
+
+    /// Reads the pods, if the object is a workload.
+    async fn diagnose(&mut self) {
+        let Some(workload) = self.latest.clone() else { return };
+        let Some(selector) = pods::selector(&workload) else { return };
+        let cause = context::cause(self.cluster, &workload, &selector, self.deadline);
+        // A read that fails leaves the earlier cause.
+        if let Some(Some(cause)) = self.stop.run_until_cancelled(cause).await {
+            self.cause = cause;
+        }
+    }
+
+    fn report(&self, end: &str) -> Report {
+        Report::of(&self.state, end, self.cause.as_deref())
+    }
+}
+
+/// Returns the resource version of the object. Versions within a resource type can be compared (Kubernetes 1.35).
+fn version(object: &Value) -> Option<u64> {
+    object["metadata"]["resourceVersion"].as_str()?.parse().ok()
+}

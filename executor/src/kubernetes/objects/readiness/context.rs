@@ -1,0 +1,122 @@
+//! Reads the other objects that a wait needs: the definition of a kind, the class of a claim, the pods of a workload. A wait
+//! goes on without them if the credentials may not read them.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+};
+
+use http::{Request, StatusCode};
+use kube::client::Body;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
+use tokio::{
+    sync::OnceCell,
+    time::{Duration, Instant},
+};
+
+use super::Awaited;
+use crate::{
+    kubernetes::{
+        client::{Target, discovery::Resource},
+        objects::{
+            Cluster,
+            object::{self, Found},
+        },
+    },
+    policy::{
+        readiness::{Hints, pods},
+        responses::classify::Subject,
+    },
+};
+
+/// Time limit for the reads that explain a delay. The wait does not look at its object meanwhile.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Number of pods or events that are read.
+const MOST: usize = 250;
+
+/// The hints of the definitions of a cluster, by plural and API version.
+#[derive(Default)]
+pub(in crate::kubernetes::objects) struct Definitions(Mutex<BTreeMap<[String; 2], Once>>);
+
+type Once = Arc<OnceCell<Arc<Hints>>>;
+
+/// Returns what the definition of the object's kind tells. It is read once in a run.
+pub(super) async fn hints(cluster: &Cluster, what: &Awaited<'_>, deadline: Instant) -> Arc<Hints> {
+    let (plural, api_version) = (&what.resource.plural, what.subject.api_version);
+    let key = [plural.clone(), api_version.to_owned()];
+    let once =
+        cluster.definitions.0.lock().expect("nothing panics while it holds the lock").entry(key).or_default().clone();
+    let read = async || {
+        let (group, version) = api_version.split_once('/').unwrap_or_default();
+        let kind = ["apiextensions.k8s.io/v1", "CustomResourceDefinition", "customresourcedefinitions"];
+        let definition = read(cluster, what, kind, &format!("{plural}.{group}"), deadline).await;
+        Arc::new(definition.map(|definition| Hints::of(&definition, version)).unwrap_or_default())
+    };
+    once.get_or_init(read).await.clone()
+}
+
+/// Reports whether the object is a volume claim that is bound only when a pod uses it. Waiting for it before the pod exists
+/// would never end.
+pub(super) async fn is_bound_later(cluster: &Cluster, what: &Awaited<'_>, deadline: Instant) -> bool {
+    let claim = what.written.object.as_ref().filter(|it| {
+        it["kind"] == "PersistentVolumeClaim" && it["apiVersion"] == "v1" && it["status"]["phase"] == "Pending"
+    });
+    let class = claim.and_then(|claim| claim["spec"]["storageClassName"].as_str());
+    let Some(name) = class.filter(|name| !name.is_empty()) else { return false };
+    let class = read(cluster, what, ["storage.k8s.io/v1", "StorageClass", "storageclasses"], name, deadline).await;
+    class.is_some_and(|class| class["volumeBindingMode"] == "WaitForFirstConsumer")
+}
+
+/// Returns why a workload is late, if its pods or events tell; `None` if its pods cannot be read.
+pub(super) async fn cause(
+    cluster: &Cluster,
+    workload: &Value,
+    selector: &str,
+    deadline: Instant,
+) -> Option<Option<String>> {
+    let deadline = deadline.min(Instant::now() + PATIENCE);
+    let [namespace, uid] = ["namespace", "uid"].map(|field| workload["metadata"][field].as_str().unwrap_or_default());
+    let found = list(cluster, ["Pod", "pods"], namespace, ["labelSelector", selector], deadline).await?;
+    let cause = pods::explain(workload, &found);
+    if cause.is_some() || !pods::needs_events(workload) {
+        return Some(cause);
+    }
+    let selector = format!("involvedObject.uid={uid},reason=FailedCreate");
+    let events = list(cluster, ["Event", "events"], namespace, ["fieldSelector", &selector], deadline).await?;
+    Some(pods::refusal(workload, &found, &events))
+}
+
+/// Reads a cluster-scoped object.
+async fn read(
+    cluster: &Cluster,
+    what: &Awaited<'_>,
+    [api_version, kind, plural]: [&str; 3],
+    name: &str,
+    deadline: Instant,
+) -> Option<Value> {
+    let subject = Subject { api_version, kind, namespace: "", name, ..what.subject.clone() };
+    let resource = Resource { plural: plural.into(), namespaced: false, has_status: false };
+    match object::read(cluster, &subject, &resource, "application/json", deadline).await {
+        Ok(Found::There(object)) => Some(object),
+        Ok(Found::NotThere) | Err(_) => None,
+    }
+}
+
+/// Returns the first objects of a core kind that match a selector.
+async fn list(
+    cluster: &Cluster,
+    [kind, plural]: [&str; 2],
+    namespace: &str,
+    [parameter, selector]: [&str; 2],
+    deadline: Instant,
+) -> Option<Vec<Value>> {
+    let resource = Resource { plural: plural.into(), namespaced: true, has_status: false };
+    let (collection, selector) =
+        (object::collection("v1", &resource, namespace), utf8_percent_encode(selector, NON_ALPHANUMERIC));
+    let request = Request::get(format!("{collection}?limit={MOST}&{parameter}={selector}")).body(Body::empty()).ok()?;
+    let target = Target { method: "GET", resource: plural, api_version: "v1", kind, namespace, name: "", attempt: 1 };
+    let reply = cluster.send(request, &target, deadline).await.ok().filter(|reply| reply.status == StatusCode::OK)?;
+    let mut list: Value = serde_json::from_slice(&reply.body).ok()?;
+    list.get_mut("items")?.as_array_mut().map(std::mem::take)
+}

@@ -1,0 +1,486 @@
+//! Removes one object from one cluster and waits for proof that it is gone (D18, D19).
+//!
+//! The object is judged first, as a list or a read shows it. The DELETE is conditional on the UID and the resource version of the
+//! object that was checked, so nothing else is deleted. Most answers to a DELETE prove that the object is gone. Otherwise the end
+//! of the deletion is watched, and the wait ends only when the API server itself reports that the object does not exist, or returns
+//! one with another UID. Finalizers are never changed.
+
+mod answer;
+
+use std::sync::OnceLock;
+
+use http::{Method, Request, StatusCode, header};
+use kube::client::Body;
+use tokio::time::{Duration, Instant, sleep_until, timeout_at};
+use tokio_util::sync::CancellationToken;
+
+use self::answer::{After, after};
+use super::{
+    Change, Cluster, Storing,
+    contents::{self, Everywhere, Foreign, Own},
+    metadata::Records,
+    object::{self, Found, METADATA_ONLY},
+};
+use crate::{
+    kubernetes::client::{
+        discovery::{Absence, Resource},
+        warnings,
+    },
+    mask::Secrets,
+    plan::kind,
+    policy::{
+        deletion::{Content, Decision, Judge, Kept, Live, Permit},
+        responses::{
+            classify::{self, Subject, Verdict},
+            failure::{Failure, Reason},
+        },
+    },
+    wire::{Bare, Metadata, Object},
+};
+
+/// Pauses between reads of an object that is being deleted, if its deletion is not watched.
+const FIRST_PAUSE: Duration = Duration::from_millis(20);
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// Time between reads if it is watched. They find what a watch misses that is silently interrupted.
+const BETWEEN_CHECKS: Duration = Duration::from_secs(10);
+/// Number of times that an object is checked and deleted again, if it keeps changing in between.
+const TRIES: u32 = 5;
+
+/// An object to remove.
+pub(crate) struct Removal<'a> {
+    pub(crate) subject: Subject<'a>,
+    pub(crate) resource: &'a Resource,
+    pub(crate) judge: Judge<'a>,
+    /// The object in the design, as JSON. Its secrets are redacted.
+    pub(crate) manifest: &'a [u8],
+    /// Objects that controllers create in every namespace. They do not keep a namespace from being deleted.
+    pub(crate) everywhere: &'a Everywhere,
+    /// Number of the attempt, from 1.
+    pub(crate) attempt: u32,
+    /// Whether an earlier attempt may have deleted it.
+    pub(crate) lost_before: bool,
+    /// UID of the object, shared by all attempts. A new object with the same name is left in place.
+    pub(crate) first_seen: &'a OnceLock<String>,
+    /// Cancels the wait for the end of the deletion.
+    pub(crate) stop: &'a CancellationToken,
+}
+
+/// Result of a removal.
+pub(crate) struct Outcome {
+    pub(crate) result: Result<Removed, Verdict>,
+    pub(crate) warnings: Vec<String>,
+    /// Number of write requests that were sent.
+    pub(crate) sent: u32,
+}
+
+/// An object that is gone or kept or, in a dry run, that would be.
+pub(crate) struct Removed {
+    pub(crate) change: Change,
+    /// UID of the object; empty if there was none.
+    pub(crate) uid: String,
+    /// Whether the answer to the DELETE is the proof.
+    pub(crate) by_answer: bool,
+    /// Why it stays, if it does.
+    pub(crate) kept: Option<Kept>,
+}
+
+impl Removed {
+    fn new(change: Change, uid: impl Into<String>) -> Self {
+        Self { change, uid: uid.into(), by_answer: false, kept: None }
+    }
+}
+
+impl Removal<'_> {
+    fn live<'a>(&'a self, metadata: &'a Metadata) -> Live<'a> {
+        Live { api_version: self.subject.api_version, kind: self.subject.kind, plural: &self.resource.plural, metadata }
+    }
+}
+
+/// Removes the object, without reading it first if it has been `listed`. `accepted` is called once the API server has accepted the
+/// DELETE and only the wait is left. `answer_deadline` applies to the requests before that, `deadline` to the wait.
+pub(crate) async fn remove(
+    cluster: &Cluster,
+    what: &Removal<'_>,
+    listed: Option<&Metadata>,
+    answer_deadline: Instant,
+    deadline: Instant,
+    accepted: impl FnOnce(),
+) -> Outcome {
+    let mut log = Log::default();
+    let result = attempt(cluster, what, listed, answer_deadline, deadline, accepted, &mut log).await;
+    log.outcome(what, result)
+}
+
+/// Removes the object in a dry run (S22).
+pub(crate) async fn rehearse(cluster: &Cluster, what: &Removal<'_>, deadline: Instant) -> Outcome {
+    let mut log = Log::default();
+    let result = rehearsed(cluster, what, deadline, &mut log).await;
+    log.outcome(what, result)
+}
+
+/// Does everything but the DELETE, for an object that an adapter removes. The inner error is the result if there is nothing for
+/// the adapter to do.
+pub(crate) async fn examine(
+    cluster: &Cluster,
+    what: &Removal<'_>,
+    deadline: Instant,
+) -> Result<Result<Metadata, Removed>, Verdict> {
+    let mut log = Log::default();
+    let permit = permit(cluster, what, None, Storing::Yes, deadline, &mut log).await?;
+    Ok(permit.map(|_| log.judged))
+}
+
+async fn rehearsed(
+    cluster: &Cluster,
+    what: &Removal<'_>,
+    deadline: Instant,
+    log: &mut Log,
+) -> Result<Removed, Verdict> {
+    let permit = match permit(cluster, what, None, Storing::No, deadline, log).await? {
+        Ok(permit) => permit,
+        Err(settled) => return Ok(settled),
+    };
+    let finalizers = log.judged.finalizers.join(", ");
+    if let Some(since) = &log.judged.deletion_timestamp {
+        let waits = if finalizers.is_empty() { "" } else { " and waits for its finalizers " };
+        let text = format!("{} has been terminating since {since}{waits}{finalizers}", classify::name(&what.subject));
+        return Err(Verdict::Refused(Failure::new(Reason::FinalizersPending, text)));
+    }
+    match delete(cluster, what, &permit, Storing::No, deadline, log).await? {
+        Some(Deleted::Recreated(other)) => log.warnings.push(recreated(&other)),
+        _ if finalizers.is_empty() => {}
+        _ => log.warnings.push(format!("it has finalizers: {finalizers}")),
+    }
+    Ok(Removed::new(Change::Removed, &log.judged.uid))
+}
+
+#[derive(Default)]
+struct Log {
+    warnings: Vec<String>,
+    sent: u32,
+    /// The object as it was last judged.
+    judged: Metadata,
+    /// Names of the left-overs that go with it.
+    left_overs: Option<String>,
+}
+
+impl Log {
+    fn outcome(mut self, what: &Removal<'_>, result: Result<Removed, Verdict>) -> Outcome {
+        if result.as_ref().is_ok_and(|it| it.change == Change::Removed) && !self.judged.uid.is_empty() {
+            what.judge.removed(what.live(&self.judged));
+            self.warnings.extend(self.left_overs.map(|names| format!("left-overs of the design go with it: {names}")));
+        }
+        Outcome { result, warnings: self.warnings, sent: self.sent }
+    }
+}
+
+async fn attempt(
+    cluster: &Cluster,
+    what: &Removal<'_>,
+    mut listed: Option<&Metadata>,
+    answer_deadline: Instant,
+    deadline: Instant,
+    accepted: impl FnOnce(),
+    log: &mut Log,
+) -> Result<Removed, Verdict> {
+    let subject = &what.subject;
+    let deleted = loop {
+        let permit = match permit(cluster, what, listed.take(), Storing::Yes, answer_deadline, log).await? {
+            Ok(permit) => permit,
+            Err(settled) => return Ok(settled),
+        };
+        match delete(cluster, what, &permit, Storing::Yes, answer_deadline, log).await? {
+            Some(deleted) => break deleted,
+            None if log.sent < TRIES => {}
+            None => return Err(classify::changed_meanwhile(subject)),
+        }
+    };
+    let removed = Removed::new(Change::Removed, &log.judged.uid);
+    let version = match deleted {
+        Deleted::Gone => return Ok(Removed { by_answer: true, ..removed }),
+        Deleted::Recreated(other) => {
+            log.warnings.push(recreated(&other));
+            return Ok(removed);
+        }
+        Deleted::Accepted { version } => version,
+    };
+    accepted();
+    match what.stop.run_until_cancelled(until_gone(cluster, what, &removed.uid, version, deadline)).await {
+        Some(gone) => log.warnings.extend(gone?.map(|other| recreated(&other))),
+        None => {
+            let text = format!("{} was deleted; the run was stopped before it was gone", classify::name(subject));
+            return Err(Verdict::Unknown(Failure::new(Reason::Cancelled, text)));
+        }
+    }
+    Ok(removed)
+}
+
+/// Has the object judged, and leaves it if others use it. The inner error is the result if there is nothing to delete.
+async fn permit(
+    cluster: &Cluster,
+    what: &Removal<'_>,
+    listed: Option<&Metadata>,
+    storing: Storing,
+    deadline: Instant,
+    log: &mut Log,
+) -> Result<Result<Permit, Removed>, Verdict> {
+    let Removal { subject, resource, judge, first_seen, .. } = what;
+    // The DELETE is conditional, so a list is recent enough for it. Every other decision needs a read.
+    if let Some(listed) = listed
+        && let Decision::Delete(permit) = judge.decide(what.live(listed), None)
+    {
+        first_seen.get_or_init(|| listed.uid.clone());
+        log.judged = listed.clone();
+        return Ok(Ok(permit));
+    }
+    let Found::There(Bare { metadata }) = object::read(cluster, subject, resource, METADATA_ONLY, deadline).await?
+    else {
+        let seen = first_seen.get().map(String::as_str);
+        let was_there = what.lost_before || seen.is_some();
+        return Ok(Err(Removed::new(
+            if was_there { Change::Removed } else { Change::Absent },
+            seen.unwrap_or_default(),
+        )));
+    };
+    let first = first_seen.get_or_init(|| metadata.uid.clone());
+    if metadata.uid != *first {
+        log.warnings.push(recreated(&metadata.uid));
+        return Ok(Err(Removed::new(Change::Removed, first)));
+    }
+    let mut contents = None;
+    let kept = loop {
+        let decision = judge.decide(what.live(&metadata), contents.as_ref());
+        judge.record(what.live(&metadata), &decision);
+        match decision {
+            Decision::Delete(permit) => {
+                log.judged = metadata;
+                return Ok(Ok(permit));
+            }
+            Decision::ListContents => {
+                let found = Box::pin(list_contents(cluster, what, deadline)).await?;
+                (log.left_overs, contents) = (found.named(Content::LeftOver), Some(found.contents()));
+            }
+            Decision::Leave(exit, kept) if storing == Storing::Yes => {
+                log.sent += 1;
+                let records = Records { cluster, subject, resource, instance: judge.instance(), deadline };
+                Box::pin(records.leave(&metadata, &exit)).await?;
+                break kept;
+            }
+            Decision::Leave(_, kept) | Decision::Keep(kept) => break kept,
+        }
+    };
+    Ok(Err(Removed { kept: Some(kept), ..Removed::new(Change::Unchanged, metadata.uid) }))
+}
+
+/// Returns the warning about a new object, with this UID, that has the name of the deleted one.
+fn recreated(uid: &str) -> String {
+    format!("it has been created again, with uid {uid}; the new object is left in place")
+}
+
+/// Lists the objects that would be deleted with a Namespace or CRD.
+async fn list_contents(cluster: &Cluster, what: &Removal<'_>, deadline: Instant) -> Result<Foreign, Verdict> {
+    let (subject, deletes_foreign) = (&what.subject, what.judge.deletes_foreign());
+    let own = Own { judge: &|object| what.judge.content(object, deletes_foreign), deletes_foreign };
+    let listing = async {
+        match kind::is_namespace(subject.api_version, subject.kind) {
+            true => contents::of_namespace(cluster, subject.name, &own, what.everywhere, deadline).await,
+            false => contents::of_definitions(cluster, &[subject.name], &own, deadline).await,
+        }
+    };
+    let Some(found) = what.stop.run_until_cancelled(listing).await else {
+        let text = format!("{} was not deleted: the run was stopped", classify::name(subject));
+        return Err(Verdict::Refused(Failure::new(Reason::Cancelled, text)));
+    };
+    found.map_err(|why| classify::contents_unknown(subject, &why))
+}
+
+/// Returns the `Accept` header for reads of an object that is being deleted. The status of a namespace holds the reasons why it
+/// still exists; for other kinds the metadata is enough.
+pub(crate) fn accept(subject: &Subject<'_>) -> &'static str {
+    if subject.kind == "Namespace" { "application/json" } else { METADATA_ONLY }
+}
+
+/// Result of a DELETE.
+enum Deleted {
+    /// The object is gone, as the answer proves.
+    Gone,
+    /// The DELETE was accepted. `version` is a resource version at which the object still existed afterwards, if one is known.
+    Accepted { version: Option<String> },
+    /// The object is gone, and a new one with this UID has its name.
+    Recreated(String),
+}
+
+/// Deletes the object in the state in which it was judged. Returns `None` if it has changed, so that it has to be judged again.
+async fn delete(
+    cluster: &Cluster,
+    what: &Removal<'_>,
+    permit: &Permit,
+    storing: Storing,
+    deadline: Instant,
+    log: &mut Log,
+) -> Result<Option<Deleted>, Verdict> {
+    let subject = &what.subject;
+    let (uid, version) = permit.preconditions();
+    let version = version.filter(|_| storing == Storing::Yes);
+    let mut path = object::path(subject, what.resource);
+    if storing == Storing::No {
+        // Only for readers of access logs: see below.
+        path.push_str("?dryRun=All");
+    }
+    // Without a propagation policy, Jobs would leave their pods behind (case 69). Without the UID, a new object could be deleted.
+    let mut options = serde_json::json!({
+        "apiVersion": "v1",
+        "kind": "DeleteOptions",
+        "propagationPolicy": "Background",
+        "preconditions": { "uid": uid },
+    });
+    if let Some(version) = version {
+        options["preconditions"]["resourceVersion"] = version.into();
+    }
+    if storing == Storing::No {
+        // If the body has options, the API server ignores those of the query.
+        options["dryRun"] = serde_json::json!(["All"]);
+    }
+    let request = Request::builder()
+        .method(Method::DELETE)
+        .uri(path)
+        .header(header::CONTENT_TYPE, "application/json")
+        .header(header::ACCEPT, METADATA_ONLY)
+        .body(Body::from(options.to_string().into_bytes()))
+        .map_err(|error| classify::no_path(&error))?;
+    let target = object::target("DELETE", subject, what.resource, what.attempt);
+    log.sent += 1;
+    let reply =
+        cluster.send_once(request, &target, deadline).await.map_err(|why| classify::unanswered(subject, &why))?;
+    let warnings = warnings(&reply.headers);
+    if reply.status == StatusCode::CONFLICT && version.is_some() {
+        return Ok(None);
+    }
+    let done = if object::is_not_found(&reply, subject) {
+        Some(Deleted::Gone)
+    } else if reply.status.is_success() {
+        Some(match after(&reply.body, uid, version) {
+            After::Gone => Deleted::Gone,
+            After::Marked { version } => Deleted::Accepted { version: Some(version) },
+            After::Unknown => Deleted::Accepted { version: None },
+        })
+    } else {
+        None
+    };
+    if done.is_some() && warnings.is_empty() {
+        return Ok(done);
+    }
+    let secrets = secrets(cluster, what, deadline).await;
+    log.warnings.extend(warnings.iter().map(|warning| secrets.render(warning)));
+    if done.is_some() {
+        return Ok(done);
+    }
+    let refused = classify::answered(subject, &reply.answer(), &secrets);
+    if reply.status != StatusCode::CONFLICT {
+        return Err(refused);
+    }
+    // There may be a new object with this name, or the deletion may already be under way.
+    match object::read::<Bare>(cluster, subject, what.resource, METADATA_ONLY, deadline).await? {
+        Found::NotThere => Ok(Some(Deleted::Gone)),
+        Found::There(Bare { metadata }) if metadata.uid != uid => Ok(Some(Deleted::Recreated(metadata.uid))),
+        Found::There(Bare { metadata }) if metadata.deletion_timestamp.is_some() => {
+            Ok(Some(Deleted::Accepted { version: Some(metadata.resource_version) }))
+        }
+        Found::There(_) => Err(refused),
+    }
+}
+
+/// Returns the secrets to redact: those of the object in the design, and those of the object in the cluster. The latter may be
+/// from an earlier version of the design, and webhooks see them (case 232).
+async fn secrets(cluster: &Cluster, what: &Removal<'_>, deadline: Instant) -> Secrets {
+    let of_design = cluster.secrets_around(what.manifest);
+    let live =
+        object::read::<serde_json::Value>(cluster, &what.subject, what.resource, "application/json", deadline).await;
+    match live {
+        Ok(Found::There(live)) => of_design.and(Secrets::of_value(&live)),
+        Ok(Found::NotThere) | Err(_) => of_design,
+    }
+}
+
+/// Waits until a watch shows that the object was deleted, or the API server answers that it does not exist. If there is a new one
+/// with its name, returns the UID of that. `version` is a resource version at which the object still existed, if one is known.
+async fn until_gone(
+    cluster: &Cluster,
+    what: &Removal<'_>,
+    uid: &str,
+    version: Option<String>,
+    deadline: Instant,
+) -> Result<Option<String>, Verdict> {
+    let subject = &what.subject;
+    let began = Instant::now();
+    let watch = |version: &str| cluster.deletions.end_of(cluster, subject, what.resource, uid, version);
+    let mut end = version.and_then(|version| watch(&version));
+    // Leaves time to read why the object still exists.
+    let last_check = deadline - LONGEST_PAUSE.min(deadline.saturating_duration_since(began) / 4);
+    let mut pause = FIRST_PAUSE;
+    loop {
+        if let Some(wait) = &mut end
+            && !std::mem::take(&mut wait.may_be_missed)
+        {
+            match timeout_at(last_check.min(Instant::now() + BETWEEN_CHECKS), &mut wait.ended).await {
+                Ok(Ok(())) => return Ok(None),
+                Ok(Err(_)) => end = None,
+                Err(_) => {}
+            }
+        }
+        let look = object::read::<Object>(cluster, subject, what.resource, accept(subject), deadline).await;
+        let why = match look {
+            Ok(Found::NotThere) => return Ok(None),
+            Ok(Found::There(object)) if object.metadata.uid != uid => return Ok(Some(object.metadata.uid)),
+            Ok(Found::There(object)) => {
+                end = end.or_else(|| watch(&object.metadata.resource_version));
+                Ok(lingering(cluster, &object))
+            }
+            // If its definition has been deleted, the kind is gone, and the object with it.
+            Err(Verdict::Again { failure, .. }) if failure.reason == Reason::KindUnknown => {
+                match cluster.absence(subject.api_version, subject.kind, deadline).await {
+                    Ok(Absence::Proven) => return Ok(None),
+                    Ok(Absence::Elsewhere(..)) => Err(failure.message),
+                    Err(why) => Err(format!("{}; {why}", failure.message)),
+                }
+            }
+            Err(Verdict::Again { failure, .. } | Verdict::Refused(failure) | Verdict::Unknown(failure)) => {
+                Err(failure.message)
+            }
+        };
+        let now = Instant::now();
+        let is_last = if end.is_some() { now >= last_check } else { now + pause >= deadline };
+        if is_last {
+            let after = began.elapsed();
+            return Err(match why {
+                Ok(lingering) => Verdict::Refused(Failure::new(
+                    Reason::FinalizersPending,
+                    format!("{} was deleted but still exists after {after:.1?}: {lingering}", classify::name(subject)),
+                )),
+                Err(why) => Verdict::Unknown(Failure::new(
+                    Reason::AnswerLost,
+                    format!("{} was deleted, but it is not known whether it is gone: {why}", classify::name(subject)),
+                )),
+            });
+        }
+        if end.is_none() {
+            sleep_until(now + pause).await;
+            pause = (pause * 2).min(LONGEST_PAUSE);
+        }
+    }
+}
+
+/// Returns the reasons why a deleted object still exists.
+pub(crate) fn lingering(cluster: &Cluster, object: &Object) -> String {
+    let metadata = &object.metadata;
+    let mut parts = Vec::new();
+    if !metadata.finalizers.is_empty() {
+        parts.push(format!("it waits for its finalizers {}", metadata.finalizers.join(", ")));
+    }
+    let conditions = object.status.conditions.iter().filter(|condition| condition.status == "True");
+    parts.extend(conditions.map(|condition| format!("{}: {}", condition.kind, cluster.render(&condition.message))));
+    if let Some(since) = &metadata.deletion_timestamp {
+        parts.push(format!("being deleted since {since}"));
+    }
+    if parts.is_empty() { "the API server gives no reason".into() } else { parts.join("; ") }
+}

@@ -1,0 +1,186 @@
+//! The latest state of the objects of a design. There is one watch per kind and namespace, shared by all waits, or one per kind
+//! over all namespaces if there are many.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, MutexGuard},
+};
+
+use serde_json::Value;
+use tokio::sync::watch::{Receiver, Sender};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{
+    Cluster,
+    watch::{self, Event, Start},
+};
+use crate::{in_use::InUse, kubernetes::client::discovery::Resource, policy::responses::classify::Subject};
+
+/// Number of watches of a kind in single namespaces before the kind is watched over all namespaces.
+const NAMESPACES: usize = 10;
+/// Maximum number of watches per cluster. Further waits read their objects instead.
+const MOST: usize = 90;
+
+/// Last known state of an object.
+#[derive(Clone, Debug)]
+pub(crate) enum Look {
+    /// Nothing is known yet.
+    Nothing,
+    There(Arc<Value>),
+    /// The object was deleted.
+    Gone,
+    /// The kind cannot be watched, so the caller has to read the object.
+    Refused,
+}
+
+/// The objects that a watch has shown so far.
+#[derive(Default)]
+struct Objects {
+    /// By namespace and name.
+    seen: BTreeMap<(String, String), Sender<Look>>,
+    refused: bool,
+}
+
+/// The watches of one cluster that are in use.
+#[derive(Default)]
+pub(super) struct Watches {
+    open: InUse<Key, Watch>,
+    /// Kinds that the credentials may not watch over all namespaces.
+    narrow: Narrow,
+}
+
+/// API version, plural, design.
+type Kind = [String; 3];
+
+type Narrow = Arc<Mutex<BTreeSet<Kind>>>;
+
+/// Kind and namespace of a watch; all namespaces if that is empty.
+type Key = (Kind, String);
+
+struct Watch {
+    objects: Arc<Mutex<Objects>>,
+    /// Task that is aborted with the last wait. `None` if there were too many watches.
+    _task: Option<AbortOnDropHandle<()>>,
+}
+
+/// Subscription to the states of one object.
+pub(super) struct Looks {
+    seen: Receiver<Look>,
+    /// Whether the current state has not been returned yet.
+    fresh: bool,
+    /// Whether the watch covers all namespaces although the object is in one.
+    is_wide: bool,
+    _watch: Arc<Watch>,
+}
+
+impl Looks {
+    /// Reports whether the watch covers all namespaces. If it is refused, a new subscription may succeed with a watch of one
+    /// namespace.
+    pub(super) fn is_wide(&self) -> bool {
+        self.is_wide
+    }
+
+    /// Waits for the next state of the object. The first call returns the current one.
+    pub(super) async fn next(&mut self) -> Look {
+        if !std::mem::take(&mut self.fresh) && !matches!(*self.seen.borrow(), Look::Refused) {
+            // This cannot fail: the sender lives as long as the watch, which `self` holds.
+            self.seen.changed().await.ok();
+        }
+        self.seen.borrow_and_update().clone()
+    }
+}
+
+impl Watches {
+    /// Subscribes to the object `subject`, which must carry the design's mark.
+    pub(super) fn looks(
+        &self,
+        cluster: &Cluster,
+        subject: &Subject<'_>,
+        resource: &Resource,
+        design_id: &str,
+    ) -> Looks {
+        let namespace = if resource.namespaced { subject.namespace } else { "" };
+        let kind = [subject.api_version, &resource.plural, design_id].map(str::to_owned);
+        let own = (kind, namespace.to_owned());
+        let is_wide = !namespace.is_empty() && !self.open.has(&own) && self.has_many(&own.0);
+        let watched = if is_wide { "" } else { namespace };
+        let (kind, _) = own;
+        let are_enough = self.open.count(|_| true) >= MOST;
+        let watch = self.open.get((kind.clone(), watched.to_owned()), || {
+            if are_enough {
+                return Watch::none();
+            }
+            let refused = is_wide.then(|| (self.narrow.clone(), kind));
+            Watch::open(cluster, &Subject { namespace: watched, ..subject.clone() }, resource, design_id, refused)
+        });
+        let seen = lock(&watch.objects).entry((namespace, subject.name)).subscribe();
+        Looks { seen, fresh: true, is_wide, _watch: watch }
+    }
+
+    /// Reports whether one watch over all namespaces should replace further ones: there are many, and it is not known to be
+    /// forbidden.
+    fn has_many(&self, kind: &Kind) -> bool {
+        self.open.count(|(its, namespace)| its == kind && !namespace.is_empty()) >= NAMESPACES
+            && !self.narrow.lock().expect("nothing panics while it holds the lock").contains(kind)
+    }
+}
+
+impl Watch {
+    /// Returns a watch that is refused, so callers read their objects instead.
+    fn none() -> Self {
+        Self { objects: Arc::new(Mutex::new(Objects { refused: true, ..Objects::default() })), _task: None }
+    }
+
+    /// Watches the kind in the subject's namespace, or in all if that is empty. If it is refused, records the kind in `refused`.
+    fn open(
+        cluster: &Cluster,
+        subject: &Subject<'_>,
+        resource: &Resource,
+        design_id: &str,
+        refused: Option<(Narrow, Kind)>,
+    ) -> Self {
+        let objects = Arc::<Mutex<Objects>>::default();
+        let seen = objects.clone();
+        let on_event = move |event: Event<Value>| match event {
+            Event::Changed(object) => {
+                let object = Arc::new(object);
+                lock(&seen).set(&object, Look::There(object.clone()));
+            }
+            Event::Deleted(object) => lock(&seen).set(&object, Look::Gone),
+            Event::Ended => {
+                if let Some((narrow, kind)) = &refused {
+                    narrow.lock().expect("nothing panics while it holds the lock").insert(kind.clone());
+                }
+                lock(&seen).refuse();
+            }
+        };
+        let start = Start::Current { design_id: design_id.to_owned() };
+        Self { objects, _task: Some(watch::spawn(cluster, subject, resource, start, on_event)) }
+    }
+}
+
+impl Objects {
+    fn set(&mut self, object: &Value, look: Look) {
+        let metadata = &object["metadata"];
+        if let Some(name) = metadata["name"].as_str() {
+            let namespace = metadata["namespace"].as_str().unwrap_or_default();
+            self.entry((namespace, name)).send_replace(look);
+        }
+    }
+
+    fn refuse(&mut self) {
+        self.refused = true;
+        for seen in self.seen.values() {
+            seen.send_replace(Look::Refused);
+        }
+    }
+
+    fn entry(&mut self, (namespace, name): (&str, &str)) -> &Sender<Look> {
+        let first = if self.refused { Look::Refused } else { Look::Nothing };
+        self.seen.entry((namespace.to_owned(), name.to_owned())).or_insert_with(|| Sender::new(first))
+    }
+}
+
+fn lock(objects: &Mutex<Objects>) -> MutexGuard<'_, Objects> {
+    objects.lock().expect("nothing panics while it holds the lock")
+}

@@ -1,0 +1,475 @@
+//! The plan as the executor uses it: verified, with names resolved to positions.
+
+pub(crate) mod kind;
+pub(crate) mod outcome;
+pub(crate) mod quantity;
+pub(crate) mod target;
+
+use std::{collections::BTreeMap, time::Duration};
+
+use bytes::Bytes;
+use serde::Deserialize;
+use switchyard_proto::v1;
+
+use self::target::{AdapterIx, Adapters, ClusterIx, Clusters, StepIx, Steps, Target};
+
+/// A verified plan.
+#[derive(Debug)]
+pub(crate) struct Plan {
+    pub(crate) id: String,
+    pub(crate) operation: v1::Operation,
+    pub(crate) dry_run: bool,
+    /// Whether the run only compares the plan with the clusters (L5). Then it is a dry run too.
+    pub(crate) compares: bool,
+    /// Whether components of the design were left out (L8).
+    pub(crate) partial: bool,
+    pub(crate) design: v1::DesignRef,
+    /// Name of the instance; empty if the request named none.
+    pub(crate) instance: String,
+    /// Whether the id is that of the response around the design. Releases derived it from the design's name instead.
+    pub(crate) has_outer_id: bool,
+    /// Names of the clusters.
+    pub(crate) clusters: Clusters<String>,
+    /// Addresses of the adapters.
+    pub(crate) adapters: Adapters<String>,
+    pub(crate) options: Options,
+    pub(crate) steps: Steps<Step>,
+    /// Trace context of the Plan call; empty if the call was not traced.
+    pub(crate) traceparent: String,
+}
+
+/// Mode of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// Steps that depend on an unsuccessful one are withheld.
+    CarryOut,
+    /// Nothing is withheld (D20).
+    Rehearse,
+}
+
+/// One step of a plan, reduced to what determines the order.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Node {
+    /// Targets of the step; at least one, no repeats.
+    pub(crate) targets: Vec<Target>,
+    /// Steps that must succeed first.
+    pub(crate) depends_on: Vec<StepIx>,
+    /// Steps that must end first, whatever their outcome.
+    pub(crate) runs_after: Vec<StepIx>,
+    /// Whether each unit of the step is prepared before it starts.
+    pub(crate) is_prepared: bool,
+}
+
+/// Tokens for the state in which objects must be when a run starts, by step and cluster (L7).
+pub(crate) type Expected = BTreeMap<(StepIx, ClusterIx), String>;
+
+/// Options of a run.
+#[derive(Clone, Debug)]
+pub(crate) struct Options {
+    /// `None` means the default of the path.
+    pub(crate) step_timeout: Option<Duration>,
+    /// `None` lets the executor choose.
+    pub(crate) max_in_flight: Option<usize>,
+    pub(crate) force_conflicts: bool,
+    pub(crate) default_namespace: String,
+    pub(crate) create_namespaces: bool,
+    pub(crate) wait_until_ready: bool,
+    pub(crate) delete_foreign: bool,
+    pub(crate) upgrade_dependencies: bool,
+    pub(crate) remove_dependencies: bool,
+    pub(crate) continues_without_client: bool,
+    pub(crate) existing: v1::Existing,
+    pub(crate) report_altered: bool,
+    pub(crate) write_always: bool,
+    pub(crate) prune: v1::Prune,
+    pub(crate) allow_prune_all: bool,
+    /// `None` means no limit.
+    pub(crate) prune_at_most: Option<usize>,
+    pub(crate) on_failure: v1::OnFailure,
+    /// Whether a component that is not ready holds back its dependents. Implies `wait_until_ready`.
+    pub(crate) require_ready: bool,
+    pub(crate) recreate_immutable: bool,
+    pub(crate) take_over_managers: Vec<String>,
+}
+
+/// One step of a verified plan.
+#[derive(Debug)]
+pub(crate) struct Step {
+    pub(crate) id: String,
+    pub(crate) component: v1::Component,
+    pub(crate) depends_on: Vec<StepIx>,
+    /// Ids of the components that it depends on and that the plan leaves out (L8).
+    pub(crate) left_out: Vec<String>,
+    /// Does not repeat the steps in `depends_on`.
+    pub(crate) runs_after: Vec<StepIx>,
+    /// Chart that Include Dependencies installs; `None` if that was not requested.
+    pub(crate) chart: Option<v1::Chart>,
+    pub(crate) work: Work,
+}
+
+/// Work of a step.
+#[derive(Debug)]
+pub(crate) enum Work {
+    Direct(Direct),
+    Adapter(Adapter),
+}
+
+/// A component that an adapter carries out.
+#[derive(Debug)]
+pub(crate) struct Adapter {
+    pub(crate) host: String,
+    pub(crate) port: u16,
+    pub(crate) protocol: v1::AdapterProtocol,
+    /// The component in the design's own shape, as JSON.
+    pub(crate) declaration: String,
+    /// Clusters that the adapter acts on.
+    pub(crate) clusters: Vec<ClusterIx>,
+    pub(crate) address: AdapterIx,
+    /// The Kubernetes object that the component describes, if any. It can be read and rehearsed.
+    pub(crate) object: Option<Direct>,
+}
+
+/// An object that the executor applies itself.
+#[derive(Debug)]
+pub(crate) struct Direct {
+    /// In ascending order, without repeats.
+    pub(crate) clusters: Vec<ClusterIx>,
+    /// The object as JSON, byte for byte as in the plan unless it has placeholders for a controller.
+    pub(crate) manifest: Bytes,
+    pub(crate) head: Head,
+    /// Step that defines the kind, if it is part of the design.
+    pub(crate) kind_by: Option<StepIx>,
+    /// Step that creates the namespace, if it is part of the design.
+    pub(crate) namespace_by: Option<StepIx>,
+    /// Objects of the design that this one refers to by name and without which an API server refuses it: the role of a
+    /// binding, a Pod's service account and priority class.
+    pub(crate) refers_to: Vec<Reference>,
+}
+
+/// Reference to an object by name, with the step that creates it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Reference {
+    pub(crate) kind: String,
+    pub(crate) name: String,
+    pub(crate) by: StepIx,
+}
+
+/// Identifying fields of an object.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Head {
+    pub(crate) api_version: String,
+    pub(crate) kind: String,
+    pub(crate) metadata: Metadata,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct Metadata {
+    pub(crate) name: String,
+    #[serde(default)]
+    pub(crate) namespace: Option<String>,
+}
+
+/// The part of a CustomResourceDefinition that names the kind it defines.
+#[derive(Deserialize)]
+struct Definition {
+    spec: DefinitionSpec,
+}
+
+#[derive(Deserialize)]
+struct DefinitionSpec {
+    group: String,
+    names: DefinitionNames,
+}
+
+#[derive(Deserialize)]
+struct DefinitionNames {
+    kind: String,
+}
+
+/// The part of a binding that names its role.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Binding {
+    role_ref: RoleRef,
+}
+
+#[derive(Deserialize)]
+struct RoleRef {
+    kind: String,
+    name: String,
+}
+
+/// The part of a Pod that names objects which must exist before it.
+#[derive(Deserialize)]
+struct Pod {
+    spec: PodSpec,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct PodSpec {
+    service_account_name: Option<String>,
+    priority_class_name: Option<String>,
+    runtime_class_name: Option<String>,
+}
+
+impl Head {
+    pub(crate) fn group(&self) -> &str {
+        kind::group(&self.api_version)
+    }
+
+    pub(crate) fn is_definition(&self) -> bool {
+        kind::is_definition(&self.api_version, &self.kind)
+    }
+
+    pub(crate) fn is_secret(&self) -> bool {
+        kind::is_secret(&self.api_version, &self.kind)
+    }
+
+    pub(crate) fn is_namespace(&self) -> bool {
+        kind::is_namespace(&self.api_version, &self.kind)
+    }
+}
+
+impl Direct {
+    /// Reports whether the object belongs on a cluster.
+    pub(crate) fn is_on(&self, cluster: ClusterIx) -> bool {
+        self.clusters.binary_search(&cluster).is_ok()
+    }
+
+    /// Returns kinds and names of the objects without which an API server refuses this one.
+    fn needs_by_name(&self) -> Vec<(String, String)> {
+        let Head { api_version, kind, .. } = &self.head;
+        if self.head.group() == RBAC && kind.ends_with("RoleBinding") {
+            let binding = serde_json::from_slice(&self.manifest).ok();
+            return binding.map(|Binding { role_ref }| (role_ref.kind, role_ref.name)).into_iter().collect();
+        }
+        if (api_version.as_str(), kind.as_str()) != ("v1", "Pod") {
+            return Vec::new();
+        }
+        let Ok(Pod { spec }) = serde_json::from_slice(&self.manifest) else { return Vec::new() };
+        let account = spec.service_account_name.map(|name| ("ServiceAccount".to_owned(), name));
+        let priority = spec.priority_class_name.map(|name| ("PriorityClass".to_owned(), name));
+        let runtime = spec.runtime_class_name.map(|name| ("RuntimeClass".to_owned(), name));
+        account.into_iter().chain(priority).chain(runtime).collect()
+    }
+
+    /// Returns the group and kind that the object defines.
+    fn defines(&self) -> Option<(String, String)> {
+        if !self.head.is_definition() {
+            return None;
+        }
+        let definition: Definition = serde_json::from_slice(&self.manifest).ok()?;
+        Some((definition.spec.group, definition.spec.names.kind))
+    }
+}
+
+const RBAC: &str = "rbac.authorization.k8s.io";
+/// Groups and kinds of objects that others refer to by name.
+const REFERRED_TO: [(&str, &str); 5] = [
+    (RBAC, "Role"),
+    (RBAC, "ClusterRole"),
+    ("", "ServiceAccount"),
+    ("scheduling.k8s.io", "PriorityClass"),
+    ("node.k8s.io", "RuntimeClass"),
+];
+
+/// Default timeouts of a step on one cluster and through one adapter (contract, `RunOptions.step_timeout`). Adapters
+/// install whole service meshes, which takes minutes.
+const ON_CLUSTER: Duration = Duration::from_secs(60);
+const THROUGH_ADAPTER: Duration = Duration::from_secs(600);
+
+impl Plan {
+    /// Returns the targets of a step. A dry run calls no adapter and asks the clusters instead.
+    pub(crate) fn targets(&self, step: &Step) -> Vec<Target> {
+        match &step.work {
+            Work::Adapter(adapter) if self.mode() == Mode::CarryOut => vec![Target::Adapter(adapter.address)],
+            Work::Direct(Direct { clusters, .. }) | Work::Adapter(Adapter { clusters, .. }) => {
+                clusters.iter().copied().map(Target::Cluster).collect()
+            }
+        }
+    }
+
+    /// Returns the steps as the schedule sees them.
+    pub(crate) fn nodes(&self) -> Vec<Node> {
+        let node = |step: &Step| match self.compares {
+            // Nothing is created, so nothing has to come first.
+            true => Node { targets: self.targets(step), ..Node::default() },
+            false => Node {
+                targets: self.targets(step),
+                depends_on: step.depends_on.clone(),
+                runs_after: step.runs_after.clone(),
+                is_prepared: self.is_prepared(step),
+            },
+        };
+        self.steps.iter().map(node).collect()
+    }
+
+    pub(crate) fn undeploys(&self) -> bool {
+        self.operation == v1::Operation::Undeploy
+    }
+
+    pub(crate) fn prunes(&self) -> bool {
+        self.options.prune == v1::Prune::Delete
+    }
+
+    /// Returns the namespace that an object is in if its kind is namespaced.
+    pub(crate) fn namespace_of<'a>(&'a self, object: &'a Direct) -> &'a str {
+        object.head.metadata.namespace.as_deref().unwrap_or(&self.options.default_namespace)
+    }
+
+    pub(crate) fn mode(&self) -> Mode {
+        if self.dry_run { Mode::Rehearse } else { Mode::CarryOut }
+    }
+
+    /// Returns the clusters that a unit acts on: its own, or those of its adapter.
+    pub(crate) fn clusters_of<'a>(&'a self, step: StepIx, target: &'a Target) -> &'a [ClusterIx] {
+        match (target, &self.steps[step].work) {
+            (Target::Cluster(cluster), _) => std::slice::from_ref(cluster),
+            (Target::Adapter(_), Work::Adapter(Adapter { clusters, .. }) | Work::Direct(Direct { clusters, .. })) => {
+                clusters
+            }
+        }
+    }
+
+    /// Reports whether the step's chart is installed before the step.
+    /// When undeploying, charts come after the last step that needs them.
+    pub(crate) fn is_prepared(&self, step: &Step) -> bool {
+        self.operation != v1::Operation::Undeploy && step.chart.is_some()
+    }
+
+    /// Reports whether the run stops once a component has failed (L9). Undeploys cannot be rolled back, so that option has
+    /// no effect on them.
+    pub(crate) fn stops_on_failure(&self) -> bool {
+        self.mode() == Mode::CarryOut && (self.options.on_failure == v1::OnFailure::Stop || self.rolls_back())
+    }
+
+    /// Reports whether the run reverts what it has changed once a component has failed (L9).
+    pub(crate) fn rolls_back(&self) -> bool {
+        let deploys = self.operation != v1::Operation::Undeploy && self.mode() == Mode::CarryOut;
+        deploys && self.options.on_failure == v1::OnFailure::RollBack
+    }
+
+    /// Returns the manifests of the Secrets in the design.
+    pub(crate) fn secrets(&self) -> Vec<Bytes> {
+        let secrets = self.steps.iter().filter_map(Step::object).filter(|object| object.head.is_secret());
+        secrets.map(|object| object.manifest.clone()).collect()
+    }
+
+    /// Returns how long a step may take on one cluster.
+    pub(crate) fn time_on_cluster(&self) -> Duration {
+        self.options.step_timeout.unwrap_or(ON_CLUSTER)
+    }
+
+    /// Returns how long a step may take through an adapter.
+    pub(crate) fn time_through_adapter(&self) -> Duration {
+        self.options.step_timeout.unwrap_or(THROUGH_ADAPTER)
+    }
+
+    /// Returns apiVersion and kind of the plan's objects on a cluster, including those that adapters write.
+    pub(crate) fn kinds_on(&self, cluster: ClusterIx) -> impl Iterator<Item = (&str, &str)> {
+        let objects = self.steps.iter().filter_map(Step::object);
+        let there = objects.filter(move |object| object.is_on(cluster));
+        there.map(|object| (object.head.api_version.as_str(), object.head.kind.as_str()))
+    }
+
+    /// Returns apiVersion and kind of the objects that the executor writes to a cluster itself, without kinds that come with the
+    /// design.
+    pub(crate) fn served_kinds_on(&self, cluster: ClusterIx) -> impl Iterator<Item = (&str, &str)> {
+        let direct = self.steps.iter().filter_map(|step| match &step.work {
+            Work::Direct(direct) if direct.kind_by.is_none() => Some(direct),
+            Work::Direct(_) | Work::Adapter(_) => None,
+        });
+        let there = direct.filter(move |direct| direct.is_on(cluster));
+        there.map(|direct| (direct.head.api_version.as_str(), direct.head.kind.as_str()))
+    }
+
+    /// Returns the key that identifies the design.
+    pub(crate) fn design_key(&self) -> &str {
+        design_key(&self.design, &self.id)
+    }
+
+    /// Describes a target for messages.
+    pub(crate) fn describe(&self, target: Target) -> String {
+        match target {
+            Target::Cluster(cluster) => format!("cluster {}", self.clusters[cluster]),
+            Target::Adapter(adapter) => format!("the adapter at {}", self.adapters[adapter]),
+        }
+    }
+
+    /// Links objects to the steps of the design that create their kind, namespace, role, account or priority.
+    pub(crate) fn link_references(&mut self) {
+        let objects = || {
+            let steps = self.steps.iter_enumerated();
+            steps.filter_map(|(ix, step)| step.object().map(|object| (ix, object)))
+        };
+        let kinds: BTreeMap<_, _> = objects().filter_map(|(ix, direct)| Some((direct.defines()?, ix))).collect();
+        let namespaces: BTreeMap<_, _> = objects()
+            .filter(|(_, direct)| direct.head.is_namespace())
+            .map(|(ix, direct)| (direct.head.metadata.name.clone(), ix))
+            .collect();
+        // Namespaces are ignored: a match in the wrong one costs at most one unnecessary check.
+        let by_name: BTreeMap<_, _> = objects()
+            .filter(|(_, direct)| REFERRED_TO.contains(&(direct.head.group(), direct.head.kind.as_str())))
+            .map(|(ix, direct)| ((direct.head.kind.clone(), direct.head.metadata.name.clone()), ix))
+            .collect();
+        // What is there on some of an object's clusters only would not hold on the others.
+        let providers = kinds.values().chain(namespaces.values());
+        let providers: BTreeMap<_, _> = providers.map(|&by| (by, self.steps[by].clusters().to_vec())).collect();
+        let covers = |by: &StepIx, object: &Direct| {
+            let clusters = &providers[by];
+            *clusters == object.clusters || object.clusters.iter().all(|it| clusters.binary_search(it).is_ok())
+        };
+        for step in &mut self.steps {
+            let (Work::Direct(direct) | Work::Adapter(Adapter { object: Some(direct), .. })) = &mut step.work else {
+                continue;
+            };
+            if !by_name.is_empty() {
+                let needed = direct.needs_by_name().into_iter();
+                let found =
+                    needed.filter_map(|it| by_name.get(&it).map(|&by| Reference { kind: it.0, name: it.1, by }));
+                direct.refers_to = found.collect();
+            }
+            let head = &direct.head;
+            let kind_by = kinds.get(&(head.group().to_owned(), head.kind.clone()));
+            direct.kind_by = kind_by.copied().filter(|by| covers(by, direct));
+            let namespace = head.metadata.namespace.as_ref().unwrap_or(&self.options.default_namespace);
+            direct.namespace_by = namespaces.get(namespace).copied().filter(|by| covers(by, direct));
+        }
+    }
+}
+
+/// Returns the key that identifies a design: its id, or else its name or the plan's id, since drafts may have no id.
+pub(crate) fn design_key<'a>(design: &'a v1::DesignRef, plan_id: &'a str) -> &'a str {
+    [&design.id, &design.name].into_iter().find(|it| !it.is_empty()).map_or(plan_id, String::as_str)
+}
+
+impl Step {
+    /// Returns the clusters that the step acts on.
+    pub(crate) fn clusters(&self) -> &[ClusterIx] {
+        match &self.work {
+            Work::Direct(Direct { clusters, .. }) | Work::Adapter(Adapter { clusters, .. }) => clusters,
+        }
+    }
+
+    /// Returns the object that the component describes, even if an adapter writes it.
+    pub(crate) fn object(&self) -> Option<&Direct> {
+        match &self.work {
+            Work::Direct(direct) => Some(direct),
+            Work::Adapter(adapter) => adapter.object.as_ref(),
+        }
+    }
+
+    /// Returns the steps that come before this one, for whatever reason; once each.
+    pub(crate) fn before(&self) -> impl Iterator<Item = StepIx> {
+        self.depends_on.iter().chain(&self.runs_after).copied()
+    }
+
+    pub(crate) fn route(&self) -> v1::Route {
+        match self.work {
+            Work::Direct(_) => v1::Route::Direct,
+            Work::Adapter(_) => v1::Route::Adapter,
+        }
+    }
+}

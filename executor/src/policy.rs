@@ -1,0 +1,10 @@
+//! Decisions about objects and responses. They are pure: the facts come in as arguments, and no request is sent from here.
+
+pub(crate) mod deletion;
+pub(crate) mod diff;
+pub(crate) mod fields;
+pub(crate) mod ownership;
+pub mod proof;
+pub(crate) mod readiness;
+pub(crate) mod responses;
+pub(crate) mod resume;

@@ -1,0 +1,434 @@
+//! Decides whether an object is deleted. Pure.
+//!
+//! Undeploy, prune, rollback and the check of the contents of a Namespace or CRD all ask [`decide`], and so do their dry runs. A
+//! DELETE needs a [`Permit`], which nothing else can make. When in doubt the object stays: that costs a message, and a deleted
+//! volume cannot be brought back.
+//!
+//! [`State`] holds what a run has learned and done so far, and [`Judge`] collects the [`Facts`] about one object from it.
+
+mod judge;
+mod keep;
+mod recorded;
+mod state;
+
+use std::collections::BTreeSet;
+
+use switchyard_proto::v1::KeepReason;
+
+use self::keep::Occasion;
+pub(crate) use self::{
+    judge::{Content, Judge},
+    state::State,
+};
+use crate::{
+    plan::kind,
+    policy::{
+        fields,
+        ownership::{
+            COMPONENT_ID, Instance, Owner, owner,
+            tracking::{self, Tracking, User},
+        },
+        proof::DEPENDS_ON,
+        responses::failure::{Failure, Reason, capped},
+    },
+    wire::Metadata,
+};
+
+/// An object in a cluster.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Live<'a> {
+    pub(crate) api_version: &'a str,
+    pub(crate) kind: &'a str,
+    pub(crate) plural: &'a str,
+    pub(crate) metadata: &'a Metadata,
+}
+
+/// Everything that the decision depends on, beside the object.
+#[derive(Clone, Debug)]
+struct Facts<'a> {
+    instance: &'a Instance,
+    occasion: Occasion,
+    role: Role<'a>,
+    /// Namespace of another deployment of the design that may use the object without having recorded that.
+    unrecorded_user: Option<&'a str>,
+    /// An object that stays and needs this one.
+    need: Option<Need>,
+    /// Contents of a Namespace or CRD; `None` until they have been listed.
+    contents: Option<&'a Contents>,
+}
+
+/// Relation of the object to the plan.
+#[derive(Clone, Debug)]
+enum Role<'a> {
+    Planned {
+        /// The keep annotation in the design.
+        keep: Option<String>,
+        by_adapter: bool,
+        /// Whether the plan expects objects of other designs.
+        shares: bool,
+    },
+    Dropped {
+        /// Whether the run has applied an object with this uid, or found it unchanged.
+        is_current: bool,
+        /// Whether the plan has the object's component in another namespace.
+        may_be_copy: bool,
+        plan: Plausible<'a>,
+        /// Why the run prunes nothing, or nothing more.
+        hold: Option<&'a Kept>,
+    },
+}
+
+/// Whether the plan is a version of what the cluster has.
+#[derive(Clone, Copy, Debug)]
+enum Plausible<'a> {
+    Yes,
+    /// It has no steps.
+    Empty,
+    /// Only of the deployments with these origins, with which it has objects in common.
+    Of(&'a BTreeSet<String>),
+}
+
+/// An object that stays and needs another one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Need {
+    /// The object and why it stays, for a message.
+    by: String,
+    stay: Stay,
+}
+
+/// Why an object stays. If several need the same one, the last of these counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Stay {
+    /// It has passed to another design.
+    Passed,
+    /// It should have been removed, and is still there.
+    Failed,
+    /// It is meant to stay.
+    Kept,
+    /// The plan deploys it.
+    Planned,
+    /// In a dry run: its step would not succeed, so the run would not touch what it depends on.
+    Withheld,
+}
+
+/// The objects in a Namespace or CRD that may not be deleted with it, each group as text.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Contents {
+    pub(crate) kept: Option<String>,
+    pub(crate) foreign: Option<String>,
+    /// Objects of the design that the run has not removed.
+    pub(crate) remaining: Option<String>,
+}
+
+/// What happens to an object.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Decision {
+    Delete(Permit),
+    /// It depends on the contents: list them and ask again.
+    ListContents,
+    /// The object stays, and the instance stops using it.
+    Leave(Exit, Kept),
+    /// The object stays as it is.
+    Keep(Kept),
+}
+
+/// Permission to delete an object in the state in which it was judged.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Permit {
+    uid: String,
+    /// `None` if the object is terminating already, so that a DELETE changes nothing.
+    resource_version: Option<String>,
+}
+
+/// How an instance stops using an object that stays.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Exit {
+    /// The owner's record is replaced by one without the run's default namespace.
+    Owner(Tracking),
+    /// The same for a user's record, which is removed if `None`.
+    User(Option<User>),
+    /// The object passes to this user.
+    PassTo(User),
+    /// All of the design's fields are removed.
+    RemoveFields,
+}
+
+/// Why an object is not deleted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Kept {
+    pub(crate) reason: KeepReason,
+    /// Follows "… is kept: ".
+    pub(crate) message: String,
+    /// Set if the run fails to do what it was asked for.
+    pub(crate) failure: Option<Reason>,
+    /// The other design that owns the object, from now on or already.
+    pub(crate) shared_with: Option<Box<str>>,
+}
+
+/// What the instance is to an object.
+enum Claim {
+    /// Without a record if an adapter or an earlier format version wrote the object.
+    Owner(Option<Tracking>),
+    User(User),
+}
+
+fn decide(object: Live<'_>, facts: &Facts<'_>) -> Decision {
+    let claim = match claim(object, facts) {
+        Ok(claim) => claim,
+        Err(kept) => return Decision::Keep(kept),
+    };
+    if let Some(kept) = untouchable(object, &claim, facts) {
+        return Decision::Keep(kept);
+    }
+    let Metadata { uid, resource_version, .. } = object.metadata;
+    if object.is_terminating() && matches!(claim, Claim::Owner(_)) {
+        return Decision::Delete(Permit { uid: uid.clone(), resource_version: None });
+    }
+    let exit = exit(object, claim, facts.instance);
+    // What the instance still needs, it keeps using. A Namespace or CRD is safe anyway, as long as it holds something.
+    let binds = |need: &&Need| exit.is_none() || (need.stay != Stay::Passed && !object.has_contents());
+    if let Some(need) = facts.need.as_ref().filter(binds) {
+        return Decision::Keep(needed(object, need));
+    }
+    if let Some((exit, kept)) = exit {
+        return Decision::Leave(exit, kept);
+    }
+    if object.has_contents() {
+        let Some(contents) = facts.contents else { return Decision::ListContents };
+        if let Some(kept) = contents.objection() {
+            return Decision::Keep(kept);
+        }
+    } else if let Some(namespace) = facts.unrecorded_user {
+        let text = format!(
+            "a copy of the design in namespace {namespace} may use it; deploy or undeploy that copy first, or delete the object by hand"
+        );
+        return Decision::Keep(Kept::new(KeepReason::PossibleCopy, text));
+    }
+    Decision::Delete(Permit { uid: uid.clone(), resource_version: Some(resource_version.clone()) })
+}
+
+/// Returns the evidence that the instance applied or shares this very object.
+fn claim(object: Live<'_>, Facts { instance, role, .. }: &Facts<'_>) -> Result<Claim, Kept> {
+    let (metadata, address) = (object.metadata, object.address());
+    let is_planned = matches!(role, Role::Planned { .. });
+    let owner = if is_planned { instance.owner_of_planned(metadata) } else { owner(metadata, &instance.id) };
+    if owner != Owner::Ours
+        && let Some(user) = User::all(metadata, &address).find(|user| user.tracking.id == instance.id)
+    {
+        return Ok(Claim::User(user));
+    }
+    if object.is_protected() {
+        return if owner == Owner::Ours { Ok(Claim::Owner(None)) } else { Err(protected()) };
+    }
+    let not_ours =
+        |reason, text: String| Err(Kept { failure: is_planned.then_some(Reason::NotOurs), ..Kept::new(reason, text) });
+    match (owner, Tracking::on(metadata)) {
+        (Owner::Design(other), _) if object.has_contents() || matches!(role, Role::Planned { shares: true, .. }) => {
+            Err(shared(other, format!("it belongs to design {other}")))
+        }
+        (Owner::Design(other), _) => not_ours(KeepReason::NotOurs, format!("it carries the mark of design {other}, not of {}", instance.id)),
+        (Owner::Nobody, _) => not_ours(KeepReason::NotOurs, "it carries no design's mark, so it was not deployed by this engine".into()),
+        (Owner::Ours, Some(tracking)) if tracking.names(&instance.id, &address) => Ok(Claim::Owner(Some(tracking))),
+        (Owner::Ours, Some(_)) => not_ours(
+            KeepReason::Copy,
+            "its tracking annotation names another object or design, so it is a copy; delete it by hand if it is not needed".into(),
+        ),
+        (Owner::Ours, None) if matches!(role, Role::Planned { by_adapter: true, .. }) => Ok(Claim::Owner(None)),
+        (Owner::Ours, None) if !instance.has_applied(metadata) => not_ours(
+            KeepReason::NotOurs,
+            "it has the design's label, but an adapter or somebody else created it; delete it by hand if it is not needed".into(),
+        ),
+        (Owner::Ours, None) if matches!(role, Role::Dropped { may_be_copy: true, .. }) => not_ours(
+            KeepReason::PossibleCopy,
+            "it has no tracking annotation and may be a copy of what the plan has in another namespace; delete it by hand if it is \
+             not needed".into(),
+        ),
+        (Owner::Ours, None) => Ok(Claim::Owner(None)),
+    }
+}
+
+/// Returns why the run may neither delete nor leave an object of the design.
+fn untouchable(object: Live<'_>, claim: &Claim, facts: &Facts<'_>) -> Option<Kept> {
+    let tracking = claim.tracking();
+    if let Some(tracking) = tracking.filter(|it| !it.default_namespaces.contains(&facts.instance.default_namespace)) {
+        let text = format!(
+            "it was deployed with default namespace {}; run with that `default_namespace` to remove it, and give each copy of \
+             the design its own `instance`",
+            tracking.namespaces()
+        );
+        return Some(Kept::new(KeepReason::OtherInstance, text));
+    }
+    // The record of a user is no part of the object as its owner has paused it.
+    if object.is_paused() && !object.is_terminating() && (matches!(claim, Claim::Owner(_)) || object.is_protected()) {
+        let text = "it has `switchyard.dev/apply: paused`; remove that to have it deleted";
+        return Some(Kept::new(KeepReason::Paused, text));
+    }
+    if matches!(claim, Claim::Owner(_)) && !object.is_protected() && !object.is_terminating() {
+        let declared = if let Role::Planned { keep, .. } = &facts.role { keep.clone() } else { None };
+        if let Some(keep) = declared.or_else(|| object.keep(facts.occasion)) {
+            return Some(Kept::new(
+                KeepReason::KeepAnnotation,
+                format!("it has `{keep}`; remove that to have it deleted"),
+            ));
+        }
+    }
+    let Role::Dropped { is_current, plan, hold, .. } = facts.role else {
+        return facts.need.as_ref().filter(|need| need.stay == Stay::Withheld).map(|need| needed(object, need));
+    };
+    if is_current {
+        return Some(Kept::new(KeepReason::InPlan, "this run applied it through another API group"));
+    }
+    let doubt = match plan {
+        Plausible::Empty => "the plan has no steps; check the design",
+        Plausible::Of(origins) if !origins.contains(tracking.map_or("", |it| &it.origin)) => {
+            "the design has no id, and no object in common with the deployment that left it, which may be another design of the \
+             same name; give the design an id"
+        }
+        Plausible::Yes | Plausible::Of(_) => return hold.cloned(),
+    };
+    Some(Kept::not_attempted(KeepReason::ImplausiblePlan, format!("{doubt}, or set `allow_prune_all`")))
+}
+
+/// Returns how the instance leaves an object that others use; `None` if it is the last user.
+fn exit(object: Live<'_>, claim: Claim, instance: &Instance) -> Option<(Exit, Kept)> {
+    if let Some(mut tracking) = claim.tracking().filter(|it| it.default_namespaces.len() > 1).cloned() {
+        tracking.default_namespaces.remove(&instance.default_namespace);
+        let text = format!("the deployment with default namespace {} uses it too", tracking.namespaces());
+        let exit = match claim {
+            Claim::Owner(_) => Exit::Owner(tracking),
+            Claim::User(user) => Exit::User(Some(User { tracking, ..user })),
+        };
+        return Some((exit, Kept::new(KeepReason::Shared, text)));
+    }
+    if object.is_protected() {
+        return Some((Exit::RemoveFields, protected()));
+    }
+    match (claim, owner(object.metadata, &instance.id)) {
+        (Claim::User(_), Owner::Design(other)) => {
+            Some((Exit::User(None), shared(other, format!("it belongs to design {other}"))))
+        }
+        (Claim::User(_), _) => {
+            Some((Exit::User(None), Kept::new(KeepReason::NotOurs, "its ownership label was removed")))
+        }
+        (Claim::Owner(_), _) => {
+            let heir = User::all(object.metadata, &object.address()).find(|user| user.tracking.id != instance.id)?;
+            let kept =
+                shared(&heir.tracking.id, format!("design {} uses it too, and becomes its owner", heir.tracking.id));
+            Some((Exit::PassTo(heir), kept))
+        }
+    }
+}
+
+fn needed(object: Live<'_>, Need { by, stay }: &Need) -> Kept {
+    let failure = match stay {
+        Stay::Failed => Some(Reason::StillNeeded),
+        Stay::Planned if object.has_contents() => Some(Reason::ForeignContents),
+        Stay::Passed | Stay::Kept | Stay::Planned | Stay::Withheld => None,
+    };
+    Kept { failure, ..Kept::new(KeepReason::StillNeeded, format!("it is needed by {by}")) }
+}
+
+fn shared(with: &str, message: String) -> Kept {
+    Kept { shared_with: Some(with.into()), ..Kept::new(KeepReason::Shared, message) }
+}
+
+fn protected() -> Kept {
+    Kept::new(KeepReason::Protected, "`default` and `kube-*` are never deleted; only the design's fields are removed")
+}
+
+impl Live<'_> {
+    pub(crate) fn address(&self) -> String {
+        tracking::address(self.api_version, self.kind, &self.metadata.namespace, &self.metadata.name)
+    }
+
+    pub(crate) fn has_contents(&self) -> bool {
+        kind::has_contents(self.api_version, self.kind)
+    }
+
+    pub(crate) fn is_terminating(&self) -> bool {
+        self.metadata.deletion_timestamp.is_some()
+    }
+
+    fn is_protected(&self) -> bool {
+        kind::is_protected(self.api_version, self.kind, &self.metadata.name)
+    }
+
+    fn is_paused(&self) -> bool {
+        fields::pauses(self.metadata.annotations.get(fields::APPLY).map(String::as_str))
+    }
+
+    fn keep(&self, occasion: Occasion) -> Option<String> {
+        let entries = self.metadata.annotations.iter().chain(&self.metadata.labels);
+        keep::requested(entries.map(|(key, value)| (key.as_str(), value.as_str())), occasion)
+    }
+
+    /// Returns the id of the object's component in a design, and the ids of those that it depends on.
+    pub(crate) fn component(&self, design: &str) -> (String, Vec<String>) {
+        let noted = |key: &str| self.metadata.annotations.get(key).cloned().unwrap_or_default();
+        let user = User::all(self.metadata, &self.address()).find(|user| user.tracking.id == design);
+        let (id, depends_on) =
+            user.map_or_else(|| (noted(COMPONENT_ID), noted(DEPENDS_ON)), |it| (it.component, it.depends_on));
+        (id, depends_on.split(',').filter(|id| !id.is_empty()).map(String::from).collect())
+    }
+}
+
+impl Contents {
+    /// Returns why a Namespace or CRD with these contents stays.
+    pub(crate) fn objection(&self) -> Option<Kept> {
+        let (reason, failure, what) = match self {
+            Self { kept: Some(what), .. } => (KeepReason::StillNeeded, None, what),
+            Self { foreign: Some(what), .. } => (KeepReason::ForeignContents, Some(Reason::ForeignContents), what),
+            Self { remaining: Some(what), .. } => (KeepReason::StillNeeded, Some(Reason::ForeignContents), what),
+            _ => return None,
+        };
+        Some(Kept { failure, ..Kept::new(reason, format!("it holds {what}")) })
+    }
+}
+
+impl Permit {
+    /// Returns the preconditions of the DELETE: the uid, and the resource version.
+    pub(crate) fn preconditions(&self) -> (&str, Option<&str>) {
+        (&self.uid, self.resource_version.as_deref())
+    }
+}
+
+impl Kept {
+    fn new(reason: KeepReason, message: impl Into<String>) -> Self {
+        Self { reason, message: capped(&message.into()), failure: None, shared_with: None }
+    }
+
+    /// Returns the reason for a prune that was asked for and is not attempted.
+    pub(crate) fn not_attempted(reason: KeepReason, message: impl Into<String>) -> Self {
+        Self { failure: Some(Reason::Cancelled), ..Self::new(reason, message) }
+    }
+
+    /// Returns the sentence about the object with this name.
+    pub(crate) fn about(&self, name: &str) -> String {
+        capped(&format!("{name} is kept: {}", self.message))
+    }
+
+    /// Returns the failure, if keeping the object with this name is one.
+    pub(crate) fn as_failure(&self, name: &str) -> Option<Failure> {
+        // The same plan meets the same limits again.
+        let is_final = matches!(self.reason, KeepReason::ImplausiblePlan | KeepReason::PruneLimit);
+        let failure = Failure::new(self.failure?, self.about(name));
+        Some(Failure { retryable: failure.retryable && !is_final, ..failure })
+    }
+
+    /// Reports whether the object is no longer, or never was, the instance's to remove.
+    pub(crate) fn is_of_others(&self) -> bool {
+        self.shared_with.is_some() || self.reason == KeepReason::Protected
+    }
+}
+
+impl Claim {
+    fn tracking(&self) -> Option<&Tracking> {
+        match self {
+            Self::Owner(tracking) => tracking.as_ref(),
+            Self::User(user) => Some(&user.tracking),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

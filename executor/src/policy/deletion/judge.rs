@@ -1,0 +1,232 @@
+//! Collects the facts about one object from the plan and the state of the run, and records what became of the object.
+
+use serde::Deserialize;
+use serde_json::Value;
+use switchyard_proto::v1::{Existing, KeepReason};
+
+use super::{
+    Contents, Decision, Exit, Facts, Kept, Live, Need, Plausible, Role, Stay, decide,
+    keep::{self, Occasion},
+    state::{Key, OnCluster, State, claims},
+};
+use crate::{
+    plan::{
+        self, Work,
+        target::{ClusterIx, Clusters, StepIx},
+    },
+    policy::{fields::Policy, ownership::Instance, proof::TRACKING},
+};
+
+/// Asks for decisions about the object of a step on a cluster, or about objects without a step.
+#[derive(Clone, Copy)]
+pub(crate) struct Judge<'a> {
+    pub(crate) state: &'a State,
+    pub(crate) at: ClusterIx,
+    pub(crate) step: Option<StepIx>,
+}
+
+/// What an object means for the deletion of its Namespace or CRD.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Content {
+    /// It is gone, or goes anyway.
+    NoLoss,
+    /// It is a left-over of the design and may be deleted with it.
+    LeftOver,
+    Foreign,
+    /// It is meant to stay.
+    Kept,
+    /// It is the design's, and the run has not removed it.
+    Remaining,
+}
+
+impl Judge<'_> {
+    pub(crate) fn instance(&self) -> &Instance {
+        &self.state.instance
+    }
+
+    /// Reports whether the run removes the whole design.
+    fn removes_all(&self) -> bool {
+        self.state.plan.undeploys() && !self.state.plan.partial
+    }
+
+    /// Reports whether foreign objects may go with their Namespace or CRD.
+    pub(crate) fn deletes_foreign(&self) -> bool {
+        self.removes_all() && self.state.plan.options.delete_foreign
+    }
+
+    fn occasion(&self) -> Occasion {
+        let undeploys = self.state.plan.undeploys();
+        Occasion { undeploys, is_dropped: !undeploys || self.step.is_none() }
+    }
+
+    /// Reports whether the live object has a keep annotation that applies, or is paused.
+    pub(crate) fn is_asked_to_keep(&self, object: Live<'_>) -> bool {
+        object.keep(self.occasion()).is_some() || object.is_paused()
+    }
+
+    pub(crate) fn decide(&self, object: Live<'_>, contents: Option<&Contents>) -> Decision {
+        let State { plan, instance, .. } = self.state;
+        let clusters = self.state.lock();
+        let state = &clusters[self.at];
+        let metadata = object.metadata;
+        let role = match self.step.map(|step| &plan.steps[step]) {
+            Some(step) => Role::Planned {
+                keep: step.object().and_then(|it| declared_keep(it, self.occasion())),
+                by_adapter: matches!(step.work, Work::Adapter(_)),
+                shares: plan.options.existing == Existing::Share,
+            },
+            None => Role::Dropped {
+                is_current: state.current.contains(&metadata.uid),
+                may_be_copy: state.copies.contains(&metadata.namespace)
+                    || self.state.planned_elsewhere(object).is_some(),
+                plan: match plan.options.allow_prune_all {
+                    false if plan.steps.is_empty() => Plausible::Empty,
+                    false if instance.is_derived => Plausible::Of(&state.origins),
+                    _ => Plausible::Yes,
+                },
+                hold: state.hold.as_ref(),
+            },
+        };
+        // A rollback deletes only what the run has created, and the plan no longer says what stays.
+        let rolls_back = self.step.is_some() && !plan.undeploys();
+        let tracked = state.tracked_deployment.as_deref().filter(|_| !metadata.annotations.contains_key(TRACKING));
+        let unrecorded_user = state.untracked_deployment.as_deref().or(tracked);
+        let unrecorded_user = unrecorded_user.filter(|_| !rolls_back && metadata.namespace.is_empty());
+        let need = if rolls_back { None } else { self.need(&clusters, object) };
+        let is_create_only = || {
+            self.step.and_then(|it| plan.steps[it].object()).is_some_and(|it| Policy::of(&it.manifest).is_create_only)
+        };
+        match decide(object, &Facts { instance, occasion: self.occasion(), role, unrecorded_user, need, contents }) {
+            // A deployment accepts such an object without adopting it.
+            Decision::Keep(kept) if kept.reason == KeepReason::NotOurs && is_create_only() => {
+                Decision::Keep(Kept { failure: None, ..kept })
+            }
+            decision => decision,
+        }
+    }
+
+    fn need(&self, clusters: &Clusters<OnCluster>, object: Live<'_>) -> Option<Need> {
+        let steps = &self.state.plan.steps;
+        if let Some(by) = self.step.and_then(|step| self.state.withheld_by(clusters, step)) {
+            return Some(Need {
+                by: format!("{}, which would not be removed", steps[by].component.name),
+                stay: Stay::Withheld,
+            });
+        }
+        let (component, _) = object.component(&self.instance().id);
+        let dropped = self.step.is_none().then(|| Key::DroppedComponent(component.clone()));
+        let keys = object.keys().chain(dropped).chain([Key::Component(component)]);
+        let here = keys.filter_map(|key| clusters[self.at].needs.get(&key));
+        // A dependent that is placed on other clusters needs the object from there.
+        let dependents = self.step.iter().flat_map(|&step| &steps[step].depends_on).flat_map(|&dependent| {
+            let placed = steps[dependent].clusters();
+            let on = if placed.contains(&self.at) { std::slice::from_ref(&self.at) } else { placed };
+            on.iter().filter_map(move |&at| clusters[at].needs.get(&Key::After(dependent)))
+        });
+        here.chain(dependents).max_by_key(|need| need.stay).cloned()
+    }
+
+    /// Judges an object in the Namespace or CRD that is to be deleted.
+    pub(crate) fn content(&self, object: Live<'_>, deletes_foreign: bool) -> Content {
+        let is_owned = !object.metadata.owner_references.is_empty();
+        let is_gone = |key: Key| self.state.lock()[self.at].gone.contains(&key);
+        if object.keys().any(is_gone) || (is_owned && object.owners().all(is_gone)) {
+            return Content::NoLoss;
+        }
+        let step = self.state.step_of(self.at, object);
+        let had_its_turn =
+            self.step.zip(step).is_some_and(|(own, its)| self.state.plan.steps[own].before().any(|it| it == its));
+        let foreign = match deletes_foreign {
+            false => Content::Foreign,
+            true if self.is_asked_to_keep(object) => Content::Kept,
+            true => Content::NoLoss,
+        };
+        match (Judge { step, ..*self }).decide(object, None) {
+            Decision::Delete(_) | Decision::ListContents
+                if !self.removes_all() || had_its_turn || object.is_terminating() =>
+            {
+                Content::Remaining
+            }
+            Decision::Delete(_) | Decision::ListContents => step.map_or(Content::LeftOver, |_| Content::NoLoss),
+            Decision::Leave(Exit::User(None), _) => foreign,
+            Decision::Leave(..) => Content::Kept,
+            Decision::Keep(Kept { reason, failure, .. }) => match reason {
+                KeepReason::NotOurs | KeepReason::Copy | KeepReason::PossibleCopy | KeepReason::Shared => foreign,
+                _ if failure.is_some() || step.is_some_and(|it| self.state.lock()[self.at].failed.contains(&it)) => {
+                    Content::Remaining
+                }
+                _ => Content::Kept,
+            },
+        }
+    }
+
+    /// Records that the object is gone.
+    pub(crate) fn removed(&self, object: Live<'_>) {
+        self.state.lock()[self.at].gone.extend(object.keys());
+        self.state.note_gone(self.at, object.keys());
+    }
+
+    /// Records what an object needs that a decision keeps. Objects that were not the instance's need nothing of it.
+    pub(crate) fn record(&self, object: Live<'_>, decision: &Decision) {
+        let is_withheld = || self.step.is_some_and(|step| self.state.withheld_by(&self.state.lock(), step).is_some());
+        match decision {
+            Decision::Leave(Exit::PassTo(_), _) => self.stays(object, Stay::Passed, "which another design uses"),
+            Decision::Keep(Kept { reason: KeepReason::KeepAnnotation, .. }) => {
+                self.stays(object, Stay::Kept, "which has a keep annotation")
+            }
+            Decision::Keep(Kept { reason: KeepReason::Paused, .. }) => self.paused(object),
+            Decision::Keep(Kept { reason: KeepReason::StillNeeded, failure: None, .. }) if !is_withheld() => {
+                self.stays(object, Stay::Kept, "which is kept");
+            }
+            _ => {}
+        }
+    }
+
+    /// Records that an object is paused, so that it still needs what it was last deployed with.
+    pub(crate) fn paused(&self, object: Live<'_>) {
+        self.stays(object, Stay::Kept, "which is paused");
+    }
+
+    /// Records that a left-over should be gone and is not.
+    pub(crate) fn not_removed(&self, object: Live<'_>) {
+        self.stays(object, Stay::Failed, "which is not gone");
+    }
+
+    /// Records that a left-over stays because an undeploy does not prune.
+    pub(crate) fn not_pruned(&self, object: Live<'_>) {
+        self.stays(object, Stay::Kept, "which an earlier version left; set `prune` to PRUNE_DELETE to remove both");
+    }
+
+    fn stays(&self, object: Live<'_>, stay: Stay, why: &str) {
+        let mut keys: Vec<_> = object.owners().chain(object.containers()).collect();
+        let depends_on = object.component(&self.instance().id).1.into_iter();
+        match self.step {
+            // The plan knows better than the annotation which of its steps the object depends on.
+            Some(step) => {
+                keys.extend(depends_on.map(Key::DroppedComponent).chain([Key::After(step)]));
+                keys.extend(
+                    self.state.plan.steps[step]
+                        .object()
+                        .into_iter()
+                        .flat_map(|it| claims(it, &object.metadata.namespace)),
+                );
+            }
+            None => keys.extend(depends_on.map(Key::Component)),
+        }
+        let need = Need { by: format!("{}, {why}", object.label()), stay };
+        self.state.note_needed(self.at, &keys, &need);
+        self.state.lock()[self.at].need(keys, &need);
+    }
+}
+
+fn declared_keep(object: &plan::Direct, occasion: Occasion) -> Option<String> {
+    #[derive(Deserialize)]
+    struct Manifest {
+        metadata: Value,
+    }
+    let Manifest { metadata } = serde_json::from_slice(&object.manifest).ok()?;
+    let entries = ["annotations", "labels"].into_iter().filter_map(|map| metadata[map].as_object()).flatten();
+    // No API server sees the manifest of an undeploy, so a value may be an unquoted `true` or `false`.
+    let unquoted = |value: &Value| if *value == false { "false" } else { "true" };
+    keep::requested(entries.map(|(key, value)| (key.as_str(), value.as_str().unwrap_or(unquoted(value)))), occasion)
+}

@@ -1,0 +1,103 @@
+//! Records the facts that a later list would not show, and restores them for the run's next owner. The numbers are stored.
+
+use switchyard_proto::v1::KeepReason;
+
+use super::{
+    Kept, Need, Stay,
+    state::{Key, State},
+};
+use crate::{
+    plan::{
+        outcome::UnitOutcome,
+        target::{ClusterIx, StepIx, Target},
+    },
+    policy::resume::{
+        Checkpoint, Earlier, Recorder,
+        checkpoint::{self, Fact},
+    },
+};
+
+/// By their stored numbers.
+const STAYS: [Stay; 5] = [Stay::Passed, Stay::Failed, Stay::Kept, Stay::Planned, Stay::Withheld];
+
+impl State {
+    /// Restores what earlier owners have found, removed and kept, and records from now on what this one does.
+    pub(crate) fn resume(&self, earlier: &Earlier, recorder: Recorder) {
+        for (at, fact) in &earlier.facts {
+            let state = &mut self.lock()[*at];
+            state.gone.extend(fact.gone.iter().filter_map(Key::restored));
+            let stay = STAYS.get(fact.stay as usize).copied().unwrap_or(Stay::Kept);
+            state.need(fact.needed.iter().filter_map(Key::restored), &Need { by: fact.why.clone(), stay });
+            if let Some(reason) = fact.hold {
+                let reason = KeepReason::try_from(reason).unwrap_or(KeepReason::RunIncomplete);
+                state.hold.get_or_insert(Kept::not_attempted(reason, &fact.why));
+            }
+        }
+        for (at, listed) in &earlier.listed {
+            self.lock()[*at].origins.extend(listed.origins.iter().cloned());
+        }
+        for unit in &earlier.units {
+            let (step, Target::Cluster(at)) = unit.at else { continue };
+            if let Some(object) = unit.own().object.as_ref().filter(|_| self.plan.prunes() && !self.plan.undeploys()) {
+                self.applied(at, &object.uid);
+            }
+            if self.plan.dry_run && !self.plan.compares {
+                self.predict(step, at, unit.outcome == UnitOutcome::Failed);
+            }
+        }
+        self.recorder.get_or_init(|| recorder);
+    }
+
+    pub(super) fn note_gone(&self, at: ClusterIx, keys: impl Iterator<Item = Key>) {
+        self.note(at, || Fact { gone: keys.map(|key| key.stored()).collect(), ..Fact::default() });
+    }
+
+    pub(super) fn note_needed(&self, at: ClusterIx, keys: &[Key], Need { by, stay }: &Need) {
+        let stay = STAYS.iter().position(|it| it == stay).unwrap_or_default() as u32;
+        self.note(at, || Fact {
+            needed: keys.iter().map(Key::stored).collect(),
+            stay,
+            why: by.clone(),
+            ..Fact::default()
+        });
+    }
+
+    pub(super) fn note_hold(&self, at: ClusterIx, why: &Kept) {
+        self.note(at, || Fact { hold: Some(why.reason.into()), why: why.message.clone(), ..Fact::default() });
+    }
+
+    fn note(&self, at: ClusterIx, fact: impl FnOnce() -> Fact) {
+        if let Some(recorder) = self.recorder.get() {
+            recorder.note(|| Checkpoint::Fact(Fact { cluster: at.0.into(), ..fact() }));
+        }
+    }
+}
+
+impl Key {
+    fn stored(&self) -> checkpoint::Key {
+        let (kind, name, namespace) = match self.clone() {
+            Self::Uid(uid) => (1, uid, None),
+            Self::Namespace(name) => (2, name, None),
+            Self::Crd(name) => (3, name, None),
+            Self::Claim(namespace, name) => (4, name, Some(namespace)),
+            Self::Component(id) => (5, id, None),
+            Self::DroppedComponent(id) => (6, id, None),
+            Self::After(step) => (7, step.0.to_string(), None),
+        };
+        checkpoint::Key { kind, name, namespace: namespace.unwrap_or_default() }
+    }
+
+    fn restored(key: &checkpoint::Key) -> Option<Self> {
+        let name = key.name.clone();
+        Some(match key.kind {
+            1 => Self::Uid(name),
+            2 => Self::Namespace(name),
+            3 => Self::Crd(name),
+            4 => Self::Claim(key.namespace.clone(), name),
+            5 => Self::Component(name),
+            6 => Self::DroppedComponent(name),
+            7 => Self::After(StepIx(name.parse().ok()?)),
+            _ => return None,
+        })
+    }
+}

@@ -1,0 +1,263 @@
+//! What a run has found, removed and kept so far. A dry run records what it would have done, and so decides on the same facts.
+
+use std::{
+    collections::{BTreeSet, HashMap, HashSet},
+    sync::{Arc, Mutex, MutexGuard, OnceLock},
+};
+
+use serde_json::Value;
+
+use super::{Kept, Live, Need, Stay};
+use crate::{
+    plan::{
+        self, Plan,
+        kind::{self, group},
+        target::{ClusterIx, Clusters, StepIx},
+    },
+    policy::{
+        ownership::{COMPONENT_ID, Instance, tracking::Tracking},
+        resume::Recorder,
+    },
+};
+
+/// The state of a run, as far as deletions depend on it.
+pub(crate) struct State {
+    pub(super) plan: Arc<Plan>,
+    pub(crate) instance: Instance,
+    clusters: Mutex<Clusters<OnCluster>>,
+    /// Steps by the name of their object and by their id. Most runs never need it.
+    steps: OnceLock<HashMap<String, Vec<StepIx>>>,
+    pub(super) recorder: OnceLock<Recorder>,
+}
+
+#[derive(Default)]
+pub(super) struct OnCluster {
+    pub(super) needs: HashMap<Key, Need>,
+    /// Objects that were removed.
+    pub(super) gone: HashSet<Key>,
+    /// Uids of the objects that were applied or found unchanged.
+    pub(super) current: HashSet<String>,
+    /// In a dry run: steps that would fail or be withheld.
+    pub(super) failed: HashSet<StepIx>,
+    /// Origins of the plan's objects that were there before the run.
+    pub(super) origins: BTreeSet<String>,
+    /// Namespaces outside the plan that have untracked copies of its objects.
+    pub(super) copies: BTreeSet<String>,
+    /// Default namespace of another deployment of the design whose objects have no tracking annotation.
+    pub(super) untracked_deployment: Option<String>,
+    /// The same for one whose objects have it.
+    pub(super) tracked_deployment: Option<String>,
+    pub(super) hold: Option<Kept>,
+}
+
+/// A way to refer to an object.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Key {
+    Uid(String),
+    Namespace(String),
+    Crd(String),
+    /// A PersistentVolumeClaim, by namespace and name.
+    Claim(String, String),
+    Component(String),
+    /// A component, if the plan no longer has its object.
+    DroppedComponent(String),
+    /// The steps that an undeploy removes after this one.
+    After(StepIx),
+}
+
+impl State {
+    pub(crate) fn new(plan: Arc<Plan>) -> Self {
+        let clusters = Mutex::new(plan.clusters.iter().map(|_| OnCluster::default()).collect());
+        Self { instance: Instance::of(&plan), plan, clusters, steps: OnceLock::new(), recorder: OnceLock::new() }
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Clusters<OnCluster>> {
+        self.clusters.lock().expect("nothing panics while it holds the lock")
+    }
+
+    /// Records what the lists have shown: the origins of the plan's objects, and the objects that the plan does not have.
+    pub(crate) fn listed<'a>(&self, at: ClusterIx, origins: BTreeSet<String>, dropped: impl Iterator<Item = Live<'a>>) {
+        let Self { plan, instance, .. } = self;
+        let used: HashSet<_> =
+            plan.steps.iter().filter_map(plan::Step::object).map(|it| plan.namespace_of(it)).collect();
+        let state = &mut self.lock()[at];
+        state.origins.extend(origins);
+        for object in dropped {
+            let namespace = &object.metadata.namespace;
+            if namespace.is_empty() || used.contains(namespace.as_str()) {
+                continue;
+            }
+            match Tracking::on(object.metadata) {
+                Some(it)
+                    if it.object == object.address()
+                        && !it.default_namespaces.contains(&instance.default_namespace) =>
+                {
+                    state.tracked_deployment = Some(it.namespaces());
+                }
+                None if let Some(planned) = self.planned_elsewhere(object) => {
+                    state.copies.insert(namespace.clone());
+                    if planned == instance.default_namespace {
+                        state.untracked_deployment = Some(namespace.clone());
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Records what an object that the plan deploys needs. `namespace` is empty if its kind is cluster-scoped.
+    pub(crate) fn deploys(&self, at: ClusterIx, object: &plan::Direct, plural: &str, namespace: &str) {
+        let by = format!("{}, which the plan deploys", label(plural, namespace, &object.head.metadata.name));
+        let keys = containers(&object.head.api_version, plural, namespace).into_iter().chain(claims(object, namespace));
+        self.lock()[at].need(keys, &Need { by, stay: Stay::Planned });
+    }
+
+    /// Records the owners of an object that the plan deploys. The garbage collector would delete it with them.
+    pub(crate) fn deploys_owned(&self, at: ClusterIx, object: Live<'_>) {
+        let need = Need { by: format!("{}, which it owns and the plan deploys", object.label()), stay: Stay::Planned };
+        self.lock()[at].need(object.owners(), &need);
+    }
+
+    /// Records that the run has applied an object, or found it unchanged.
+    pub(crate) fn applied(&self, at: ClusterIx, uid: &str) {
+        self.lock()[at].current.insert(uid.to_owned());
+    }
+
+    /// Records the result of a step in a dry run.
+    pub(crate) fn predict(&self, step: StepIx, at: ClusterIx, fails: bool) {
+        let mut clusters = self.lock();
+        match fails || self.withheld_by(&clusters, step).is_some() {
+            true => clusters[at].failed.insert(step),
+            false => clusters[at].failed.remove(&step),
+        };
+    }
+
+    /// Reports whether a dry run has found a step that would not succeed.
+    pub(crate) fn would_fail(&self) -> bool {
+        self.lock().iter().any(|state| !state.failed.is_empty())
+    }
+
+    pub(super) fn withheld_by(&self, clusters: &Clusters<OnCluster>, step: StepIx) -> Option<StepIx> {
+        let mut before = self.plan.steps[step].depends_on.iter().copied();
+        before.find(|before| clusters.iter().any(|state| state.failed.contains(before)))
+    }
+
+    /// Prunes nothing more on a cluster. The first reason counts.
+    pub(crate) fn hold(&self, at: ClusterIx, why: Kept) {
+        self.lock()[at].hold.get_or_insert_with(|| {
+            self.note_hold(at, &why);
+            why
+        });
+    }
+
+    /// Returns the number of objects that are needed on a cluster, which only grows.
+    pub(crate) fn needed(&self, at: ClusterIx) -> usize {
+        self.lock()[at].needs.len()
+    }
+
+    /// Reports whether the object of a step stays on a cluster, with what it needs.
+    pub(crate) fn stays(&self, step: StepIx, at: ClusterIx) -> bool {
+        self.lock()[at].needs.contains_key(&Key::After(step))
+    }
+
+    /// Reports whether an object went with its Namespace or CRD.
+    pub(crate) fn went_with_another(&self, at: ClusterIx, object: Live<'_>) -> bool {
+        let state = &self.lock()[at];
+        object.containers().iter().any(|key| state.gone.contains(key))
+    }
+
+    /// Returns the steps that have an object of this kind, and `key` as their id or as the name of the object.
+    fn steps<'a>(&'a self, object: Live<'a>, key: &str) -> impl Iterator<Item = (StepIx, &'a plan::Direct)> + use<'a> {
+        let steps = self.steps.get_or_init(|| {
+            let mut steps = HashMap::<String, Vec<StepIx>>::new();
+            for (ix, step) in self.plan.steps.iter_enumerated() {
+                for key in step.object().into_iter().flat_map(|it| [&it.head.metadata.name, &step.id]) {
+                    steps.entry(key.clone()).or_default().push(ix);
+                }
+            }
+            steps
+        });
+        let found = steps.get(key).into_iter().flatten().filter_map(|&ix| Some((ix, self.plan.steps[ix].object()?)));
+        found.filter(move |(_, it)| it.head.kind == object.kind && it.head.group() == group(object.api_version))
+    }
+
+    /// Returns the step that has this object on a cluster.
+    pub(crate) fn step_of(&self, at: ClusterIx, object: Live<'_>) -> Option<StepIx> {
+        let (namespace, name) = (&object.metadata.namespace, &object.metadata.name);
+        let is_there =
+            |it: &plan::Direct| it.is_on(at) && (namespace.is_empty() || self.plan.namespace_of(it) == namespace);
+        self.steps(object, name).find(|(_, it)| it.head.metadata.name == *name && is_there(it)).map(|(ix, _)| ix)
+    }
+
+    /// Returns another namespace in which the plan has the object's component. Ids that are derived from positions change with
+    /// the design, so the object's name counts too.
+    pub(super) fn planned_elsewhere<'a>(&'a self, object: Live<'a>) -> Option<&'a str> {
+        let metadata = object.metadata;
+        let keys = metadata.annotations.get(COMPONENT_ID).into_iter().chain([&metadata.name]);
+        let mut namespaces = keys.flat_map(|key| self.steps(object, key)).map(|(_, it)| self.plan.namespace_of(it));
+        namespaces.find(|namespace| !metadata.namespace.is_empty() && *namespace != metadata.namespace)
+    }
+}
+
+impl OnCluster {
+    pub(super) fn need(&mut self, keys: impl IntoIterator<Item = Key>, need: &Need) {
+        for key in keys {
+            if self.needs.get(&key).is_none_or(|known| known.stay < need.stay) {
+                self.needs.insert(key, need.clone());
+            }
+        }
+    }
+}
+
+impl Live<'_> {
+    /// Returns the name for messages, such as `configmaps shop/settings`.
+    pub(crate) fn label(&self) -> String {
+        label(self.plural, &self.metadata.namespace, &self.metadata.name)
+    }
+
+    /// Returns the keys by which Kubernetes objects refer to this one.
+    pub(super) fn keys(&self) -> impl Iterator<Item = Key> {
+        let name = || self.metadata.name.clone();
+        let by_name = match (self.api_version, self.kind) {
+            (version, kind) if kind::is_namespace(version, kind) => Some(Key::Namespace(name())),
+            (version, kind) if kind::is_definition(version, kind) => Some(Key::Crd(name())),
+            ("v1", "PersistentVolumeClaim") => Some(Key::Claim(self.metadata.namespace.clone(), name())),
+            _ => None,
+        };
+        by_name.into_iter().chain([Key::Uid(self.metadata.uid.clone())])
+    }
+
+    pub(super) fn containers(&self) -> [Key; 2] {
+        containers(self.api_version, self.plural, &self.metadata.namespace)
+    }
+
+    pub(super) fn owners(&self) -> impl Iterator<Item = Key> {
+        self.metadata.owner_references.iter().map(|owner| Key::Uid(owner.uid.clone()))
+    }
+}
+
+fn label(plural: &str, namespace: &str, name: &str) -> String {
+    if namespace.is_empty() { format!("{plural} {name}") } else { format!("{plural} {namespace}/{name}") }
+}
+
+/// Returns the Namespace and the CRD of an object, which need not exist.
+fn containers(api_version: &str, plural: &str, namespace: &str) -> [Key; 2] {
+    [Key::Namespace(namespace.to_owned()), Key::Crd(format!("{plural}.{}", group(api_version)))]
+}
+
+/// Returns the claims that a manifest mounts, wherever its kind has the pod template.
+pub(super) fn claims(object: &plan::Direct, namespace: &str) -> Vec<Key> {
+    let text = str::from_utf8(&object.manifest).ok().filter(|text| !namespace.is_empty() && text.contains("claimName"));
+    let manifest: Option<Value> = text.and_then(|text| serde_json::from_str(text).ok());
+    let (mut found, mut pending) = (Vec::new(), Vec::from_iter(&manifest));
+    while let Some(value) = pending.pop() {
+        let name = value["persistentVolumeClaim"]["claimName"].as_str();
+        found.extend(name.map(|name| Key::Claim(namespace.to_owned(), name.to_owned())));
+        match value {
+            Value::Object(map) => pending.extend(map.values()),
+            Value::Array(items) => pending.extend(items),
+            _ => {}
+        }
+    }
+    found
+}

@@ -1,0 +1,195 @@
+//! Decides which fields of an object the design writes, and which it leaves to others. Pure.
+//!
+//! Deploy, dry run, comparison and the proof of "unchanged" all ask here, so they agree.
+
+pub(crate) mod filled;
+pub(crate) mod ignore;
+pub(crate) mod others;
+mod tree;
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use bytes::Bytes;
+use serde_json::Value;
+
+use crate::{
+    plan::{Head, kind},
+    policy::{
+        ownership::{MARKS, is_of_a_design},
+        proof::revert,
+    },
+};
+
+/// Annotation that says whether an object is written: `create-only` in the design, `paused` on the live object.
+pub(crate) const APPLY: &str = "switchyard.dev/apply";
+const IGNORE_FIELDS: &str = "switchyard.dev/ignore-fields";
+const ON_IMMUTABLE: &str = "switchyard.dev/on-immutable";
+/// Keys and values that have an object created and never updated: ours, that of Flux, and that of cli-utils.
+const CREATE_ONLY: [(&str, &str); 3] = [
+    (APPLY, "create-only"),
+    ("kustomize.toolkit.fluxcd.io/ssa", "IfNotPresent"),
+    ("client.lifecycle.config.k8s.io/mutation", "ignore"),
+];
+/// Values of a `caBundle` that only hold the place for an injector. The second is a line break in base64.
+const NO_BUNDLE: [&str; 2] = ["", "Cg=="];
+
+/// The tokens of a JSON pointer (RFC 6901).
+pub(crate) type Pointer = Vec<String>;
+
+/// What a manifest asks for, beside its values.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Policy {
+    /// Fields that are set at creation, and then left to others.
+    pub(crate) ignored: Vec<Pointer>,
+    pub(crate) is_create_only: bool,
+    recreates: bool,
+}
+
+impl Policy {
+    pub(crate) fn of(manifest: &[u8]) -> Self {
+        // Few manifests ask for anything, and the others need not be parsed.
+        let signs = ["switchyard.dev/", "fluxcd.io/ssa", "k8s.io/mutation", "aggregationRule"];
+        let text = str::from_utf8(manifest).ok().filter(|text| signs.iter().any(|sign| text.contains(sign)));
+        let Some(manifest) = text.and_then(|text| serde_json::from_str::<Value>(text).ok()) else {
+            return Self::default();
+        };
+        let metadata = &manifest["metadata"];
+        let has = |(key, wanted): (&str, &str)| {
+            ["annotations", "labels"].iter().any(|map| is(metadata[map][key].as_str(), wanted))
+        };
+        let listed = metadata["annotations"][IGNORE_FIELDS].as_str().unwrap_or_default();
+        let mut ignored: Vec<_> = listed.split([',', '\n']).filter_map(|text| pointer(text.trim())).collect();
+        if manifest["kind"] == "Secret" {
+            // The API server moves `stringData` into `data`, so both name the same values.
+            let of_values = ignored.iter().filter(|it| it[0] == "data" || it[0] == "stringData");
+            let both =
+                of_values.flat_map(|it| ["data", "stringData"].map(|map| [&[map.to_owned()], &it[1..]].concat()));
+            ignored.extend(both.collect::<Vec<_>>());
+        }
+        if is_aggregated(&manifest) && !manifest["rules"].is_null() {
+            ignored.push(vec!["rules".into()]);
+        }
+        Self { ignored, is_create_only: CREATE_ONLY.into_iter().any(has), recreates: has((ON_IMMUTABLE, "recreate")) }
+    }
+
+    /// Reports whether an object is deleted and created again if an immutable field changes. The option of a whole run, `by_run`,
+    /// does not reach objects whose deletion destroys data.
+    pub(crate) fn recreates(&self, head: &Head, live: &Value, by_run: bool) -> bool {
+        let holds_data = kind::has_contents(&head.api_version, &head.kind)
+            || matches!((head.group(), head.kind.as_str()), ("", "PersistentVolume" | "PersistentVolumeClaim"))
+            || live["spec"]["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] == "Delete";
+        self.recreates || (by_run && !holds_data)
+    }
+}
+
+/// Reads a JSON pointer. The whole object, its identity and its marks cannot be left to others.
+fn pointer(text: &str) -> Option<Pointer> {
+    let tokens = text.strip_prefix('/')?.split('/').map(|token| token.replace("~1", "/").replace("~0", "~"));
+    let tokens: Pointer = tokens.collect();
+    match tokens.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["apiVersion" | "kind" | "metadata"] | ["metadata", "name" | "namespace" | "labels" | "annotations"] => None,
+        _ => Some(tokens),
+    }
+}
+
+fn is(value: Option<&str>, wanted: &str) -> bool {
+    value.is_some_and(|value| value.trim().eq_ignore_ascii_case(wanted))
+}
+
+/// Reports whether this value of [`APPLY`] pauses a live object.
+pub(crate) fn pauses(annotation: Option<&str>) -> bool {
+    is(annotation, "paused")
+}
+
+pub(crate) fn is_paused(live: &Value) -> bool {
+    pauses(live["metadata"]["annotations"][APPLY].as_str())
+}
+
+fn is_aggregated(manifest: &Value) -> bool {
+    manifest["kind"] == "ClusterRole" && manifest["aggregationRule"].is_object()
+}
+
+/// Removes the values that only hold the place for a controller: empty rules of an aggregated ClusterRole, and a `caBundle`
+/// without a certificate. Applying them would conflict with that controller, and a CRD with such a bundle is not served.
+pub(crate) fn without_placeholders(head: &Head, manifest: Bytes) -> Bytes {
+    let sign = match head.group() {
+        "rbac.authorization.k8s.io" => "aggregationRule",
+        "admissionregistration.k8s.io" | "apiextensions.k8s.io" | "apiregistration.k8s.io" => "caBundle",
+        _ => return manifest,
+    };
+    let text = str::from_utf8(&manifest).ok().filter(|text| text.contains(sign));
+    let Some(mut object) = text.and_then(|text| serde_json::from_str::<Value>(text).ok()) else { return manifest };
+    let webhooks = object["webhooks"].as_array().map_or(0, Vec::len);
+    let holders = (0..webhooks).map(|ix| format!("/webhooks/{ix}/clientConfig"));
+    let holders = holders.chain(["/spec/conversion/webhook/clientConfig", "/spec"].map(String::from));
+    let places = holders.map(|holder| (holder, "caBundle"));
+    let mut has_changed = false;
+    for (holder, key) in places.chain(is_aggregated(&object).then(|| (String::new(), "rules"))) {
+        let is_placeholder = |value: &Value| {
+            value.is_null() || value.as_array().is_some_and(Vec::is_empty) || NO_BUNDLE.iter().any(|it| value == it)
+        };
+        if let Some(Value::Object(holder)) = object.pointer_mut(&holder)
+            && holder.get(key).is_some_and(is_placeholder)
+        {
+            holder.shift_remove(key);
+            has_changed = true;
+        }
+    }
+    if has_changed { object.to_string().into() } else { manifest }
+}
+
+/// Returns kind and name of what an autoscaler scales.
+pub(crate) fn scale_target(autoscaler: &Value) -> Option<(&str, &str)> {
+    let target = &autoscaler["spec"]["scaleTargetRef"];
+    // KEDA has a default for the kind.
+    Some((target["kind"].as_str().unwrap_or("Deployment"), target["name"].as_str()?))
+}
+
+/// Reports whether objects of this kind are autoscalers.
+pub(crate) fn is_autoscaler(head: &Head) -> bool {
+    matches!(
+        (head.group(), head.kind.as_str()),
+        ("autoscaling", "HorizontalPodAutoscaler") | ("keda.sh", "ScaledObject")
+    )
+}
+
+pub(crate) fn replicas() -> Pointer {
+    vec!["spec".into(), "replicas".into()]
+}
+
+/// Reports whether a manifest lacks the number of replicas that one of these managers has set. Without an owner it goes back to 1.
+pub(crate) fn drops_replicas(declared: &Value, live: &Value, is_meant: impl Fn(&str) -> bool) -> bool {
+    let owns = |entry: &Value| is_meant(tree::manager(entry)) && !entry["fieldsV1"]["f:spec"]["f:replicas"].is_null();
+    declared["spec"]["replicas"].is_null() && tree::entries(live).iter().any(owns)
+}
+
+/// Reports whether the manifest cannot be applied as it is, because it drops a field that needs more than that.
+pub(crate) fn needs_adjusting(manifest: &[u8], live: &Value) -> bool {
+    ["replicas", "template", "jobTemplate"].iter().any(|key| !live["spec"][key].is_null())
+        && serde_json::from_slice(manifest).is_ok_and(|declared: Value| {
+            drops_replicas(&declared, live, is_of_a_design) || filled::stale_account(&declared, live).is_some()
+        })
+}
+
+/// Returns a hash of an object without what the API server maintains, and without the annotations that every design adds.
+pub(crate) fn content(object: &Value) -> u64 {
+    fn add(map: &Value, left_out: &[&str], hasher: &mut DefaultHasher) {
+        let mut entries: Vec<_> = map.as_object().into_iter().flatten().collect();
+        entries.retain(|(key, _)| !left_out.contains(&key.as_str()));
+        entries.sort_unstable_by_key(|(key, _)| *key);
+        entries.hash(hasher);
+    }
+    let mut hasher = DefaultHasher::new();
+    add(object, &["apiVersion", "kind", "metadata", "status"], &mut hasher);
+    add(&object["metadata"], &["annotations", "generation", "managedFields", "resourceVersion"], &mut hasher);
+    add(&object["metadata"]["annotations"], &MARKS, &mut hasher);
+    hasher.finish()
+}
+
+/// Returns the same hash of the fields that a manager has applied.
+pub(crate) fn applied_content(object: &Value, manager: &str) -> u64 {
+    content(&revert::manifest(object, object, manager))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,119 @@
+//! Fields that are left to others once the object exists.
+//!
+//! Leaving a field out of an apply is not enough: the API server removes it if nobody else owns it, or if it is part of a list or
+//! map that is owned as a whole. Such a field is sent with the value that it has.
+
+use serde_json::Value;
+
+use super::{
+    Pointer,
+    tree::{self, entries, is_applier, is_leaf, node},
+};
+use crate::policy::proof::{Item, revert};
+
+/// Adjusts a manifest so that applying it as `manager` changes none of the ignored fields. Reports whether the result holds values
+/// of `live`, which a forced apply would restore if somebody changes them in between.
+pub(crate) fn adjust(manifest: &mut Value, live: &Value, ignored: &[Pointer], manager: &str) -> bool {
+    let mut holds_values = false;
+    for (pointer, path) in places(manifest, live, ignored) {
+        let of = |is_ours: bool| {
+            let entries = entries(live).iter().filter(|entry| is_applier(entry, manager) == is_ours);
+            entries.filter_map(|entry| node(entry, &path)?.as_object()).collect::<Vec<_>>()
+        };
+        let (ours, theirs, is_in_whole) = (of(true), of(false), whole(live, &path).is_some());
+        let is_declared = pointer.iter().try_fold(&*manifest, step).is_some();
+        let value = tree::value(live, &path).and_then(|value| match ours.first() {
+            Some(ours) => revert::part(ours, &theirs, value),
+            None => (theirs.is_empty() && (is_in_whole || is_declared)).then(|| value.clone()),
+        });
+        holds_values |= value.is_some() || is_in_whole;
+        tree::put(manifest, pointer, value);
+    }
+    holds_values
+}
+
+/// Gives the ignored fields of a manifest the values that they have, so that a comparison finds no difference in them.
+pub(crate) fn overlay(manifest: &mut Value, live: &Value, ignored: &[Pointer]) {
+    for (pointer, path) in places(manifest, live, ignored) {
+        tree::put(manifest, pointer, tree::value(live, &path).cloned());
+    }
+}
+
+/// Returns the object with managed fields that do not show who owns the ignored fields.
+pub(crate) fn without_owners(manifest: &Value, live: &Value, ignored: &[Pointer]) -> Value {
+    let mut object = live.clone();
+    for path in paths(manifest, live, ignored) {
+        let path = whole(live, &path).unwrap_or(&path);
+        for entry in object.pointer_mut("/metadata/managedFields").and_then(Value::as_array_mut).into_iter().flatten() {
+            if let Some(fields) = entry.get_mut("fieldsV1") {
+                tree::put(fields, path, None);
+            }
+        }
+    }
+    object
+}
+
+/// Returns the paths of the ignored fields in the managed fields.
+pub(crate) fn paths(manifest: &Value, live: &Value, ignored: &[Pointer]) -> Vec<Vec<String>> {
+    places(manifest, live, ignored).into_iter().map(|(_, path)| path).collect()
+}
+
+/// Returns the pointers with their paths, in an order in which removing an item moves none of those that follow.
+fn places<'a>(manifest: &Value, live: &Value, ignored: &'a [Pointer]) -> Vec<(&'a Pointer, Vec<String>)> {
+    let mut places: Vec<_> = ignored.iter().filter_map(|it| Some((it, path(it, manifest, live)?))).collect();
+    places.sort_by_cached_key(|&(pointer, _)| {
+        std::cmp::Reverse(pointer.iter().map(|token| (token.parse::<usize>().ok(), token)).collect::<Vec<_>>())
+    });
+    places.dedup();
+    places
+}
+
+/// Translates a pointer into the manifest to a path in the live object, whose lists may have other items in another order. `None` for
+/// a field of an item that does not exist yet, and for one that identifies its item: these are applied as declared.
+fn path(pointer: &[String], mut declared: &Value, live: &Value) -> Option<Vec<String>> {
+    let mut path = Vec::<String>::new();
+    for token in pointer {
+        if let Some(Item::Key(key)) = path.last().and_then(|member| Item::read(member))
+            && key.contains_key(token)
+        {
+            return None;
+        }
+        let found = tree::value(live, &path).unwrap_or(&Value::Null);
+        if !declared.is_array() && !found.is_array() {
+            declared = &declared[token];
+            path.push(format!("f:{token}"));
+            continue;
+        }
+        declared = step(declared, token)?;
+        let nodes = entries(live).iter().filter_map(|entry| node(entry, &path));
+        let members: Vec<_> = nodes.flat_map(tree::members).map(|(member, _)| member).collect();
+        let stands_for_it = |member: &&&String| match Item::read(member) {
+            // The API server fills in key fields such as the protocol of a port.
+            Some(Item::Key(key)) => key.iter().all(|(name, value)| declared.get(name).is_none_or(|it| it == value)),
+            Some(Item::Value(value)) => value == *declared,
+            Some(Item::Position(_)) | None => false,
+        };
+        let member = match members.is_empty() {
+            true => format!("i:{token}"),
+            false => members.iter().find(stands_for_it)?.to_string(),
+        };
+        tree::child(found, &member)?;
+        path.push(member);
+    }
+    Some(path)
+}
+
+fn step<'a>(value: &'a Value, token: &String) -> Option<&'a Value> {
+    match value {
+        Value::Array(items) => items.get(token.parse::<usize>().ok()?),
+        _ => value.get(token),
+    }
+}
+
+/// Returns the path of a list or map above the field that is owned as a whole.
+fn whole<'a>(live: &Value, path: &'a [String]) -> Option<&'a [String]> {
+    (1..path.len()).map(|length| &path[..length]).find(|above| {
+        let mut nodes = entries(live).iter().filter_map(|entry| node(entry, above)).peekable();
+        nodes.peek().is_some() && nodes.all(is_leaf)
+    })
+}

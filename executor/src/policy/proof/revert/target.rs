@@ -1,0 +1,167 @@
+//! What an object has to be after a rollback: what it was, but for what others have written since. Pure.
+//!
+//! An apply reaches only the fields that have a manager. It leaves defaults that the run's values caused, such as
+//! `rollingUpdate` or `serviceAccount`, and the API server allocates new node ports and addresses.
+
+use serde_json::{Map, Value};
+
+use super::{Fields, Members, below, entries, fields};
+use crate::policy::proof::walk::ITSELF;
+
+/// Fields that the API server sets by itself, without a manager, and that no request can set back.
+const OF_THE_SERVER: [&[&str]; 5] = [
+    &["status"],
+    &["metadata", "managedFields"],
+    &["metadata", "resourceVersion"],
+    &["metadata", "generation"],
+    &["metadata", "annotations", "deprecated.daemonset.template.generation"],
+];
+
+/// One place in the three states of an object, and who owns what there.
+struct Place<'a> {
+    before: Option<&'a Value>,
+    /// As the rollback found it.
+    found: Option<&'a Value>,
+    now: Option<&'a Value>,
+    others_before: Vec<&'a Fields>,
+    others_now: Vec<&'a Fields>,
+    /// The fields of all managers, which tell how the items of a list are identified.
+    all: Vec<&'a Fields>,
+}
+
+/// Returns what `now` has to become. `found` is the object before the rollback wrote it. All three are in one version.
+/// `is_ours` tells the managers whose fields the run may have changed.
+pub(crate) fn target(before: &Value, found: &Value, now: &Value, is_ours: &dyn Fn(&Value) -> bool) -> Value {
+    let of = |object, ours: bool| entries(object).iter().filter(move |it| ours || !is_ours(it)).filter_map(fields);
+    let root = Place {
+        before: Some(before),
+        found: Some(found),
+        now: Some(now),
+        others_before: of(before, false).collect(),
+        others_now: of(now, false).collect(),
+        all: [before, found, now].into_iter().flat_map(|object| of(object, true)).collect(),
+    };
+    let mut target = root.map(&mut Vec::new());
+    // The scheduler binds a pod without a manager.
+    if now["kind"] == "Pod" && now["apiVersion"] == "v1" && now["spec"]["nodeName"].is_string() {
+        target["spec"]["nodeName"] = now["spec"]["nodeName"].clone();
+    }
+    target
+}
+
+impl<'a> Place<'a> {
+    fn below(&self, member: &str, [before, found, now]: [Option<&'a Value>; 3]) -> Self {
+        let [others_before, others_now, all] =
+            [&self.others_before, &self.others_now, &self.all].map(|fields| below(fields, member));
+        Self { before, found, now, others_before, others_now, all }
+    }
+
+    /// `has_parent` is whether the rollback found the map or list that this place is in.
+    fn value(&self, has_parent: bool, path: &mut Vec<&'a str>) -> Option<Value> {
+        let is_theirs_whole = self.others_now.iter().any(|it| it.keys().all(|member| member == ITSELF));
+        match (self.before, self.now) {
+            _ if self.before == self.now || OF_THE_SERVER.contains(&&path[..]) => self.now.cloned(),
+            // The run removes a field of others only together with what it is in.
+            (Some(_), None) if has_parent && self.found.is_none() && !self.others_before.is_empty() => None,
+            (Some(Value::Object(_)), Some(Value::Object(_))) if !is_theirs_whole => Some(self.map(path)),
+            (Some(Value::Array(before)), Some(Value::Array(now))) if !is_theirs_whole => {
+                Some(self.list(before, now, path))
+            }
+            (_, Some(now)) if !self.others_now.is_empty() => Some(now.clone()),
+            (before, _) => before.cloned(),
+        }
+    }
+
+    fn map(&self, path: &mut Vec<&'a str>) -> Value {
+        let states = [self.before, self.found, self.now];
+        let keys = [self.now, self.before].into_iter().filter_map(|it| it?.as_object()).flat_map(Map::keys);
+        let mut target = Map::new();
+        for key in keys {
+            if !target.contains_key(key) {
+                path.push(key);
+                let place = self.below(&format!("f:{key}"), states.map(|it| it?.get(key)));
+                target.extend(place.value(self.found.is_some(), path).map(|value| (key.clone(), value)));
+                path.pop();
+            }
+        }
+        target.into()
+    }
+
+    fn list(&self, before: &'a [Value], now: &'a [Value], path: &mut Vec<&'a str>) -> Value {
+        let lists: Vec<_> = self.all.iter().map(|it| Members::read(it)).filter(|it| !it.by_key.is_empty()).collect();
+        let Some(any) = lists.first() else { return before.into() };
+        let states = [self.before, self.found, self.now].map(|it| it.and_then(Value::as_array));
+        let keyed = states.map(|items| items.into_iter().flatten().map(|it| (any.key_of(it), it)).collect::<Vec<_>>());
+        let has_repeats =
+            |items: &Vec<(String, _)>| (1..items.len()).any(|ix| items[..ix].iter().any(|it| it.0 == items[ix].0));
+        if keyed.iter().any(has_repeats) {
+            return if self.others_now.is_empty() { before } else { now }.into();
+        }
+        // The order is that of before, unless others may have set it.
+        let [first, second] = if self.others_now.is_empty() { [&keyed[0], &keyed[2]] } else { [&keyed[2], &keyed[0]] };
+        let items = first.iter().chain(second.iter().filter(|(key, _)| first.iter().all(|it| it.0 != *key)));
+        path.push("[]");
+        let items = items.filter_map(|(key, item)| {
+            let member = lists.iter().find_map(|members| members.find(item)).map_or("", |(member, _)| member);
+            let states = keyed.each_ref().map(|items| items.iter().find(|it| it.0 == *key).map(|it| it.1));
+            self.below(member, states).value(self.found.is_some(), path)
+        });
+        let items = items.collect();
+        path.pop();
+        items
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+
+    fn object(spec: Value, ours: Value, theirs: Value) -> Value {
+        let entries = [("us", ours), ("them", theirs)].map(|(manager, spec)| match spec {
+            Value::Null => json!({"manager": manager, "fieldsV1": {}}),
+            spec => json!({"manager": manager, "fieldsV1": {"f:spec": spec}}),
+        });
+        json!({"metadata": {"managedFields": entries}, "spec": spec})
+    }
+
+    fn spec(before: &Value, found: &Value, now: &Value) -> Value {
+        target(before, found, now, &|entry| entry["manager"] == "us")["spec"].take()
+    }
+
+    #[test]
+    fn allocated_value_and_field_of_others_come_back_with_their_item_and_new_items_of_others_stay() {
+        let ports = |members: Value| json!({"f:ports": members});
+        let ours = ports(json!({r#"k:{"port":80}"#: {".": {}, "f:port": {}}}));
+        let named = ports(json!({r#"k:{"port":80}"#: {"f:name": {}}}));
+        let added = ports(json!({r#"k:{"port":9}"#: {".": {}, "f:port": {}}}));
+        let before = object(json!({"ports": [{"port": 80, "nodePort": 1, "name": "a"}]}), ours.clone(), named);
+        let found = object(json!({"ports": [{"port": 9, "nodePort": 3}]}), Value::Null, added.clone());
+        let now = object(json!({"ports": [{"port": 80, "nodePort": 2}, {"port": 9, "nodePort": 3}]}), ours, added);
+
+        let expected = json!({"ports": [{"port": 80, "nodePort": 1, "name": "a"}, {"port": 9, "nodePort": 3}]});
+        assert_eq!(spec(&before, &found, &now), expected);
+    }
+
+    type Drawn = (Option<i32>, Option<i32>, bool);
+
+    proptest! {
+        /// Each field has a value or none, before and now, and is either of others or has no manager.
+        #[test]
+        fn fields_of_others_stay_as_they_are_and_all_others_go_back(
+            drawn in prop::collection::vec((prop::option::of(0..3), prop::option::of(0..3), any::<bool>()), 0..8),
+        ) {
+            let state = |value: fn(&Drawn) -> Option<i32>| {
+                let present = || drawn.iter().enumerate().filter(|(_, it)| value(it).is_some());
+                let theirs: Map<_, _> = present().filter(|(_, it)| it.2).map(|(ix, _)| (format!("f:{ix}"), json!({}))).collect();
+                let theirs = if theirs.is_empty() { Value::Null } else { theirs.into() };
+                object(present().map(|(ix, it)| (ix.to_string(), value(it))).collect(), Value::Null, theirs)
+            };
+            let (before, now) = (state(|it| it.0), state(|it| it.1));
+
+            prop_assert_eq!(spec(&before, &now, &now), state(|it| if it.2 { it.1 } else { it.0 })["spec"].take());
+        }
+    }
+}

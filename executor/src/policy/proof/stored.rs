@@ -1,0 +1,110 @@
+//! How an API server stores the values of its own kinds: it drops zero values, fills in defaults, and respells quantities.
+//!
+//! Each rule names its fields, and gives the one value that is stored. What no rule covers is not proven.
+
+use serde_json::Value;
+
+use crate::plan::{kind::group, quantity};
+
+/// Groups with pod templates. Their kinds take an empty list for none; a NetworkPolicy gets a new generation for it.
+const WORKLOADS: [&str; 3] = ["", "apps", "batch"];
+/// Other groups that no CustomResourceDefinition can have. Custom resources are stored as they are written.
+const OTHERS: [&str; 6] =
+    ["admissionregistration.k8s.io", "apiextensions.k8s.io", "autoscaling", "networking.k8s.io", "policy", RBAC];
+const RBAC: &str = "rbac.authorization.k8s.io";
+
+/// Lists of a pod that are merged by key. Nobody owns an empty one.
+const KEYED: [&str; 8] = [
+    "env",
+    "hostAliases",
+    "imagePullSecrets",
+    "initContainers",
+    "ports",
+    "topologySpreadConstraints",
+    "volumeMounts",
+    "volumes",
+];
+
+/// The last two keys of a path. List items have those of their list.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Field<'a> {
+    parent: &'a str,
+    name: &'a str,
+}
+
+impl<'a> Field<'a> {
+    pub(super) fn below(self, name: &'a str) -> Self {
+        Self { parent: self.name, name }
+    }
+}
+
+/// The rules for the kinds of one group.
+#[derive(Clone, Copy)]
+pub(super) struct Rules {
+    drops_empty: bool,
+}
+
+impl Rules {
+    /// Returns `None` for a group that has no rules.
+    pub(super) fn of(api_version: &str) -> Option<Self> {
+        let drops_empty = WORKLOADS.contains(&group(api_version));
+        (drops_empty || OTHERS.contains(&group(api_version))).then_some(Self { drops_empty })
+    }
+
+    /// Reports whether this value is not stored.
+    pub(super) fn drops(self, Field { parent, name }: Field<'_>, sent: &Value) -> bool {
+        match (name, sent) {
+            (_, Value::Null) => true,
+            ("hostIPC" | "hostNetwork" | "hostPID" | "readOnly" | "stdin" | "tty", Value::Bool(false)) => true,
+            ("paused" | "preserveUnknownFields" | "publishNotReadyAddresses", Value::Bool(false)) => true,
+            ("hostPort" | "initialDelaySeconds" | "minReadySeconds", number) => number.as_u64() == Some(0),
+            ("priorityClassName" | "subPath", text) => text == "",
+            ("value", text) => matches!(parent, "env" | "tolerations") && text == "",
+            ("apiGroup", text) => parent == "subjects" && text == "",
+            ("annotations" | "labels", Value::Object(map)) => parent == "metadata" && map.is_empty(),
+            ("data" | "nodeSelector", Value::Object(map)) => self.drops_empty && map.is_empty(),
+            ("args" | "command" | "envFrom" | "tolerations", Value::Array(list)) => self.drops_empty && list.is_empty(),
+            _ => false,
+        }
+    }
+
+    /// Reports whether this value is neither stored nor owned.
+    pub(super) fn ignores(self, Field { parent, name }: Field<'_>, sent: &Value) -> bool {
+        self.drops_empty
+            && matches!(parent, "spec" | "containers" | "initContainers")
+            && KEYED.contains(&name)
+            && sent.as_array().is_some_and(Vec::is_empty)
+    }
+
+    /// Reports whether a field that `holder` lacks gets this value. Only fields of values that are owned as a whole matter.
+    pub(super) fn fills_in(self, Field { parent, name }: Field<'_>, holder: &Value, held: &Value) -> bool {
+        match (parent, name) {
+            ("fieldRef" | "volumeClaimTemplates", "apiVersion") => held == "v1",
+            ("resourceFieldRef", "divisor") => held == "0",
+            ("serviceAccountToken", "expirationSeconds") => held == 3600,
+            ("ports", "protocol") => held == "TCP",
+            ("rules", "scope") => held == "*",
+            ("roleRef", "apiGroup") => held == RBAC,
+            ("subjects", "apiGroup") => held == RBAC && holder["kind"] != "ServiceAccount",
+            ("volumeClaimTemplates", "kind") => held == "PersistentVolumeClaim",
+            ("volumeClaimTemplates", "status") => *held == serde_json::json!({"phase": "Pending"}),
+            ("spec", "volumeMode") => held == "Filesystem",
+            ("metadata", "creationTimestamp") => held.is_null(),
+            _ => false,
+        }
+    }
+
+    /// Reports whether `held` is the spelling in which `sent` is stored.
+    pub(super) fn respells(self, Field { parent, name }: Field<'_>, sent: &Value, held: &Value) -> bool {
+        let is_quantity = matches!(parent, "limits" | "requests" | "hard" | "capacity")
+            || matches!((parent, name), ("emptyDir", "sizeLimit") | ("resourceFieldRef", "divisor"));
+        let is_spelling_of = |text: &str| quantity::canonical(text).is_some_and(|stored| *held == stored);
+        match sent {
+            Value::String(text) => is_quantity && is_spelling_of(text),
+            Value::Number(number) => is_quantity && is_spelling_of(&number.to_string()),
+            Value::Null if name == "resources" => held.as_object().is_some_and(|map| map.is_empty()),
+            Value::Null => name == "creationTimestamp" && held.is_null(),
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,296 @@
+//! Classification of answers: refused, retry, or unknown. No other module classifies answers.
+//!
+//! Success is proven, never inferred (D9): only a 2xx response with the object that was sent counts, and `apply` checks
+//! that. The answers that come here did not prove success. A request is retried only if the same request may succeed,
+//! and only for as long as its class of trouble deserves. All requests that the engine sends are repeatable
+//! (server-side apply; a POST is only ever a dry run).
+
+mod adapter;
+mod answer;
+mod discovery;
+mod fields;
+mod helm;
+mod provided;
+#[cfg(test)]
+mod refusals;
+mod unanswered;
+
+use std::time::Duration;
+
+use http::StatusCode;
+
+pub(crate) use self::{
+    adapter::{adapter_did_not_finish, adapter_did_nothing},
+    answer::{Answer, answered},
+    discovery::{discovery_failed, kind_unknown, no_version},
+    helm::{helm_failed, object_in_the_way},
+    provided::{Provided, Provider, ProviderState, Referred, in_light_of, in_light_of_rehearsal},
+    unanswered::{Obstacle, Unanswered, lock_lost, unanswered, unread},
+};
+use crate::{
+    plan::outcome::Patience,
+    policy::responses::failure::{Failure, Reason, capped},
+};
+
+/// Verdict on an attempt that did not prove success.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// Not done, and the same request would be refused again.
+    Refused(Failure),
+    /// Not done, or not known to be done, and worth retrying.
+    Again { failure: Failure, after: Option<Duration>, patience: Patience, lost: bool },
+    /// Unknown: a write that could not be checked, or a dry run whose result depends on another component.
+    Unknown(Failure),
+}
+
+impl Verdict {
+    /// Returns the reason why success was not proven.
+    pub(crate) fn failure(&self) -> &Failure {
+        match self {
+            Self::Refused(failure) | Self::Again { failure, .. } | Self::Unknown(failure) => failure,
+        }
+    }
+
+    /// Replaces the message.
+    pub(crate) fn with_message(mut self, message: String) -> Self {
+        let (Self::Refused(failure) | Self::Again { failure, .. } | Self::Unknown(failure)) = &mut self;
+        failure.message = message;
+        self
+    }
+}
+
+/// The object that a request is about. Used in messages, and to choose the patience.
+#[derive(Clone, Debug)]
+pub(crate) struct Subject<'a> {
+    pub(crate) cluster: &'a str,
+    pub(crate) api_version: &'a str,
+    pub(crate) kind: &'a str,
+    /// Empty for cluster-scoped kinds.
+    pub(crate) namespace: &'a str,
+    pub(crate) name: &'a str,
+    /// Whether a component of the design defines the kind. If so, "not served" means "not yet".
+    pub(crate) kind_in_design: bool,
+    /// Whether a component of the design creates the namespace.
+    pub(crate) namespace_in_design: bool,
+}
+
+const fn patience(seconds: u64, tries: u32) -> Patience {
+    Patience { budget: Duration::from_secs(seconds), tries }
+}
+
+/// Overload and start-up are temporary, whether they affect a write, discovery or a conversion. Half a minute is what a
+/// person would wait before investigating.
+const OVERLOAD: Patience = patience(30, 100);
+/// A kind that the design does not define may come from a controller (case 25), or be misspelled (case 26).
+const UNKNOWN_KIND: Patience = patience(4, 100);
+/// An API server that restarts is back within seconds.
+const UNREACHABLE: Patience = patience(15, 100);
+/// A lost answer is worth five more requests: each shows whether the first was applied. A connection that breaks loses
+/// the answers to everything in flight on it, so a few breaks in a row say nothing about this request.
+const LOST: Patience = patience(300, 6);
+/// Not worth retrying, but no proof either that an earlier attempt, whose answer was lost, was refused.
+const NEVER: Patience = patience(0, 1);
+/// An object that this one refers to may be applied at the same time, such as a role and its binding (case 81).
+const MISSING_REFERENCE: Patience = patience(10, 100);
+/// Work that a controller of the cluster does within seconds.
+const CONTROLLER: Patience = patience(10, 100);
+/// Errors that do not show how long they last.
+const ODD: Patience = patience(10, 3);
+
+/// Returns the verdict on a 2xx response without the object (202, 204). A retry shows whether it was applied.
+pub(crate) fn unproven(subject: &Subject<'_>, status: StatusCode) -> Verdict {
+    let failure = Failure::new(
+        Reason::UnexpectedAnswer,
+        format!("cluster {} answered {status} without the object, so success is not proven", subject.cluster),
+    );
+    Verdict::Again { failure, after: None, patience: patience(30, 2), lost: true }
+}
+
+/// Returns the verdict on a refusal that follows an attempt whose answer was lost and whose result cannot be checked.
+/// The refusal says nothing about that attempt.
+pub(crate) fn in_doubt(refused: Failure) -> Verdict {
+    let message = format!("an earlier attempt may have succeeded, but its answer was lost; then {}", refused.message);
+    Verdict::Unknown(Failure { message, retryable: true, ..refused })
+}
+
+/// Returns the verdict on an object whose name does not form a URL path.
+pub(crate) fn no_path(error: &http::Error) -> Verdict {
+    Verdict::Refused(Failure::new(Reason::ManifestInvalid, format!("cannot build a URL path for the object: {error}")))
+}
+
+/// Returns the verdict on a successful response with something other than the object.
+pub(crate) fn unexpected_answer(subject: &Subject<'_>, what: &str) -> Verdict {
+    let text = format!("unexpected answer for {}: {what}", name(subject));
+    Verdict::Refused(Failure::new(Reason::UnexpectedAnswer, text))
+}
+
+/// Returns the verdict on a definition or namespace whose contents
+/// cannot be checked. It is not deleted, to put nothing at risk.
+pub(crate) fn contents_unknown(subject: &Subject<'_>, why: &str) -> Verdict {
+    let text = format!("{} is kept: cannot check what it holds outside the design: {}", name(subject), capped(why));
+    Verdict::Refused(Failure::new(Reason::ApiUnavailable, text))
+}
+
+/// Returns the name of an object for messages.
+pub(crate) fn name(subject: &Subject<'_>) -> String {
+    let Subject { cluster, namespace, kind, name, .. } = subject;
+    if namespace.is_empty() {
+        format!("{kind} {name} on cluster {cluster}")
+    } else {
+        format!("{kind} {namespace}/{name} on cluster {cluster}")
+    }
+}
+
+/// Returns the verdict on a conflict over an object that no longer exists.
+pub(crate) fn gone_meanwhile(conflict: Failure) -> Verdict {
+    Verdict::Again { failure: conflict, after: Some(Duration::ZERO), patience: ODD, lost: false }
+}
+
+/// Returns the verdict on a conditional write to an object that somebody else has written since it was read.
+pub(crate) fn changed_meanwhile(subject: &Subject<'_>) -> Verdict {
+    let text = format!("{} keeps changing between the read and the write; run again", name(subject));
+    let failure = Failure { retryable: true, ..Failure::new(Reason::Conflict, text) };
+    Verdict::Again { failure, after: Some(Duration::ZERO), patience: CONTROLLER, lost: false }
+}
+
+/// Returns the verdict on an object of another design (L1). `differs` has the fields that differ from the manifest, if
+/// that was checked.
+pub(crate) fn owned_by_design(subject: &Subject<'_>, design: &str, differs: &[&str], conflict: Failure) -> Verdict {
+    let difference = match differs {
+        [] => String::new(),
+        fields => format!(" and differs from the manifest in {}", fields.join(", ")),
+    };
+    let text = format!(
+        "{} belongs to design {design}{difference}; remove the component from one of the two designs, undeploy that design, \
+         or set `existing` to EXISTING_TAKE_OVER",
+        name(subject)
+    );
+    Verdict::Refused(Failure { causes: conflict.causes, ..Failure::new(Reason::OwnedByDesign, text) })
+}
+
+/// Returns the verdict on an existing object without a design's mark, if such objects are to be left alone.
+pub(crate) fn unmarked(subject: &Subject<'_>) -> Verdict {
+    let text = format!(
+        "{} already exists and carries no design's mark; delete it, or set `existing` to EXISTING_REFUSE to adopt it",
+        name(subject)
+    );
+    Verdict::Refused(Failure::new(Reason::NotOurs, text))
+}
+
+/// Returns the verdict on an object that was applied while it is being deleted: it will be gone (case 42).
+pub(crate) fn being_deleted(subject: &Subject<'_>) -> Verdict {
+    let Subject { cluster, kind, name, .. } = subject;
+    let failure = Failure::new(
+        Reason::BeingDeleted,
+        format!("{kind} {name} on cluster {cluster} is being deleted; wait until it is gone, then deploy again"),
+    );
+    Verdict::Again { failure, after: None, patience: OVERLOAD, lost: false }
+}
+
+/// Returns the verdict on an object whose namespace does not exist.
+pub(crate) fn namespace_not_found(subject: &Subject<'_>) -> Verdict {
+    Verdict::Refused(Failure::new(Reason::NamespaceNotFound, no_namespace(subject)))
+}
+
+fn no_namespace(Subject { cluster, namespace, .. }: &Subject<'_>) -> String {
+    format!(
+        "namespace {namespace} not found on cluster {cluster}; create it, add it to the design, or set create_namespaces"
+    )
+}
+
+/// Returns the verdict on an object whose missing namespace has been created in the meantime.
+pub(crate) fn namespace_created(missing: Failure) -> Verdict {
+    Verdict::Again { failure: missing, after: Some(Duration::ZERO), patience: ODD, lost: false }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mask::Secrets;
+
+    pub(super) fn subject() -> Subject<'static> {
+        Subject {
+            cluster: "east",
+            api_version: "apps/v1",
+            kind: "Deployment",
+            namespace: "shop",
+            name: "web",
+            kind_in_design: false,
+            namespace_in_design: false,
+        }
+    }
+
+    pub(super) fn judge(code: u16, body: &str) -> Verdict {
+        let status = StatusCode::from_u16(code).unwrap();
+        answered(
+            &subject(),
+            &Answer { status, retry_after: None, priority_level: None, body: body.as_bytes() },
+            &Secrets::default(),
+        )
+    }
+
+    pub(super) fn status(reason: &str, message: &str, details: &str) -> String {
+        format!(r#"{{"kind":"Status","reason":"{reason}","message":"{message}","details":{details}}}"#)
+    }
+
+    #[track_caller]
+    pub(super) fn assert_refused(verdict: &Verdict, reason: Reason) {
+        assert!(matches!(verdict, Verdict::Refused(failure) if failure.reason == reason), "{verdict:?}");
+    }
+
+    #[track_caller]
+    pub(super) fn assert_again(verdict: &Verdict, wanted: Reason, was_lost: bool) {
+        let fits =
+            matches!(verdict, Verdict::Again { failure, lost, .. } if failure.reason == wanted && *lost == was_lost);
+        assert!(fits, "{verdict:?}");
+    }
+
+    #[test]
+    fn answers_that_may_follow_a_commit_are_lost() {
+        assert_again(&judge(504, ""), Reason::Timeout, true);
+        assert_again(&judge(500, &status("", "etcdserver: request timed out", "{}")), Reason::Timeout, true);
+        assert_again(
+            &unanswered(&subject(), &Unanswered::Lost(Obstacle::Reset, "reset".into())),
+            Reason::AnswerLost,
+            true,
+        );
+        assert_again(
+            &unanswered(&subject(), &Unanswered::NotSent(Obstacle::Refused, "refused".into())),
+            Reason::Unreachable,
+            false,
+        );
+        let untrusted = Unanswered::NotSent(Obstacle::Certificate, "invalid peer certificate".into());
+        assert_refused(&unanswered(&subject(), &untrusted), Reason::Unreachable);
+        assert_again(&unproven(&subject(), StatusCode::NO_CONTENT), Reason::UnexpectedAnswer, true);
+    }
+
+    #[test]
+    fn objects_are_named_with_their_namespace_and_cluster() {
+        assert_eq!(name(&subject()), "Deployment shop/web on cluster east");
+        let wide = Subject { kind: "ClusterRole", namespace: "", ..subject() };
+        assert_eq!(name(&wide), "ClusterRole web on cluster east");
+        let missing = namespace_not_found(&subject());
+        assert!(missing.failure().message.starts_with("namespace shop not found on cluster east"), "{missing:?}");
+    }
+
+    #[test]
+    fn refusal_after_a_lost_answer_may_be_tried_again() {
+        let refused = Failure::new(Reason::Invalid, "the object was refused");
+        let Verdict::Unknown(failure) = in_doubt(refused) else { panic!("the result is unknown") };
+        assert_eq!((failure.reason, failure.retryable), (Reason::Invalid, true));
+        assert!(failure.message.contains("may have succeeded") && failure.message.ends_with("the object was refused"));
+    }
+
+    /// Case 266: temporary trouble gets the same patience before a write as in the answer to it.
+    #[test]
+    fn discovery_and_conversion_deserve_the_patience_of_an_overloaded_write() {
+        let patience = |verdict| match verdict {
+            Verdict::Again { patience, .. } => patience,
+            other => panic!("{other:?}"),
+        };
+        let overloaded = patience(judge(503, ""));
+        assert_eq!(patience(discovery_failed(&subject(), "it answered 503")), overloaded);
+        let conversion = "conversion webhook for a.b/v1, Kind=C failed: connection refused";
+        assert_eq!(patience(judge(500, &status("InternalError", conversion, "{}"))), overloaded);
+    }
+}

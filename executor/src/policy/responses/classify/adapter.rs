@@ -1,0 +1,57 @@
+//! Verdicts on calls to adapters that did not return OK.
+
+use super::Verdict;
+use crate::{
+    clients::adapter::Error,
+    plan::outcome::Patience,
+    policy::responses::failure::{Failure, Reason},
+};
+
+/// A busy adapter has room again when its calls end, which may take minutes.
+const BUSY: Patience = super::patience(300, 1000);
+
+/// Returns the verdict on a call that was not made, or on which the adapter did not act.
+pub(crate) fn adapter_did_nothing(error: &Error) -> Verdict {
+    let reason = match error {
+        Error::Busy { .. } => {
+            let failure = Failure::new(Reason::Throttled, error.to_string());
+            return Verdict::Again { failure, after: None, patience: BUSY, lost: false };
+        }
+        Error::Unreachable { .. } => Reason::AdapterUnreachable,
+        Error::TooLarge { .. } => Reason::TooLarge,
+        Error::Declaration(_) => Reason::ManifestInvalid,
+        Error::Stopped { .. } => Reason::Cancelled,
+        Error::NotGrpc { .. } => Reason::NotGrpc,
+        Error::NotOffered { .. } | Error::Failed { .. } | Error::Lost { .. } | Error::Late { .. } => {
+            Reason::AdapterFailed
+        }
+    };
+    Verdict::Refused(Failure::new(reason, error.to_string()))
+}
+
+/// Returns the verdict on a call that was made, if the state of
+/// the clusters does not decide. `text` describes that state.
+pub(crate) fn adapter_did_not_finish(error: &Error, text: String) -> Verdict {
+    match error {
+        Error::Lost { .. } => Verdict::Unknown(Failure::new(Reason::AnswerLost, text)),
+        Error::Late { .. } => Verdict::Unknown(Failure::new(Reason::AdapterTimeout, text)),
+        _ => Verdict::Refused(Failure::new(Reason::AdapterFailed, text)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn call_without_an_answer_leaves_the_result_open() {
+        let (address, why) = ("mesh:1".to_owned(), String::new());
+        let verdict = |error| adapter_did_not_finish(&error, "nothing is there".into());
+        let lost = verdict(Error::Lost { address: address.clone(), why: why.clone() });
+        assert!(matches!(lost, Verdict::Unknown(failure) if failure.reason == Reason::AnswerLost));
+        let late = verdict(Error::Late { address: address.clone(), why: why.clone() });
+        assert!(matches!(late, Verdict::Unknown(failure) if failure.reason == Reason::AdapterTimeout));
+        let failed = verdict(Error::Failed { address, code: tonic::Code::Internal, why });
+        assert!(matches!(failed, Verdict::Refused(failure) if failure.reason == Reason::AdapterFailed));
+    }
+}

@@ -1,0 +1,51 @@
+//! Verdicts on kinds that cannot be found.
+
+use super::{OVERLOAD, Subject, UNKNOWN_KIND, Verdict};
+use crate::{
+    plan::outcome::Patience,
+    policy::responses::failure::{Failure, Reason, capped},
+};
+
+/// Returns the verdict on a kind that discovery does not know.
+///
+/// `near` is a kind with a similar name in the same version. `elsewhere` is another version of the group that serves
+/// the kind; if there is one, waiting for the requested version is useless.
+pub(crate) fn kind_unknown(subject: &Subject<'_>, near: Option<&str>, elsewhere: Option<&str>) -> Verdict {
+    let hint = match (subject.kind_in_design, near) {
+        _ if let Some(version) = elsewhere => format!("; it serves it as {version}"),
+        (true, _) => "; its definition is part of the design but is not served yet".into(),
+        (false, Some(near)) => format!("; did you mean {near}?"),
+        (false, None) => "; install what defines it, or add its definition to the design".into(),
+    };
+    let Subject { cluster, api_version, kind, .. } = subject;
+    let failure = Failure::new(
+        Reason::KindUnknown,
+        format!("cluster {cluster} does not serve kind {kind} of {api_version}{hint}"),
+    );
+    match elsewhere {
+        Some(_) => Verdict::Refused(failure),
+        None => Verdict::Again { failure, after: None, patience: kind_patience(subject), lost: false },
+    }
+}
+
+/// Returns the verdict on an object whose apiVersion is invalid.
+pub(crate) fn no_version(subject: &Subject<'_>) -> Verdict {
+    let Subject { api_version, kind, .. } = subject;
+    let text = format!("{kind} cannot be sent: {api_version:?} is not a valid apiVersion, such as `v1` or `apps/v1`");
+    Verdict::Refused(Failure::new(Reason::ManifestInvalid, text))
+}
+
+/// Returns the verdict on a group that cannot be discovered (case 20).
+pub(crate) fn discovery_failed(subject: &Subject<'_>, why: &str) -> Verdict {
+    let Subject { cluster, api_version, .. } = subject;
+    let failure = Failure::new(
+        Reason::ApiUnavailable,
+        format!("cannot discover the kinds of {api_version} on cluster {cluster}: {}", capped(why)),
+    );
+    Verdict::Again { failure, after: None, patience: OVERLOAD, lost: false }
+}
+
+/// Returns how long to wait for a kind that is not served.
+pub(super) fn kind_patience(subject: &Subject<'_>) -> Patience {
+    if subject.kind_in_design { OVERLOAD } else { UNKNOWN_KIND }
+}

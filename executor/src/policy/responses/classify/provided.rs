@@ -1,0 +1,218 @@
+//! Adjusts verdicts to what the design itself provides.
+
+use super::{Subject, Verdict};
+use crate::policy::responses::failure::{Failure, Reason};
+
+/// A component of the design that another one needs: it defines
+/// the kind, creates the namespace, or is referred to by name.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Provider<'a> {
+    pub(crate) component: &'a str,
+    pub(crate) state: ProviderState,
+}
+
+/// State of a provider on the cluster in question.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ProviderState {
+    /// It succeeded, or may still succeed.
+    Sound,
+    /// It failed, or would fail.
+    Failed,
+    /// It ended without success and without a failure of its own: withheld, cancelled, or with an unknown outcome.
+    Missing,
+}
+
+/// An object that a component refers to by name, and the component that creates it.
+#[derive(Clone, Debug)]
+pub(crate) struct Referred<'a> {
+    pub(crate) kind: String,
+    pub(crate) name: String,
+    pub(crate) by: Provider<'a>,
+}
+
+impl Referred<'_> {
+    /// Reports whether the API server's message says that this object is missing.
+    fn is_missed(&self, message: &str) -> bool {
+        let Self { kind, name, .. } = self;
+        match kind.as_str() {
+            "ServiceAccount" => message.contains(&format!("serviceaccount \"{name}\"")),
+            "RuntimeClass" => message.contains(&format!("RuntimeClass \"{name}\"")),
+            "PriorityClass" => message.contains(&format!("PriorityClass with name {name} ")),
+            _ => message.contains(name.as_str()),
+        }
+    }
+}
+
+/// What the design itself provides for a component.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Provided<'a> {
+    pub(crate) kind: Option<Provider<'a>>,
+    pub(crate) namespace: Option<Provider<'a>>,
+    /// Objects that the component refers to by name.
+    pub(crate) referred: &'a [Referred<'a>],
+    /// Whether a chart is installed before the component. The chart may provide the kind or the namespace.
+    pub(crate) chart: bool,
+    /// Whether an adapter carries out the component. The adapter may provide the kind or the namespace, or be the only
+    /// one that knows them.
+    pub(crate) adapter: bool,
+    /// Whether the run creates missing namespaces.
+    pub(crate) creates_namespaces: bool,
+}
+
+/// Adjusts a verdict to what the design provides: nothing waits for a component that will not succeed.
+pub(crate) fn in_light_of(provided: Provided<'_>, verdict: Verdict, subject: &Subject<'_>) -> Verdict {
+    let Some(Missed { by: Some(Provider { component, state }), what }) = missed(&provided, &verdict, subject) else {
+        return verdict;
+    };
+    let how = match state {
+        ProviderState::Sound => return verdict,
+        ProviderState::Failed => "failed",
+        ProviderState::Missing => "did not succeed",
+    };
+    let message = format!("{what} component {component}, which {how} on cluster {}", subject.cluster);
+    refused(verdict.failure().clone(), message)
+}
+
+/// Adjusts the verdict of a dry run. If something fails only because
+/// nothing was created before it, the result is unknown (D20).
+pub(crate) fn in_light_of_rehearsal(provided: Provided<'_>, verdict: Verdict, subject: &Subject<'_>) -> Verdict {
+    let failure = verdict.failure().clone();
+    let Some(Missed { by, what }) = missed(&provided, &verdict, subject) else {
+        // A webhook with side effects reports that it does not support dry runs (case 83).
+        let undecided = failure.message.contains("does not support dry run");
+        return if undecided { undetermined(&failure, &failure.message) } else { verdict };
+    };
+    match by {
+        Some(Provider { component, state: ProviderState::Failed }) => {
+            let message =
+                format!("{what} component {component}, which would fail itself on cluster {}", subject.cluster);
+            refused(failure, message)
+        }
+        Some(Provider { component, .. }) => undetermined(&failure, &format!("{what} component {component}")),
+        None if failure.reason == Reason::NamespaceNotFound && provided.creates_namespaces => {
+            undetermined(&failure, &format!("namespace {} would be created first", subject.namespace))
+        }
+        None if provided.chart => {
+            undetermined(&failure, &format!("{}; the chart that it needs would be installed first", failure.message))
+        }
+        None if provided.adapter && failure.reason != Reason::NotFound => {
+            undetermined(&failure, &format!("{}; its adapter may take care of that", failure.message))
+        }
+        None => Verdict::Refused(failure),
+    }
+}
+
+/// Something that an object lacks on a cluster.
+struct Missed<'a> {
+    /// The component that provides it, if any.
+    by: Option<Provider<'a>>,
+    /// The beginning of a sentence that ends with the component's name; empty without a component.
+    what: String,
+}
+
+/// Returns what is missing according to a verdict, if it is something that a design can provide.
+fn missed<'a>(provided: &Provided<'a>, verdict: &Verdict, subject: &Subject<'_>) -> Option<Missed<'a>> {
+    let failure = verdict.failure();
+    let Subject { kind, namespace, .. } = subject;
+    Some(match failure.reason {
+        Reason::KindUnknown => Missed { by: provided.kind, what: format!("kind {kind} is defined by") },
+        Reason::NamespaceNotFound => {
+            Missed { by: provided.namespace, what: format!("namespace {namespace} is created by") }
+        }
+        // The API server's message names the missing object.
+        Reason::NotFound => match provided.referred.iter().find(|it| it.is_missed(&failure.message)) {
+            Some(Referred { kind, name, by }) => Missed { by: Some(*by), what: format!("{kind} {name} is created by") },
+            None => Missed { by: None, what: String::new() },
+        },
+        _ => return None,
+    })
+}
+
+fn refused(failure: Failure, message: String) -> Verdict {
+    Verdict::Refused(Failure { message, ..failure })
+}
+
+fn undetermined(failure: &Failure, because: &str) -> Verdict {
+    Verdict::Unknown(Failure { message: format!("cannot be determined in a dry run: {because}"), ..failure.clone() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::policy::responses::classify::{
+        kind_unknown,
+        tests::{assert_again, assert_refused, subject},
+    };
+
+    #[test]
+    fn nothing_is_waited_for_that_will_not_come() {
+        let unknown = || kind_unknown(&Subject { kind_in_design: true, ..subject() }, None, None);
+        let judged = |state, rehearses| {
+            let kind = Some(Provider { component: "definition", state });
+            let provided = Provided { kind, ..Provided::default() };
+            let light = if rehearses { in_light_of_rehearsal } else { in_light_of };
+            light(provided, unknown(), &subject())
+        };
+        let adapter = Provided { adapter: true, ..Provided::default() };
+        assert!(matches!(in_light_of_rehearsal(adapter, unknown(), &subject()), Verdict::Unknown(_)));
+        assert_refused(&in_light_of_rehearsal(Provided::default(), unknown(), &subject()), Reason::KindUnknown);
+        assert_again(&judged(ProviderState::Sound, false), Reason::KindUnknown, false);
+        for state in [ProviderState::Failed, ProviderState::Missing] {
+            let verdict = judged(state, false);
+            assert_refused(&verdict, Reason::KindUnknown);
+            assert!(matches!(verdict, Verdict::Refused(failure) if failure.message.contains("component definition")));
+        }
+        assert!(matches!(judged(ProviderState::Sound, true), Verdict::Unknown(_)));
+        assert!(matches!(judged(ProviderState::Missing, true), Verdict::Unknown(_)));
+        assert_refused(&judged(ProviderState::Failed, true), Reason::KindUnknown);
+    }
+
+    #[test]
+    fn missing_object_is_found_by_what_the_api_server_calls_it() {
+        let by = Provider { component: "other", state: ProviderState::Failed };
+        let judged = |kind: &str, said: &str| {
+            let referred = [Referred { kind: kind.into(), name: "robot".into(), by }];
+            let missing = Verdict::Refused(Failure::new(Reason::NotFound, said));
+            in_light_of(Provided { referred: &referred, ..Provided::default() }, missing, &subject()).failure().clone()
+        };
+        for (kind, said) in [
+            ("ServiceAccount", "serviceaccount \"robot\" not found"),
+            ("RuntimeClass", "RuntimeClass \"robot\" not found"),
+            ("PriorityClass", "no PriorityClass with name robot was found"),
+            ("Role", "roles robot not found"),
+        ] {
+            let wanted = format!("{kind} robot is created by component other, which failed on cluster east");
+            assert_eq!(judged(kind, said).message, wanted);
+            assert_eq!(judged(kind, "nobody not found").message, "nobody not found");
+        }
+        for kind in ["ServiceAccount", "RuntimeClass", "PriorityClass"] {
+            assert_eq!(judged(kind, "roles robot not found").message, "roles robot not found");
+        }
+    }
+
+    #[test]
+    fn dry_run_does_not_fail_for_what_the_run_itself_would_provide() {
+        let judged = |provided, reason| {
+            in_light_of_rehearsal(provided, Verdict::Refused(Failure::new(reason, "missing")), &subject())
+        };
+        let creates = Provided { creates_namespaces: true, ..Provided::default() };
+        let chart = Provided { chart: true, ..Provided::default() };
+        let adapter = Provided { adapter: true, ..Provided::default() };
+        for (provided, reason, because) in [
+            (creates, Reason::NamespaceNotFound, "namespace shop would be created first"),
+            (chart, Reason::KindUnknown, "missing; the chart that it needs would be installed first"),
+            (adapter, Reason::NamespaceNotFound, "missing; its adapter may take care of that"),
+        ] {
+            let Verdict::Unknown(failure) = judged(provided, reason) else { panic!("{because}") };
+            assert_eq!(failure.message, format!("cannot be determined in a dry run: {because}"));
+        }
+        for (provided, reason) in [
+            (creates, Reason::KindUnknown),
+            (adapter, Reason::NotFound),
+            (Provided::default(), Reason::NamespaceNotFound),
+            (chart, Reason::Invalid),
+        ] {
+            assert_refused(&judged(provided, reason), reason);
+        }
+    }
+}

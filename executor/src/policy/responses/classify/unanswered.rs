@@ -1,0 +1,123 @@
+//! Verdicts on requests without an answer.
+
+use std::time::Duration;
+
+use super::{LOST, ODD, Subject, UNREACHABLE, Verdict, name};
+use crate::policy::responses::failure::{Failure, Reason};
+
+/// Cause of a missing answer, taken from the types of the errors. Their texts are for people only.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Obstacle {
+    /// Nothing listens at the address.
+    Refused,
+    /// The host name cannot be resolved.
+    NotResolved,
+    /// One side does not accept the other's certificate.
+    Certificate,
+    /// It took too long.
+    Timeout,
+    /// The connection was established and then broke.
+    Reset,
+    /// The installation does not allow requests to this address.
+    Denied,
+    /// Something else, such as credentials that could not be obtained.
+    #[default]
+    Other,
+}
+
+impl Obstacle {
+    /// Reports whether a connection with another HTTP version, or one right afterwards, would fail in the same way.
+    pub(crate) fn stays(self) -> bool {
+        match self {
+            Self::Refused | Self::NotResolved | Self::Certificate | Self::Timeout | Self::Denied => true,
+            Self::Reset | Self::Other => false,
+        }
+    }
+
+    /// Reports whether the obstacle remains once the cluster is back.
+    fn is_final(self) -> bool {
+        match self {
+            Self::Certificate | Self::Denied => true,
+            Self::Refused | Self::NotResolved | Self::Timeout | Self::Reset | Self::Other => false,
+        }
+    }
+}
+
+/// A request without an answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Unanswered {
+    /// Nothing was sent, because the run cannot prove that it still holds its lock on the cluster.
+    Fenced,
+    /// No connection was made, so nothing was sent.
+    NotSent(Obstacle, String),
+    /// The connection broke after the request may have been sent.
+    Lost(Obstacle, String),
+    /// No complete answer within this time.
+    Silent(Duration),
+}
+
+/// Returns the verdict on a request without an answer (cases 50, 51).
+pub(crate) fn unanswered(subject: &Subject<'_>, what: &Unanswered) -> Verdict {
+    let Subject { cluster, .. } = subject;
+    let (reason, message, patience, lost) = match what {
+        Unanswered::Fenced => return Verdict::Refused(Failure::new(Reason::Cancelled, lock_lost(cluster))),
+        Unanswered::NotSent(obstacle, why) if obstacle.is_final() => {
+            let text = format!("cluster {cluster} cannot be reached: {why}; nothing was sent");
+            return Verdict::Refused(Failure::new(Reason::Unreachable, text));
+        }
+        Unanswered::NotSent(_, why) => (
+            Reason::Unreachable,
+            format!("cluster {cluster} cannot be reached: {why}; nothing was sent"),
+            UNREACHABLE,
+            false,
+        ),
+        Unanswered::Lost(_, why) => (
+            Reason::AnswerLost,
+            format!("the answer of cluster {cluster} was lost ({why}); the object may have been applied"),
+            LOST,
+            true,
+        ),
+        Unanswered::Silent(limit) => (
+            Reason::Timeout,
+            format!("no answer from cluster {cluster} in {limit:.1?}; the object may have been applied"),
+            LOST,
+            true,
+        ),
+    };
+    Verdict::Again { failure: Failure::new(reason, message), after: None, patience, lost }
+}
+
+/// Returns the message for a cluster that is not written to because its lock may have gone to another run (case 261).
+pub(crate) fn lock_lost(cluster: &str) -> String {
+    format!("nothing was written to cluster {cluster}: the run can no longer prove that it holds its lock there")
+}
+
+/// Returns the verdict on a read without an answer. A read cannot have changed anything.
+pub(crate) fn unread(subject: &Subject<'_>, why: &Unanswered) -> Verdict {
+    let (reason, patience) = match why {
+        Unanswered::Fenced | Unanswered::NotSent(..) => (Reason::Unreachable, UNREACHABLE),
+        Unanswered::Lost(..) | Unanswered::Silent(_) => (Reason::Timeout, ODD),
+    };
+    let text = format!("cannot read {}: {why}", name(subject));
+    Verdict::Again { failure: Failure::new(reason, text), after: None, patience, lost: false }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::policy::responses::classify::tests::{assert_refused, subject};
+
+    #[test]
+    fn only_a_broken_connection_is_worth_another_one_at_once() {
+        use Obstacle::{Certificate, Denied, NotResolved, Other, Refused, Reset, Timeout};
+        assert!([Refused, NotResolved, Certificate, Timeout, Denied].into_iter().all(Obstacle::stays));
+        assert!(![Reset, Other].into_iter().any(Obstacle::stays));
+    }
+
+    #[test]
+    fn lost_lock_is_named() {
+        let verdict = unanswered(&subject(), &Unanswered::Fenced);
+        assert_refused(&verdict, Reason::Cancelled);
+        assert!(verdict.failure().message.starts_with("nothing was written to cluster east"), "{verdict:?}");
+    }
+}

@@ -1,0 +1,253 @@
+//! Checkpoints: what a successor needs to know of a run beside its events.
+//!
+//! This is a stored format, which other versions of the executor read. Tags keep their meaning, and are only added. Steps and
+//! clusters are named by their positions in the plan.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use prost::{Message, Oneof};
+use switchyard_proto::v1;
+
+use crate::{
+    plan::target::{StepIx, Target},
+    policy::responses::failure::{Failure, Reason},
+};
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Envelope {
+    #[prost(oneof = "Checkpoint", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
+    pub(super) checkpoint: Option<Checkpoint>,
+}
+
+#[derive(Clone, PartialEq, Oneof)]
+pub(crate) enum Checkpoint {
+    /// No cluster had a Lease of the design.
+    #[prost(message, tag = "1")]
+    FirstRun(()),
+    #[prost(message, tag = "2")]
+    Stopped(Stopped),
+    #[prost(message, tag = "3")]
+    Charts(Charts),
+    /// Committed before an adapter is called.
+    #[prost(message, tag = "4")]
+    Call(Call),
+    /// The adapter of this step did not act on the call.
+    #[prost(uint32, tag = "5")]
+    NotCalled(u32),
+    #[prost(message, tag = "6")]
+    Called(Called),
+    /// Committed before an object is written, if the run may be rolled back.
+    #[prost(message, tag = "7")]
+    Former(Former),
+    /// A rollback has to revert this unit.
+    #[prost(message, tag = "8")]
+    Changed(Unit),
+    /// Committed before the rollback begins that this step has caused.
+    #[prost(uint32, tag = "9")]
+    RollingBack(u32),
+    #[prost(message, tag = "10")]
+    Fact(Fact),
+    /// Committed before an undeploy deletes anything on a cluster.
+    #[prost(message, tag = "11")]
+    Listed(Listed),
+    /// Committed before these left-overs are deleted.
+    #[prost(message, tag = "12")]
+    Pruning(Pruning),
+    /// All left-overs have been reported.
+    #[prost(message, tag = "13")]
+    Searched(Searched),
+    /// Committed with the first event, for each object that the caller has observed.
+    #[prost(message, tag = "14")]
+    Expected(Expected),
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Unit {
+    #[prost(uint32, tag = "1")]
+    pub(crate) step: u32,
+    /// `None` for the step's adapter.
+    #[prost(uint32, optional, tag = "2")]
+    pub(crate) cluster: Option<u32>,
+}
+
+/// A cancel. A stop because of a failure follows from the results.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Stopped {
+    #[prost(enumeration = "v1::CancelledBy", tag = "1")]
+    pub(crate) by: i32,
+    #[prost(string, tag = "2")]
+    pub(crate) reason: String,
+    /// Sequence number of the last event before it.
+    #[prost(uint64, tag = "3")]
+    pub(crate) after: u64,
+    #[prost(bool, tag = "4")]
+    pub(crate) by_first_owner: bool,
+}
+
+/// Results for the charts of a unit.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Charts {
+    #[prost(message, required, tag = "1")]
+    pub(crate) unit: Unit,
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) results: Vec<v1::PrerequisiteResult>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Call {
+    #[prost(uint32, tag = "1")]
+    pub(crate) step: u32,
+    /// The clusters that the adapter is called for.
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) clusters: Vec<BeforeCall>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct BeforeCall {
+    #[prost(uint32, tag = "1")]
+    pub(crate) cluster: u32,
+    /// Empty if no object was found.
+    #[prost(string, tag = "2")]
+    pub(crate) uid: String,
+    #[prost(string, tag = "3")]
+    pub(crate) resource_version: String,
+    /// Set if the object becomes the design's: the design that it belonged to, or empty if none.
+    #[prost(string, optional, tag = "4")]
+    pub(crate) taken_from: Option<String>,
+}
+
+/// The result of an adapter and those of its clusters. As events, only some of them may get committed.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Called {
+    #[prost(uint32, tag = "1")]
+    pub(crate) step: u32,
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) results: Vec<v1::TargetResult>,
+}
+
+/// An object before the run's first write to it. May hold secrets.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Former {
+    #[prost(message, required, tag = "1")]
+    pub(crate) unit: Unit,
+    /// JSON; `None` if it did not exist.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub(crate) object: Option<Bytes>,
+    #[prost(bytes = "bytes", optional, tag = "3")]
+    pub(crate) in_planned_version: Option<Bytes>,
+}
+
+/// Something that later deletions depend on. [`deletion`](crate::policy::deletion) defines the numbers in it.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Fact {
+    #[prost(uint32, tag = "1")]
+    pub(crate) cluster: u32,
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) gone: Vec<Key>,
+    #[prost(message, repeated, tag = "3")]
+    pub(crate) needed: Vec<Key>,
+    /// Why the object stays that needs them.
+    #[prost(uint32, tag = "4")]
+    pub(crate) stay: u32,
+    /// A `KeepReason`, if nothing more is pruned on the cluster.
+    #[prost(int32, optional, tag = "5")]
+    pub(crate) hold: Option<i32>,
+    /// The message for `needed` or `hold`.
+    #[prost(string, tag = "6")]
+    pub(crate) why: String,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Key {
+    #[prost(uint32, tag = "1")]
+    pub(crate) kind: u32,
+    #[prost(string, tag = "2")]
+    pub(crate) name: String,
+    #[prost(string, tag = "3")]
+    pub(crate) namespace: String,
+}
+
+/// The plan's objects on a cluster before the run.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Listed {
+    #[prost(uint32, tag = "1")]
+    pub(crate) cluster: u32,
+    #[prost(string, repeated, tag = "2")]
+    pub(crate) origins: Vec<String>,
+    /// By step; only in an undeploy.
+    #[prost(btree_map = "uint32, string", tag = "3")]
+    pub(crate) uids: std::collections::BTreeMap<u32, String>,
+    /// Whether a step without a uid had no object.
+    #[prost(bool, tag = "4")]
+    pub(crate) is_complete: bool,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Pruning {
+    /// Without outcomes.
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) objects: Vec<v1::LeftOver>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Searched {
+    /// Whether there was a search.
+    #[prost(bool, tag = "1")]
+    pub(crate) is_done: bool,
+    #[prost(string, repeated, tag = "2")]
+    pub(crate) warnings: Vec<String>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Expected {
+    #[prost(uint32, tag = "1")]
+    pub(crate) step: u32,
+    #[prost(uint32, tag = "2")]
+    pub(crate) cluster: u32,
+    /// `None` if the object did not exist.
+    #[prost(string, optional, tag = "3")]
+    pub(crate) uid: Option<String>,
+}
+
+impl Unit {
+    pub(crate) fn new(step: StepIx, target: Target) -> Self {
+        let cluster = match target {
+            Target::Cluster(cluster) => Some(cluster.0.into()),
+            Target::Adapter(_) => None,
+        };
+        Self { step: step.0, cluster }
+    }
+}
+
+/// Stores checkpoints in order with the run's events.
+pub(crate) trait Sink: Send + Sync {
+    fn note(&self, checkpoint: Bytes);
+    /// Reports whether the checkpoint and all before it are committed.
+    fn commit(&self, checkpoint: Bytes) -> BoxFuture<'_, bool>;
+}
+
+/// Records the checkpoints of a run. The default is for a run without a store, and does not even build them.
+#[derive(Clone, Default)]
+pub(crate) struct Recorder(pub(crate) Option<Arc<dyn Sink>>);
+
+impl Recorder {
+    /// Records a checkpoint, which is committed with or before all later events.
+    pub(crate) fn note(&self, checkpoint: impl FnOnce() -> Checkpoint) {
+        if let Some(sink) = &self.0 {
+            sink.note(encoded(checkpoint()));
+        }
+    }
+
+    /// Waits until a checkpoint is committed. If this fails, what it announces must not be done.
+    pub(crate) async fn commit(&self, checkpoint: impl FnOnce() -> Checkpoint) -> Result<(), Failure> {
+        let Some(sink) = &self.0 else { return Ok(()) };
+        let text = "not attempted: the executor can no longer record the run in its store";
+        sink.commit(encoded(checkpoint())).await.then_some(()).ok_or_else(|| Failure::new(Reason::Cancelled, text))
+    }
+}
+
+fn encoded(checkpoint: Checkpoint) -> Bytes {
+    Envelope { checkpoint: Some(checkpoint) }.encode_to_vec().into()
+}

@@ -1,7 +1,0 @@
-//! Comparison of objects in a cluster with what the design declares. Pure: the requests are in `cluster`.
-
-pub(crate) mod compare;
-pub(crate) mod diff;
-pub(crate) mod observed;
-pub(crate) mod owners;
-pub(crate) mod schema;

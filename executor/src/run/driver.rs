@@ -1,0 +1,609 @@
+//! The driver: one loop that owns the schedule, the work in flight and the timers of one run.
+//!
+//! It executes the schedule's commands, feeds results back as events, and reports them. It makes no decisions itself, and never
+//! waits for readers of the journal.
+//!
+//! If a component has failed and the plan asks for it, the same loop then reverts what the run has changed, by a schedule of
+//! the inverse order (L9).
+//!
+//! A run that another executor began is first replayed to the schedule from its record, and then goes on like any other.
+
+mod cut_short;
+mod progress;
+mod roll_back;
+
+use std::{
+    cmp::Reverse,
+    collections::{BinaryHeap, HashMap, HashSet},
+    convert::Infallible,
+    future::Future,
+    panic::AssertUnwindSafe,
+    pin::pin,
+    sync::Arc,
+    task::Poll,
+};
+
+use futures::{FutureExt, StreamExt};
+use switchyard_proto::v1;
+use tokio::{
+    sync::mpsc,
+    time::{Duration, Instant},
+};
+use tokio_util::sync::CancellationToken;
+use tracing::Instrument;
+
+use self::{
+    cut_short::CutShort,
+    progress::{Phase, Wait},
+};
+use crate::{
+    actions::{Attempt, Checked, Done, Fulfil, Need, Needs, Observed, Order, Progress, Search, Update},
+    plan::{
+        Plan,
+        outcome::{Standing, UnitOutcome},
+        target::{Clusters, StepIx, Target, Targets},
+    },
+    policy::{
+        deletion::Kept,
+        responses::{
+            classify::Verdict,
+            failure::{Failure, Reason},
+        },
+        resume::{Checkpoint, Earlier, checkpoint},
+    },
+    run::{
+        journal::Journal,
+        limit::{Answer, Limit},
+        report::{self, Account, Finished, Identity, RunEnding, UnitEnd},
+        schedule::{Command, End, Ending, Event, Schedule},
+    },
+    telemetry::metrics,
+    together::Together,
+};
+
+/// Maximum number of progress updates that wait for the driver. Further ones are dropped, which is harmless.
+const UPDATES: usize = 1024;
+
+/// A command to a run from outside.
+#[derive(Debug)]
+pub(crate) enum Control {
+    /// Start no further units.
+    Cancel { by: v1::CancelledBy, reason: String },
+    /// Stop waiting for work in flight; its outcome is indeterminate.
+    Abandon,
+}
+
+/// Runs `plan` to its end, from where `earlier` owners have left it, and writes every event to `journal`, the summary last.
+/// `before_summary` is called with the result when all work is done, and completes before the summary is written, so clients that
+/// have read the summary can rely on it.
+#[expect(clippy::too_many_arguments, reason = "the parts of a run, which have nothing else in common")]
+pub(crate) async fn run<F: Fulfil>(
+    plan: Arc<Plan>,
+    fulfil: Arc<F>,
+    limits: Clusters<Limit>,
+    identity: Identity,
+    journal: Arc<Journal>,
+    controls: mpsc::Receiver<Control>,
+    earlier: Arc<Earlier>,
+    before_summary: impl AsyncFnOnce(RunEnding),
+) -> Finished {
+    let account = Account::new(plan.clone(), identity, journal.clone(), earlier, report::recorder(&journal));
+    run_with(account, plan, fulfil, limits, &journal, controls, before_summary).await
+}
+
+async fn run_with<F: Fulfil>(
+    account: Account,
+    plan: Arc<Plan>,
+    fulfil: Arc<F>,
+    limits: Clusters<Limit>,
+    journal: &Journal,
+    mut controls: mpsc::Receiver<Control>,
+    before_summary: impl AsyncFnOnce(RunEnding),
+) -> Finished {
+    let (updates, mut updated) = mpsc::channel(UPDATES);
+    if fulfil.is_first_run() && !account.earlier.is_resumed {
+        account.recorder.note(|| Checkpoint::FirstRun(()));
+    }
+    let mut driver = Driver::new(plan, fulfil, limits, account, updates);
+    // A cancel that came while the run had no owner comes before any write.
+    while driver.account.earlier.is_resumed
+        && let Ok(control) = controls.try_recv()
+    {
+        driver.control(control);
+    }
+    if driver.plan.undeploys() && driver.plan.prunes() {
+        driver.search(driver.fulfil.clone().before_steps(driver.stop.clone()), &mut controls, journal).await;
+    }
+    if driver.is_cancelled {
+        driver.feed(Event::Cancel);
+    }
+    driver.feed(Event::Begin);
+    drive(&mut driver, &mut updated, &mut controls, journal).await;
+    if let Some(failed) = driver.cause_of_rollback() {
+        // Without the checkpoint the run has a new owner, which decides for itself.
+        let recorder = driver.account.recorder.clone();
+        if recorder.commit(|| Checkpoint::RollingBack(failed.0)).await.is_err() {
+            driver.abandoned.cancel();
+        }
+        driver.begin_rollback(failed);
+        drive(&mut driver, &mut updated, &mut controls, journal).await;
+        if driver.begin_awaiting_restored() {
+            drive(&mut driver, &mut updated, &mut controls, journal).await;
+        }
+    } else {
+        // After a rollback the plan says nothing about what is left over.
+        let search = driver.fulfil.clone().left_overs(driver.account.verdict(), driver.stop.clone());
+        driver.search(search, &mut controls, journal).await;
+        driver.account.search_ended();
+    }
+    before_summary(driver.account.ending()).await;
+    driver.account.run_ended(driver.fulfil.is_first_run())
+}
+
+/// Executes the schedule's commands until it is finished.
+async fn drive<F: Fulfil>(
+    driver: &mut Driver<F>,
+    updated: &mut mpsc::Receiver<Update>,
+    controls: &mut mpsc::Receiver<Control>,
+    journal: &Journal,
+) {
+    let mut publishing = pin!(publish(journal));
+    let mut checks = progress::checks();
+    while !driver.finished {
+        let event = tokio::select! {
+            // A cancel must not wait behind a flood of results.
+            biased;
+            Some(control) = controls.recv() => driver.control(control),
+            Some(update) = updated.recv() => driver.update(update),
+            Some(worked) = driver.at_work.next() => Some(driver.worked(worked)),
+            () = sleep_until(driver.timers.peek()) => Some(driver.woken()),
+            _ = checks.tick() => {
+                driver.report_waits();
+                None
+            }
+            // Polled only if nothing else is ready.
+            never = &mut publishing => match never {},
+        };
+        if let Some(event) = event {
+            driver.feed(event);
+        }
+    }
+    journal.publish();
+}
+
+/// Publishes new events to the journal's readers. Yields once before, so that the requests that the run has just made are sent first.
+/// Never returns.
+async fn publish(journal: &Journal) -> Infallible {
+    loop {
+        if journal.has_unpublished() {
+            tokio::task::yield_now().await;
+            journal.publish();
+        }
+        pending_once().await;
+    }
+}
+
+/// Is pending when polled for the first time, and ready afterwards. Does not wake the task.
+async fn pending_once() {
+    let mut polled = false;
+    std::future::poll_fn(|_| if std::mem::replace(&mut polled, true) { Poll::Ready(()) } else { Poll::Pending }).await;
+}
+
+async fn sleep_until(timer: Option<&Reverse<Timer>>) {
+    match timer {
+        Some(Reverse((until, ..))) => tokio::time::sleep_until(*until).await,
+        None => std::future::pending().await,
+    }
+}
+
+type Timer = (Instant, StepIx, Target);
+
+/// A unit, from its first attempt to its end.
+struct Unit {
+    started: Instant,
+    sent: u32,
+    lost: bool,
+    warnings: Vec<String>,
+    /// Objects found on each cluster after the last attempt.
+    checked: Vec<Checked>,
+    /// Result of the last attempt.
+    last: Option<Result<Done, Failure>>,
+    /// Observed state, in a dry run or a comparison.
+    observed: Option<Box<Observed>>,
+    kept: Option<Box<Kept>>,
+    wait: Wait,
+}
+
+impl Unit {
+    fn new(started: Instant) -> Self {
+        Self {
+            started,
+            sent: 0,
+            lost: false,
+            warnings: Vec::new(),
+            checked: Vec::new(),
+            last: None,
+            observed: None,
+            kept: None,
+            wait: Wait::new(started),
+        }
+    }
+}
+
+/// Kind of work on a unit.
+#[derive(Clone, Copy)]
+enum Work {
+    Preparation,
+    Attempt,
+}
+
+/// Work on a unit and its result, which is `None` after a panic.
+type AtWork = (StepIx, Target, Work, Option<Worked>);
+
+/// Result of work on a unit.
+struct Worked {
+    /// `None` for a preparation.
+    attempt: Option<Attempt>,
+    /// Start of the work.
+    began: Instant,
+    /// Results for charts that the unit needs, or no longer needs.
+    needs: Needs,
+}
+
+/// What the units of the current schedule do.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Forward,
+    Reverting,
+    AwaitingRestored,
+}
+
+struct Driver<F> {
+    plan: Arc<Plan>,
+    fulfil: Arc<F>,
+    account: Account,
+    /// Sender for the progress of work in flight.
+    updates: mpsc::Sender<Update>,
+    schedule: Schedule,
+    limits: Targets<Limit>,
+    /// Work in flight, all in the run's task: answers that arrive together lead to requests that are sent together, which is cheaper
+    /// for both sides, and nothing moves between threads.
+    at_work: Together<AtWork>,
+    timers: BinaryHeap<Reverse<Timer>>,
+    units: HashMap<(StepIx, Target), Unit>,
+    /// Units whose charts are being installed.
+    preparing: HashMap<(StepIx, Target), Wait>,
+    /// Stops preparations, and interrupts the waits of attempts.
+    stop: CancellationToken,
+    /// Whether a command from outside has stopped the run.
+    is_cancelled: bool,
+    /// Ends all work at once.
+    abandoned: CancellationToken,
+    /// Units that the run may have changed; recorded only if it may have to revert them.
+    changed: HashSet<(StepIx, Target)>,
+    stage: Stage,
+    /// How each step was reverted, while its result waits for the readiness of what was restored.
+    reverted: HashMap<StepIx, Ending>,
+    finished: bool,
+}
+
+impl<F: Fulfil> Driver<F> {
+    fn new(
+        plan: Arc<Plan>,
+        fulfil: Arc<F>,
+        limits: Clusters<Limit>,
+        mut account: Account,
+        updates: mpsc::Sender<Update>,
+    ) -> Self {
+        // One call at a time per adapter (D27).
+        let limits = Targets { clusters: limits, adapters: plan.adapters.iter().map(|_| Limit::Fixed(1)).collect() };
+        let schedule = Schedule::new(plan.mode(), &plan.nodes(), &lanes(&plan, &limits));
+        let schedule = account.resume(schedule.stopping_on_failure(plan.stops_on_failure()));
+        let stop = CancellationToken::new();
+        if account.earlier.stopped.is_some() || (account.is_stopped() && !plan.undeploys()) {
+            stop.cancel();
+        }
+        Self {
+            schedule,
+            limits,
+            at_work: Together::new(),
+            timers: BinaryHeap::new(),
+            units: HashMap::new(),
+            preparing: HashMap::new(),
+            stop,
+            is_cancelled: false,
+            abandoned: CancellationToken::new(),
+            changed: account.earlier.changed.clone(),
+            stage: Stage::Forward,
+            reverted: HashMap::new(),
+            finished: false,
+            plan,
+            fulfil,
+            account,
+            updates,
+        }
+    }
+
+    /// Passes an event to the schedule and executes its commands.
+    fn feed(&mut self, event: Event) {
+        let now = Instant::now();
+        let left = match &event {
+            Event::Written { target, .. } | Event::Ended { target, .. } => Some(*target),
+            _ => None,
+        };
+        let commands = self.schedule.handle(event, now.into_std());
+        let entered = commands.iter().filter_map(|command| match command {
+            Command::Start { target, .. } => Some(*target),
+            _ => None,
+        });
+        for target in left.into_iter().chain(entered) {
+            self.limits[target].set_busy(self.schedule.is_busy(target));
+        }
+        for command in commands {
+            match command {
+                Command::Prepare { step, target } => self.prepare(step, target),
+                Command::Start { step, target, attempt, answer_deadline, deadline } => {
+                    self.start(step, target, attempt, Instant::from_std(answer_deadline), Instant::from_std(deadline));
+                }
+                Command::Pause { step, target, until } => {
+                    self.timers.push(Reverse((Instant::from_std(until), step, target)));
+                    self.enter(step, target, Phase::Paused);
+                }
+                Command::Conclude { step, target, outcome } => self.conclude(step, target, outcome),
+                Command::Settle { step, ending, .. } if self.stage != Stage::Forward => {
+                    self.step_reverted(step, ending)
+                }
+                Command::Settle { step, ending, would_be_withheld } => {
+                    self.account.step_ended(step, ending, would_be_withheld);
+                }
+                Command::Stop { failed } => {
+                    self.account.stopped_by(failed);
+                    // Objects whose deletion was accepted are waited for: that is not worth an unknown outcome.
+                    if self.plan.operation != v1::Operation::Undeploy {
+                        self.stop.cancel();
+                    }
+                }
+                Command::Finish => self.finished = true,
+            }
+        }
+    }
+
+    fn control(&mut self, control: Control) -> Option<Event> {
+        match control {
+            // A rollback that is cut short would leave the design in a state that nobody asked for.
+            Control::Cancel { .. } if self.stage == Stage::Reverting => return None,
+            Control::Cancel { .. } if self.stage == Stage::AwaitingRestored => {}
+            Control::Cancel { by, reason } => self.account.stopped(by, reason),
+            Control::Abandon => {
+                self.account.abandoned();
+                self.abandoned.cancel();
+            }
+        }
+        self.is_cancelled = true;
+        self.stop.cancel();
+        Some(Event::Cancel)
+    }
+
+    /// Waits for work on the objects that the plan no longer has, and reports its result.
+    async fn search(
+        &mut self,
+        search: impl Future<Output = Search>,
+        controls: &mut mpsc::Receiver<Control>,
+        journal: &Journal,
+    ) {
+        journal.publish();
+        let mut search = pin!(search);
+        let abandoned = self.abandoned.clone();
+        loop {
+            tokio::select! {
+                biased;
+                Some(control) = controls.recv() => {
+                    self.control(control);
+                }
+                search = &mut search => return self.account.left_over(search),
+                () = abandoned.cancelled() => return,
+            }
+        }
+    }
+
+    fn update(&mut self, update: Update) -> Option<Event> {
+        match update {
+            Update::Written { step, target } => {
+                self.enter(step, target, Phase::Written);
+                Some(Event::Written { step, target })
+            }
+            Update::Waiting { step, target, ready } => {
+                self.enter(step, target, Phase::Waiting(ready));
+                None
+            }
+        }
+    }
+
+    fn woken(&mut self) -> Event {
+        let Reverse((_, step, target)) = self.timers.pop().expect("a timer rang");
+        Event::Woken { step, target }
+    }
+
+    fn prepare(&mut self, step: StepIx, target: Target) {
+        let began = Instant::now();
+        let span = self.account.began(step);
+        self.preparing.insert((step, target), Wait::new(began));
+        if self.account.earlier.charts.contains_key(&(step, target)) {
+            let done = Worked { attempt: None, began, needs: Vec::new() };
+            return self.work(step, target, Work::Preparation, std::future::ready(done));
+        }
+        let preparation = self.fulfil.clone().prepare(step, target, self.stop.clone());
+        let cut_short = self.cut_short(step, target);
+        let work = async move {
+            let needs = tokio::select! {
+                biased;
+                needs = preparation => needs,
+                unknown = cut_short.needs() => unknown,
+            };
+            Worked { attempt: None, began, needs }
+        };
+        self.work(step, target, Work::Preparation, work.instrument(span));
+    }
+
+    fn start(&mut self, step: StepIx, target: Target, attempt: u32, answer_deadline: Instant, deadline: Instant) {
+        let now = Instant::now();
+        if self.stage != Stage::Forward && !self.is_to_revert(step, target) {
+            return self.nothing_to_revert(step, target);
+        }
+        let span = if self.stage == Stage::Forward { self.account.began(step) } else { self.account.reverts(step) };
+        let unit = self.units.entry((step, target)).or_insert_with(|| Unit::new(now));
+        let lost_since = unit.lost.then_some(unit.started);
+        unit.wait.attempt(attempt);
+        let progress = Progress { step, target, updates: self.updates.clone() };
+        let without = self.without(step, target);
+        let stop = self.stop.clone();
+        let ended = progress.clone();
+        let order = Order { step, target, attempt, lost_since, answer_deadline, deadline, without, progress, stop };
+        let fulfil = self.fulfil.clone();
+        let cut_short = self.cut_short(step, target);
+        let stage = self.stage;
+        let clears_up = stage == Stage::Forward && !self.account.earlier.charts.contains_key(&(step, target));
+        let work = async move {
+            let attempt = async {
+                match stage {
+                    Stage::Forward => fulfil.clone().attempt(order).await,
+                    Stage::Reverting => fulfil.clone().roll_back(order).await,
+                    Stage::AwaitingRestored => fulfil.clone().await_restored(order).await,
+                }
+            };
+            let attempt = tokio::select! {
+                biased;
+                attempt = attempt => attempt,
+                unknown = cut_short.attempt() => unknown,
+            };
+            let needs = match attempt.result {
+                Ok(_) if clears_up => tokio::select! {
+                    biased;
+                    needs = fulfil.clear_up(ended) => needs,
+                    unknown = cut_short.needs() => unknown,
+                },
+                _ => Vec::new(),
+            };
+            Worked { attempt: Some(attempt), began: now, needs }
+        };
+        self.work(step, target, Work::Attempt, work.instrument(span));
+    }
+
+    fn cut_short(&self, step: StepIx, target: Target) -> CutShort {
+        CutShort { abandoned: self.abandoned.clone(), plan: self.plan.clone(), step, target }
+    }
+
+    fn work(&mut self, step: StepIx, target: Target, work: Work, doing: impl Future<Output = Worked> + Send + 'static) {
+        // A panic fails this unit only.
+        let doing = AssertUnwindSafe(doing).catch_unwind();
+        self.at_work.push(doing.map(move |worked| (step, target, work, worked.ok())).boxed());
+    }
+
+    /// Returns the steps that had to end before this one and did not succeed on this target.
+    fn without(&self, step: StepIx, target: Target) -> Vec<(StepIx, Standing)> {
+        let standings = self.plan.steps[step].before().map(|before| (before, self.schedule.standing(before, target)));
+        standings.filter(|(_, standing)| *standing != Standing::Sound).collect()
+    }
+
+    fn worked(&mut self, (step, target, work, worked): AtWork) -> Event {
+        let Worked { attempt, began, needs } = worked.unwrap_or_else(|| self.panicked(step, target, work));
+        if self.stage == Stage::Forward {
+            self.account.needed(step, target, needs);
+        }
+        let Some(attempt) = attempt else {
+            self.preparing.remove(&(step, target));
+            return Event::Prepared { step, target };
+        };
+        self.adapt(target, &attempt, began);
+        if self.plan.rolls_back() && attempt.may_have_changed() {
+            self.changed.insert((step, target));
+        }
+        // A wait that a cancel has ended proves nothing.
+        let holds_back = self.plan.options.require_ready && !self.stop.is_cancelled() && attempt.is_not_ready();
+        let unit = self.units.get_mut(&(step, target)).expect("a unit is known while it is worked on");
+        unit.sent += attempt.sent;
+        for warning in attempt.warnings {
+            if !unit.warnings.contains(&warning) {
+                unit.warnings.push(warning);
+            }
+        }
+        unit.checked = attempt.checked;
+        unit.observed = attempt.observed;
+        unit.kept = attempt.kept;
+        let (last, end) = match attempt.result {
+            Ok(done) => (Ok(done), if holds_back { End::NotReady } else { End::Succeeded }),
+            Err(Verdict::Refused(failure)) => (Err(failure), End::Failed),
+            Err(Verdict::Unknown(failure)) => (Err(failure), End::Indeterminate),
+            Err(Verdict::Again { failure, after, patience, lost }) => {
+                unit.lost |= lost;
+                metrics::attempt_repeated(failure.reason.as_str());
+                (Err(failure), End::Again { after, patience, lost })
+            }
+        };
+        unit.last = Some(last);
+        Event::Ended { step, target, end }
+    }
+
+    /// Returns the result for work that panicked. The panic's message is in the log only, since it may contain secrets.
+    fn panicked(&self, step: StepIx, target: Target, work: Work) -> Worked {
+        let failure = |what| Failure::new(Reason::Internal, format!("internal error while working on {what}"));
+        let (attempt, needs) = match work {
+            Work::Attempt => (Some(Attempt::ended(Verdict::Refused(failure("this component")))), Vec::new()),
+            Work::Preparation => {
+                let need = |&cluster| Need::failed(cluster, UnitOutcome::Failed, failure("this component's chart"));
+                (None, self.plan.clusters_of(step, &target).iter().map(need).collect())
+            }
+        };
+        Worked { attempt, began: Instant::now(), needs }
+    }
+
+    /// Adapts the target's limit to the result of an attempt that began at `began`.
+    fn adapt(&mut self, target: Target, attempt: &Attempt, began: Instant) {
+        let limit = &self.limits[target];
+        limit.answered(match &attempt.result {
+            Err(Verdict::Again { failure, .. }) if failure.reason.is_overload() => {
+                Answer::Overloaded { asked: began.into_std() }
+            }
+            _ => Answer::Served { took: attempt.took, full: self.schedule.is_full(target) },
+        });
+        // Other runs on the same server may have started or ended meanwhile.
+        let bound = limit.bound();
+        if bound != self.schedule.limit(target) {
+            self.feed(Event::Limit { target, limit: bound });
+        }
+    }
+
+    fn conclude(&mut self, step: StepIx, target: Target, outcome: UnitOutcome) {
+        let unit = self.units.remove(&(step, target)).map(|unit| UnitEnd {
+            sent: unit.sent,
+            elapsed: unit.started.elapsed(),
+            warnings: unit.warnings,
+            checked: unit.checked,
+            last: unit.last,
+            observed: unit.observed,
+            kept: unit.kept,
+        });
+        match self.stage {
+            Stage::Forward => {
+                if self.plan.rolls_back() && self.changed.contains(&(step, target)) {
+                    self.account.recorder.note(|| Checkpoint::Changed(checkpoint::Unit::new(step, target)));
+                }
+                self.account.unit_ended(step, target, outcome, unit);
+            }
+            _ if !self.is_to_revert(step, target) => {}
+            Stage::Reverting => self.account.unit_reverted(step, target, outcome, unit),
+            Stage::AwaitingRestored => self.account.unit_awaited(step, target, unit),
+        }
+    }
+}
+
+/// Returns the bound of each target, and the time that a step may take there.
+fn lanes(plan: &Plan, limits: &Targets<Limit>) -> Targets<(usize, Duration)> {
+    Targets {
+        clusters: limits.clusters.iter().map(|limit| (limit.bound(), plan.time_on_cluster())).collect(),
+        adapters: limits.adapters.iter().map(|limit| (limit.bound(), plan.time_through_adapter())).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests;

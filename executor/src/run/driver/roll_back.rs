@@ -1,0 +1,78 @@
+//! Reverts what a run has changed (L9).
+
+use futures::future::ready;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::{Driver, Stage, Unit, Work, Worked, lanes};
+use crate::{
+    actions::{Attempt, Fulfil},
+    plan::{
+        Node,
+        target::{StepIx, Target},
+    },
+    policy::responses::{classify::Verdict, failure::Failure},
+    run::schedule::{Ending, Event, Schedule},
+};
+
+impl<F: Fulfil> Driver<F> {
+    /// Returns the step that has failed, if the plan asks for a rollback then.
+    pub(super) fn cause_of_rollback(&self) -> Option<StepIx> {
+        let failed = self.schedule.failed().filter(|failed| !self.account.was_cut_short(*failed));
+        self.account.earlier.rolling_back.or(failed).filter(|_| self.plan.rolls_back())
+    }
+
+    /// Begins to revert what the run has changed.
+    pub(super) fn begin_rollback(&mut self, failed: StepIx) {
+        self.account.rolls_back(failed);
+        self.begin(Stage::Reverting, &self.plan.nodes());
+    }
+
+    /// Reports whether the run may have changed a unit, and no earlier owner has recorded its rollback.
+    pub(super) fn is_to_revert(&self, step: StepIx, target: Target) -> bool {
+        self.changed.contains(&(step, target)) && !self.account.earlier.reverted.contains_key(&step)
+    }
+
+    /// Begins to wait for what was restored, if the plan requires readiness. That is a stage of its own, because a workload is
+    /// reverted before the configuration that it needs. Returns whether it does.
+    pub(super) fn begin_awaiting_restored(&mut self) -> bool {
+        if !self.plan.options.require_ready {
+            return false;
+        }
+        let unordered = self.plan.nodes().into_iter().map(|node| Node { targets: node.targets, ..Node::default() });
+        self.begin(Stage::AwaitingRestored, &unordered.collect::<Vec<_>>());
+        true
+    }
+
+    fn begin(&mut self, stage: Stage, nodes: &[Node]) {
+        self.schedule = Schedule::inverse(nodes, &lanes(&self.plan, &self.limits));
+        (self.stage, self.finished) = (stage, false);
+        self.stop = CancellationToken::new();
+        self.timers.clear();
+        self.feed(if self.abandoned.is_cancelled() { Event::Cancel } else { Event::Begin });
+    }
+
+    /// Ends a unit that the run has not changed, or whose rollback is recorded. Unless that has failed, the steps that come before
+    /// it may follow.
+    pub(super) fn nothing_to_revert(&mut self, step: StepIx, target: Target) {
+        let now = Instant::now();
+        self.units.entry((step, target)).or_insert_with(|| Unit::new(now));
+        let recorded =
+            self.account.earlier.reverted.get(&step).and_then(|results| results.get(&target)?.error.as_ref());
+        let failed = recorded.map(|error| Attempt::ended(Verdict::Refused(Failure::recorded(error))));
+        let nothing =
+            Worked { attempt: Some(failed.unwrap_or_else(Attempt::nothing_to_revert)), began: now, needs: Vec::new() };
+        self.work(step, target, Work::Attempt, ready(nothing));
+    }
+
+    pub(super) fn step_reverted(&mut self, step: StepIx, ending: Ending) {
+        if self.stage == Stage::Reverting && self.plan.options.require_ready {
+            self.reverted.insert(step, ending);
+            return;
+        }
+        let ending = self.reverted.remove(&step).unwrap_or(ending);
+        let mut changed = self.plan.targets(&self.plan.steps[step]);
+        changed.retain(|target| self.changed.contains(&(step, *target)));
+        self.account.step_reverted(step, ending, &changed);
+    }
+}

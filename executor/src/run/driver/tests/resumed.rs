@@ -1,0 +1,356 @@
+//! Cuts the record of a run at every point, and checks what a successor makes of it.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use proptest::{prelude::*, test_runner::RngSeed};
+use switchyard_proto::Kept as Encoded;
+
+use super::*;
+use crate::policy::resume::{Recorder, checkpoint::Sink};
+
+/// An object, by component and cluster.
+type Object = (String, u16);
+
+/// Something that an owner did.
+#[derive(Clone)]
+#[expect(clippy::large_enum_variant, reason = "most acts are events")]
+enum Act {
+    Event(Entry),
+    /// A checkpoint, and whether the owner waited for its commit.
+    Checkpoint(Bytes, bool),
+    Write(Object),
+    Revert(Object),
+    Install(Object),
+}
+
+/// Logs what an owner does beside its events, each with the number of events before it.
+struct Log {
+    journal: Arc<Journal>,
+    acts: Mutex<Vec<(u64, Act)>>,
+}
+
+impl Log {
+    fn push(&self, act: Act) {
+        self.acts.lock().unwrap().push((self.journal.last_sequence(), act));
+    }
+}
+
+impl Sink for Log {
+    fn note(&self, checkpoint: Bytes) {
+        self.push(Act::Checkpoint(checkpoint, false));
+    }
+
+    fn commit(&self, checkpoint: Bytes) -> BoxFuture<'_, bool> {
+        self.push(Act::Checkpoint(checkpoint, true));
+        std::future::ready(true).boxed()
+    }
+}
+
+/// Scripted results, with the checkpoints of the direct path and a log of the effects.
+struct Logged {
+    scripted: Arc<Scripted>,
+    log: Arc<Log>,
+}
+
+impl Logged {
+    fn object(&self, step: StepIx, target: Target) -> Object {
+        let Target::Cluster(ClusterIx(cluster)) = target else { panic!("there are no adapters here") };
+        (self.scripted.plan.steps[step].component.name.clone(), cluster)
+    }
+}
+
+impl Fulfil for Logged {
+    async fn prepare(self: Arc<Self>, step: StepIx, target: Target, stop: CancellationToken) -> Needs {
+        self.log.push(Act::Install(self.object(step, target)));
+        self.scripted.clone().prepare(step, target, stop).await
+    }
+
+    async fn attempt(self: Arc<Self>, order: Order) -> Attempt {
+        if self.scripted.plan.rolls_back() {
+            let unit = checkpoint::Unit::new(order.step, order.target);
+            let former = || Checkpoint::Former(checkpoint::Former { unit, ..Default::default() });
+            Recorder(Some(self.log.clone())).commit(former).await.unwrap();
+        }
+        self.log.push(Act::Write(self.object(order.step, order.target)));
+        self.scripted.clone().attempt(order).await
+    }
+
+    async fn roll_back(self: Arc<Self>, order: Order) -> Attempt {
+        self.log.push(Act::Revert(self.object(order.step, order.target)));
+        self.scripted.clone().roll_back(order).await
+    }
+
+    async fn clear_up(self: Arc<Self>, _: Progress) -> Needs {
+        Vec::new()
+    }
+
+    async fn left_overs(self: Arc<Self>, _: v1::Verdict, _: CancellationToken) -> Search {
+        Search::default()
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Case {
+    /// For each step: the bits of the earlier steps that it depends on, and its seconds on each cluster.
+    steps: Vec<(u8, [u32; 2])>,
+    /// Steps and clusters that are refused.
+    failing: Vec<(usize, u16)>,
+    with_chart: usize,
+    on_failure: v1::OnFailure,
+    require_ready: bool,
+    cancel_after: Option<u32>,
+    bound: usize,
+}
+
+impl Case {
+    fn plan(&self) -> Arc<Plan> {
+        let line = |(ix, (bits, _)): (usize, &(u8, _))| {
+            let earlier: Vec<_> = (0..ix).filter(|it| bits >> it & 1 == 1).map(|it| it.to_string()).collect();
+            format!("{ix} -> {}", earlier.join(","))
+        };
+        let mut plan = plan(&self.steps.iter().enumerate().map(line).collect::<Vec<_>>().join(";"));
+        if self.with_chart < self.steps.len() {
+            plan = with_chart(plan, &self.with_chart.to_string(), "https://x");
+        }
+        with_options(plan, |it| (it.on_failure, it.require_ready) = (self.on_failure, self.require_ready))
+    }
+
+    fn script(&self) -> Script {
+        let case = self.clone();
+        Box::new(move |name, cluster, _| match name.parse::<usize>() {
+            Ok(ix) if case.failing.contains(&(ix, cluster)) => (SECOND, Err(refused())),
+            Ok(ix) => (case.steps[ix].1[usize::from(cluster)] * SECOND, Ok(())),
+            Err(_) => (SECOND, Ok(())),
+        })
+    }
+}
+
+fn cases() -> impl Strategy<Value = Case> {
+    let step = ((any::<u8>(), any::<u8>()).prop_map(|(one, other)| one & other), [1..4_u32, 1..4_u32]);
+    let on_failure = prop::sample::select(vec![v1::OnFailure::Continue, v1::OnFailure::Stop, v1::OnFailure::RollBack]);
+    let failing = prop::collection::vec((0..6_usize, 0..2_u16), 0..3);
+    let cancel = prop::option::weighted(0.25, 0..6_u32);
+    (prop::collection::vec(step, 1..6), failing, 0..15_usize, on_failure, any::<bool>(), cancel, 1..4_usize).prop_map(
+        |(steps, failing, with_chart, on_failure, require_ready, cancel_after, bound)| Case {
+            steps,
+            failing,
+            with_chart,
+            on_failure,
+            require_ready,
+            cancel_after,
+            bound,
+        },
+    )
+}
+
+/// Returns what is left if the record ends after `cut` acts: those, and the effects up to the next wait for a commit.
+fn crashed(acts: &[Act], cut: usize) -> Vec<Act> {
+    let unrecorded = acts[cut..].iter().take_while(|act| !matches!(act, Act::Checkpoint(_, true)));
+    let effects = unrecorded.filter(|act| !matches!(act, Act::Event(_) | Act::Checkpoint(..)));
+    acts[..cut].iter().chain(effects).cloned().collect()
+}
+
+fn events(acts: &[Act]) -> impl Iterator<Item = &Entry> {
+    acts.iter().filter_map(|act| if let Act::Event(event) = act { Some(event) } else { None })
+}
+
+fn earlier(plan: &Plan, acts: &[Act]) -> Earlier {
+    let encoded = |(event, sequence): (&Entry, u64)| {
+        Encoded::from(&v1::ExecuteResponse { sequence, time: None, event: Some(event.clone()) })
+    };
+    let checkpoints =
+        acts.iter().filter_map(|it| if let Act::Checkpoint(it, _) = it { Some(it.clone()) } else { None });
+    Earlier::new(plan, &events(acts).zip(1..).map(encoded).collect::<Vec<_>>(), &checkpoints.collect::<Vec<_>>())
+        .unwrap()
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Owner {
+    First,
+    Continues,
+    Concludes,
+}
+
+/// Lets an owner take the run to its end, and returns `past` with all that it did.
+async fn own(case: &Case, owner: Owner, past: &[Act]) -> Vec<Act> {
+    let (plan, journal) = (case.plan(), Journal::new(Budget::new(0).share(0)));
+    events(past).for_each(|event| journal.append(event.clone()));
+    let known = journal.last_sequence();
+    let earlier = if owner == Owner::First { Earlier::default() } else { earlier(&plan, past) };
+    let log = Arc::new(Log { journal: journal.clone(), acts: Mutex::default() });
+    let identity = Identity { run_id: "run".into(), trace_id: String::new() };
+    if owner == Owner::Concludes {
+        report::conclude(Some(plan), identity, journal.clone(), &earlier, "its executor is gone", false);
+    } else {
+        let (control, controls) = mpsc::channel(1);
+        match (owner, case.cancel_after) {
+            (Owner::Continues, _) => journal.append(Entry::RunResumed(v1::RunResumed::default())),
+            (_, Some(after)) => drop(tokio::spawn(async move {
+                sleep(after * SECOND + SECOND / 2).await;
+                control.send(Control::Cancel { by: v1::CancelledBy::Caller, reason: "enough".into() }).await.ok();
+            })),
+            (_, None) => {}
+        }
+        let scripted = Arc::new(Scripted { plan: plan.clone(), script: case.script(), started: Mutex::default() });
+        let account =
+            Account::new(plan.clone(), identity, journal.clone(), Arc::new(earlier), Recorder(Some(log.clone())));
+        let limits = plan.clusters.iter().map(|_| Limit::Fixed(case.bound)).collect();
+        let fulfil = Arc::new(Logged { scripted, log: log.clone() });
+        run_with(account, plan, fulfil, limits, &journal, controls, async |_| {}).await;
+    }
+    journal.close();
+    let (mut acts, mut reader) = (Vec::new(), journal.read_all());
+    while let Some(events) = reader.next().await {
+        let new = events.iter().map(|it| it.message().unwrap()).filter(|it| it.sequence > known);
+        acts.extend(new.map(|it| (it.sequence, Act::Event(it.event.unwrap()))));
+    }
+    acts.append(&mut log.acts.lock().unwrap());
+    acts.sort_by_key(|(sequence, _)| *sequence);
+    past.iter().cloned().chain(acts.into_iter().map(|(_, act)| act)).collect()
+}
+
+fn object_of(result: &v1::TargetResult) -> Object {
+    let is_west = result.target == Some(v1::target_result::Target::Cluster("west".into()));
+    (result.step_id.trim_start_matches("id-").into(), is_west.into())
+}
+
+/// Returns the objects that are written and not reverted in the end.
+fn written(acts: &[Act]) -> BTreeSet<Object> {
+    let mut objects = BTreeSet::new();
+    for act in acts {
+        match act {
+            Act::Write(object) => _ = objects.insert(object.clone()),
+            Act::Revert(object) => _ = objects.remove(object),
+            _ => {}
+        }
+    }
+    objects
+}
+
+/// Checks the laws that hold for every run, and returns its summary.
+fn checked(acts: &[Act]) -> v1::RunSummary {
+    let (mut seen, mut ended, mut outcomes) = (HashSet::new(), HashMap::new(), HashMap::new());
+    let (mut summary, mut is_reverting) = (None, false);
+    for act in acts {
+        assert!(summary.is_none(), "nothing follows the summary");
+        match act {
+            Act::Event(Entry::StepStarted(it)) => assert!(seen.insert((it.step_id.clone(), 0)), "{it:?}"),
+            Act::Event(Entry::TargetResult(it)) => {
+                assert!(seen.contains(&(it.step_id.clone(), 0)) && !seen.contains(&(it.step_id.clone(), 1)), "{it:?}");
+                assert!(ended.insert(object_of(it), it.clone()).is_none(), "{it:?}");
+            }
+            Act::Event(Entry::StepResult(it)) => {
+                assert!(seen.insert((it.step_id.clone(), if it.rolled_back.is_empty() { 1 } else { 2 })), "{it:?}");
+                assert!(it.targets.iter().all(|target| ended[&object_of(target)] == *target), "{it:?}");
+                outcomes.insert(it.step_id.clone(), it.outcome());
+            }
+            Act::Event(Entry::Summary(it)) => summary = Some(it.clone()),
+            Act::Write(object) => assert!(!ended.contains_key(object) && !is_reverting, "{object:?} is written late"),
+            Act::Revert(_) => is_reverting = true,
+            Act::Event(_) | Act::Checkpoint(..) | Act::Install(_) => {}
+        }
+    }
+    for act in acts {
+        if let Act::Write(object) = act {
+            let outcome = ended.get(object).map(v1::TargetResult::outcome);
+            assert!(outcome.is_some_and(|it| it != Outcome::Cancelled), "{object:?} was written, and is {outcome:?}");
+        }
+    }
+    let summary = summary.expect("a run ends with a summary");
+    let rows: HashMap<_, _> = summary.rows.iter().map(|row| (row.step_id.clone(), row.outcome())).collect();
+    assert_eq!(rows, outcomes);
+    let left = written(acts);
+    for row in summary.rows.iter().filter(|row| row.outcome() == Outcome::RolledBack) {
+        assert!(left.iter().all(|(name, _)| *name != row.component), "{row:?}");
+    }
+    summary
+}
+
+/// Checks a run that was continued after `past` against the `undisturbed` one.
+fn check_continued(case: &Case, undisturbed: &[Act], past: &[Act], acts: &[Act]) {
+    let (plan, wanted, summary) = (case.plan(), checked(undisturbed), checked(acts));
+    let earlier = earlier(&plan, past);
+    for act in &acts[past.len()..] {
+        match act {
+            Act::Write(object) => assert!(earlier.stopped.is_none(), "{object:?} is written after a cancel"),
+            Act::Install((name, cluster)) => {
+                let at = (StepIx(name.parse().unwrap()), Target::Cluster(ClusterIx(*cluster)));
+                assert!(!earlier.charts.contains_key(&at), "the chart of {name} is installed again");
+            }
+            _ => {}
+        }
+    }
+    if plan.rolls_back() && summary.counts.contains_key("failed") {
+        assert_eq!(written(acts), BTreeSet::new());
+        assert!(!summary.counts.contains_key("succeeded"), "{summary:?}");
+    }
+    if earlier.stopped.is_some() {
+        assert_eq!(summary.cancelled_by(), wanted.cancelled_by());
+    }
+    // Otherwise the timing decides what begins before a stop.
+    let is_determined =
+        case.cancel_after.is_none() && (!plan.stops_on_failure() || wanted.verdict() == RunVerdict::Succeeded);
+    if is_determined || (earlier.rolling_back.is_some() && !events(past).any(|it| matches!(it, Entry::RunResumed(_)))) {
+        let rows = |it: &v1::RunSummary| {
+            let row = |it: &v1::SummaryRow| (it.outcome(), it.fulfilled_by.clone(), it.prerequisites.clone());
+            (it.verdict(), it.cancelled_by(), it.rows.iter().map(row).collect::<Vec<_>>())
+        };
+        assert_eq!((rows(&summary), written(acts)), (rows(&wanted), written(undisturbed)));
+    }
+}
+
+async fn check_every_cut(case: &Case, second: prop::sample::Index) {
+    let undisturbed = own(case, Owner::First, &[]).await;
+    // The summary is committed together with the end of the run.
+    for cut in 0..undisturbed.len() {
+        let past = crashed(&undisturbed, cut);
+        let continued = own(case, Owner::Continues, &past).await;
+        check_continued(case, &undisturbed, &past, &continued);
+
+        let again = crashed(&continued, past.len() + 1 + second.index(continued.len() - past.len() - 1));
+        check_continued(case, &undisturbed, &again, &own(case, Owner::Continues, &again).await);
+
+        for past in [&past, &again] {
+            let concluded = own(case, Owner::Concludes, past).await;
+            let summary = checked(&concluded);
+            assert_eq!(summary.warnings[0], "its executor is gone");
+            let is_lost = summary.cancelled_by() == v1::CancelledBy::ExecutorLost;
+            assert!(is_lost || !summary.counts.contains_key("indeterminate"), "{summary:?}");
+            let name = case.with_chart.to_string();
+            let is_reported = |event: &Entry| matches!(event, Entry::StepResult(it) if it.component.as_ref().is_some_and(|it| it.name == name));
+            let has_installed = past.iter().any(|act| matches!(act, Act::Install(_)));
+            if has_installed && earlier(&case.plan(), past).charts.is_empty() && !events(past).any(is_reported) {
+                assert!(summary.warnings[1].contains(&format!("the charts of {name};")), "{summary:?}");
+            }
+            if earlier(&case.plan(), past).must_roll_back(&case.plan()) && !written(past).is_empty() {
+                assert!(is_lost && summary.warnings.iter().any(|it| it.contains("rollback was not finished")));
+            }
+        }
+    }
+    let all_recorded = own(case, Owner::Concludes, &undisturbed[..undisturbed.len() - 1]).await;
+    let (summary, wanted) = (checked(&all_recorded), checked(&undisturbed));
+    assert_eq!((summary.verdict(), summary.cancelled_by()), (wanted.verdict(), wanted.cancelled_by()));
+    assert_eq!(summary.rows, wanted.rows);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 48, rng_seed: RngSeed::Fixed(26), failure_persistence: None, max_shrink_iters: 100, ..ProptestConfig::default() })]
+
+    #[test]
+    fn run_ends_truthfully_wherever_its_record_is_cut(case in cases(), second in any::<prop::sample::Index>()) {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+        runtime.block_on(check_every_cut(&case, second));
+    }
+}
+
+#[test]
+fn record_that_cannot_be_understood_is_refused() {
+    let read = |checkpoint: &'static [u8]| Earlier::new(&plan("a"), &[], &[Bytes::from_static(checkpoint)]).map(drop);
+    // The beginning of a rollback because of the first step, as it is stored; then of the eighth, which the plan does not have.
+    assert_eq!(read(b"\x48\x00"), Ok(()));
+    assert!(read(b"\x48\x07").unwrap_err().contains("names a step"));
+    assert!(read(b"\xf8\x07\x01").unwrap_err().contains("newer executor"));
+    assert!(read(b"\xff").unwrap_err().contains("damaged"));
+}

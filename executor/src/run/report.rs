@@ -1,0 +1,236 @@
+//! Converts what happened in a run into messages of the contract, spans and log lines. No other module does.
+
+mod account;
+mod summary;
+mod telemetry;
+
+use std::time::Duration;
+
+use prost::Message;
+use switchyard_proto::v1::{self, target_result};
+
+pub(crate) use self::{
+    account::{Account, Finished, Identity, RunEnding, UnitEnd, Waiting, conclude, recorder},
+    summary::Counts,
+};
+use crate::{
+    actions::{Need, NeedDone, NeedFailed, ObjectId},
+    kubernetes::objects::Change,
+    plan::{
+        Plan,
+        outcome::UnitOutcome,
+        target::{StepIx, Target},
+    },
+    policy::{
+        deletion::Kept,
+        diff::{changes::FieldDiff, owners::FieldOwner},
+        responses::failure::Failure,
+    },
+    run::{
+        journal::fit::{MAX_LISTED, fitting, listed, repeated},
+        schedule::Ending,
+    },
+};
+
+/// Maximum size of a plan's header that is kept, in bytes.
+const MAX_HEADER: usize = 512 * 1024;
+
+fn duration(duration: Duration) -> Option<prost_types::Duration> {
+    prost_types::Duration::try_from(duration).ok()
+}
+
+fn failure(failure: &Failure) -> v1::Failure {
+    v1::Failure {
+        reason: failure.reason.as_str().into(),
+        message: failure.message.clone(),
+        retryable: failure.retryable,
+        causes: failure
+            .causes
+            .iter()
+            .map(|cause| v1::Cause {
+                field: cause.field.clone(),
+                reason: cause.reason.clone(),
+                message: cause.message.clone(),
+            })
+            .collect(),
+    }
+}
+
+fn kept_object(kept: &Kept) -> v1::KeptObject {
+    v1::KeptObject {
+        reason: kept.reason.as_str_name().trim_start_matches("KEEP_REASON_").into(),
+        message: kept.message.clone(),
+    }
+}
+
+/// Returns a short form of a failure, for the results of the steps that are withheld because of it (case 248).
+fn briefly(failure: &Failure) -> v1::Failure {
+    v1::Failure {
+        reason: failure.reason.as_str().into(),
+        message: repeated(&failure.message),
+        retryable: failure.retryable,
+        causes: Vec::new(),
+    }
+}
+
+/// Returns the header of a plan to keep: a copy, or a shortened one if it is larger than [`MAX_HEADER`].
+pub(crate) fn header(header: &v1::PlanHeader) -> v1::PlanHeader {
+    if header.encoded_len() <= MAX_HEADER {
+        return header.clone();
+    }
+    let (clusters, set_aside, warnings) = (&header.clusters, &header.set_aside, &header.warnings);
+    v1::PlanHeader {
+        plan_id: header.plan_id.clone(),
+        operation: header.operation,
+        dry_run: header.dry_run,
+        design: header.design.clone(),
+        clusters: listed(clusters, MAX_LISTED),
+        include_dependencies: header.include_dependencies,
+        options: header.options.clone(),
+        step_count: header.step_count,
+        set_aside: first_within(set_aside, MAX_HEADER / 4),
+        warnings: first_within(warnings, MAX_HEADER / 4),
+        traceparent: header.traceparent.clone(),
+        partial: header.partial,
+        instance: header.instance.clone(),
+    }
+}
+
+/// Returns copies of as many of the first messages as fit into `bytes`.
+fn first_within<M: Message + Clone>(messages: &[M], bytes: usize) -> Vec<M> {
+    messages[..fitting(messages, bytes)].to_vec()
+}
+
+/// Returns a chart without its values, and without the credentials and signatures that its URL may contain.
+pub(crate) fn chart(chart: &v1::Chart) -> v1::Chart {
+    let v1::Chart { url, version, namespace, values: _ } = chart;
+    let url = switchyard_proto::presentable(url);
+    v1::Chart { url, version: version.clone(), namespace: namespace.clone(), values: String::new() }
+}
+
+/// Returns the result for a chart that a step needs.
+fn prerequisite(plan: &Plan, step: StepIx, need: &Need) -> v1::PrerequisiteResult {
+    let Need { cluster, namespace, release, result } = need;
+    let mut message = v1::PrerequisiteResult {
+        cluster: plan.clusters[*cluster].clone(),
+        chart: plan.steps[step].chart.as_ref().map(|it| v1::Chart { namespace: namespace.clone(), ..chart(it) }),
+        release: release.clone(),
+        ..Default::default()
+    };
+    match result {
+        Ok(NeedDone { change, note }) => {
+            message.outcome = v1::Outcome::Succeeded.into();
+            message.change = (*change).into();
+            message.note = note.clone();
+        }
+        Err(NeedFailed { outcome, failure: why }) => {
+            message.outcome = v1::Outcome::from(*outcome).into();
+            message.error = Some(failure(why));
+        }
+    }
+    message
+}
+
+/// Returns an addition to the reason of a component that did not succeed, if its chart was not installed either (case 105).
+fn missing(need: &v1::PrerequisiteResult) -> Option<String> {
+    let error = need.error.as_ref()?;
+    Some(format!("; its chart was not installed on cluster {}: {}", need.cluster, error.message))
+}
+
+fn object(object: ObjectId) -> v1::ObjectRef {
+    let ObjectId { api_version, kind, namespace, name, uid, resource_version } = object;
+    v1::ObjectRef { api_version, kind, namespace, name, uid, resource_version }
+}
+
+/// Returns the name of a target.
+fn named(plan: &Plan, target: Target) -> target_result::Target {
+    match target {
+        Target::Cluster(cluster) => target_result::Target::Cluster(plan.clusters[cluster].clone()),
+        Target::Adapter(adapter) => target_result::Target::AdapterAddress(plan.adapters[adapter].clone()),
+    }
+}
+
+/// Returns the warning for an object that another component of the plan has written as well (case 291).
+fn same_object(other: &str) -> String {
+    format!("this is the same object as that of component {other}; both write it")
+}
+
+fn field_diff(field: FieldDiff) -> v1::FieldDiff {
+    let FieldDiff { path, before, after, changed_by } = field;
+    v1::FieldDiff {
+        path,
+        before: before.text,
+        after: after.text,
+        before_cut: before.is_cut,
+        after_cut: after.is_cut,
+        changed_by: changed_by.map(|owner| field_owner(*owner)),
+    }
+}
+
+fn field_owner(owner: FieldOwner) -> v1::FieldOwner {
+    let FieldOwner { manager, operation, subresource, time } = owner;
+    let time = humantime::parse_rfc3339(&time).ok().map(prost_types::Timestamp::from);
+    v1::FieldOwner { manager, operation, subresource, time }
+}
+
+impl From<Change> for v1::Change {
+    fn from(change: Change) -> Self {
+        match change {
+            Change::Created => Self::Created,
+            Change::Configured => Self::Configured,
+            Change::Unchanged => Self::Unchanged,
+            Change::Removed => Self::Removed,
+            Change::Absent => Self::Absent,
+        }
+    }
+}
+
+impl From<UnitOutcome> for v1::Outcome {
+    fn from(outcome: UnitOutcome) -> Self {
+        match outcome {
+            // What counts is that it was applied (S13, L10).
+            UnitOutcome::Succeeded | UnitOutcome::NotReady => Self::Succeeded,
+            UnitOutcome::Failed => Self::Failed,
+            UnitOutcome::Indeterminate => Self::Indeterminate,
+            UnitOutcome::Cancelled => Self::Cancelled,
+        }
+    }
+}
+
+impl From<Ending> for v1::Outcome {
+    fn from(ending: Ending) -> Self {
+        match ending {
+            Ending::Succeeded | Ending::NotReady => Self::Succeeded,
+            Ending::Failed => Self::Failed,
+            Ending::Indeterminate => Self::Indeterminate,
+            Ending::Withheld(_) => Self::Withheld,
+            Ending::Cancelled => Self::Cancelled,
+        }
+    }
+}
+
+/// Returns the name of an outcome in `RunSummary.counts`.
+pub(crate) fn outcome_name(outcome: v1::Outcome) -> &'static str {
+    match outcome {
+        v1::Outcome::Unspecified => "unspecified",
+        v1::Outcome::Succeeded => "succeeded",
+        v1::Outcome::Failed => "failed",
+        v1::Outcome::Withheld => "withheld",
+        v1::Outcome::Indeterminate => "indeterminate",
+        v1::Outcome::Cancelled => "cancelled",
+        v1::Outcome::RolledBack => "rolled_back",
+    }
+}
+
+/// Returns the name of a standing in `RunSummary.standings`.
+fn standing_name(standing: v1::Standing) -> &'static str {
+    match standing {
+        v1::Standing::Unspecified => "unspecified",
+        v1::Standing::AsAsked => "as_asked",
+        v1::Standing::Differs => "differs",
+        v1::Standing::Absent => "absent",
+        v1::Standing::OfAnotherDesign => "of_another_design",
+        v1::Standing::BeingDeleted => "being_deleted",
+        v1::Standing::Unknown => "unknown",
+    }
+}

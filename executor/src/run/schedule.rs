@@ -1,0 +1,826 @@
+//! The state machine at the centre of a run: it decides which steps may start, are withheld, or are done.
+//!
+//! Pure: no async, no I/O, no clock. The driver (`run`) performs the commands and reports what happens as the next
+//! event. The driver decides nothing, and the schedule performs nothing.
+//!
+//! A step has one *unit* per target. A target's *lane* is its bound of writes in flight, with the units that wait for a
+//! place. Declared dependencies apply between steps, because a step that fails on one cluster has failed (S7, S14).
+//! Undeclared order applies between units, so that clusters do not wait for one another (D6). Among the units that may
+//! start, the one with the longest chain behind it goes first, because that chain determines the length of the run.
+//!
+//! A unit that needs something first, such as a chart, is *prepared* before it is ready. Preparation begins once
+//! nothing else holds the unit back, and counts neither towards the lane's bound nor towards the step's time. Its
+//! result does not matter to the schedule (S13).
+//!
+//! A rehearsal withholds nothing: it also tries the steps that come after a failing one, and reports what the failure
+//! would have held back (D20).
+//!
+//! A schedule can stop at the first step that holds others back (L9). To roll a run back, a second schedule goes through
+//! the same nodes in the inverse order: a step starts once everything that comes after it has been dealt with, and stays
+//! as it is if something that depends on it could not be reverted.
+
+use std::{
+    cmp::Reverse,
+    collections::BinaryHeap,
+    time::{Duration, Instant},
+};
+
+use crate::plan::{
+    Mode, Node,
+    outcome::{Patience, Standing, UnitOutcome},
+    target::{StepIx, Steps, Target, Targets},
+};
+
+/// Something that happened in the run.
+#[derive(Clone, Debug)]
+pub(crate) enum Event {
+    /// A unit ended under an earlier owner of the run. Sent before `Begin`, in the order of that time.
+    Recorded { step: StepIx, target: Target, outcome: UnitOutcome },
+    /// The run begins, or continues. Sent once; only `Recorded` and `Cancel` may come before it.
+    Begin,
+    /// A preparation ended, successfully or not.
+    Prepared { step: StepIx, target: Target },
+    /// An attempt gave up its place among the writes in flight, but continues because it waits for something.
+    Written { step: StepIx, target: Target },
+    /// An attempt ended.
+    Ended { step: StepIx, target: Target, end: End },
+    /// A pause is over.
+    Woken { step: StepIx, target: Target },
+    /// The bound of writes in flight on a target changed. At least one is always permitted.
+    Limit { target: Target, limit: usize },
+    /// No new attempt may start. Attempts in flight end and count; preparations are cut short.
+    Cancel,
+}
+
+/// Result of an attempt.
+#[derive(Clone, Debug)]
+pub(crate) enum End {
+    Succeeded,
+    /// Applied, but not ready in time although the plan requires that (L10).
+    NotReady,
+    Failed,
+    /// It is unknown whether the attempt succeeded.
+    Indeterminate,
+    /// Not done, and worth retrying.
+    Again {
+        /// Delay that the server asked for. Without it, the pause grows with the attempts.
+        after: Option<Duration>,
+        patience: Patience,
+        /// Whether this attempt may have taken effect although its answer was lost.
+        lost: bool,
+    },
+}
+
+/// An instruction to the driver.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Command {
+    /// Prepare the unit. Sent once per unit, before its first attempt.
+    Prepare { step: StepIx, target: Target },
+    /// Start an attempt. Its answer is due by `answer_deadline`, which leaves time, if there is any, to check the result of a
+    /// write whose answer was lost. `deadline` is the end of the step's time on this target.
+    Start { step: StepIx, target: Target, attempt: u32, answer_deadline: Instant, deadline: Instant },
+    /// Wake the unit at `until`.
+    Pause { step: StepIx, target: Target, until: Instant },
+    /// The unit has ended: report it.
+    Conclude { step: StepIx, target: Target, outcome: UnitOutcome },
+    /// The step has ended: report it. Sent once per step. `would_be_withheld` is set in rehearsals: what would have
+    /// held the step back.
+    Settle { step: StepIx, ending: Ending, would_be_withheld: Option<Hold> },
+    /// The run stops because this step did not succeed: preparations and waits are cut short (L9). Sent at most once,
+    /// before the steps are settled that are cancelled for this reason.
+    Stop { failed: StepIx },
+    /// Every step has been settled. Sent once, last.
+    Finish,
+}
+
+/// Outcome of a step (D8).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ending {
+    Succeeded,
+    /// Applied, but it holds back its dependents, because it is not ready (L10).
+    NotReady,
+    Failed,
+    Indeterminate,
+    /// Not attempted (S11).
+    Withheld(Hold),
+    Cancelled,
+}
+
+/// Reason why a step is withheld.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Hold {
+    /// The direct dependency that did not succeed.
+    pub(crate) by: StepIx,
+    /// The failed step at the start of the chain.
+    pub(crate) root: StepIx,
+}
+
+impl From<UnitOutcome> for Ending {
+    /// Converts the worst outcome among a step's units.
+    fn from(worst: UnitOutcome) -> Self {
+        match worst {
+            UnitOutcome::Succeeded => Self::Succeeded,
+            UnitOutcome::NotReady => Self::NotReady,
+            UnitOutcome::Cancelled => Self::Cancelled,
+            UnitOutcome::Indeterminate => Self::Indeterminate,
+            UnitOutcome::Failed => Self::Failed,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum UnitState {
+    Blocked,
+    Preparing,
+    Ready,
+    Running {
+        in_flight: bool,
+    },
+    Pausing,
+    /// `None` if the step was not attempted.
+    Ended(Option<UnitOutcome>),
+}
+
+#[derive(Debug)]
+struct Unit {
+    step: StepIx,
+    target: Target,
+    state: UnitState,
+    /// Number of units that must end before this one may start.
+    waits: u32,
+    attempts: u32,
+    first_started: Option<Instant>,
+    last_started: Option<Instant>,
+    /// The last attempts, if they ended the same way.
+    row: Option<Row>,
+    lost: bool,
+    /// Whether an earlier owner of the run had it in flight, so that it gets one attempt even after a stop.
+    is_inherited: bool,
+    /// Units that wait for this one.
+    followers: Vec<u32>,
+}
+
+/// Consecutive attempts that ended the same way.
+#[derive(Clone, Copy, Debug)]
+struct Row {
+    patience: Patience,
+    /// Start of the first attempt.
+    since: Instant,
+    tries: u32,
+}
+
+#[derive(Debug)]
+struct Step {
+    units: std::ops::Range<u32>,
+    /// Number of dependencies that have not succeeded yet. Zero in a rehearsal.
+    waits: u32,
+    /// Dependencies in the plan's order, and how many of them have not been settled. Used in rehearsals only: what
+    /// would have held the step back is known once all are settled.
+    depends_on: Box<[StepIx]>,
+    unsettled: u32,
+    would_be_withheld: Option<Hold>,
+    /// Number of units that have not ended yet.
+    open: u32,
+    is_prepared: bool,
+    worst: UnitOutcome,
+    ending: Option<Ending>,
+    /// Steps that depend on this one.
+    dependents: Vec<StepIx>,
+    /// Length of the longest chain behind this step.
+    height: u32,
+}
+
+#[derive(Debug)]
+struct Lane {
+    limit: usize,
+    /// Time a unit may take from its first start to its end.
+    timeout: Duration,
+    in_flight: usize,
+    /// Whether the target is in [`Schedule::open`].
+    is_open: bool,
+    /// Units that wait for a place. Retries come first, so that none runs out of time behind others; then come the
+    /// units with the longest chain behind them.
+    ready: BinaryHeap<(bool, u32, Reverse<u32>)>,
+}
+
+/// Order and outcomes of a run.
+#[derive(Debug)]
+pub(crate) struct Schedule {
+    mode: Mode,
+    steps: Steps<Step>,
+    units: Vec<Unit>,
+    lanes: Targets<Lane>,
+    /// Targets where a unit may be able to start, because of a new place or a new unit. A run may have a thousand targets, and an
+    /// event concerns few of them.
+    open: Vec<Target>,
+    unsettled: usize,
+    /// Whether the run stops once a step holds others back.
+    stops_on_failure: bool,
+    /// The first step that held others back, and not merely because of a cancel.
+    failed: Option<StepIx>,
+    /// Whether the record of earlier owners is being replayed. Nothing starts meanwhile.
+    is_replaying: bool,
+    cancelled: bool,
+    finished: bool,
+}
+
+impl Schedule {
+    /// Creates a schedule of `nodes`, which come in an order that respects their edges. `lanes` holds for each target
+    /// the bound of writes in flight, and the time a unit may take from its first start to its end.
+    pub(crate) fn new(mode: Mode, nodes: &[Node], lanes: &Targets<(usize, Duration)>) -> Self {
+        Self::with(mode, nodes, lanes, (0..nodes.len()).rev())
+    }
+
+    /// Creates a schedule that goes through the same nodes in the inverse order: what depends on a step comes before it.
+    /// Nothing is prepared.
+    pub(crate) fn inverse(nodes: &[Node], lanes: &Targets<(usize, Duration)>) -> Self {
+        let mut inverse: Vec<_> =
+            nodes.iter().map(|node| Node { targets: node.targets.clone(), ..Node::default() }).collect();
+        for (ix, node) in nodes.iter().enumerate() {
+            for &earlier in &node.depends_on {
+                inverse[usize::from(earlier)].depends_on.push(ix.into());
+            }
+            for &earlier in &node.runs_after {
+                inverse[usize::from(earlier)].runs_after.push(ix.into());
+            }
+        }
+        Self::with(Mode::CarryOut, &inverse, lanes, 0..nodes.len())
+    }
+
+    /// Makes the run stop at the first step that holds others back, if `stops` is true.
+    #[must_use]
+    pub(crate) fn stopping_on_failure(self, stops: bool) -> Self {
+        Self { stops_on_failure: stops, ..self }
+    }
+
+    /// Prepares the schedule to continue a run. The units that have `ended` follow as [`Event::Recorded`]. Those `in_flight` are
+    /// attempted again even if a failure stops the run. A cancel ends them, but for calls of adapters, which are only checked.
+    #[must_use]
+    pub(crate) fn resuming(
+        mut self,
+        ended: impl Iterator<Item = (StepIx, Target)>,
+        in_flight: &[(StepIx, Target)],
+    ) -> Self {
+        for (step, target) in ended {
+            let unit = self.unit(step, target) as usize;
+            (self.units[unit].state, self.units[unit].attempts) = (UnitState::Running { in_flight: false }, 1);
+        }
+        for &(step, target) in in_flight {
+            let unit = self.unit(step, target) as usize;
+            self.units[unit].is_inherited = true;
+        }
+        Self { is_replaying: true, ..self }
+    }
+
+    /// Creates a schedule. `last_first` has the positions of all nodes, each before those that it waits for.
+    fn with(
+        mode: Mode,
+        nodes: &[Node],
+        lanes: &Targets<(usize, Duration)>,
+        last_first: impl Iterator<Item = usize>,
+    ) -> Self {
+        let mut units = Vec::with_capacity(nodes.iter().map(|node| node.targets.len()).sum());
+        let mut steps: Steps<Step> = Steps::with_capacity(nodes.len());
+        for node in nodes {
+            let step = steps.next_key();
+            let first = units.len() as u32;
+            // In order, so that a unit is found by its target.
+            let mut targets = node.targets.clone();
+            targets.sort_unstable();
+            for target in targets {
+                units.push(Unit {
+                    step,
+                    target,
+                    state: UnitState::Blocked,
+                    waits: 0,
+                    attempts: 0,
+                    first_started: None,
+                    last_started: None,
+                    row: None,
+                    lost: false,
+                    is_inherited: false,
+                    followers: Vec::new(),
+                });
+            }
+            let range = first..units.len() as u32;
+            let (waits, rehearsed) = match mode {
+                Mode::CarryOut => (node.depends_on.len(), &[][..]),
+                Mode::Rehearse => (0, &node.depends_on[..]),
+            };
+            steps.push(Step {
+                open: range.len() as u32,
+                units: range,
+                waits: waits as u32,
+                depends_on: rehearsed.into(),
+                unsettled: rehearsed.len() as u32,
+                would_be_withheld: None,
+                is_prepared: node.is_prepared,
+                worst: UnitOutcome::Succeeded,
+                ending: None,
+                dependents: Vec::new(),
+                height: 0,
+            });
+        }
+        for (ix, node) in nodes.iter().enumerate() {
+            let ix = StepIx::from(ix);
+            let later = steps[ix].units.clone();
+            let rehearsed = if mode == Mode::Rehearse { &node.depends_on[..] } else { &[] };
+            for &earlier in rehearsed.iter().chain(&node.runs_after) {
+                Self::follow(&mut units, steps[earlier].units.clone(), later.clone());
+            }
+            for &earlier in &node.depends_on {
+                steps[earlier].dependents.push(ix);
+            }
+        }
+        for ix in last_first {
+            let height = steps[StepIx::from(ix)].height + 1;
+            for earlier in nodes[ix].depends_on.iter().chain(&nodes[ix].runs_after) {
+                let earlier = &mut steps[*earlier];
+                earlier.height = earlier.height.max(height);
+            }
+        }
+        let lanes = lanes.map(|&(limit, timeout)| Lane {
+            limit: limit.max(1),
+            timeout,
+            in_flight: 0,
+            is_open: false,
+            ready: BinaryHeap::new(),
+        });
+        Self {
+            mode,
+            open: Vec::new(),
+            unsettled: steps.len(),
+            steps,
+            units,
+            lanes,
+            stops_on_failure: false,
+            failed: None,
+            is_replaying: false,
+            cancelled: false,
+            finished: false,
+        }
+    }
+
+    /// Makes each later unit wait for the earlier one on the same target, or for all earlier ones if none is there.
+    fn follow(units: &mut [Unit], earlier: std::ops::Range<u32>, later: std::ops::Range<u32>) {
+        for follower in later {
+            let target = units[follower as usize].target;
+            let same = find(units, &earlier, target);
+            let awaited = same.map_or(earlier.clone(), |unit| unit..unit + 1);
+            for unit in awaited {
+                units[unit as usize].followers.push(follower);
+                units[follower as usize].waits += 1;
+            }
+        }
+    }
+
+    /// Handles an event that happened at `now` and returns the resulting commands.
+    #[must_use]
+    pub(crate) fn handle(&mut self, event: Event, now: Instant) -> Vec<Command> {
+        let mut commands = Vec::new();
+        match event {
+            Event::Recorded { step, target, outcome } => {
+                if outcome == UnitOutcome::Failed {
+                    self.failed.get_or_insert(step);
+                }
+                self.conclude(self.unit(step, target), outcome, &mut commands);
+                // The first command is to report the unit, which has been done.
+                commands.remove(0);
+            }
+            Event::Begin => {
+                self.is_replaying = false;
+                for unit in 0..self.units.len() as u32 {
+                    self.make_ready(unit, &mut commands);
+                }
+            }
+            Event::Prepared { step, target } => {
+                let unit = self.unit(step, target);
+                self.prepared(unit, &mut commands);
+            }
+            Event::Written { step, target } => {
+                let unit = self.unit(step, target);
+                self.leave_flight(unit);
+            }
+            Event::Ended { step, target, end } => {
+                let unit = self.unit(step, target);
+                self.ended(unit, end, now, &mut commands);
+            }
+            Event::Woken { step, target } => {
+                let unit = self.unit(step, target);
+                if self.units[unit as usize].state == UnitState::Pausing {
+                    self.enqueue(unit);
+                }
+            }
+            Event::Limit { target, limit } => {
+                self.lanes[target].limit = limit.max(1);
+                self.reopen(target);
+            }
+            Event::Cancel => self.cancel(&mut commands),
+        }
+        self.dispatch(now, &mut commands);
+        if self.unsettled == 0 && !self.finished && !self.is_replaying {
+            self.finished = true;
+            commands.push(Command::Finish);
+        }
+        commands
+    }
+
+    /// Returns the bound of writes in flight on the target.
+    pub(crate) fn limit(&self, target: Target) -> usize {
+        self.lanes[target].limit
+    }
+
+    /// Reports whether anything is in flight on the target. If not, nothing waits for a place there.
+    pub(crate) fn is_busy(&self, target: Target) -> bool {
+        self.lanes[target].in_flight > 0
+    }
+
+    /// Reports whether the target's bound is reached.
+    pub(crate) fn is_full(&self, target: Target) -> bool {
+        let lane = &self.lanes[target];
+        lane.in_flight >= lane.limit
+    }
+
+    /// Returns the first step that failed, has an unknown outcome or is not ready, and not merely because of a cancel.
+    pub(crate) fn failed(&self) -> Option<StepIx> {
+        self.failed
+    }
+
+    /// Returns how a step stands on the target, where a later step has a unit.
+    pub(crate) fn standing(&self, step: StepIx, target: Target) -> Standing {
+        let Step { units, ending, .. } = &self.steps[step];
+        let outcome = find(&self.units, units, target).and_then(|unit| match self.units[unit as usize].state {
+            UnitState::Ended(outcome) => outcome,
+            _ => None,
+        });
+        match (outcome, ending) {
+            (Some(UnitOutcome::Succeeded | UnitOutcome::NotReady), _) => Standing::Sound,
+            (Some(UnitOutcome::Failed), _) => Standing::Failed,
+            (Some(UnitOutcome::Indeterminate | UnitOutcome::Cancelled), _) => Standing::Missing,
+            (None, Some(Ending::Withheld(_) | Ending::Cancelled)) => Standing::Missing,
+            (None, _) => Standing::Sound,
+        }
+    }
+
+    fn unit(&self, step: StepIx, target: Target) -> u32 {
+        find(&self.units, &self.steps[step].units, target).expect("the driver names only units that were started")
+    }
+
+    fn make_ready(&mut self, unit: u32, commands: &mut Vec<Command>) {
+        let state = &mut self.units[unit as usize];
+        let step = &self.steps[state.step];
+        if state.state != UnitState::Blocked || state.waits > 0 || step.waits > 0 || step.ending.is_some() {
+            return;
+        }
+        if self.is_replaying {
+            return;
+        }
+        if step.is_prepared && !self.cancelled {
+            state.state = UnitState::Preparing;
+            commands.push(Command::Prepare { step: state.step, target: state.target });
+        } else {
+            self.enqueue(unit);
+        }
+    }
+
+    fn prepared(&mut self, unit: u32, commands: &mut Vec<Command>) {
+        if self.units[unit as usize].state != UnitState::Preparing {
+            return;
+        }
+        if self.cancelled && !self.units[unit as usize].is_inherited {
+            self.conclude(unit, UnitOutcome::Cancelled, commands);
+        } else {
+            self.enqueue(unit);
+        }
+    }
+
+    fn enqueue(&mut self, unit: u32) {
+        let state = &mut self.units[unit as usize];
+        state.state = UnitState::Ready;
+        let height = self.steps[state.step].height;
+        let target = state.target;
+        self.lanes[target].ready.push((state.attempts > 0, height, Reverse(unit)));
+        self.reopen(target);
+    }
+
+    /// Records that a unit may be able to start on the target.
+    fn reopen(&mut self, target: Target) {
+        let lane = &mut self.lanes[target];
+        if !lane.is_open {
+            lane.is_open = true;
+            self.open.push(target);
+        }
+    }
+
+    fn dispatch(&mut self, now: Instant, commands: &mut Vec<Command>) {
+        if self.open.len() > 1 {
+            // The first target is taken first, from the end.
+            self.open.sort_unstable_by(|one, other| other.cmp(one));
+        }
+        // Giving up a unit may make others ready, also on targets that were visited before.
+        while let Some(target) = self.open.pop() {
+            self.lanes[target].is_open = false;
+            self.start_what_may(target, now, commands);
+        }
+    }
+
+    /// Starts the units that may start on the target.
+    fn start_what_may(&mut self, target: Target, now: Instant, commands: &mut Vec<Command>) {
+        loop {
+            let lane = &mut self.lanes[target];
+            if lane.in_flight >= lane.limit {
+                break;
+            }
+            let Some((_, _, Reverse(unit))) = lane.ready.pop() else { break };
+            let state = &mut self.units[unit as usize];
+            if state.state != UnitState::Ready || (self.cancelled && !state.is_inherited) {
+                continue;
+            }
+            state.is_inherited = false;
+            let deadline = *state.first_started.get_or_insert(now) + lane.timeout;
+            let left = deadline.saturating_duration_since(now);
+            let shortest = shortest_attempt(lane.timeout);
+            if state.attempts > 0 && left < shortest {
+                // Its time ran out while it waited for a place.
+                let outcome = state.given_up();
+                self.conclude(unit, outcome, commands);
+                continue;
+            }
+            state.state = UnitState::Running { in_flight: true };
+            state.attempts += 1;
+            state.last_started = Some(now);
+            lane.in_flight += 1;
+            commands.push(Command::Start {
+                step: state.step,
+                target,
+                attempt: state.attempts,
+                answer_deadline: now + if left / 2 < shortest { left } else { left / 2 },
+                deadline,
+            });
+        }
+    }
+
+    fn leave_flight(&mut self, unit: u32) {
+        let state = &mut self.units[unit as usize];
+        if state.state == (UnitState::Running { in_flight: true }) {
+            state.state = UnitState::Running { in_flight: false };
+            let target = state.target;
+            self.lanes[target].in_flight -= 1;
+            self.reopen(target);
+        }
+    }
+
+    fn ended(&mut self, unit: u32, end: End, now: Instant, commands: &mut Vec<Command>) {
+        self.leave_flight(unit);
+        let state = &mut self.units[unit as usize];
+        if !matches!(state.state, UnitState::Running { .. }) {
+            return;
+        }
+        let outcome = match end {
+            End::Succeeded => UnitOutcome::Succeeded,
+            End::NotReady => UnitOutcome::NotReady,
+            End::Failed => {
+                // After a cancel only a refusal counts as a failure: other attempts may have been cut short.
+                self.failed.get_or_insert(state.step);
+                UnitOutcome::Failed
+            }
+            End::Indeterminate => UnitOutcome::Indeterminate,
+            End::Again { after, patience, lost } => {
+                state.lost |= lost;
+                let timeout = self.lanes[state.target].timeout;
+                let first = state.first_started.expect("a unit that ran has started");
+                let row = state.count(patience);
+                let latest = (row.since + patience.budget).min(first + timeout - shortest_attempt(timeout));
+                let until = match after {
+                    Some(asked) => Some(now + asked),
+                    // If the next pause would exceed the patience, it is shortened,
+                    // so that the last attempt comes when patience ends.
+                    None => (now < latest).then(|| (now + backoff(state.step, state.attempts)).min(latest)),
+                };
+                let until = until.filter(|until| *until <= latest && row.tries < patience.tries);
+                if let Some(until) = until.filter(|_| !self.cancelled) {
+                    state.state = UnitState::Pausing;
+                    commands.push(Command::Pause { step: state.step, target: state.target, until });
+                    return;
+                }
+                state.given_up()
+            }
+        };
+        self.conclude(unit, outcome, commands);
+    }
+
+    fn conclude(&mut self, unit: u32, outcome: UnitOutcome, commands: &mut Vec<Command>) {
+        let state = &mut self.units[unit as usize];
+        state.state = UnitState::Ended(Some(outcome));
+        let ix = state.step;
+        commands.push(Command::Conclude { step: ix, target: state.target, outcome });
+        let step = &mut self.steps[ix];
+        let first_failure = step.worst == UnitOutcome::Succeeded && outcome != UnitOutcome::Succeeded;
+        step.worst = step.worst.max(outcome);
+        step.open -= 1;
+        let open = step.open;
+        if open == 0 && step.unsettled == 0 {
+            let ending = step.worst.into();
+            self.settle(ix, ending, commands);
+        }
+        if outcome.holds_back() && !self.cancelled {
+            self.failed.get_or_insert(ix);
+            // Before anything is released that may start now.
+            self.stop(ix, commands);
+        }
+        self.release(unit, commands);
+        if self.mode == Mode::Rehearse {
+            return;
+        }
+        if first_failure && outcome != UnitOutcome::Cancelled {
+            // The step has not succeeded, whatever happens on the
+            // other clusters, so its dependents are withheld at once.
+            self.withhold_dependents(ix, commands);
+        } else if open == 0 && self.steps[ix].ending == Some(Ending::Succeeded) {
+            for dependent in std::mem::take(&mut self.steps[ix].dependents) {
+                let step = &mut self.steps[dependent];
+                step.waits -= 1;
+                if step.waits == 0 {
+                    for unit in step.units.clone() {
+                        self.make_ready(unit, commands);
+                    }
+                }
+            }
+        }
+    }
+
+    fn settle(&mut self, ix: StepIx, ending: Ending, commands: &mut Vec<Command>) {
+        if self.mode == Mode::Rehearse {
+            return self.settle_rehearsed(ix, ending, commands);
+        }
+        self.steps[ix].ending = Some(ending);
+        self.unsettled -= 1;
+        commands.push(Command::Settle { step: ix, ending, would_be_withheld: None });
+    }
+
+    /// Settles a rehearsed step and reports what would have held it back. Then settles the dependents that have ended
+    /// and only waited for this.
+    fn settle_rehearsed(&mut self, ix: StepIx, ending: Ending, commands: &mut Vec<Command>) {
+        let mut settling = vec![(ix, ending)];
+        while let Some((ix, ending)) = settling.pop() {
+            let would_be_withheld = self.would_be_withheld(ix);
+            let step = &mut self.steps[ix];
+            step.ending = Some(ending);
+            step.would_be_withheld = would_be_withheld;
+            self.unsettled -= 1;
+            commands.push(Command::Settle { step: ix, ending, would_be_withheld });
+            for dependent in std::mem::take(&mut step.dependents) {
+                let step = &mut self.steps[dependent];
+                step.unsettled -= 1;
+                if step.unsettled == 0 && step.open == 0 && step.ending.is_none() {
+                    settling.push((dependent, step.worst.into()));
+                }
+            }
+        }
+    }
+
+    /// Returns the dependency, and the failure at the root, that would have held back a rehearsed step.
+    fn would_be_withheld(&self, ix: StepIx) -> Option<Hold> {
+        self.steps[ix].depends_on.iter().find_map(|&by| {
+            let Step { would_be_withheld, worst, .. } = &self.steps[by];
+            let root = would_be_withheld.map(|hold| hold.root);
+            root.or((*worst == UnitOutcome::Failed).then_some(by)).map(|root| Hold { by, root })
+        })
+    }
+
+    fn release(&mut self, unit: u32, commands: &mut Vec<Command>) {
+        for follower in std::mem::take(&mut self.units[unit as usize].followers) {
+            self.units[follower as usize].waits -= 1;
+            self.make_ready(follower, commands);
+        }
+    }
+
+    fn withhold_dependents(&mut self, failed: StepIx, commands: &mut Vec<Command>) {
+        let mut chain = vec![failed];
+        while let Some(by) = chain.pop() {
+            let root = match self.steps[by].ending {
+                Some(Ending::Withheld(Hold { root, .. })) => root,
+                _ => by,
+            };
+            for dependent in std::mem::take(&mut self.steps[by].dependents) {
+                if self.steps[dependent].ending.is_none() {
+                    self.settle(dependent, Ending::Withheld(Hold { by, root }), commands);
+                    self.end_units(dependent, commands);
+                    chain.push(dependent);
+                }
+            }
+        }
+    }
+
+    /// Ends the units of a step that is not attempted. Steps that merely run after it may start.
+    fn end_units(&mut self, ix: StepIx, commands: &mut Vec<Command>) {
+        for unit in self.steps[ix].units.clone() {
+            self.units[unit as usize].state = UnitState::Ended(None);
+            self.release(unit, commands);
+        }
+    }
+
+    /// Stops the run because of a step that did not succeed, if it is to stop then. Its dependents are withheld as ever.
+    fn stop(&mut self, failed: StepIx, commands: &mut Vec<Command>) {
+        if !self.stops_on_failure || self.mode == Mode::Rehearse {
+            return;
+        }
+        self.cancelled = true;
+        commands.push(Command::Stop { failed });
+        // A unit that still waits for another cannot have been in flight.
+        self.units.iter_mut().for_each(|unit| unit.is_inherited &= unit.waits == 0);
+        self.withhold_dependents(failed, commands);
+        self.cancel_the_rest(commands);
+    }
+
+    fn cancel(&mut self, commands: &mut Vec<Command>) {
+        let writes =
+            self.units.iter_mut().filter(|unit| unit.is_inherited && matches!(unit.target, Target::Cluster(_)));
+        let inherited = writes.fold(false, |_, unit| std::mem::take(&mut unit.is_inherited));
+        if !std::mem::replace(&mut self.cancelled, true) || inherited {
+            self.cancel_the_rest(commands);
+        }
+    }
+
+    /// Ends what has not begun, and what waits for its next attempt.
+    fn cancel_the_rest(&mut self, commands: &mut Vec<Command>) {
+        for ix in self.steps.keys() {
+            if self.steps[ix].ending.is_some() {
+                continue;
+            }
+            let units = self.steps[ix].units.clone();
+            let is_begun = |unit: &Unit| unit.attempts > 0 || unit.is_inherited || unit.state == UnitState::Preparing;
+            if !units.clone().any(|unit| is_begun(&self.units[unit as usize])) {
+                self.settle(ix, Ending::Cancelled, commands);
+                self.end_units(ix, commands);
+                continue;
+            }
+            for unit in units {
+                match self.units[unit as usize].state {
+                    _ if self.units[unit as usize].is_inherited => {}
+                    UnitState::Blocked | UnitState::Ready if self.units[unit as usize].attempts == 0 => {
+                        self.conclude(unit, UnitOutcome::Cancelled, commands);
+                    }
+                    UnitState::Pausing | UnitState::Ready => {
+                        let outcome = self.units[unit as usize].given_up();
+                        self.conclude(unit, outcome, commands);
+                    }
+                    // The driver cuts the preparation short; the unit ends when that is done.
+                    UnitState::Blocked | UnitState::Preparing | UnitState::Running { .. } | UnitState::Ended(_) => {}
+                }
+            }
+        }
+    }
+}
+
+impl Unit {
+    /// Counts an attempt that ended in a way with this patience, and returns the current row.
+    fn count(&mut self, patience: Patience) -> Row {
+        let since = self.last_started.expect("a unit that ran has started");
+        let row = match self.row {
+            Some(row) if row.patience == patience => Row { tries: row.tries + 1, ..row },
+            _ => Row { patience, since, tries: 1 },
+        };
+        *self.row.insert(row)
+    }
+
+    /// Returns the outcome of a unit that is not retried. An attempt whose answer was lost may have taken effect (D8).
+    fn given_up(&self) -> UnitOutcome {
+        if self.lost { UnitOutcome::Indeterminate } else { UnitOutcome::Failed }
+    }
+}
+
+/// Returns the unit with this target among those of a step.
+fn find(units: &[Unit], of_step: &std::ops::Range<u32>, target: Target) -> Option<u32> {
+    // Most steps are carried out on all clusters.
+    if let Target::Cluster(cluster) = target {
+        let usual = of_step.start + u32::from(cluster.0);
+        if usual < of_step.end && units[usual as usize].target == target {
+            return Some(usual);
+        }
+    }
+    let of_step_units = &units[of_step.start as usize..of_step.end as usize];
+    let at = of_step_units.binary_search_by_key(&target, |unit| unit.target).ok()?;
+    Some(of_step.start + at as u32)
+}
+
+/// Returns the least time that an attempt needs, given the step's time on a target. A shorter attempt would be cut off,
+/// which turns a known failure into an unknown outcome.
+fn shortest_attempt(timeout: Duration) -> Duration {
+    timeout / 8
+}
+
+/// Returns the pause before the next attempt: 100 ms, doubling up to 5 s, plus up to
+/// a quarter, so that steps which were refused together do not come back together.
+/// The addition is computed from step and attempt, so that a run can be reproduced.
+fn backoff(step: StepIx, attempts: u32) -> Duration {
+    let base = Duration::from_millis(100 << attempts.saturating_sub(1).min(6)).min(Duration::from_secs(5));
+    let spread =
+        (usize::from(step) as u32).wrapping_mul(2_654_435_761).wrapping_add(attempts.wrapping_mul(40_503)) >> 24;
+    base + base * spread / 1024
+}
+
+#[cfg(test)]
+mod load;
+#[cfg(test)]
+mod tests;

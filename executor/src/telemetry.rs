@@ -1,0 +1,4 @@
+//! The metrics and span attributes that only the executor has.
+
+pub(crate) mod attributes;
+pub(crate) mod metrics;

@@ -1,0 +1,170 @@
+//! Metrics of runs, for Prometheus (`switchyard_service::metrics`). Labels take values from closed sets only (case 139).
+
+use std::{sync::LazyLock, time::Duration};
+
+use opentelemetry::{
+    KeyValue, global,
+    metrics::{Counter, Gauge, Histogram, UpDownCounter},
+};
+use switchyard_proto::v1;
+use switchyard_service::{
+    attributes as common,
+    metrics::{METER, SECONDS},
+};
+
+use crate::telemetry::attributes;
+
+struct Instruments {
+    active: UpDownCounter<i64>,
+    runs: Histogram<f64>,
+    refused: Counter<u64>,
+    steps: Counter<u64>,
+    repeated: Counter<u64>,
+    requests: Histogram<f64>,
+    in_flight: UpDownCounter<i64>,
+}
+
+static INSTRUMENTS: LazyLock<Instruments> = LazyLock::new(|| {
+    let meter = global::meter(METER);
+    let seconds = |name: &'static str, description: &'static str| {
+        meter.f64_histogram(name).with_description(description).with_unit("s").with_boundaries(SECONDS.to_vec()).build()
+    };
+    Instruments {
+        active: meter.i64_up_down_counter("switchyard.runs.active").with_description("Runs in progress").build(),
+        runs: seconds("switchyard.run.duration", "Duration of runs, by verdict"),
+        refused: meter
+            .u64_counter("switchyard.runs.refused")
+            .with_description("Plans that were refused, by reason")
+            .build(),
+        steps: meter.u64_counter("switchyard.steps").with_description("Components with a result, by outcome").build(),
+        repeated: meter
+            .u64_counter("switchyard.attempts.repeated")
+            .with_description("Attempts that are retried, by reason of the failure")
+            .build(),
+        requests: seconds("http.client.request.duration", "Duration of requests to API servers"),
+        in_flight: meter
+            .i64_up_down_counter("http.client.active_requests")
+            .with_description("Requests to API servers in flight")
+            .build(),
+    }
+});
+
+/// Instruments of an executor with a store.
+pub(crate) struct OfStore {
+    up: Gauge<u64>,
+    errors: Counter<u64>,
+    commits: Histogram<f64>,
+    taken_over: Counter<u64>,
+}
+
+impl OfStore {
+    pub(crate) fn new() -> Self {
+        let meter = global::meter(METER);
+        let counter = |name: &'static str, what: &'static str| meter.u64_counter(name).with_description(what).build();
+        let commits = meter.f64_histogram("switchyard.store.commit.duration").with_unit("s");
+        let up = meter.u64_gauge("switchyard.store.up");
+        let own = Self {
+            up: up.with_description("Whether the store served the last request").build(),
+            errors: counter("switchyard.store.errors", "Requests to the store that failed"),
+            commits: commits
+                .with_description("Duration of commits of events")
+                .with_boundaries(SECONDS.to_vec())
+                .build(),
+            taken_over: counter("switchyard.runs.taken_over", "Runs that were taken over, by result"),
+        };
+        // An alert on an increase would miss the first value of a series.
+        own.errors.add(0, &[]);
+        for result in ["continued", "ended"] {
+            own.taken_over.add(0, &[KeyValue::new("result", result)]);
+        }
+        own.up.record(1, &[]);
+        own
+    }
+
+    pub(crate) fn requested(&self, is_up: bool, has_failed: bool) {
+        self.up.record(is_up.into(), &[]);
+        self.errors.add(has_failed.into(), &[]);
+    }
+
+    pub(crate) fn committed(&self, took: Duration) {
+        self.commits.record(took.as_secs_f64(), &[]);
+    }
+
+    pub(crate) fn taken_over(&self, continued: bool) {
+        self.taken_over.add(1, &[KeyValue::new("result", if continued { "continued" } else { "ended" })]);
+    }
+}
+
+/// Counts a run as active until it is dropped.
+pub(crate) struct ActiveRun(());
+
+impl ActiveRun {
+    pub(crate) fn begin() -> Self {
+        INSTRUMENTS.active.add(1, &[]);
+        Self(())
+    }
+}
+
+impl Drop for ActiveRun {
+    fn drop(&mut self) {
+        INSTRUMENTS.active.add(-1, &[]);
+    }
+}
+
+/// Records a run that has ended. `verdict` is `None` if it ended without one.
+pub(crate) fn run_ended(verdict: Option<v1::Verdict>, operation: v1::Operation, dry_run: bool, took: Duration) {
+    let verdict = verdict.unwrap_or_default();
+    let labels = [
+        KeyValue::new("verdict", verdict.as_str_name().trim_start_matches("VERDICT_").to_lowercase()),
+        KeyValue::new("operation", operation.as_str_name().trim_start_matches("OPERATION_").to_lowercase()),
+        KeyValue::new("dry_run", dry_run),
+    ];
+    INSTRUMENTS.runs.record(took.as_secs_f64(), &labels);
+}
+
+/// Counts a plan that was refused.
+pub(crate) fn run_refused(reason: String) {
+    INSTRUMENTS.refused.add(1, &[KeyValue::new("reason", reason)]);
+}
+
+/// Counts a component that has its result.
+pub(crate) fn step_ended(outcome: &'static str, path: &'static str) {
+    INSTRUMENTS.steps.add(1, &[KeyValue::new("outcome", outcome), KeyValue::new("path", path)]);
+}
+
+/// Counts an attempt that is retried. The reason `THROTTLED` means that an API server asked to slow down.
+pub(crate) fn attempt_repeated(reason: &'static str) {
+    INSTRUMENTS.repeated.add(1, &[KeyValue::new("reason", reason)]);
+}
+
+/// A request to an API server, from sending it until its answer arrives or nobody waits for it any more.
+pub(crate) struct Request {
+    /// Method and cluster, see [`crate::kubernetes::client::access::Way::known_as`].
+    labels: [KeyValue; 2],
+    began: tokio::time::Instant,
+}
+
+impl Request {
+    pub(crate) fn begin(method: &'static str, cluster: &KeyValue) -> Self {
+        let labels = [KeyValue::new(attributes::METHOD, attributes::method(method)), cluster.clone()];
+        INSTRUMENTS.in_flight.add(1, &labels);
+        Self { labels, began: tokio::time::Instant::now() }
+    }
+
+    /// Records the request's duration by its result: a status code, or the type of the error.
+    pub(crate) fn ended(self, result: Result<u16, &'static str>) {
+        let result = match result {
+            Ok(code) => KeyValue::new(attributes::STATUS_CODE, i64::from(code)),
+            Err(kind) => KeyValue::new(common::ERROR_TYPE, kind),
+        };
+        let [method, cluster] = &self.labels;
+        let labels = [method.clone(), cluster.clone(), result];
+        INSTRUMENTS.requests.record(self.began.elapsed().as_secs_f64(), &labels);
+    }
+}
+
+impl Drop for Request {
+    fn drop(&mut self) {
+        INSTRUMENTS.in_flight.add(-1, &self.labels);
+    }
+}
