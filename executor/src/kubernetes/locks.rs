@@ -48,9 +48,12 @@ pub(crate) struct Times {
     pub(crate) renewal: Duration,
 }
 
-/// Tests set these by variables, in seconds, so as not to wait for the real times. They can only be shortened, so that no
-/// setting lets a run write after its Lease has expired.
+/// Tests set these by variables, in seconds, so as not to wait for the real times. Only builds with debug assertions read
+/// them, and they can only shorten the times, so that no setting lets a run write after its Lease has expired.
 pub(crate) static TIMES: LazyLock<Times> = LazyLock::new(|| {
+    if !cfg!(debug_assertions) {
+        return Times { term: TERM, held_for: HELD_FOR, renewal: RENEWAL };
+    }
     let at_most = |variable: &str, most: Duration| {
         let seconds = std::env::var(variable).ok().and_then(|text| text.parse().ok()).filter(|seconds| *seconds > 0);
         seconds.map_or(most, |seconds| Duration::from_secs(seconds).min(most))
