@@ -261,8 +261,9 @@ pub fn cargo(subcommand: &str) -> Command {
 fn programs(helpers: &[&str]) -> anyhow::Result<&'static Executables> {
     static BUILT: OnceLock<anyhow::Result<Executables>> = OnceLock::new();
     let mut command = cargo("build");
-    // With this crate, cargo selects the same features as for the caller and does not build half of the dependencies again.
-    command.args(["-p", "switchyard-tests"]).args(helpers);
+    // With this crate's library, cargo selects the same features and profiles as for the caller. Without it, it would build a
+    // quarter of the dependencies again.
+    command.args(["-p", "switchyard-tests", "--lib"]).args(helpers);
     for program in [Program::Planner, Program::Executor] {
         command.args(["-p", program.name(), "--bin", program.name()]);
     }
