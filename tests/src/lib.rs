@@ -1,4 +1,4 @@
-//! The test environment of Switchyard: API servers on etcd, Jaeger, and the two programs themselves.
+//! The test environment of Switchyard: API servers on etcd, a collector of traces, and the two programs themselves.
 //!
 //! Tests share one environment per test binary, [`Sandbox::shared`](sandbox::Sandbox::shared), and use separate
 //! namespaces. A test that disturbs a cluster starts its own [`ControlPlane`](sandbox::ControlPlane). Everything runs on

@@ -128,9 +128,10 @@ impl Cluster {
             arguments.push(format!("--token-auth-file={}", file("tokens.csv", &lines)?));
         }
         if let Some(otlp) = otlp {
+            // The rate is for requests that are not part of a sampled trace, such as those of the server's own controllers.
             let tracing = format!(
                 "apiVersion: apiserver.config.k8s.io/v1\nkind: TracingConfiguration\nendpoint: {otlp}\n\
-                 samplingRatePerMillion: 1000000\n"
+                 samplingRatePerMillion: 0\n"
             );
             arguments.push(format!("--tracing-config-file={}", file("tracing.yaml", &tracing)?));
         }

@@ -85,7 +85,7 @@ impl Builder {
         self
     }
 
-    /// Makes etcd and the API servers send all their spans to `otlp`, the `host:port` of an OTLP receiver over gRPC.
+    /// Makes etcd and the API servers send the spans of sampled traces to `otlp`, the `host:port` of an OTLP receiver over gRPC.
     #[must_use]
     pub fn tracing(mut self, otlp: &str) -> Self {
         self.settings.otlp = Some(otlp.to_owned());
@@ -133,7 +133,7 @@ impl Builder {
         self
     }
 
-    /// Sets the version of the API servers. The default is the newest.
+    /// Sets the version of the API servers. The default is [`Tool::KubeApiserver`].
     #[must_use]
     pub fn api_server(mut self, tool: Tool) -> Self {
         self.api_server = Some(tool);

@@ -61,7 +61,8 @@ impl Etcd {
             command.args([
                 format!("{prefix}enable-distributed-tracing=true"),
                 format!("{prefix}distributed-tracing-address={otlp}"),
-                format!("{prefix}distributed-tracing-sampling-rate=1000000"),
+                // Only requests that are part of a sampled trace.
+                format!("{prefix}distributed-tracing-sampling-rate=0"),
             ]);
         }
         let log = folder.path().join("etcd.log");

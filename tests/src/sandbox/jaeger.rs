@@ -1,9 +1,6 @@
 //! Jaeger v2 with in-memory storage.
 
-use std::{
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::{process::Command, time::Instant};
 
 use anyhow::{Context as _, bail};
 use serde_json::json;
@@ -130,30 +127,5 @@ impl Jaeger {
     /// Returns a trace as far as it has arrived.
     pub async fn trace(&self, trace_id: &str) -> anyhow::Result<Trace> {
         Trace::parse(&self.trace_text(trace_id).await?)
-    }
-
-    /// Waits until a trace is `complete`. API servers and etcd send their spans every five seconds, so `limit` must be
-    /// longer than that. On failure the error shows the spans that have arrived.
-    pub async fn wait_for(
-        &self,
-        trace_id: &str,
-        limit: Duration,
-        complete: impl Fn(&Trace) -> bool,
-    ) -> anyhow::Result<Trace> {
-        let deadline = Instant::now() + limit;
-        loop {
-            // Before the first span arrives, the trace is not found.
-            let answer = self.trace(trace_id).await;
-            if let Ok(trace) = &answer
-                && complete(trace)
-            {
-                return answer;
-            }
-            if Instant::now() >= deadline {
-                let trace = answer?;
-                bail!("trace {trace_id} is incomplete after {limit:?}:\n{}", trace.tree());
-            }
-            tokio::time::sleep(POLL * 10).await;
-        }
     }
 }

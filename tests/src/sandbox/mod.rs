@@ -1,4 +1,4 @@
-//! Kubernetes, Jaeger and PostgreSQL on this machine, for the duration of a test binary.
+//! Kubernetes, a collector of traces and PostgreSQL on this machine, for the duration of a test binary.
 
 use std::io::Write as _;
 
@@ -9,6 +9,7 @@ pub mod audit;
 pub(crate) mod cache;
 pub mod certs;
 mod cluster;
+mod collector;
 mod conda;
 mod control_plane;
 mod controllers;
@@ -29,6 +30,7 @@ pub(crate) mod tools;
 mod trace;
 
 pub use cluster::Cluster;
+pub use collector::Collector;
 pub use control_plane::{Builder, ControlPlane};
 pub use etcd::Etcd;
 pub use folder::Folder;
@@ -39,15 +41,15 @@ pub use metrics::Metrics;
 pub use postgres::Postgres;
 pub use process::{Ended, Process, is_alive};
 pub(crate) use process::{POLL, START};
-pub use tools::{Tool, Toolbox};
+pub use tools::{Tool, Toolbox, are_pinned, use_pinned};
 pub use trace::{Link, Span, SpanEvent, Trace};
 
-/// The environment that all tests of one binary share: the clusters `east` and `west` on one etcd, and a Jaeger that
+/// The environment that all tests of one binary share: the clusters `east` and `west` on one etcd, and a collector that
 /// receives their spans.
 #[derive(Debug)]
 pub struct Sandbox {
     control_plane: ControlPlane,
-    jaeger: Jaeger,
+    collector: Collector,
 }
 
 impl Sandbox {
@@ -68,18 +70,16 @@ impl Sandbox {
 
     /// Starts a sandbox for the caller alone.
     pub async fn start() -> anyhow::Result<Self> {
-        // All at once, so that the list of programs to be built is complete.
-        Toolbox::get(&[Tool::Etcd, Tool::KubeApiserver, Tool::Jaeger]).await?;
-        let jaeger = Jaeger::start().await?;
+        let collector = Collector::start().await?;
         let control_plane = ControlPlane::builder()
             .cluster("east")
             .cluster("west")
-            .tracing(&jaeger.otlp_endpoint())
+            .tracing(&collector.otlp_endpoint())
             .audit()
             .token_user(Self::OPERATOR_TOKEN, "operator", &[])
             .start()
             .await?;
-        Ok(Self { control_plane, jaeger })
+        Ok(Self { control_plane, collector })
     }
 
     /// Returns the cluster `east`.
@@ -97,9 +97,9 @@ impl Sandbox {
         &self.control_plane
     }
 
-    /// Returns the Jaeger that receives all spans.
-    pub fn jaeger(&self) -> &Jaeger {
-        &self.jaeger
+    /// Returns the collector that receives all spans.
+    pub fn collector(&self) -> &Collector {
+        &self.collector
     }
 }
 

@@ -9,7 +9,8 @@ use crate::{
 };
 
 /// Tools that only `cargo compare` and ignored tests use. The tests need all others.
-const NOT_NEEDED: [Tool; 3] = [Tool::CliUtilsApply, Tool::FluxApply, Tool::KubeApiserver130];
+const NOT_NEEDED: [Tool; 5] =
+    [Tool::CliUtilsApply, Tool::FluxApply, Tool::Jaeger, Tool::KubeApiserver127, Tool::KubeApiserver130];
 
 /// Builds everything that the tests need: Go programs, Rust programs, and the clients whose toolchains are installed.
 pub fn build() -> anyhow::Result<()> {

@@ -1,4 +1,5 @@
-//! The programs of the sandbox: pinned, unless the user names others.
+//! The programs of the sandbox: those that the user names, or else prebuilt ones from conda-forge, or else those built from the
+//! pinned Go modules.
 //!
 //! A variable such as `SWITCHYARD_SANDBOX_KUBE_APISERVER` names one program, and `KUBEBUILDER_ASSETS` a folder of them, as in
 //! tests of Go projects. `PATH` is not searched, so that results do not depend on what happens to be installed.
@@ -9,7 +10,10 @@ use std::{
     path::{Path, PathBuf},
     process::{Command, Stdio},
     str::FromStr,
-    sync::{Mutex, PoisonError},
+    sync::{
+        Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use anyhow::{Context as _, anyhow, ensure};
@@ -21,6 +25,18 @@ use super::{
 };
 
 const ASSETS: &str = "KUBEBUILDER_ASSETS";
+
+static PINNED: AtomicBool = AtomicBool::new(false);
+
+/// Makes this process build programs from their pinned modules instead of taking conda-forge's, which are older.
+pub fn use_pinned() {
+    PINNED.store(true, Ordering::Relaxed);
+}
+
+/// Reports whether [`use_pinned`] was called or `SWITCHYARD_SANDBOX_PINNED` is set.
+pub fn are_pinned() -> bool {
+    PINNED.load(Ordering::Relaxed) || env::var_os("SWITCHYARD_SANDBOX_PINNED").is_some_and(|value| !value.is_empty())
+}
 
 /// A program that the sandbox can find or build.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -49,7 +65,7 @@ pub enum Tool {
     Kwok,
     /// Helm 4, which installs charts.
     Helm,
-    /// Helm 3, from conda-forge if possible.
+    /// Helm 3.
     Helm3,
     /// buf, which lints the contract and finds breaking changes in it.
     Buf,
@@ -214,7 +230,7 @@ impl FromStr for Tool {
 pub struct Toolbox(BTreeMap<Tool, PathBuf>);
 
 impl Toolbox {
-    /// Finds the tools, and builds those that are missing. Builds are reported on standard error.
+    /// Finds the tools, and installs or builds those that are missing. That is reported on standard error.
     pub async fn get(tools: &[Tool]) -> anyhow::Result<Self> {
         let tools = tools.to_vec();
         tokio::task::spawn_blocking(move || Self::get_blocking(&tools)).await.context("finding the tools panicked")?
@@ -231,28 +247,19 @@ impl Toolbox {
         tokio::task::spawn_blocking(build).await.context("building the tools panicked")?
     }
 
-    /// Like [`get`](Self::get), but installs etcd and the Kubernetes servers from conda-forge instead of building them, if it can.
-    /// These are older versions, and their etcd does not support tracing.
+    /// Like [`get`](Self::get), but takes etcd from conda-forge too unless it has been built, so that Go is not needed. That etcd
+    /// does not support tracing.
     pub async fn prebuilt(tools: &[Tool]) -> anyhow::Result<Self> {
-        let tools = tools.to_vec();
+        let mut tools = tools.to_vec();
         let get = move || {
-            let (mut packaged, mut is_built) = (Vec::new(), true);
-            for &tool in &tools {
-                if conda::PROGRAMS.contains(&tool.name()) && named(tool)?.is_none() {
-                    packaged.push(tool);
-                    is_built &= tool.facts().recipe.entry()?.is_complete();
-                }
-            }
-            let mut paths = BTreeMap::new();
-            if !is_built {
-                match conda::install() {
-                    Ok(folder) => paths.extend(packaged.into_iter().map(|tool| (tool, folder.join(tool.name())))),
-                    Err(error) => report(&format!("sandbox: falling back to a build with Go, because {error:#}")),
-                }
-            }
-            let rest: Vec<Tool> = tools.into_iter().filter(|tool| !paths.contains_key(tool)).collect();
-            paths.extend(Self::get_blocking(&rest)?.0);
-            Ok(Self(paths))
+            let wants_etcd = tools.contains(&Tool::Etcd)
+                && named(Tool::Etcd)?.is_none()
+                && !Tool::Etcd.facts().recipe.entry()?.is_complete();
+            let etcd = wants_etcd.then(|| packaged(Tool::Etcd)).flatten();
+            tools.retain(|&tool| tool != Tool::Etcd || etcd.is_none());
+            let mut toolbox = Self::get_blocking(&tools)?;
+            toolbox.0.extend(etcd.map(|path| (Tool::Etcd, path)));
+            Ok(toolbox)
         };
         tokio::task::spawn_blocking(get).await.context("installing the tools panicked")?
     }
@@ -275,6 +282,8 @@ impl Toolbox {
             let _building = BUILDING.lock().unwrap_or_else(PoisonError::into_inner);
             let known = found().clone();
             let unknown = tools.iter().copied().filter(|tool| !known.contains_key(tool));
+            // conda-forge's etcd is too old for tracing and for the API server's watch cache, and etcd is quickly built.
+            let packaged = |tool| if tool == Tool::Etcd { None } else { packaged(tool) };
             let unknown = unknown
                 .map(|tool| Ok((tool, named(tool)?.or_else(|| packaged(tool)))))
                 .collect::<anyhow::Result<Vec<_>>>()?;
@@ -299,14 +308,13 @@ impl Toolbox {
     }
 }
 
-/// Returns the program from conda-forge, for a tool of which it has the pinned version, unless the tool has been built already.
+/// Returns the program from conda-forge, unless the pinned one is wanted or there is none to be had.
 fn packaged(tool: Tool) -> Option<PathBuf> {
-    if tool != Tool::Helm3 || tool.facts().recipe.entry().is_ok_and(|entry| entry.is_complete()) {
+    if are_pinned() {
         return None;
     }
-    conda::helm_3()
-        .inspect_err(|error| report(&format!("sandbox: falling back to a build with Go, because {error:#}")))
-        .ok()
+    let fall_back = |error: &anyhow::Error| report(&format!("sandbox: taking {tool} from its Go module: {error:#}"));
+    conda::install(tool)?.inspect_err(fall_back).ok()
 }
 
 /// Returns the program that the user names for a tool. It must be recent enough to accept our flags.
@@ -332,7 +340,7 @@ fn named(tool: Tool) -> anyhow::Result<Option<PathBuf>> {
     let version = facts.at_least.map(|(major, minor)| format!(" {major}.{minor} or newer")).unwrap_or_default();
     ensure!(
         is_suitable(&path, &facts),
-        "{} does not run as {tool}{version}: correct {variable}, or unset it to use the pinned version",
+        "{} does not run as {tool}{version}: correct {variable}, or unset it to use the sandbox's own",
         path.display(),
     );
     Ok(Some(path))

@@ -1,4 +1,4 @@
-//! Traces from Jaeger, with queries for tests.
+//! Traces, with queries for tests.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,6 +10,7 @@ use anyhow::Context as _;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use serde_json::Value;
 
+mod otlp;
 mod wire;
 
 /// The spans of one trace, earliest first.
@@ -36,7 +37,7 @@ pub struct Span {
     pub start: u64,
     /// End, in nanoseconds since 1970.
     pub end: u64,
-    /// The attributes. Values that are not strings are JSON text.
+    /// The attributes. Numbers and booleans are JSON text.
     pub attributes: BTreeMap<String, String>,
     /// The types of the attributes' values, named as in OTLP's JSON: `stringValue`, `intValue`, …
     pub kinds: BTreeMap<String, String>,

@@ -41,7 +41,7 @@ impl Demo {
         Self { command, mark }
     }
 
-    /// Gets the pinned programs, so that the demo neither builds nor installs any, and waits for its turn.
+    /// Gets the programs, so that the demo neither builds nor installs any, and waits for its turn.
     async fn prepare(&mut self) -> SemaphorePermit<'static> {
         let mut tools = Tool::DEMO.to_vec();
         tools.extend(self.command.get_args().any(|argument| argument == "--jaeger").then_some(Tool::Jaeger));
@@ -196,7 +196,7 @@ async fn demo_asks_first_shows_both_paths_and_takes_the_design_down_at_the_end()
 
 #[tokio::test]
 async fn demo_shows_what_a_failure_withholds() {
-    let (demo, output, text) = Demo::new(&["--once", "--fail", "db", "--jaeger"]).run().await;
+    let (demo, output, text) = Demo::new(&["--once", "--fail", "db"]).run().await;
 
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
     assert_holds(&text, &["failed      Deployment shop/db", "the demo wants db to fail here"]);
@@ -207,6 +207,15 @@ async fn demo_shows_what_a_failure_withholds() {
         &text,
         &["withheld because of Deployment shop/db: ", "partial in ", ": 11 created, 1 failed, 4 withheld"],
     );
+    demo.nothing_is_left().await;
+}
+
+#[tokio::test]
+#[ignore = "builds Jaeger; .ci/release runs it"]
+async fn demo_sends_its_trace_to_jaeger() {
+    let (demo, output, text) = Demo::new(&["--once", "--fail", "db", "--jaeger"]).run().await;
+
+    assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
     // A span is drawn only after Jaeger has accepted it.
     assert_in_order(&text, &["Execute (switchyard-executor)", "full trace: http://127.0.0.1:"]);
     demo.nothing_is_left().await;

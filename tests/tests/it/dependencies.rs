@@ -96,7 +96,7 @@ impl Stand {
         std::fs::create_dir_all(&scratch)?;
         let prepared = Program::Executor.prepare().arg("--kubeconfig").arg(kubeconfig).arg("--log").arg("trace");
         let prepared = prepared.arg("--adapter-allow=127.0.0.1:*");
-        Ok(prepared.env("SSL_CERT_FILE", trusted).env("TMPDIR", scratch).traced(&pair.world.jaeger().otlp_url()))
+        Ok(prepared.env("SSL_CERT_FILE", trusted).env("TMPDIR", scratch).traced(&pair.world.collector().otlp_url()))
     }
 
     async fn client(&self) -> Client {

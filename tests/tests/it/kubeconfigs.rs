@@ -276,7 +276,7 @@ async fn reach(by: By, tools: &Toolbox, kubeconfig: &Path, variables: &[(&str, &
 
 #[tokio::test]
 async fn server_sees_of_the_executor_what_it_sees_of_kubectl() {
-    let tools = Toolbox::pinned(&[Tool::Kubectl]).await.unwrap();
+    let tools = Toolbox::get(&[Tool::Kubectl]).await.unwrap();
     let folder = Folder::new("kubeconfigs").unwrap();
     let authority = Authority::new("authority").unwrap();
     let issued = authority.server(&["127.0.0.1", "cluster.invalid"]).unwrap();
@@ -328,7 +328,7 @@ async fn server_sees_of_the_executor_what_it_sees_of_kubectl() {
 
 #[tokio::test]
 async fn https_and_socks_proxies_see_of_the_executor_what_they_see_of_kubectl() {
-    let tools = Toolbox::pinned(&[Tool::Kubectl]).await.unwrap();
+    let tools = Toolbox::get(&[Tool::Kubectl]).await.unwrap();
     let folder = Folder::new("kubeconfigs").unwrap();
     let authority = Authority::new("authority").unwrap();
     let (local, remote) = ("127.0.0.1", "cluster.invalid");

@@ -44,7 +44,7 @@ impl Pair {
         let world = Sandbox::shared().await?;
         let folder = Folder::new("pair")?;
         let kubeconfig = folder.write("kubeconfig.yaml", &world.control_plane().kubeconfig().to_string())?;
-        let otlp = world.jaeger().otlp_url();
+        let otlp = world.collector().otlp_url();
         let planner = Program::Planner.prepare().traced(&otlp).start().await?;
         let executor = Program::Executor
             .prepare()

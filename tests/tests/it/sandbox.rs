@@ -108,7 +108,7 @@ async fn requests_are_in_the_audit_log_the_metrics_and_the_trace() {
     assert!(event.is_write());
     assert_eq!(east.metrics().await.unwrap().requests("APPLY", "limitranges"), before + 1);
     let trace = world
-        .jaeger()
+        .collector()
         .wait_for(trace_id, SOON, |trace| trace.services().contains("apiserver") && trace.of("etcd").count() > 0)
         .await
         .unwrap();

@@ -82,7 +82,7 @@ async fn log_and_trace_show_what_failed_where_and_why() {
     let withheld =
         |trace: &Trace| behind.iter().filter(|name| trace.named(&format!("step {name}")).count() == 1).count();
     let complete = |trace: &Trace| trace.named("run").count() == 1 && withheld(trace) == behind.len();
-    let trace = pair.world.jaeger().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
+    let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let run = trace.named("run").next().unwrap();
     let broken = trace.named("step broken").next().unwrap();
     assert_eq!(broken.attribute("error.type"), Some("INVALID"));

@@ -1,4 +1,4 @@
-//! One run, one trace (S24), read back from a real Jaeger.
+//! One run, one trace (S24), read back from the collector.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -31,7 +31,7 @@ async fn one_trace_holds_plan_execute_each_step_each_patch_and_the_api_servers_o
             && trace.named("switchyard.v1.PlannerService/Plan").count() == 1
             && trace.named("PATCH configmaps").filter(|patch| server_side(trace, patch).contains("etcd")).count() == 4
     };
-    let trace = pair.world.jaeger().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
+    let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let execute = trace.named("switchyard.v1.ExecutorService/Execute").next().unwrap();
     let run = trace.named("run").next().unwrap();
     assert!(trace.is_below(run, execute));
@@ -85,7 +85,7 @@ async fn without_a_caller_that_traces_the_plan_carries_the_trace() {
         trace.named("switchyard.v1.PlannerService/Plan").count() == 1
             && trace.named("switchyard.v1.ExecutorService/Execute").count() == 1
     };
-    let trace = pair.world.jaeger().wait_for(&trace_id, LIMIT, complete).await.unwrap();
+    let trace = pair.world.collector().wait_for(&trace_id, LIMIT, complete).await.unwrap();
     let plan = trace.named("switchyard.v1.PlannerService/Plan").next().unwrap();
     let execute = trace.named("switchyard.v1.ExecutorService/Execute").next().unwrap();
     assert!(trace.is_below(execute, plan), "{}", trace.tree());
@@ -143,7 +143,7 @@ async fn a_refused_write_shows_the_priority_level_that_the_server_put_it_into() 
     let client = pair.client().await.traced(parent.clone());
     client.run(client::deploy(design.text(), &["east"]), vec![]).await.unwrap();
     let complete = |trace: &Trace| trace.named("PATCH configmaps").count() == 1;
-    let trace = pair.world.jaeger().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
+    let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let patch = trace.named("PATCH configmaps").next().unwrap();
     assert_eq!(patch.attribute("http.response.status_code"), Some("422"));
     for key in ["k8s.apf.flow_schema.uid", "k8s.apf.priority_level.uid"] {
@@ -179,7 +179,7 @@ async fn whole_trace_is_as_the_conventions_say() {
     let complete = |trace: &Trace| {
         trace.named("run").count() == 1 && trace.named("switchyard.v1.ExecutorService/Execute").count() == 1
     };
-    let trace = pair.world.jaeger().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
+    let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let ours = || trace.spans.iter().filter(|span| span.service.starts_with("switchyard-"));
     let has = |key: &'static str, value: &'static str| ours().any(|span| span.attribute(key) == Some(value));
     assert!(has("http.response.status_code", "503") && has("http.request.resend_count", "1"), "{}", trace.tree());

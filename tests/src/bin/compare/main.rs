@@ -112,6 +112,10 @@ pub(crate) struct Args {
 
 fn main() -> ExitCode {
     let args = Args::parse();
+    // Figures are comparable only with the same programs. An unoptimised build is run by tests, which assert no time.
+    if !cfg!(debug_assertions) {
+        switchyard_tests::sandbox::use_pinned();
+    }
     // On one thread, because a second one gains nothing beside an API server on two cores.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let result = runtime.context("failed to start the async runtime").and_then(|runtime| runtime.block_on(run(args)));

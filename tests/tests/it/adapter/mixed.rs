@@ -214,7 +214,7 @@ async fn dry_run_for_an_adapter_does_not_predict_what_only_a_patch_comes_to() {
 async fn adapters_own_span_hangs_below_the_call_in_the_trace() {
     let pair = Pair::shared().await;
     let namespace = namespace("traced").await;
-    let adapter = Adapter::prepare().traced(&pair.world.jaeger().otlp_url()).start().await.unwrap();
+    let adapter = Adapter::prepare().traced(&pair.world.collector().otlp_url()).start().await.unwrap();
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace));
     let parent = TraceParent::random();
     let client = pair.client().await.traced(parent.clone());
@@ -223,7 +223,7 @@ async fn adapters_own_span_hangs_below_the_call_in_the_trace() {
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     let name = "meshes.MeshService/Provision";
     let complete = |trace: &Trace| trace.named(name).count() == 2 && trace.named("run").count() == 1;
-    let trace = pair.world.jaeger().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
+    let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let ours = trace.named(name).find(|span| span.service != "adapter").unwrap();
     let theirs = trace.named(name).find(|span| span.service == "adapter").unwrap();
     assert_eq!(theirs.parent.as_ref(), Some(&ours.id), "{}", trace.tree());

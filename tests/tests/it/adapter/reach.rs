@@ -223,7 +223,7 @@ async fn adapter_that_cannot_be_reached_is_in_the_trace_and_in_the_log() {
     let outcome = client.run(request.clone(), vec![]).await.unwrap();
     assert_eq!(outcome.outcomes()["routes"], Outcome::Failed);
     let complete = |trace: &Trace| trace.named("run").count() == 1 && trace.named("connect to adapter").count() == 1;
-    let trace = pair.world.jaeger().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
+    let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let span = trace.named("connect to adapter").next().unwrap();
     assert_eq!(span.attribute("server.address"), Some("127.0.0.1"));
     assert_eq!(span.attribute("server.port"), Some(address.port().to_string().as_str()));

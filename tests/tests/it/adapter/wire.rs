@@ -204,8 +204,8 @@ async fn credentials_that_an_adapter_quotes_are_in_no_result_span_or_log_line() 
     assert_eq!(outcome.outcomes()["routes"], Outcome::Failed);
     assert!(failure(&outcome, "routes").1.contains("cannot use"), "{:#?}", outcome.summary);
     let complete = |trace: &Trace| trace.named("run").count() == 1;
-    pair.world.jaeger().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
-    let spans = pair.world.jaeger().trace_text(parent.trace_id()).await.unwrap();
+    pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
+    let spans = pair.world.collector().trace_text(parent.trace_id()).await.unwrap();
     let events = format!("{:?}", outcome.events);
     let log = pair.executor.log();
     for (where_to, text) in [("result", &events), ("trace", &spans), ("log", &log), ("call log", &adapter.call_log())] {

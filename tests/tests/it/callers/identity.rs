@@ -150,10 +150,10 @@ async fn client_certificate_names_the_user_and_its_group() {
 #[tokio::test]
 async fn caller_is_recorded_and_its_token_is_not() {
     let (stage, key) = (Stage::set().await, KeyFile::random().unwrap());
-    let jaeger = Sandbox::shared().await.unwrap().jaeger();
+    let collector = Sandbox::shared().await.unwrap().collector();
     let executor = fleet::executor(&format!("sqlite://{}/runs.db", stage.folder.path().display()), &key);
-    let executor = stage.start(executor.arg("--log=trace").traced(&jaeger.otlp_url())).await;
-    let planner = stage.start(Program::Planner.prepare().arg("--log=trace").traced(&jaeger.otlp_url())).await;
+    let executor = stage.start(executor.arg("--log=trace").traced(&collector.otlp_url())).await;
+    let planner = stage.start(Program::Planner.prepare().arg("--log=trace").traced(&collector.otlp_url())).await;
     let tenant = stage.tenant("team", &["deploy"], &["east"]).await;
     let rejected = stage.tenants.token(&tenant, &["another"]).await.unwrap();
     let parent = TraceParent::random();
@@ -175,7 +175,7 @@ async fn caller_is_recorded_and_its_token_is_not() {
     let is_the_runs = |span: &switchyard_tests::sandbox::Span| {
         span.attribute(attributes::CALLER) == Some(&*tenant.name) && span.attributes.values().any(|it| it == run_id)
     };
-    jaeger.wait_for(parent.trace_id(), LIMIT, |trace| trace.spans.iter().any(is_the_runs)).await.unwrap();
+    collector.wait_for(parent.trace_id(), LIMIT, |trace| trace.spans.iter().any(is_the_runs)).await.unwrap();
 
     let logs = [planner.stop().await.1, executor.stop().await.1];
     let lines = |about: &str| logs[1].lines().filter(|it| it.contains(about) && it.contains(&tenant.name)).count();
@@ -188,7 +188,7 @@ async fn caller_is_recorded_and_its_token_is_not() {
     let places = [
         ("the planner's log", planner_log),
         ("the executor's log", executor_log),
-        ("the trace", jaeger.trace_text(parent.trace_id()).await.unwrap()),
+        ("the trace", collector.trace_text(parent.trace_id()).await.unwrap()),
         ("the responses", format!("{:?} {refusals:?}", outcome.events)),
         ("the store", stored),
         ("the requests to the cluster", format!("{:?}", stage.east.seen())),

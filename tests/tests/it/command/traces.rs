@@ -9,7 +9,7 @@ use crate::world::LIMIT;
 #[tokio::test]
 async fn command_is_one_trace_over_http_and_a_failed_export_is_only_a_warning() {
     let world = Sandbox::shared().await.unwrap();
-    let (cluster, jaeger) = (world.east(), world.jaeger());
+    let (cluster, collector) = (world.east(), world.collector());
     let (user, ns) = User::of(cluster, "command-traces").await;
     user.write("a.yaml", &config_map("one", "a"));
     let deploy = |otlp: &str| {
@@ -18,17 +18,17 @@ async fn command_is_one_trace_over_http_and_a_failed_export_is_only_a_warning() 
              OTEL_EXPORTER_OTLP_COMPRESSION=gzip switchyard deploy -f a.yaml --name traces -n {ns} -y -o json"
         )
     };
-    let executor = Program::Executor.prepare().traced(&jaeger.otlp_http_url());
+    let executor = Program::Executor.prepare().traced(&collector.otlp_http_url());
     let executor = executor.env("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf");
     let executor = executor.arg("--kubeconfig").arg(user.folder.path().join(".kube/config")).start().await.unwrap();
     let remote = format!("--executor {} --context {}", executor.address(), cluster.name());
 
     for (flags, service) in [("", "switchyard"), (&*remote, "switchyard-executor")] {
-        let ran = user.run(&format!("{} {flags}", deploy(&jaeger.otlp_http_url()))).await;
+        let ran = user.run(&format!("{} {flags}", deploy(&collector.otlp_http_url()))).await;
         let events = ran.ends(0, &[]).json();
         assert!(!ran.err.contains("INFO"), "{}", ran.err);
         let id = events.iter().find_map(|event| event["runStarted"]["traceId"].as_str()).expect(&ran.out);
-        let whole = jaeger.wait_for(id, LIMIT, |trace| {
+        let whole = collector.wait_for(id, LIMIT, |trace| {
             let below_command = |span| trace.named("switchyard").any(|command| trace.is_below(span, command));
             trace.of(service).filter(|span| span.name == "step one").any(below_command)
         });

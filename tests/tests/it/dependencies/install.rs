@@ -281,9 +281,9 @@ async fn what_helm_does_is_in_the_trace() {
     let design = Design::new().needs("m", "component", &namespace, &[]);
     let parent = TraceParent::random();
     stand.traced(deploy(&design, &["east"], &[("m", &url, "")]), &parent).await;
-    let jaeger = stand.pair.world.jaeger();
+    let collector = stand.pair.world.collector();
     let complete = |trace: &switchyard_tests::sandbox::Trace| trace.named("step component").count() == 1;
-    let trace = jaeger.wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
+    let trace = collector.wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let step = trace.named("step component").next().unwrap();
     let install = trace.named("helm install").next().unwrap();
     assert!(trace.is_below(install, step), "{}", trace.tree());
@@ -306,7 +306,7 @@ async fn what_helm_does_is_in_the_trace() {
 
     let parent = TraceParent::random();
     stand.traced(deploy(&design, &["east"], &[("m", &url, "")]), &parent).await;
-    let trace = jaeger.wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
+    let trace = collector.wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let chart = trace.named(&span).next().unwrap();
     assert_eq!(chart.attribute("switchyard.chart.note"), Some("installed already"));
 }

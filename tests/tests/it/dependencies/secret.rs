@@ -89,13 +89,13 @@ async fn credentials_reach_helm_in_private_files_that_are_gone_afterwards() {
     failure(&outcome, "hook");
 
     let complete = |trace: &switchyard_tests::sandbox::Trace| trace.named("run").count() == 1;
-    let jaeger = stand.pair.world.jaeger();
-    jaeger.wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
+    let collector = stand.pair.world.collector();
+    collector.wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let log = std::fs::read_to_string(folder.path().join("helm.log")).unwrap();
     for (place, text) in [
         ("what helm is started with", log.clone()),
         ("events", format!("{:?}", outcome.events)),
-        ("spans", jaeger.trace_text(parent.trace_id()).await.unwrap()),
+        ("spans", collector.trace_text(parent.trace_id()).await.unwrap()),
         ("executor log", stand.executor.log()),
     ] {
         for secret in [PASSWORD, ENCODED, SIGNATURE, "canary-wrong", &key] {

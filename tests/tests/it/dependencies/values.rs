@@ -138,7 +138,7 @@ async fn values_reach_helm_in_a_private_file_and_are_never_shown() {
     let namespace = namespace("charts_masked").await;
     let url = stand.registry.push(&chart(&unique("masked"))).await.unwrap();
     let request = deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
-    let jaeger = stand.pair.world.jaeger();
+    let collector = stand.pair.world.collector();
     let mut shown = Vec::new();
     for (request, masked) in [
         (valued(&request, &["fails: canary-of-template"]), Some("no [redacted] [redacted]")),
@@ -153,8 +153,8 @@ async fn values_reach_helm_in_a_private_file_and_are_never_shown() {
         assert_eq!(need.chart.as_ref().unwrap().values, "");
         assert_eq!(need.error.is_some(), masked.is_some(), "{need:#?}");
         assert!(need.error.iter().zip(masked).all(|(error, masked)| error.message.contains(masked)), "{need:#?}");
-        jaeger.wait_for(parent.trace_id(), LIMIT, |trace| trace.named("run").count() == 1).await.unwrap();
-        shown.push(jaeger.trace_text(parent.trace_id()).await.unwrap());
+        collector.wait_for(parent.trace_id(), LIMIT, |trace| trace.named("run").count() == 1).await.unwrap();
+        shown.push(collector.trace_text(parent.trace_id()).await.unwrap());
         shown.extend(
             outcome.events.iter().map(|event| String::from_utf8_lossy(&prost::Message::encode_to_vec(event)).into()),
         );

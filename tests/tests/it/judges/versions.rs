@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Operation, PlanRequest, Verdict};
 use switchyard_tests::{
     client::{self, Outcome},
-    sandbox::{Builder, Cluster, ControlPlane, Tool},
+    sandbox::{Builder, Cluster, ControlPlane, Tool, Toolbox},
 };
 
 use crate::{
@@ -130,24 +130,33 @@ async fn goes_up_and_down(control_plane: Builder, version: &str) {
 }
 
 #[tokio::test]
-async fn newest_version_takes_a_design_up_and_down() {
-    goes_up_and_down(ControlPlane::builder(), "v1.37").await;
+async fn recent_version_takes_a_design_up_and_down() {
+    goes_up_and_down(ControlPlane::builder(), "v1.3").await;
 }
 
 #[tokio::test]
+#[ignore = "builds an API server; .ci/release runs it"]
+async fn newest_version_takes_a_design_up_and_down() {
+    let tools = Toolbox::pinned(&[Tool::Etcd, Tool::KubeApiserver]).await.unwrap();
+    goes_up_and_down(ControlPlane::builder().toolbox(tools), "v1.37").await;
+}
+
+#[tokio::test]
+#[ignore = "builds an API server; .ci/release runs it"]
 async fn oldest_version_takes_a_design_up_and_down() {
     goes_up_and_down(ControlPlane::builder().api_server(Tool::KubeApiserver127), "v1.27").await;
 }
 
 /// As before Kubernetes 1.26, or if the feature is switched off.
 #[tokio::test]
+#[ignore = "builds an API server; .ci/release runs it"]
 async fn version_without_aggregated_discovery_takes_a_design_up_and_down() {
     let without = "--feature-gates=AggregatedDiscoveryEndpoint=false";
     goes_up_and_down(ControlPlane::builder().api_server(Tool::KubeApiserver127).flag(without), "v1.27").await;
 }
 
 #[tokio::test]
-#[ignore = "another API server to build, for what the oldest and the newest show already: run it before a release"]
+#[ignore = "builds an API server; .ci/release runs it"]
 async fn version_in_between_takes_a_design_up_and_down() {
     goes_up_and_down(ControlPlane::builder().api_server(Tool::KubeApiserver130), "v1.30").await;
 }
