@@ -91,7 +91,8 @@ async fn start(mut environment: Vec<(&'static str, String)>) -> Running {
 
 impl Running {
     fn signal(&self, name: &str) {
-        let sent = Command::new("kill").args([name, &self.process.id().to_string()]).status().unwrap();
+        let sent =
+            Command::new("/bin/sh").args(["-c", "kill $0 $1", name, &self.process.id().to_string()]).status().unwrap();
         assert!(sent.success());
     }
 

@@ -13,6 +13,7 @@ use std::{
 use anyhow::Context as _;
 
 use crate::{
+    prerequisites::Prerequisite,
     programs,
     sandbox::{Tool, Toolbox, cache::Entry, gobuild, progress, suite},
 };
@@ -35,8 +36,8 @@ pub enum Language {
 pub enum Client {
     /// The command that runs it, without arguments.
     Ready(Command),
-    /// A sentence about the missing toolchain.
-    Missing(String),
+    /// The toolchain that is missing.
+    Missing(Prerequisite),
 }
 
 impl Language {
@@ -77,21 +78,14 @@ impl Language {
         }
     }
 
-    /// Returns a sentence about the first tool that is missing or too old.
-    fn missing(self) -> Option<String> {
-        let python = "import ensurepip, sys, venv; sys.exit(sys.version_info < (3, 10))";
-        let node = "process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)";
-        let needs: &[(&[&str], &str)] = match self {
-            Self::Go => &[(&["go", "version"], "Go")],
-            Self::Python => &[(&["python3", "-c", python], "Python 3.10 or newer with venv and pip")],
-            Self::TypeScript => &[(&["node", "-e", node], "Node.js 20 or newer"), (&["npm", "--version"], "npm")],
-            Self::Rust => &[],
+    /// Returns its toolchain, if that is missing or too old. No test runs without Rust and Go.
+    fn missing(self) -> Option<Prerequisite> {
+        let toolchain = match self {
+            Self::Python => Prerequisite::Python,
+            Self::TypeScript => Prerequisite::Node,
+            Self::Go | Self::Rust => return None,
         };
-        let lacks = |command: &[&str]| {
-            !output(Command::new(command[0]).args(&command[1..])).is_ok_and(|it| it.status.success())
-        };
-        let missing = needs.iter().find(|(command, _)| lacks(command));
-        missing.map(|(_, what)| format!("the client in {self:?} needs {what}, which is not installed"))
+        (!toolchain.is_met()).then_some(toolchain)
     }
 
     /// Runs `make.sh` in a copy of the client's folder, unless that was done before. Returns the copy.

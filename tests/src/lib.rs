@@ -12,6 +12,7 @@ pub mod embedded;
 pub mod fault;
 pub mod fleet;
 pub mod plan;
+pub mod prerequisites;
 pub mod programs;
 pub mod relay;
 pub mod sandbox;

@@ -43,7 +43,7 @@ async fn run() -> anyhow::Result<()> {
     for language in Language::OTHERS.into_iter().filter(|_| clients) {
         match language.client().await? {
             Client::Ready(command) => println!("{language:?}={command:?}"),
-            Client::Missing(why) => eprintln!("{why}"),
+            Client::Missing(toolchain) => eprintln!("{}", toolchain.advice()),
         }
     }
     Ok(())

@@ -38,6 +38,7 @@ pub use gobuild::target_folder;
 pub use jaeger::Jaeger;
 pub use kubeconfig::{Credential, Kubeconfig};
 pub use metrics::Metrics;
+pub use ports::closed_address;
 pub use postgres::Postgres;
 pub use process::{Ended, Process, is_alive};
 pub(crate) use process::{POLL, START};

@@ -19,8 +19,9 @@ use sqlx::{Connection as _, PgConnection};
 use super::{
     Folder, conda,
     process::{POLL, Process, START},
-    report, suite, tools,
+    suite, tools,
 };
+use crate::prerequisites::Prerequisite;
 
 /// The programs that are used, which must be in one folder.
 pub(super) const PROGRAMS: [&str; 4] = ["initdb", "postgres", "pg_dump", "psql"];
@@ -52,10 +53,8 @@ impl Postgres {
         });
         let programs = match found.await? {
             Ok(programs) => programs,
-            Err(error) if env::var_os("CI").is_some() => return Err(error),
-            Err(error) => {
-                let thread = std::thread::current();
-                report(&format!("SKIPPED {}: {error}", thread.name().unwrap_or("a test")));
+            Err(_) => {
+                Prerequisite::Postgres.skip();
                 return Ok(None);
             }
         };
@@ -78,10 +77,7 @@ impl Postgres {
         static FOUND: OnceLock<anyhow::Result<PathBuf>> = OnceLock::new();
         match FOUND.get_or_init(|| installed().map_or_else(conda::postgres, Ok)) {
             Ok(folder) => Ok(folder),
-            Err(error) => bail!(
-                "PostgreSQL is not installed, and could not be had from conda-forge ({error:#}). Install it with \
-                 `sudo apt-get install postgresql` or `sudo dnf install postgresql-server`"
-            ),
+            Err(error) => bail!("PostgreSQL is not installed, and could not be had from conda-forge: {error:#}"),
         }
     }
 

@@ -3,10 +3,7 @@
 use std::{env, sync::Once};
 
 use super::{Postgres, Tool, Toolbox, report};
-use crate::{
-    clients::{Client, Language},
-    programs,
-};
+use crate::{clients::Language, programs};
 
 /// Tools that only `cargo compare` and ignored tests use. The tests need all others.
 const NOT_NEEDED: [Tool; 5] =
@@ -21,9 +18,7 @@ pub fn build() -> anyhow::Result<()> {
         report(&format!("sandbox: {error}"));
     }
     for language in Language::OTHERS {
-        if let Client::Missing(why) = language.build()? {
-            report(&format!("sandbox: {why}"));
-        }
+        language.build()?;
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ use switchyard_tests::{
     clients::{Client, Language},
     fault::{Fault, Gate, Proxy, Rule, Seen},
     relay::Relay,
-    sandbox::{Folder, Process, report},
+    sandbox::{Folder, Process},
 };
 use uuid::Uuid;
 
@@ -43,7 +43,7 @@ async fn client_in_rust_shows_all_of_it() {
 async fn shows_all_of_it(language: Language) {
     let client = match language.client().await.unwrap() {
         Client::Ready(client) => client,
-        Client::Missing(why) => return report(&format!("skipped: {why}")),
+        Client::Missing(toolchain) => return toolchain.skip(),
     };
     let stage = Stage::set(client).await;
     let design = Design::new().config_map("first", &stage.namespace, &[]);

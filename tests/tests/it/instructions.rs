@@ -13,7 +13,7 @@ use std::{
 };
 
 use anyhow::{Context as _, bail, ensure};
-use switchyard_tests::programs::test_binary;
+use switchyard_tests::{prerequisites::Prerequisite, programs::test_binary};
 
 /// Allowed increase, in percent.
 const MARGIN: u64 = 5;
@@ -44,9 +44,9 @@ struct Counted {
 
 #[test]
 fn planner_and_schedule_take_no_more_instructions_than_written_down() -> anyhow::Result<()> {
-    let valgrind = Command::new("valgrind").arg("--version").stdin(Stdio::null()).output();
-    if !valgrind.is_ok_and(|output| output.status.success()) {
-        return skipped("valgrind, which counts instructions, is not installed");
+    if !Prerequisite::Valgrind.is_met() {
+        Prerequisite::Valgrind.skip();
+        return Ok(());
     }
     if !cfg!(debug_assertions) {
         return skipped("the numbers that are written down are of a build without optimisation");

@@ -11,7 +11,7 @@ use switchyard_proto::v1::Verdict;
 use switchyard_tests::{
     client::{self, Client},
     programs::{Program, Running},
-    sandbox::{Folder, Sandbox},
+    sandbox::{Folder, Sandbox, closed_address},
 };
 
 use crate::{design::Design, world::LIMIT};
@@ -137,7 +137,11 @@ async fn clusters_of_the_executors_own_are_distinguished() {
 /// Case 326: with an unreachable collector, spans are lost, which is logged and counted.
 #[tokio::test]
 async fn lost_spans_are_reported_and_counted() {
-    let planner = Program::Planner.prepare().arg("--metrics-listen").arg("127.0.0.1:0").traced("http://127.0.0.1:9");
+    let planner = Program::Planner
+        .prepare()
+        .arg("--metrics-listen")
+        .arg("127.0.0.1:0")
+        .traced(&format!("http://{}", closed_address()));
     let planner = planner.start().await.unwrap();
     let client = Client::connect(&planner.url(), &planner.url()).await.unwrap();
     client.plan(client::deploy(Design::new().config_map("a", "default", &[]).text(), &["east"])).await.unwrap();

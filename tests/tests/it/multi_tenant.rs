@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use switchyard_tests::{
     clients::{Client, Language},
     programs::{Program, Running},
-    sandbox::{Cluster, ControlPlane, Credential, Kubeconfig, Tool, Toolbox, report},
+    sandbox::{Cluster, ControlPlane, Credential, Kubeconfig, Tool, Toolbox},
 };
 
 use crate::{command::User, design::Design, manifests::apply, readme::read};
@@ -152,7 +152,7 @@ impl<'a> Stage<'a> {
     async fn client_sends_its_token(&self, language: Language, planner: &Running, executor: &Running) {
         let client = match language.client().await.unwrap() {
             Client::Ready(client) => client,
-            Client::Missing(why) => return report(&format!("skipped: {why}")),
+            Client::Missing(toolchain) => return toolchain.skip(),
         };
         let name = format!("{language:?}").to_lowercase();
         let design = Design::new().config_map(&name, "team-a", &[]);

@@ -9,6 +9,7 @@ use switchyard_proto::v1::{AdapterProtocol, CancelledBy, Outcome, PlanRequest, T
 use switchyard_tests::{
     adapter::{self, Adapter},
     client::{self, Client, TraceParent},
+    prerequisites::Prerequisite,
     programs::Program,
     sandbox::{Cluster, Folder, Trace},
 };
@@ -235,11 +236,11 @@ async fn adapter_that_cannot_be_reached_is_in_the_trace_and_in_the_log() {
 /// Case 122: IPv6 literals are valid addresses.
 #[tokio::test]
 async fn ipv6_literal_is_an_address() {
+    if !Prerequisite::Ipv6.is_met() {
+        return Prerequisite::Ipv6.skip();
+    }
     let namespace = namespace("six").await;
-    let Ok(adapter) = Adapter::prepare().at("[::1]:0".parse().unwrap()).start().await else {
-        eprintln!("this machine has no IPv6 loopback");
-        return;
-    };
+    let adapter = Adapter::prepare().at("[::1]:0".parse().unwrap()).start().await.unwrap();
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace));
     let request = deploy(&design, of(&adapter));
     let outcome = run(request.clone()).await;

@@ -1,6 +1,7 @@
 //! Failures of helm: they are reported, and nothing is withheld because of them.
 
 use std::collections::HashMap;
+use switchyard_tests::sandbox::closed_address;
 
 use switchyard_proto::v1::{Outcome, Verdict};
 
@@ -52,7 +53,7 @@ async fn helm_that_is_not_there_is_the_reason() {
     std::fs::remove_file(&helm).unwrap();
     let namespace = namespace("charts_no_helm").await;
     let design = Design::new().needs("m", "component", &namespace, &[]);
-    let request = deploy(&design, &["east"], &[("m", "oci://127.0.0.1:1/x", "1.0.0")]);
+    let request = deploy(&design, &["east"], &[("m", &format!("oci://{}/x", closed_address()), "1.0.0")]);
     let outcome = stand.run(request.clone()).await;
     let (reason, message) = failure(&outcome, "component");
     assert_eq!(reason, "HELM_MISSING");

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use switchyard_proto::v1::Verdict;
 use switchyard_tests::chart::{Archive, Serving};
+use switchyard_tests::sandbox::closed_address;
 
 use super::*;
 use crate::world::heavy;
@@ -155,7 +156,8 @@ async fn only_https_and_oci_are_fetched_from() {
     let design = Design::new().needs("m", "a", &namespace, &[]);
     let client = stand.client().await;
     let plan = client.plan(deploy(&design, &["east"], &[("m", &url, "")])).await.unwrap();
-    for url in ["http://127.0.0.1:1/x.tgz", "file:///etc/passwd", "--post-renderer=sh", "/etc/passwd"] {
+    let plain = format!("http://{}/x.tgz", closed_address());
+    for url in [&*plain, "file:///etc/passwd", "--post-renderer=sh", "/etc/passwd"] {
         let mut plan = plan.clone();
         plan.steps[0].chart.as_mut().unwrap().url = url.into();
         let outcome = client.execute(plan.resealed(), vec![]).await.unwrap().finish().await.unwrap();

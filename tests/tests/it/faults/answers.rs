@@ -8,6 +8,7 @@ use switchyard_proto::v1::{Change, Outcome};
 use switchyard_tests::{
     fault::{Canned, Fault, Loss, Rule},
     plan::Draft,
+    sandbox::closed_address,
 };
 
 use super::stage::{Stage, assert_applied, assert_failed, failure, waits_reported};
@@ -327,7 +328,11 @@ async fn success_is_proven_and_never_inferred() {
         ("immutable", invalid("spec.selector: Invalid value: field is immutable"), "IMMUTABLE"),
         ("cluster-ip", invalid("spec.clusterIPs[0]: Invalid value: primary clusterIP can not be unset"), "IMMUTABLE"),
         ("html", Canned::status(200).text("<html>please log in</html>"), "UNEXPECTED_ANSWER"),
-        ("moved", Canned::status(302).header("location", "https://127.0.0.1:1/"), "UNEXPECTED_ANSWER"),
+        (
+            "moved",
+            Canned::status(302).header("location", &format!("https://{}/", closed_address())),
+            "UNEXPECTED_ANSWER",
+        ),
     ];
     let mut draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS);
     for (name, answer, _) in refusals.clone() {

@@ -8,6 +8,7 @@ use switchyard_tests::{
     client,
     fault::{Canned, Fault, Gate, Proxy, Rule, Seen},
     plan::Draft,
+    sandbox::closed_address,
 };
 
 use super::stage::{Stage, assert_applied, assert_failed, eventually, failure, waits_reported};
@@ -336,7 +337,7 @@ async fn a_broken_conversion_webhook_is_distinguished() {
     broken["spec"]["versions"].as_array_mut().unwrap().push(second);
     broken["spec"]["conversion"] = json!({
         "strategy": "Webhook",
-        "webhook": {"conversionReviewVersions": ["v1"], "clientConfig": {"url": "https://127.0.0.1:1/convert"}},
+        "webhook": {"conversionReviewVersions": ["v1"], "clientConfig": {"url": format!("https://{}/convert", closed_address())}},
     });
     let mut object = custom(&stage, "Widget", "object");
     object["apiVersion"] = json!(format!("{group}/v2"));

@@ -1,6 +1,7 @@
 //! Fields of other tools, of controllers, and of the API server itself.
 
 use switchyard_proto::v1::Existing;
+use switchyard_tests::sandbox::closed_address;
 
 use super::*;
 
@@ -107,7 +108,7 @@ async fn placeholders_do_not_overwrite_what_controllers_fill_in() {
     let role = with(&object("ClusterRole", &place.name, ""), "aggregationRule clusterRoleSelectors", selectors);
     let role = with(&role, "rules", json!([]));
     let hook = |bundle: &str| {
-        let config = json!({"url": "https://127.0.0.1:1/", "caBundle": bundle});
+        let config = json!({"url": format!("https://{}/", closed_address()), "caBundle": bundle});
         json!([{"name": "a.example.com", "clientConfig": config, "sideEffects": "None", "admissionReviewVersions": ["v1"]}])
     };
     let hooks = object("ValidatingWebhookConfiguration", &format!("{}-hooks", place.name), "");

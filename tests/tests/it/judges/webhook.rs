@@ -5,7 +5,7 @@ use switchyard_proto::v1::{Change, Operation, PlanRequest, Verdict};
 use switchyard_tests::{
     client::{self, Client},
     embedded::Executor,
-    sandbox::ControlPlane,
+    sandbox::{ControlPlane, closed_address},
 };
 use tonic_types::StatusExt as _;
 
@@ -22,9 +22,10 @@ fn undeploy(design: &Design) -> PlanRequest {
 
 /// Returns a webhook for all requests that has no backend.
 fn webhook(name: &str) -> String {
+    let closed = closed_address();
     format!(
         "{{webhooks: [{{name: {name}.example.com, sideEffects: None, admissionReviewVersions: [v1], timeoutSeconds: 2, \
-         failurePolicy: Fail, clientConfig: {{url: 'https://127.0.0.1:1/'}}, rules: [{{apiGroups: ['*'], apiVersions: ['*'], \
+         failurePolicy: Fail, clientConfig: {{url: 'https://{closed}/'}}, rules: [{{apiGroups: ['*'], apiVersions: ['*'], \
          operations: [CREATE, UPDATE, DELETE], resources: ['*/*'], scope: '*'}}]}}]}}"
     )
 }

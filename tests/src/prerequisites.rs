@@ -1,0 +1,90 @@
+//! What some tests need and the sandbox cannot always get. Without it they are skipped, or fail if `CI` is set.
+
+use std::{
+    env,
+    net::{Ipv6Addr, TcpListener},
+    process::{Command, Stdio},
+    thread,
+};
+
+use crate::sandbox::{Postgres, report};
+
+/// Something that has to be on the machine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Prerequisite {
+    /// The programs of a PostgreSQL server, installed or from conda-forge.
+    Postgres,
+    /// A browser for the tests in `cli/tests/report.rs`, which look for it under the same names.
+    Chromium,
+    /// Python with venv and pip.
+    Python,
+    /// Node.js with npm.
+    Node,
+    /// valgrind.
+    Valgrind,
+    /// An IPv6 address on loopback.
+    Ipv6,
+}
+
+impl Prerequisite {
+    /// All of them.
+    pub const ALL: [Self; 6] = [Self::Postgres, Self::Chromium, Self::Python, Self::Node, Self::Valgrind, Self::Ipv6];
+
+    /// Reports whether this machine has it.
+    pub fn is_met(self) -> bool {
+        match self {
+            Self::Postgres => Postgres::programs().is_ok(),
+            Self::Chromium => {
+                let path = env::var_os("PATH").unwrap_or_default();
+                let is_on_path = |name| env::split_paths(&path).any(|folder| folder.join(name).is_file());
+                env::var_os("SWITCHYARD_SANDBOX_CHROMIUM").is_some()
+                    || ["chromium", "chromium-browser", "google-chrome"].into_iter().any(is_on_path)
+            }
+            Self::Python => {
+                succeeds("python3", &["-c", "import ensurepip, sys, venv; sys.exit(sys.version_info < (3, 10))"])
+            }
+            Self::Node => {
+                succeeds("node", &["-e", "process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)"])
+                    && succeeds("npm", &["--version"])
+            }
+            Self::Valgrind => succeeds("valgrind", &["--version"]),
+            Self::Ipv6 => TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok(),
+        }
+    }
+
+    /// Says which tests need it, and how to get it.
+    pub fn advice(self) -> String {
+        let (tests, what, command) = match self {
+            Self::Postgres => ("the tests of the run store on PostgreSQL", "PostgreSQL", "apt-get install postgresql"),
+            Self::Chromium => ("the tests of the HTML report in a browser", "Chromium", "apt-get install chromium"),
+            Self::Python => {
+                ("the tests of the Python client", "Python 3.10 or newer with venv", "apt-get install python3-venv")
+            }
+            Self::Node => {
+                ("the tests of the TypeScript client", "Node.js 20 or newer with npm", "apt-get install nodejs npm")
+            }
+            Self::Valgrind => ("the instruction counts", "valgrind", "apt-get install valgrind"),
+            Self::Ipv6 => ("the tests of IPv6 addresses", "IPv6 on loopback", "sysctl net.ipv6.conf.lo.disable_ipv6=0"),
+        };
+        format!("{tests} need {what}: sudo {command}")
+    }
+
+    /// Reports whether `CI` is set and this is a program, which a CI job has to install. It cannot change its network.
+    pub fn is_required(self) -> bool {
+        self != Self::Ipv6 && env::var_os("CI").is_some()
+    }
+
+    /// Says that the current test is skipped for lack of this.
+    ///
+    /// # Panics
+    ///
+    /// Panics if it [is required](Self::is_required).
+    pub fn skip(self) {
+        assert!(!self.is_required(), "{}", self.advice());
+        report(&format!("SKIPPED {}: {}", thread::current().name().unwrap_or("a test"), self.advice()));
+    }
+}
+
+fn succeeds(program: &str, arguments: &[&str]) -> bool {
+    Command::new(program).args(arguments).stdin(Stdio::null()).output().is_ok_and(|output| output.status.success())
+}
