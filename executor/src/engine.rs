@@ -1,17 +1,17 @@
-//! The life of a run, without a call: a plan is accepted ([`intake`]), its clusters are checked ([`checks`]) and locked
+//! The life of a run, without a call: a plan is accepted ([`intake`]), its clusters are checked ([`preflight`]) and locked
 //! ([`start`]), and the run becomes a task of its own ([`task`]). [`runs`] holds it for those who watch or cancel it.
 //!
-//! With a store ([`history`]), a run belongs to the executor that has its [`claim`], and can change hands ([`takeover`]).
+//! With a store ([`history`]), a run belongs to the executor that has its [`claims`], and can change hands ([`takeover`]).
 
 pub(crate) mod callers;
-mod checks;
-mod claim;
+mod claims;
 mod error;
 pub(crate) mod feed;
 pub(crate) mod history;
 pub(crate) mod intake;
 pub(crate) mod log;
 mod permissions;
+mod preflight;
 mod request;
 pub(crate) mod runs;
 mod start;
@@ -24,7 +24,7 @@ use switchyard_service::{budget::Budget, shutdown::Shutdown};
 use tokio_util::task::TaskTracker;
 
 use self::{callers::Callers, history::History, runs::Runs};
-pub(crate) use self::{checks::Checks, error::Error};
+pub(crate) use self::{error::Error, preflight::Checks};
 use crate::{
     clients::{
         adapter::{Adapters, allow::AddressPattern},
@@ -77,7 +77,7 @@ pub(crate) struct Engine {
     /// The runs, and the tasks that acquire and release their Leases.
     pub(crate) tasks: TaskTracker,
     pub(crate) shutdown: Shutdown,
-    pub(crate) ahead: checks::Ahead,
+    pub(crate) ahead: preflight::Ahead,
     pub(crate) history: Option<Arc<History>>,
     pub(crate) callers: Option<Callers>,
     pub(crate) impersonates: bool,
@@ -118,7 +118,7 @@ impl Engine {
             access,
             helm: Arc::new(helm),
             runs: Runs::new(max_runs, budget.clone()),
-            ahead: checks::Ahead::default(),
+            ahead: preflight::Ahead::default(),
             known: Known::default(),
             everywhere: Arc::new(everywhere),
             rules: Arc::new(rules),

@@ -8,7 +8,7 @@ use tracing::{Instrument, Span};
 
 use super::{
     Checks, Engine, Error, callers,
-    claim::term,
+    claims::term,
     history::{History, Role},
     intake::Accepted,
     permissions::request_key,

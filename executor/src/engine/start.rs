@@ -11,12 +11,12 @@ use tracing::{Instrument, Span, field::Empty};
 use super::{
     Engine, Error,
     callers::{self, StoredCaller},
-    checks::{Checks, PATIENCE},
-    claim::{self, Claim},
+    claims::{self, Claim},
     history::History,
     intake::{Accepted, stored::Parts},
     log::Names,
     permissions::Origin,
+    preflight::{Checks, PATIENCE},
     runs::{self, Caller, Run, Stored},
     task::Task,
 };
@@ -284,12 +284,12 @@ async fn create(
     let (request_id, contexts) = (run.request_key.clone(), run.origin.contexts.clone());
     let new = store::NewRun { info: run.info(), request_id, contexts, header, plan, secrets };
     let asked = fence::now();
-    match history.counted(history.store.create(&new, &history.owner, claim::term()).await) {
+    match history.counted(history.store.create(&new, &history.owner, claims::term()).await) {
         Ok(Some(stored)) => {
             // A wait for the database counts against the claim, which might then end before its first renewal.
             let again = fence::now();
-            let is_renewed = again.saturating_sub(asked) > claim::term() / 5
-                && history.counted(history.store.renew(&stored, claim::term()).await).is_ok();
+            let is_renewed = again.saturating_sub(asked) > claims::term() / 5
+                && history.counted(history.store.renew(&stored, claims::term()).await).is_ok();
             Ok(Claim::new(history.clone(), stored, if is_renewed { again } else { asked }))
         }
         Ok(None) => Err(Error::RequestTaken),
@@ -301,7 +301,7 @@ async fn create(
                     tokio::time::sleep(Duration::from_secs(1)).await;
                 }
             };
-            let cancelling = tokio::time::timeout(claim::term() * 4, cancelling);
+            let cancelling = tokio::time::timeout(claims::term() * 4, cancelling);
             engine.tasks.spawn(engine.shutdown.token().run_until_cancelled_owned(cancelling));
             Err(error.into())
         }

@@ -16,7 +16,7 @@ use tokio::{
 use super::{
     Checks, Engine, Error,
     callers::StoredCaller,
-    claim::{self, Claim},
+    claims::{self, Claim},
     history::{History, Role},
     intake::{Accepted, stored},
     log,
@@ -93,7 +93,7 @@ pub(super) async fn end_abandoned(engine: &Arc<Engine>, history: &Arc<History>) 
 
 async fn claim_one(history: &Arc<History>) -> Option<(Claim, Claimed)> {
     let asked = fence::now();
-    let claimed = history.counted(history.store.claim_expired(&history.owner, claim::term()).await).ok()??;
+    let claimed = history.counted(history.store.claim_expired(&history.owner, claims::term()).await).ok()??;
     Some((Claim::new(history.clone(), claimed.claim.clone(), asked), claimed))
 }
 
@@ -221,7 +221,7 @@ async fn resume(
     cancel: Option<String>,
 ) -> Result<(), (Claim, Error)> {
     // This executor may itself be the earlier owner, and still be stopping.
-    let end = Instant::now() + claim::term();
+    let end = Instant::now() + claims::term();
     while engine.runs.find(&info.run_id).is_some() {
         if Instant::now() > end {
             return Err((claim, Error::Internal));

@@ -13,7 +13,7 @@ use tracing::{Instrument, Span};
 
 use super::{
     Engine,
-    claim::Claim,
+    claims::Claim,
     history::Role,
     log::{Logged, Names},
     runs::Run,
