@@ -24,7 +24,7 @@ use crate::{
         addresses::Reach,
         helm,
     },
-    engine::{self, Engine, history::Role},
+    engine::{self, Engine, callers::Callers, history::Role, preflight::Ahead},
     kubernetes::client::{access::Access, plugin::User},
 };
 
@@ -61,6 +61,7 @@ pub struct Settings {
 /// An executor in this process. End it with [`finish`](Self::finish).
 pub struct Embedded {
     engine: Arc<Engine>,
+    ahead: Arc<Ahead>,
     routes: Routes,
 }
 
@@ -112,7 +113,7 @@ impl Embedded {
             .map_err(|error| program::Error::usage(format!("{}: {error}", kubeconfig.unwrap_or_default().display())))?;
         let everywhere =
             config::IN_EVERY_NAMESPACE.split(',').map(|object| object.parse().expect("the default is valid"));
-        let engine = Engine::new(engine::Config {
+        let engine = engine::open(engine::Config {
             access,
             adapters: Adapters::new(tls, adapter_allow.clone(), Reach::All),
             adapter_allow,
@@ -125,8 +126,7 @@ impl Embedded {
             budget: Budget::new(MAX_HELD_BYTES.bytes()),
             shutdown: Shutdown::new(),
             history: config::history(store.as_deref(), store_key_file.as_deref(), retention, Role::Command).await?,
-            callers: None,
-            impersonates: false,
+            callers: Callers::default(),
         });
         // In the background, because the folder for temporary files can be large.
         engine.tasks.spawn_blocking(helm::sweep);
@@ -135,9 +135,11 @@ impl Embedded {
             max_plan_bytes: config::MAX_PLAN_BYTES.bytes(),
             plan_timeout: duration(config::PLAN_TIMEOUT).expect("the default is valid"),
         };
+        let ahead = Arc::<Ahead>::default();
         // `finish` does not wait for streams: its caller may hold one that it no longer reads.
-        let routes = Routes::new(grpc::Executor::server(engine.clone(), limits, TaskTracker::new())).prepare();
-        Ok(Self { engine, routes })
+        let routes =
+            Routes::new(grpc::Executor::server(engine.clone(), ahead.clone(), limits, TaskTracker::new())).prepare();
+        Ok(Self { engine, ahead, routes })
     }
 
     /// Returns `switchyard.v1.ExecutorService` as a tower service, which a tonic client takes in place of a channel.
@@ -148,7 +150,7 @@ impl Embedded {
     /// Begins to connect to these contexts for the next run, which saves time while its plan is made. Nothing is written, and
     /// failures are reported by that run. Contexts with an exec plugin are left to it. Needs a Tokio runtime.
     pub fn connect(&self, contexts: &[String]) {
-        engine::Checks::begin_ahead(&self.engine, contexts);
+        self.ahead.begin(&self.engine, contexts);
     }
 
     /// Returns the `current-context` of the first file of the kubeconfig that sets one.
@@ -164,7 +166,7 @@ impl Embedded {
     /// Cancels the runs in progress, and waits until their writes in flight have ended, their Leases are released and helm's
     /// folders are removed. Later plans are refused.
     pub async fn finish(self) {
-        self.engine.ahead.stop();
+        self.ahead.stop();
         self.engine.shutdown.drain();
         self.engine.tasks.close();
         self.engine.tasks.wait().await;

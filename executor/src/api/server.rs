@@ -1,6 +1,6 @@
 //! Builds the executor from its flags, and serves it.
 
-use std::{path::Path, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use switchyard_service::{
     auth::{Auth, AuthArgs},
@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     clients::{adapter::Adapters, addresses::Reach, helm},
-    engine::{self, Engine, callers::Callers, history::Role},
+    engine::{self, callers::Callers, history::Role},
     kubernetes::client::access::Access,
 };
 
@@ -112,7 +112,7 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
         tracing::warn!(trouble, "a context of --kubeconfig cannot be used");
     }
     let server = Server::new(&serve, shutdown.clone()).auth(auth.clone(), WITH_RULE);
-    let engine = Engine::new(engine::Config {
+    let engine = engine::open(engine::Config {
         access,
         adapters: Adapters::new(tls, adapter_allow.clone(), reach),
         adapter_allow,
@@ -125,8 +125,7 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
         budget: server.budget(),
         shutdown,
         history,
-        callers: auth.map(|auth| Callers::new(auth, max_runs_per_caller.map(usize::from))),
-        impersonates: impersonate,
+        callers: Callers::new(auth, impersonate, max_runs_per_caller.map(usize::from)),
     });
     let limits = grpc::Limits {
         max_message_bytes: serve.max_message_bytes(),
@@ -135,7 +134,7 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
     };
     // The drain waits for streams as it does for runs.
     let tasks = engine.tasks.clone();
-    let service = grpc::Executor::server(engine, limits, tasks.clone());
+    let service = grpc::Executor::server(engine, Arc::default(), limits, tasks.clone());
     let server = ABOUT_RUNS.into_iter().fold(server, Server::to_the_end);
     let drained = server.add(service).parent_in_first_message(EXECUTE).tasks(tasks).serve(listener).await?;
     if let Some(store) = store {

@@ -1,4 +1,4 @@
-//! This executor's claim on a stored run: renews it, and commits the run's journal under it.
+//! This executor's claims on stored runs: takes one, renews it, and commits the run's journal under it.
 //!
 //! The store knows the claim's term by its own clock. This executor relies on a shorter time, counted from when it sent the last
 //! renewal that succeeded. After that the fence is shut: nothing more is written to a cluster or to the store.
@@ -16,7 +16,7 @@ use crate::{
         locks::TIMES,
     },
     run::journal::{Journal, Lost, Uncommitted},
-    store::{self, Batch, End},
+    store::{self, Batch, Claimed, End, NewRun},
     telemetry::attributes,
 };
 
@@ -38,17 +38,38 @@ fn held_for() -> Duration {
 }
 
 /// A claim that is renewed until it is lost or dropped.
-pub(super) struct Claim {
+pub(super) struct HeldClaim {
     pub(super) history: Arc<History>,
     pub(super) stored: store::Claim,
     pub(super) fence: Arc<Fence>,
+    /// Cancelled when the claim can no longer be relied on.
     lost: CancellationToken,
-    _renewing: AbortOnDropHandle<()>,
+    renewing: AbortOnDropHandle<()>,
 }
 
-impl Claim {
+impl HeldClaim {
+    /// Stores a new run, and returns the claim on it; `None` if its request id has another run.
+    pub(super) async fn of_new_run(history: &Arc<History>, run: &NewRun) -> Result<Option<Arc<Self>>, store::Error> {
+        let asked = fence::now();
+        let Some(stored) = history.counted(history.store.create(run, &history.owner, term()).await)? else {
+            return Ok(None);
+        };
+        // A wait for the database counts against the claim, which might then end before its first renewal.
+        let again = fence::now();
+        let is_renewed = again.saturating_sub(asked) > term() / 5
+            && history.counted(history.store.renew(&stored, term()).await).is_ok();
+        Ok(Some(Self::new(history.clone(), stored, if is_renewed { again } else { asked })))
+    }
+
+    /// Claims one of the runs whose owner is gone, if there is one and the store responds.
+    pub(super) async fn of_abandoned_run(history: &Arc<History>) -> Option<(Arc<Self>, Claimed)> {
+        let asked = fence::now();
+        let claimed = history.counted(history.store.claim_expired(&history.owner, term()).await).ok()??;
+        Some((Self::new(history.clone(), claimed.claim.clone(), asked), claimed))
+    }
+
     /// `asked` is the time, by the clock of fences, when the claim was requested.
-    pub(super) fn new(history: Arc<History>, stored: store::Claim, asked: Duration) -> Self {
+    fn new(history: Arc<History>, stored: store::Claim, asked: Duration) -> Arc<Self> {
         let (fence, lost) = (Arc::new(Fence::open_until(asked + held_for())), CancellationToken::new());
         let renewing = {
             let (history, stored, fence, lost) = (history.clone(), stored.clone(), fence.clone(), lost.clone());
@@ -58,13 +79,8 @@ impl Claim {
                 lost.cancel();
             }
         };
-        let _renewing = AbortOnDropHandle::new(tokio::spawn(renewing.in_current_span()));
-        Self { history, stored, fence, lost, _renewing }
-    }
-
-    /// Returns when the claim can no longer be relied on.
-    pub(super) async fn lost(&self) {
-        self.lost.cancelled().await;
+        let renewing = AbortOnDropHandle::new(tokio::spawn(renewing.in_current_span()));
+        Arc::new(Self { history, stored, fence, lost, renewing })
     }
 
     /// Commits the journal up to its end. If that is not possible, the journal is lost and the fence shut.
@@ -90,7 +106,7 @@ impl Claim {
             biased;
             committed = committing => committed,
             () = journal.closed() => Ok(()),
-            () = self.lost() => Err(expired()),
+            () = self.lost.cancelled() => Err(expired()),
         };
         self.fence.shut();
         if let Err(why) = committed {
@@ -118,11 +134,10 @@ impl Claim {
     }
 
     /// Lets another executor claim the run at once. If that fails, the claim expires.
-    pub(super) async fn release(self) {
-        let Self { history, stored, fence, _renewing: renewing, .. } = self;
-        drop(renewing);
-        fence.shut();
-        history.counted(history.store.release(&stored).await).ok();
+    pub(super) async fn release(&self) {
+        self.renewing.abort();
+        self.fence.shut();
+        self.history.counted(self.history.store.release(&self.stored).await).ok();
     }
 }
 

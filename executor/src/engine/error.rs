@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use switchyard_service::{
-    auth,
+    attributes as common, auth,
     status::{self, ExtendedReason, Reason, Refusal, extended_refusal, refusal},
 };
+use tonic::Code;
 use tracing::Span;
 
-use super::log;
 use crate::{
     actions::handover::NotAllowed,
     kubernetes::locks::{self, Conflict},
     store,
-    telemetry::metrics,
+    telemetry::{attributes, metrics},
 };
 
 /// Time after which a caller may retry if the executor is full or shutting down.
@@ -134,7 +134,21 @@ impl Error {
         if matches!(self, Self::Auth(_)) {
             return metrics::run_refused(refusal.name().to_owned());
         }
-        log::refused(refusal.code(), refusal.name(), &refusal.message(), caller, span);
+        record_refusal(refusal.code(), refusal.name(), &refusal.message(), caller, span);
+    }
+}
+
+/// Logs and counts a refused plan, and records it in `span`. Logs a warning if the executor's operator can fix the cause.
+pub(crate) fn record_refusal(code: Code, reason: &str, why: &str, caller: &str, span: &Span) {
+    let caller = attributes::non_empty(caller);
+    span.record(common::OTEL_STATUS_CODE, "error");
+    span.record(common::OTEL_STATUS_DESCRIPTION, why);
+    span.record(common::ERROR_TYPE, reason);
+    metrics::run_refused(reason.to_owned());
+    if matches!(code, Code::FailedPrecondition | Code::ResourceExhausted | Code::Internal | Code::DataLoss) {
+        tracing::warn!({ common::CALLER } = caller, ?code, reason, why, "run refused");
+    } else {
+        tracing::info!({ common::CALLER } = caller, ?code, reason, why, "run refused");
     }
 }
 

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use switchyard_proto::{Kept, v1};
 use tokio::time::{Instant, sleep};
 
-use super::{Engine, history::Role, runs::Run};
+use super::{history::Role, runs::Run, state::Engine, takeover::history_to_read};
 use crate::{run::journal::Reader, store};
 
 /// Pause between reads of a run that another executor has.
@@ -85,7 +85,7 @@ impl Feed {
         }
         let mut answered = Instant::now();
         loop {
-            let history = self.engine.history_to_read().await.ok_or(End::UnknownRun)?;
+            let history = history_to_read(&self.engine).await.ok_or(End::UnknownRun)?;
             match history.counted(history.store.events(&self.run_id, self.after).await) {
                 Ok(None) => return Err(End::UnknownRun),
                 Ok(Some(found)) if !found.events.is_empty() => {

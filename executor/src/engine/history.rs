@@ -1,19 +1,15 @@
-//! Answers about runs, from the store if there is one, and else from the runs in memory.
+//! The store of an executor, and what it knows of earlier runs.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-use switchyard_proto::v1::{self, CancelledBy, execute_response::Event};
-use switchyard_service::auth::Identity;
+use switchyard_proto::{
+    Kept,
+    v1::{self, execute_response::Event},
+};
 use tokio::sync::Semaphore;
 
-use super::{
-    Engine, Error,
-    runs::{MAX_REASON, Page, Run},
-    takeover,
-};
 use crate::{
     plan::{Plan, design_key},
-    run::journal::fit::{MAX_LISTED, listed},
     store::{self, Store},
     telemetry::metrics,
 };
@@ -83,79 +79,14 @@ impl History {
     /// Returns the clusters that a run started on, as far as its first event names them.
     pub(crate) async fn clusters_of(&self, run_id: &str) -> Result<Vec<v1::ClusterInfo>, store::Error> {
         let events = self.counted(self.store.events(run_id, 0).await)?;
-        let first = events.and_then(|it| it.events.first()?.message().ok()?.event);
-        Ok(if let Some(Event::RunStarted(started)) = first { started.clusters } else { Vec::new() })
+        Ok(events.map(|it| clusters_in(&it.events)).unwrap_or_default())
     }
 }
 
-impl Engine {
-    /// Returns the store that a run of this plan goes into.
-    pub(super) fn history_for(&self, plan: &Plan) -> Option<&Arc<History>> {
-        self.history.as_ref().filter(|history| history.role == Role::Server || !plan.dry_run)
+/// Returns the clusters that the first of a run's events names.
+pub(super) fn clusters_in(events: &[Kept<v1::ExecuteResponse>]) -> Vec<v1::ClusterInfo> {
+    match events.first().and_then(|first| first.message().ok()?.event) {
+        Some(Event::RunStarted(started)) => started.clusters,
+        _ => Vec::new(),
     }
-
-    /// Returns the store for reading. A command does not look for abandoned runs all the time, so it ends them now.
-    pub(super) async fn history_to_read(self: &Arc<Self>) -> Option<&Arc<History>> {
-        let history = self.history.as_ref()?;
-        if history.role == Role::Command {
-            takeover::end_abandoned(self, history).await;
-        }
-        Some(history)
-    }
-
-    fn unstored(&self, run_id: &str) -> Option<Arc<Run>> {
-        self.runs.find(run_id).filter(|run| !run.journal.is_stored())
-    }
-
-    pub(crate) async fn get(self: &Arc<Self>, run_id: &str) -> Result<Option<v1::GetRunResponse>, store::Error> {
-        let mut found = match self.unstored(run_id) {
-            Some(run) => {
-                Some(v1::GetRunResponse { run: Some(run.info()), header: run.header(), summary: run.journal.summary() })
-            }
-            None => match self.history_to_read().await {
-                Some(history) => history.counted(history.store.get(run_id).await)?,
-                None => None,
-            },
-        };
-        if let Some(found) = &mut found {
-            found.run = found.run.take().map(short);
-        }
-        Ok(found)
-    }
-
-    pub(crate) async fn list(
-        self: &Arc<Self>,
-        caller: Option<&Identity>,
-        page: &Page<'_>,
-    ) -> Result<v1::ListRunsResponse, Error> {
-        let visible = self.visible(caller).await?;
-        let visible = visible.as_ref();
-        // One more than the page takes shows whether there is a next one.
-        let most = page.size + 1;
-        let runs = match self.history_to_read().await {
-            Some(history) => history.counted(history.store.list(page.request, visible, page.before, most).await)?,
-            None => page.select(&self.runs.list(), visible, most),
-        };
-        Ok(page.respond(&runs))
-    }
-
-    /// Stops a run for its caller, in whichever executor it is. Returns `None` if there is no such run.
-    pub(crate) async fn cancel(&self, run_id: &str, reason: &str) -> Result<Option<v1::RunInfo>, store::Error> {
-        let here = self.runs.find(run_id);
-        if let Some(run) = &here {
-            run.cancel(CancelledBy::Caller, reason).await;
-        }
-        let is_stored = here.as_ref().is_none_or(|run| run.journal.is_stored());
-        let Some(history) = self.history.as_ref().filter(|_| is_stored) else {
-            return Ok(here.map(|run| short(run.info())));
-        };
-        // Stored even if the run is here, since it may change hands before it has stopped.
-        let reason = switchyard_service::status::capped(reason, MAX_REASON);
-        history.counted(history.store.cancel(run_id, &reason).await)?;
-        Ok(history.counted(history.store.find(run_id).await)?.map(short))
-    }
-}
-
-fn short(info: v1::RunInfo) -> v1::RunInfo {
-    v1::RunInfo { clusters: listed(&info.clusters, MAX_LISTED), ..info }
 }

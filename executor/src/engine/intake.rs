@@ -11,6 +11,7 @@ pub(crate) mod stored;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
+    sync::Arc,
     time::Duration,
 };
 
@@ -69,7 +70,7 @@ pub(crate) enum Error {
 /// A plan that may be run, and the access to its clusters.
 #[derive(Debug)]
 pub(crate) struct Accepted {
-    pub(crate) plan: Plan,
+    pub(crate) plan: Arc<Plan>,
     pub(crate) access: Clusters<Source>,
     /// Request id and labels of the run; empty if the caller sent none.
     pub(crate) start: v1::Start,
@@ -81,6 +82,14 @@ pub(crate) struct Accepted {
     pub(crate) share: Share,
     /// The plan for the store, if the intake was [keeping](Intake::keeping) it.
     pub(crate) parts: Option<stored::Parts>,
+}
+
+impl Accepted {
+    /// Makes the run a comparison, which is a dry run whatever the plan's header states.
+    pub(crate) fn compare_only(&mut self) {
+        let plan = Arc::get_mut(&mut self.plan).expect("a plan is not shared before its run starts");
+        (plan.compares, plan.dry_run) = (true, true);
+    }
 }
 
 /// What is known of a plan once its first step has arrived. All parts that come before the steps are there.
@@ -344,7 +353,7 @@ impl Intake {
                 Work::Adapter(adapter(header.dry_run, clusters, &mut self.adapters, route, step.object, &field)?)
             }
         };
-        let before = |ix: &StepIx| bounds::clusters(&self.steps[*ix].work);
+        let before = |ix: &StepIx| self.steps[*ix].clusters();
         self.share.take(bounds::held_for_order(&work, depends_on.len(), runs_after.iter().map(before)))?;
         self.steps.push(Step {
             id: step.id,
@@ -431,7 +440,15 @@ impl Intake {
         let expected = self.expected(&plan)?;
         let start = std::mem::take(&mut self.start);
         let parts = self.keeper.take().map(stored::Keeper::finish);
-        Ok(Accepted { plan, access, start, expected, header: kept, share: self.share.hand_over(), parts })
+        Ok(Accepted {
+            plan: Arc::new(plan),
+            access,
+            start,
+            expected,
+            header: kept,
+            share: self.share.hand_over(),
+            parts,
+        })
     }
 
     /// Resolves the names of the expectations.
@@ -663,4 +680,4 @@ fn options(options: v1::RunOptions) -> Result<Options, Error> {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -1,12 +1,12 @@
-//! The log lines of a run: one when it starts and one when it has ended, or one when it is refused.
+//! The span of a run, and its log lines: one when it starts and one when it has ended.
 
-use std::{sync::Arc, time::Instant};
+use std::{collections::HashMap, sync::Arc, time::Instant};
 
 use switchyard_proto::v1::{CancelledBy, RunInfo, Verdict};
 use switchyard_service::attributes as common;
-use tonic::Code;
-use tracing::Span;
+use tracing::{Span, field::Empty};
 
+use super::{intake::Accepted, runs::Run};
 use crate::{
     plan::Plan,
     run::{
@@ -19,18 +19,34 @@ use crate::{
 /// Maximum number of clusters that a line names.
 const NAMED: usize = 20;
 
-/// Names that the caller gave the run, for the log.
-pub(crate) struct Names {
-    /// The caller's own name; empty without authentication.
-    pub(crate) caller: String,
-    pub(crate) labels: String,
-    pub(crate) request_id: String,
-    /// Number of the run's owner; 0 if it is not stored.
-    pub(crate) epoch: u32,
+/// Returns the span of a run that begins or continues now.
+pub(super) fn span(run_id: &str, caller: &str, Accepted { plan, start, .. }: &Accepted) -> Span {
+    let span = tracing::info_span!(
+        "run",
+        { common::OTEL_NAME } = "run",
+        { common::OTEL_STATUS_CODE } = Empty,
+        { common::OTEL_STATUS_DESCRIPTION } = Empty,
+        { common::ERROR_TYPE } = Empty,
+        { attributes::RUN_ID } = run_id,
+        { common::CALLER } = attributes::non_empty(caller),
+        { attributes::PLAN_ID } = plan.id,
+        { attributes::DESIGN_ID } = plan.design.id,
+        { attributes::DESIGN_NAME } = plan.design.name,
+        { attributes::LABELS } = Empty,
+        { attributes::OUTCOME } = Empty,
+    );
+    span.record(attributes::LABELS, attributes::non_empty(&as_text(&start.labels)));
+    span
+}
+
+fn as_text(labels: &HashMap<String, String>) -> String {
+    let mut labels: Vec<_> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    labels.sort_unstable();
+    labels.join(",")
 }
 
 /// A run whose start was logged.
-pub(crate) struct Logged {
+pub(super) struct Logged {
     run_id: String,
     caller: String,
     plan: Arc<Plan>,
@@ -38,13 +54,15 @@ pub(crate) struct Logged {
 }
 
 impl Logged {
-    pub(crate) fn begin(run_id: &str, plan: &Arc<Plan>, names: &Names, span: &Span) -> Self {
+    /// `epoch` is the number of the run's owner; 0 if it is not stored.
+    pub(super) fn begin(run: &Run, plan: &Arc<Plan>, epoch: u32, span: &Span) -> Self {
+        let (run_id, caller, labels) = (run.id.clone(), run.origin.caller.clone(), as_text(&run.at_start.labels));
         span.in_scope(|| {
             tracing::info!(
                 { attributes::RUN_ID } = run_id,
-                { common::CALLER } = attributes::non_empty(&names.caller),
-                { attributes::LABELS } = attributes::non_empty(&names.labels),
-                { attributes::REQUEST_ID } = attributes::non_empty(&names.request_id),
+                { common::CALLER } = attributes::non_empty(&caller),
+                { attributes::LABELS } = attributes::non_empty(&labels),
+                { attributes::REQUEST_ID } = attributes::non_empty(&run.request_id),
                 { attributes::PLAN_ID } = plan.id,
                 { attributes::DESIGN_ID } = plan.design.id,
                 { attributes::DESIGN_NAME } = plan.design.name,
@@ -52,22 +70,22 @@ impl Logged {
                 dry_run = plan.dry_run,
                 steps = plan.steps.len(),
                 clusters = listed(&plan.clusters.raw, NAMED).join(","),
-                epoch = (names.epoch > 0).then_some(names.epoch),
+                epoch = (epoch > 0).then_some(epoch),
                 "{}",
-                if names.epoch > 1 { "run resumed" } else { "run started" }
+                if epoch > 1 { "run resumed" } else { "run started" }
             );
         });
-        Self { run_id: run_id.to_owned(), caller: names.caller.clone(), plan: plan.clone(), began: Instant::now() }
+        Self { run_id, caller, plan: plan.clone(), began: Instant::now() }
     }
 
     /// Logs that this executor no longer has the run, which has not ended.
-    pub(crate) fn left(self, why: &Lost) {
+    pub(super) fn left(self, why: &Lost) {
         let caller = attributes::non_empty(&self.caller);
         tracing::warn!({ attributes::RUN_ID } = self.run_id, { common::CALLER } = caller, %why, "run left to another executor");
     }
 
     /// Logs the end of the run. `finished` is `None` if the run ended with an internal error.
-    pub(crate) fn end(self, span: &Span, finished: Option<&Finished>) {
+    pub(super) fn end(self, span: &Span, finished: Option<&Finished>) {
         let Self { run_id, caller, plan, began } = self;
         let caller = attributes::non_empty(&caller);
         metrics::run_ended(finished.map(|finished| finished.verdict), plan.operation, plan.dry_run, began.elapsed());
@@ -113,7 +131,7 @@ impl Logged {
 }
 
 /// Logs and counts a run that was ended because its executor is gone.
-pub(crate) fn concluded(run: &RunInfo, finished: &Finished, why: &str) {
+pub(super) fn concluded(run: &RunInfo, finished: &Finished, why: &str) {
     metrics::run_ended(Some(finished.verdict), run.operation(), run.dry_run, finished.elapsed);
     tracing::warn!(
         { attributes::RUN_ID } = run.run_id,
@@ -123,20 +141,6 @@ pub(crate) fn concluded(run: &RunInfo, finished: &Finished, why: &str) {
         why,
         "run ended"
     );
-}
-
-/// Logs and counts a refused plan, and records it in `span`. Logs a warning if the executor's operator can fix the cause.
-pub(crate) fn refused(code: Code, reason: &str, why: &str, caller: &str, span: &Span) {
-    let caller = attributes::non_empty(caller);
-    span.record(common::OTEL_STATUS_CODE, "error");
-    span.record(common::OTEL_STATUS_DESCRIPTION, why);
-    span.record(common::ERROR_TYPE, reason);
-    metrics::run_refused(reason.to_owned());
-    if matches!(code, Code::FailedPrecondition | Code::ResourceExhausted | Code::Internal | Code::DataLoss) {
-        tracing::warn!({ common::CALLER } = caller, ?code, reason, why, "run refused");
-    } else {
-        tracing::info!({ common::CALLER } = caller, ?code, reason, why, "run refused");
-    }
 }
 
 /// Reports whether the run needs no attention: everything succeeded, or its caller cancelled it.

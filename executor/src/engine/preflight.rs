@@ -12,18 +12,23 @@ use std::{
 use futures::future::join_all;
 use http::header::USER_AGENT;
 use switchyard_proto::v1::{ClusterInfo, Operation, PlanHeader};
-use switchyard_service::auth::Identity;
+use switchyard_service::{auth::Identity, status::capped};
 use tokio::{sync::oneshot, time::Instant};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
-use super::{Engine, Error, intake::Outlook, task::info};
+use super::{
+    error::Error,
+    intake::{Accepted, Outlook},
+    state::Engine,
+};
 use crate::{
+    actions::{Site, handover},
     clients::user_agent,
     kubernetes::{
         client::{
             self, Connection,
-            access::{Access, Source},
+            access::{Access, Reader, Source},
         },
         objects::{
             Cluster,
@@ -31,19 +36,21 @@ use crate::{
         },
     },
     mask::OfDesign,
-    plan::{Plan, Work, design_key, target::Clusters},
+    plan::{Mode, Plan, Work, design_key, target::Clusters},
 };
 
 /// Time limit for checking a cluster: 10 s to connect, and the requests.
-pub(super) const PATIENCE: Duration = Duration::from_secs(15);
+pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum number of clusters that are checked at the same time.
 const AT_ONCE: usize = 256;
 /// Maximum number of clusters that are checked before the plan is complete, so that plans that never are hold few connections.
 const EARLY: usize = 16;
+/// Longest URL and version of a cluster in `RunStarted`, in bytes.
+const MAX_INFO: usize = 255;
 
 /// The checks of the clusters of one run.
-pub(crate) struct Checks {
-    engine: Arc<Engine>,
+pub(crate) struct Preflight {
+    pub(super) engine: Arc<Engine>,
     /// Id of the run, which the API servers see in the `User-Agent` of its requests.
     pub(super) run_id: String,
     /// `None` without authentication.
@@ -55,18 +62,45 @@ pub(crate) struct Checks {
     earlier: Vec<ClusterInfo>,
 }
 
+/// What the checks have found.
+pub(super) struct Checked {
+    pub(super) sites: Arc<Clusters<Site>>,
+    /// The design's secrets, which must not appear in the run's results.
+    pub(super) secrets: Arc<OfDesign>,
+    /// Adapters that a real run could not call; empty unless this is a dry run.
+    pub(super) not_allowed: Vec<handover::NotAllowed>,
+}
+
 /// Checks that began before there was a plan. The next run takes them over.
 #[derive(Default)]
-pub(crate) struct Ahead(Mutex<Option<(String, HashMap<String, Begun>)>>);
+pub(crate) struct Ahead(Mutex<Option<Preflight>>);
 
 impl Ahead {
-    fn lock(&self) -> MutexGuard<'_, Option<(String, HashMap<String, Begun>)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Begins the checks of the executor's own contexts for the next run. No exec plugin is started, since it may ask a person
+    /// to log in for a plan that never comes.
+    pub(crate) fn begin(&self, engine: &Arc<Engine>, contexts: &[String]) {
+        let mut preflight = self.take(engine, None);
+        for context in contexts.iter().filter(|context| !engine.access.has_plugin(context)).take(EARLY) {
+            preflight.begin_one(context, Source::Name);
+        }
+        *self.lock() = Some(preflight);
+    }
+
+    /// Returns the checks of a new run, with those that have begun.
+    pub(crate) fn take(&self, engine: &Arc<Engine>, caller: Option<Arc<Identity>>) -> Preflight {
+        match self.lock().take() {
+            Some(begun) => Preflight { caller, ..begun },
+            None => Preflight::new(engine.clone(), uuid::Uuid::new_v4().to_string(), caller),
+        }
     }
 
     /// Stops the checks that no run has taken over.
     pub(crate) fn stop(&self) {
         self.lock().take();
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Preflight>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -79,30 +113,14 @@ struct Begun {
     list: Option<AbortOnDropHandle<Option<Definitions>>>,
 }
 
-impl Checks {
-    pub(crate) fn new(engine: Arc<Engine>, caller: Option<Arc<Identity>>) -> Self {
-        let ahead = engine.ahead.lock().take();
-        let (run_id, begun) = ahead.unwrap_or_else(|| (uuid::Uuid::new_v4().to_string(), HashMap::new()));
-        Self { begun, ..Self::of_run(engine, run_id, caller) }
-    }
-
-    pub(super) fn of_run(engine: Arc<Engine>, run_id: String, caller: Option<Arc<Identity>>) -> Self {
+impl Preflight {
+    pub(super) fn new(engine: Arc<Engine>, run_id: String, caller: Option<Arc<Identity>>) -> Self {
         Self { engine, run_id, caller, begun: HashMap::new(), has_begun: false, earlier: Vec::new() }
     }
 
     /// Refuses other API servers than those of an earlier run, so that a stored plan and its secrets go nowhere else.
     pub(crate) fn hold_to(&mut self, clusters: Vec<ClusterInfo>) {
         self.earlier = clusters;
-    }
-
-    /// Begins the checks of the executor's own contexts for the next run. No exec plugin is started, since it may ask a person
-    /// to log in for a plan that never comes.
-    pub(crate) fn begin_ahead(engine: &Arc<Engine>, contexts: &[String]) {
-        let mut checks = Self::new(engine.clone(), None);
-        for context in contexts.iter().filter(|context| !engine.access.has_plugin(context)).take(EARLY) {
-            checks.begin_one(context, Source::Name);
-        }
-        *engine.ahead.lock() = Some((checks.run_id, checks.begun));
     }
 
     /// Begins what can be done for a plan that is not complete yet. Call it after each step.
@@ -132,7 +150,7 @@ impl Checks {
         let list = async move {
             let cluster = Cluster::new(connection.await.ok()?, engine.rules.clone());
             let after = engine.locking.as_ref()?.last_run(&key, &run_id, &cluster).await?;
-            ahead::list(&cluster, &id, after, &engine.budget, Instant::now() + PATIENCE).await
+            ahead::list(&cluster, &id, after, &engine.budget, Instant::now() + CHECK_TIMEOUT).await
         };
         begun.list = Some(AbortOnDropHandle::new(tokio::spawn(list.in_current_span())));
     }
@@ -170,19 +188,33 @@ impl Checks {
         );
     }
 
-    /// Returns the clusters of a complete plan. `secrets` are those to redact in their answers.
-    ///
-    /// # Errors
-    ///
-    /// Returns one error that names all clusters that cannot be used.
-    pub(super) async fn finish(
-        self,
+    /// Completes the checks, now that the plan is complete.
+    pub(super) async fn finish(&mut self, Accepted { plan, access, .. }: &Accepted) -> Result<Checked, Error> {
+        let (engine, begun) = (&self.engine, std::mem::take(&mut self.begun));
+        let not_allowed = handover::not_allowed(plan, access, &engine.adapter_allow, engine.callers.impersonates);
+        if plan.mode() == Mode::CarryOut && !not_allowed.is_empty() {
+            return Err(Error::AdaptersNotAllowed(not_allowed));
+        }
+        let secrets = Arc::new(OfDesign::new(plan.secrets()));
+        let sites = tokio::select! {
+            sites = async { sites(plan, self.clusters(begun, plan, access, &secrets).await?).await } => sites?,
+            // A login may take minutes, and no run would follow it.
+            () = engine.shutdown.draining() => return Err(Error::ShuttingDown),
+        };
+        Ok(Checked { sites: Arc::new(sites), secrets, not_allowed })
+    }
+
+    /// Returns the clusters of a plan, or one error that names all that cannot be used. `secrets` are those to redact in their
+    /// responses.
+    async fn clusters(
+        &self,
+        mut begun: HashMap<String, Begun>,
         plan: &Plan,
         sources: &Clusters<Source>,
         secrets: &Arc<OfDesign>,
     ) -> Result<Clusters<Arc<Cluster>>, Error> {
-        let Self { engine, run_id, caller, mut begun, earlier, .. } = self;
-        let earlier: HashMap<_, _> = earlier.into_iter().map(|cluster| (cluster.name, cluster.server)).collect();
+        let Self { engine, run_id, caller, earlier, .. } = self;
+        let earlier: HashMap<_, _> = earlier.iter().map(|cluster| (&cluster.name, &cluster.server)).collect();
         let mut clusters: Clusters<Arc<Cluster>> = Clusters::new();
         let mut by_server: HashMap<String, Vec<Arc<Cluster>>> = HashMap::new();
         let mut unusable = Vec::new();
@@ -191,13 +223,13 @@ impl Checks {
             let begun: Vec<_> = some.iter().map(|(name, _)| begun.remove(*name)).collect();
             let checks = some.iter().zip(begun).map(async |((name, source), begun)| {
                 // A plan that somebody types may take minutes, or bring other access than at first.
-                let begun = begun.filter(|it| it.source == **source && it.at.elapsed() < PATIENCE);
+                let begun = begun.filter(|it| it.source == **source && it.at.elapsed() < CHECK_TIMEOUT);
                 if let Some(Begun { check, list, .. }) = begun
                     && let Ok(checked) = check.await
                 {
                     return (checked, list);
                 }
-                (check(&engine, name, source, &run_id, caller.as_deref()).await, None)
+                (check(engine, name, source, run_id, caller.as_deref()).await, None)
             });
             for ((name, _), (checked, list)) in some.iter().zip(join_all(checks).await) {
                 match checked {
@@ -205,7 +237,7 @@ impl Checks {
                     Err(error) => unusable.push(((*name).clone(), secrets.secrets().mask(&error.to_string()))),
                     Ok(cluster) => {
                         let at_url = by_server.entry(cluster.server.clone()).or_default();
-                        let deadline = Instant::now() + PATIENCE;
+                        let deadline = Instant::now() + CHECK_TIMEOUT;
                         let same = join_all(at_url.iter().map(|known| cluster.is_same_as(known, deadline))).await;
                         if let Some(ix) = same.iter().position(|same| *same) {
                             let known = &at_url[ix].name;
@@ -224,7 +256,7 @@ impl Checks {
             }
         }
         for ClusterInfo { name, server, .. } in clusters.iter().map(|cluster| info(cluster)) {
-            if let Some(then) = earlier.get(&name).filter(|then| !then.is_empty() && **then != server) {
+            if let Some(then) = earlier.get(&name).filter(|then| !then.is_empty() && ***then != server) {
                 unusable.push((name, format!("its API server is {server}, but the stored run used {then}")));
             }
         }
@@ -232,11 +264,52 @@ impl Checks {
     }
 }
 
+/// Adds to each cluster the kubeconfig that adapters receive; an empty one if no adapter is called.
+async fn sites(plan: &Plan, clusters: Clusters<Arc<Cluster>>) -> Result<Clusters<Site>, Error> {
+    let calls_adapters = !plan.adapters.is_empty() && plan.mode() == Mode::CarryOut;
+    let (mut sites, mut unusable) = (Clusters::with_capacity(clusters.len()), Vec::new());
+    for (name, cluster) in plan.clusters.iter().zip(clusters) {
+        let kubeconfig =
+            if calls_adapters { cluster.way().kubeconfig(Reader::Adapter).await } else { Ok(String::new()) };
+        match kubeconfig {
+            Ok(for_adapters) => sites.push(Site { cluster, for_adapters }),
+            Err(error) => unusable.push((name.clone(), error.to_string())),
+        }
+    }
+    if unusable.is_empty() { Ok(sites) } else { Err(Error::Unusable(unusable)) }
+}
+
+/// Returns the warnings about the kubeconfig of a cluster.
+pub(super) fn warnings(access: &Access, plan: &Plan, cluster: &Cluster) -> Vec<String> {
+    let uses_default = || {
+        let mut objects = plan.steps.iter().filter_map(|step| step.object());
+        plan.options.default_namespace == "default" && objects.any(|object| object.head.metadata.namespace.is_none())
+    };
+    let ignored = access.ignored_namespace(cluster.way()).filter(|_| uses_default()).map(|namespace| {
+        format!(
+            "its context has the namespace `{}`, but objects without a namespace go to `default`; set `default_namespace` to \
+             change that",
+            capped(namespace, 256)
+        )
+    });
+    let warnings = cluster.way().warnings.iter().chain(&ignored);
+    warnings.map(|warning| format!("cluster {}: {warning}", cluster.name)).collect()
+}
+
+/// Returns a cluster as `RunStarted` names it.
+pub(super) fn info(cluster: &Cluster) -> ClusterInfo {
+    ClusterInfo {
+        name: cluster.name.clone(),
+        server: capped(&cluster.server, MAX_INFO),
+        version: capped(&cluster.version, MAX_INFO),
+    }
+}
+
 /// Leaves the executor's other contexts out of an error, since a caller may know only those that it has permissions on.
 fn for_caller(engine: &Engine, error: client::access::Error) -> client::access::Error {
     use client::access::Error::UnknownContext;
     match error {
-        UnknownContext { asked, .. } if engine.callers.is_some() => {
+        UnknownContext { asked, .. } if engine.callers.auth.is_some() => {
             UnknownContext { asked, known: "no such context".into() }
         }
         error => error,
@@ -252,10 +325,10 @@ async fn check(
 ) -> Result<Connection, client::Error> {
     // A credential plugin has its own time limit.
     let mut way = engine.access.way(name, source).await.map_err(|error| for_caller(engine, error))?;
-    if engine.impersonates {
+    if engine.callers.impersonates {
         way.act_as(caller)?;
     }
     way.config.headers.push((USER_AGENT, user_agent::of_run(run_id)));
     let known = engine.known.of(Access::asker(name, source, &way, caller));
-    Connection::connect(name, way, known, Instant::now() + PATIENCE).await
+    Connection::connect(name, way, known, Instant::now() + CHECK_TIMEOUT).await
 }

@@ -1,19 +1,22 @@
 //! Starts the run of a request, or joins the one that was started with the same request id, in any executor of the store.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use switchyard_proto::v1;
 use switchyard_service::attributes::CALLER;
 use tracing::{Instrument, Span};
 
 use super::{
-    Checks, Engine, Error, callers,
+    callers,
     claims::term,
+    error::Error,
     history::{History, Role},
     intake::Accepted,
     permissions::request_key,
-    runs::Caller,
+    preflight::Preflight,
+    runs::Follower,
     start::start,
+    state::Engine,
 };
 use crate::telemetry::attributes;
 
@@ -26,6 +29,8 @@ struct Request {
     caller: String,
     /// The id among those of all callers.
     key: String,
+    /// Id that the run gets if this request starts it.
+    run_id: String,
     plan_id: String,
     compares: bool,
 }
@@ -37,56 +42,62 @@ impl Engine {
     /// A start with a request id or a store is completed even if this future is dropped. Its locks on the clusters are then released
     /// before the next start with this id, so that a repeated request does not conflict with itself.
     pub(crate) async fn start(
-        self: &Arc<Self>,
+        &self,
         accepted: Accepted,
-        checks: Checks,
+        preflight: Preflight,
         is_gone: impl Fn() -> bool + Send + 'static,
-    ) -> Result<Caller, Error> {
-        let caller = callers::name(checks.caller.as_deref()).to_owned();
-        let permitted = self.permit_plan(checks.caller.as_deref(), &accepted).await;
-        permitted.inspect_err(|error| error.record(&caller, &Span::none()))?;
-        let history = self.history_for(&accepted.plan).cloned();
-        let (id, plan) = (accepted.start.request_id.clone(), &accepted.plan);
-        let key = request_key(&caller, &id);
-        let request = Request { id, caller, key, plan_id: plan.id.clone(), compares: plan.compares };
-        let engine = self.clone();
-        let started = match (request.id.is_empty(), history) {
-            (true, None) => return start(self, accepted, checks, is_gone).await,
-            (true, Some(_)) => {
-                self.tasks.spawn(async move { start(&engine, accepted, checks, is_gone).await }.in_current_span())
+    ) -> Result<Follower, Error> {
+        let (request, history) = (Request::of(&accepted, &preflight), self.history_for(&accepted.plan));
+        let permitted = self.callers.permit_plan(preflight.caller.as_deref(), &accepted).await;
+        permitted.map_err(|error| request.refuse(error))?;
+        let starting = Box::pin(start(accepted, preflight, is_gone));
+        if request.id.is_empty() {
+            return if history.is_some() { self.complete(starting).await } else { starting.await };
+        }
+        let lock = self.runs.lock_request(&request.key).await;
+        if let Some(run) = self.runs.requested(&request.key) {
+            return request.joins(&run.info()).map(|()| Follower::of(run));
+        }
+        if let Some(history) = &history
+            && let Some(run) = request.reserve(self, history).await.map_err(|error| request.refuse(error))?
+        {
+            return request.joins(&run).map(|()| Follower::elsewhere(run.run_id));
+        }
+        self.complete(async move {
+            let _lock = lock;
+            match (starting.await, history) {
+                (Err(error), Some(history)) => request.not_started(&history, error).await,
+                (started, _) => started,
             }
-            (false, history) => {
-                let lock = self.runs.lock_request(&request.key).await;
-                if let Some(run) = self.runs.requested(&request.key) {
-                    return request.joins(&run.info()).map(|()| Caller::of(run));
-                }
-                let run_id = checks.run_id.clone();
-                if let Some(history) = &history {
-                    let found = request.reserve(self, history, &run_id).await;
-                    if let Some(run) = found.inspect_err(|error| error.record(&request.caller, &Span::none()))? {
-                        return request.joins(&run).map(|()| Caller::elsewhere(run.run_id));
-                    }
-                }
-                let starting = async move {
-                    let _lock = lock;
-                    match (start(&engine, accepted, checks, is_gone).await, history) {
-                        (Err(error), Some(history)) => request.not_started(&history, &run_id, error).await,
-                        (started, _) => started,
-                    }
-                };
-                self.tasks.spawn(starting.in_current_span())
-            }
-        };
-        started.await.unwrap_or(Err(Error::Internal))
+        })
+        .await
+    }
+
+    /// Runs a start in a task of its own, which goes on if nobody waits for it.
+    async fn complete(
+        &self,
+        starting: impl Future<Output = Result<Follower, Error>> + Send + 'static,
+    ) -> Result<Follower, Error> {
+        self.tasks.spawn(starting.in_current_span()).await.unwrap_or(Err(Error::Internal))
     }
 }
 
 impl Request {
+    fn of(Accepted { plan, start, .. }: &Accepted, preflight: &Preflight) -> Self {
+        let (id, caller) = (start.request_id.clone(), callers::name(preflight.caller.as_deref()).to_owned());
+        let (key, run_id) = (request_key(&caller, &id), preflight.run_id.clone());
+        Self { id, caller, key, run_id, plan_id: plan.id.clone(), compares: plan.compares }
+    }
+
+    /// Logs and counts a refusal.
+    fn refuse(&self, error: Error) -> Error {
+        error.record(&self.caller, &Span::none());
+        error
+    }
+
     fn joins(&self, run: &v1::RunInfo) -> Result<(), Error> {
         if run.plan_id != self.plan_id || run.comparison != self.compares {
-            let error = Error::OtherPlan { run_id: run.run_id.clone(), plan_id: run.plan_id.clone() };
-            error.record(&self.caller, &Span::none());
-            return Err(error);
+            return Err(self.refuse(Error::OtherPlan { run_id: run.run_id.clone(), plan_id: run.plan_id.clone() }));
         }
         tracing::info!(
             { attributes::RUN_ID } = run.run_id,
@@ -99,8 +110,8 @@ impl Request {
 
     /// Returns the stored run of the request id. If there is none, the id is reserved: otherwise two executors might each lock
     /// one of the clusters, and both refuse.
-    async fn reserve(&self, engine: &Engine, history: &History, run_id: &str) -> Result<Option<v1::RunInfo>, Error> {
-        let store = &history.store;
+    async fn reserve(&self, engine: &Engine, history: &History) -> Result<Option<v1::RunInfo>, Error> {
+        let (store, run_id) = (&history.store, &self.run_id);
         loop {
             // A command makes a new id for each run.
             let is_ours =
@@ -117,13 +128,13 @@ impl Request {
     }
 
     /// Frees the request id after a refusal. If the reservation had expired, another executor may have started the run.
-    async fn not_started(&self, history: &History, run_id: &str, error: Error) -> Result<Caller, Error> {
+    async fn not_started(&self, history: &History, error: Error) -> Result<Follower, Error> {
         if matches!(error, Error::Store(_)) {
             return Err(error);
         }
-        history.store.unreserve(&self.key, run_id).await.ok();
+        history.store.unreserve(&self.key, &self.run_id).await.ok();
         match history.store.requested(&self.key).await {
-            Ok(Some(run)) => self.joins(&run).map(|()| Caller::elsewhere(run.run_id)),
+            Ok(Some(run)) => self.joins(&run).map(|()| Follower::elsewhere(run.run_id)),
             Ok(None) | Err(_) => Err(error),
         }
     }

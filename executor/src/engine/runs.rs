@@ -18,13 +18,13 @@ use switchyard_service::{budget::Budget, status::capped};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::{
-    Error,
+    error::Error,
     permissions::{Origin, request_key},
 };
 use crate::{
     in_use::InUse,
     kubernetes::locks::Conflict,
-    plan::{self, Plan},
+    plan::Plan,
     run::{driver::Control, journal::Journal, report::Finished},
 };
 
@@ -56,14 +56,14 @@ pub(crate) struct Entry<'a> {
     pub(crate) id: String,
     pub(crate) plan: &'a Plan,
     /// API servers of its clusters, in the plan's order.
-    pub(crate) servers: &'a [Server],
+    pub(crate) servers: Vec<Server>,
     pub(crate) trace_id: String,
     /// Request id and labels from the caller.
     pub(crate) start: v1::Start,
     pub(crate) origin: Origin,
     /// One of the caller's slots, if they are limited.
     pub(crate) slot: Option<OwnedSemaphorePermit>,
-    pub(crate) header: v1::PlanHeader,
+    pub(crate) header: &'a v1::PlanHeader,
     /// What the store has of the run; `None` if it is not stored.
     pub(crate) stored: Option<Stored>,
 }
@@ -94,26 +94,22 @@ pub(crate) struct Stored {
 pub(crate) struct Run {
     number: u64,
     pub(crate) id: String,
-    pub(crate) trace_id: String,
-    /// The request id among those of all callers; empty if the caller sent none.
+    /// Its description as of its start; [`info`](Self::info) adds how far it has got.
+    pub(super) at_start: v1::RunInfo,
+    design_key: String,
+    /// Empty if the caller sent none.
+    pub(super) request_id: String,
+    /// The request id among those of all callers.
     pub(super) request_key: String,
     pub(super) origin: Origin,
     /// Held until the run ends.
     slot: Mutex<Option<OwnedSemaphorePermit>>,
-    pub(crate) labels: std::collections::HashMap<String, String>,
-    pub(crate) plan_id: String,
     header: Kept<v1::PlanHeader>,
     continues_without_client: bool,
-    /// Number of its callers.
-    callers: AtomicUsize,
-    design: v1::DesignRef,
-    clusters: Vec<String>,
+    /// Number of its [`Follower`]s.
+    followers: AtomicUsize,
     /// API servers that the run changes; empty in a dry run.
     servers: Vec<Server>,
-    operation: v1::Operation,
-    dry_run: bool,
-    pub(crate) compares: bool,
-    started: SystemTime,
     pub(crate) journal: Arc<Journal>,
     control: mpsc::Sender<Control>,
     ended: Mutex<Option<(SystemTime, Instant, v1::Verdict)>>,
@@ -147,8 +143,8 @@ impl Runs {
             return Err(Error::TooManyRuns(self.most));
         }
         let design = plan.design_key();
-        let others: Vec<_> = going.filter(|run| !plan.dry_run && !run.dry_run && run.design_key() == design).collect();
-        let conflicts = plan.clusters.iter().zip(servers).filter_map(|(cluster, server)| {
+        let others: Vec<_> = going.filter(|run| !plan.dry_run && run.design_key == design).collect();
+        let conflicts = plan.clusters.iter().zip(&servers).filter_map(|(cluster, server)| {
             let other = others.iter().find(|run| run.servers.iter().any(|its| its.may_be(server)))?;
             let (cluster, run_id) = (cluster.clone(), other.id.clone());
             Some(Conflict { design: design.into(), cluster, run_id, free_in: None })
@@ -160,7 +156,7 @@ impl Runs {
         // Bounded: only cancels and the order to abandon the run are sent here.
         let (control, controls) = mpsc::channel(1024);
         let number = runs.last_key_value().map_or(1, |(number, _)| number + 1);
-        let header = Kept::from(&header);
+        let header = Kept::from(header);
         let names = plan
             .clusters
             .iter()
@@ -171,25 +167,33 @@ impl Runs {
         let mut share = self.budget.share(0);
         // Kept as long as the run's events, so it is counted with them.
         share.take_anyway(OVERHEAD + start.encoded_len() + header.encoded_len() + names);
+        let at_start = v1::RunInfo {
+            run_id: id.clone(),
+            plan_id: plan.id.clone(),
+            design: Some(plan.design.clone()),
+            clusters: plan.clusters.raw.clone(),
+            operation: plan.operation.into(),
+            dry_run: plan.dry_run,
+            comparison: plan.compares,
+            started: Some(SystemTime::now().into()),
+            trace_id,
+            labels: start.labels,
+            caller: origin.caller.clone(),
+            ..Default::default()
+        };
         let run = Arc::new(Run {
             number,
             id,
-            trace_id,
+            at_start,
+            design_key: design.to_owned(),
             request_key: request_key(&origin.caller, &start.request_id),
+            request_id: start.request_id,
             origin,
             slot: Mutex::new(slot),
-            labels: start.labels,
             header,
             continues_without_client: plan.options.continues_without_client,
-            callers: AtomicUsize::new(0),
-            plan_id: plan.id.clone(),
-            design: plan.design.clone(),
-            clusters: plan.clusters.raw.clone(),
-            servers: if plan.dry_run { Vec::new() } else { servers.to_vec() },
-            operation: plan.operation,
-            dry_run: plan.dry_run,
-            compares: plan.compares,
-            started: SystemTime::now(),
+            followers: AtomicUsize::new(0),
+            servers: if plan.dry_run { Vec::new() } else { servers },
             journal: match stored {
                 Some(Stored { events, checkpoints }) => Journal::stored(share, events, checkpoints),
                 None => Journal::new(share),
@@ -252,29 +256,29 @@ fn evict(runs: &mut BTreeMap<u64, Arc<Run>>) {
     }
 }
 
-/// One who started or joined a run. Dropping it means that the caller is gone: if it was the last one, the run is
+/// A caller who has started or joined a run. Dropping it means that the caller is gone: if it was the last one, the run is
 /// cancelled unless it may continue without a client.
-pub(crate) struct Caller {
+pub(crate) struct Follower {
     pub(crate) run_id: String,
     /// `None` if only the store has the run.
     pub(crate) run: Option<Arc<Run>>,
     has_left: bool,
 }
 
-impl Caller {
+impl Follower {
     pub(crate) fn of(run: Arc<Run>) -> Self {
-        run.callers.fetch_add(1, Ordering::SeqCst);
+        run.followers.fetch_add(1, Ordering::SeqCst);
         Self { run_id: run.id.clone(), run: Some(run), has_left: false }
     }
 
-    /// Returns a caller of a run that has ended or is in another executor.
+    /// Returns a follower of a run that has ended or is in another executor.
     pub(crate) fn elsewhere(run_id: String) -> Self {
         Self { run_id, run: None, has_left: false }
     }
 
     /// Reports whether the run continues without this caller.
     pub(crate) fn run_continues(&self) -> bool {
-        self.run.as_ref().is_none_or(|run| run.continues_without_client || run.callers.load(Ordering::SeqCst) > 1)
+        self.run.as_ref().is_none_or(|run| run.continues_without_client || run.followers.load(Ordering::SeqCst) > 1)
     }
 
     /// Leaves without affecting the run.
@@ -283,10 +287,10 @@ impl Caller {
     }
 }
 
-impl Drop for Caller {
+impl Drop for Follower {
     fn drop(&mut self) {
         let Some(run) = self.run.take() else { return };
-        let others = run.callers.fetch_sub(1, Ordering::SeqCst) - 1;
+        let others = run.followers.fetch_sub(1, Ordering::SeqCst) - 1;
         if self.has_left || run.continues_without_client || others > 0 {
             return;
         }
@@ -324,26 +328,11 @@ impl Run {
     pub(crate) fn info(&self) -> v1::RunInfo {
         let ended = *self.ended();
         v1::RunInfo {
-            run_id: self.id.clone(),
-            plan_id: self.plan_id.clone(),
-            design: Some(self.design.clone()),
-            clusters: self.clusters.clone(),
-            operation: self.operation.into(),
-            dry_run: self.dry_run,
-            started: Some(Timestamp::from(self.started)),
             finished: ended.map(|(at, ..)| Timestamp::from(at)),
             verdict: ended.map_or(v1::Verdict::Unspecified, |(_, _, verdict)| verdict).into(),
             last_sequence: self.journal.last_sequence(),
-            trace_id: self.trace_id.clone(),
-            labels: self.labels.clone(),
-            comparison: self.compares,
-            epoch: 0,
-            caller: self.origin.caller.clone(),
+            ..self.at_start.clone()
         }
-    }
-
-    fn design_key(&self) -> &str {
-        plan::design_key(&self.design, &self.plan_id)
     }
 
     fn is_going(&self) -> bool {
@@ -352,5 +341,25 @@ impl Run {
 
     fn ended(&self) -> MutexGuard<'_, Option<(SystemTime, Instant, v1::Verdict)>> {
         self.ended.lock().expect("nothing panics while it holds the lock")
+    }
+}
+
+/// Returns the first event of a run, as far as it is known without contacting its clusters.
+pub(super) fn started(info: &v1::RunInfo, plan: Option<&Plan>) -> v1::RunStarted {
+    let cluster = |name: &String| v1::ClusterInfo { name: name.clone(), ..Default::default() };
+    v1::RunStarted {
+        run_id: info.run_id.clone(),
+        plan_id: info.plan_id.clone(),
+        trace_id: info.trace_id.clone(),
+        step_count: plan.map_or(0, |plan| plan.steps.len() as u32),
+        target_count: plan.map_or(0, |plan| plan.steps.iter().map(|step| plan.targets(step).len() as u32).sum()),
+        clusters: info.clusters.iter().map(cluster).collect(),
+        operation: info.operation,
+        dry_run: info.dry_run,
+        comparison: info.comparison,
+        design: info.design.clone(),
+        labels: info.labels.clone(),
+        caller: info.caller.clone(),
+        ..Default::default()
     }
 }

@@ -7,24 +7,25 @@ use switchyard_proto::{
     Kept,
     v1::{self, execute_response::Event},
 };
-use switchyard_service::auth;
+use switchyard_service::{auth, budget::Share};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep},
 };
 
 use super::{
-    Checks, Engine, Error,
-    callers::StoredCaller,
-    claims::{self, Claim},
-    history::{History, Role},
-    intake::{Accepted, stored},
+    callers::{self, StoredCaller},
+    claims::{self, HeldClaim},
+    error::Error,
+    history::{self, History, Role},
+    intake::{self, Accepted},
     log,
+    preflight::Preflight,
+    runs::{self, Stored},
     start::{self, Resumed},
+    state::Engine,
 };
 use crate::{
-    kubernetes::client::fence,
-    plan::Plan,
     policy::resume::Earlier,
     run::{
         journal::Journal,
@@ -69,7 +70,7 @@ pub(super) async fn serve(engine: Arc<Engine>, history: Arc<History>) {
         loop {
             while takeovers.try_join_next().is_some() {}
             while history.role == Role::Server && engine.runs.room() > takeovers.len() {
-                let Some((claim, claimed)) = claim_one(&history).await else { break };
+                let Some((claim, claimed)) = HeldClaim::of_abandoned_run(&history).await else { break };
                 takeovers.spawn(take_over(engine.clone(), claim, claimed));
             }
             sleep(SEARCH).await;
@@ -84,17 +85,15 @@ pub(super) async fn serve(engine: Arc<Engine>, history: Arc<History>) {
     while takeovers.join_next().await.is_some() {}
 }
 
-/// Ends the runs whose owner is gone.
-pub(super) async fn end_abandoned(engine: &Arc<Engine>, history: &Arc<History>) {
-    while let Some((claim, claimed)) = claim_one(history).await {
+/// Returns the store for reading. A command does not look for abandoned runs all the time, so it ends them now.
+pub(super) async fn history_to_read(engine: &Arc<Engine>) -> Option<&Arc<History>> {
+    let history = engine.history.as_ref()?;
+    while history.role == Role::Command
+        && let Some((claim, claimed)) = HeldClaim::of_abandoned_run(history).await
+    {
         engine.tasks.spawn(take_over(engine.clone(), claim, claimed)).await.ok();
     }
-}
-
-async fn claim_one(history: &Arc<History>) -> Option<(Claim, Claimed)> {
-    let asked = fence::now();
-    let claimed = history.counted(history.store.claim_expired(&history.owner, claims::term()).await).ok()??;
-    Some((Claim::new(history.clone(), claimed.claim.clone(), asked), claimed))
+    Some(history)
 }
 
 async fn pass_on_cancels(engine: &Engine, history: &History) {
@@ -129,56 +128,56 @@ struct Found {
     accepted: Accepted,
     caller: Option<StoredCaller>,
     earlier: Arc<Earlier>,
-    events: Vec<Kept<v1::ExecuteResponse>>,
-    checkpoints: u64,
+    stored: Stored,
 }
 
 /// Continues a run or ends it. If neither is possible now, the claim expires, and the next takeover tries again.
-async fn take_over(engine: Arc<Engine>, claim: Claim, Claimed { takeovers, cancel, .. }: Claimed) {
-    let (history, run_id, epoch) = (claim.history.clone(), claim.stored.run_id.clone(), claim.stored.epoch);
+async fn take_over(engine: Arc<Engine>, claim: Arc<HeldClaim>, Claimed { takeovers, cancel, .. }: Claimed) {
+    let (history, run_id, epoch) = (&claim.history, &claim.stored.run_id, claim.stored.epoch);
     tracing::info!({ attributes::RUN_ID } = run_id, epoch, takeovers, "taking the run over");
     let postpone = |why: &str| tracing::warn!({ attributes::RUN_ID } = run_id, why, "cannot take the run over now");
-    let info = match history.counted(history.store.find(&run_id).await) {
+    let info = match history.counted(history.store.find(run_id).await) {
         Ok(Some(info)) => info,
         Ok(None) => return,
         Err(error) => return postpone(&error.to_string()),
     };
-    let found = match load(&engine, &history, &run_id).await {
+    let found = match load(&engine, history, &info).await {
         Ok(found) => found,
         Err(error) if error.is_tried_again(takeovers) => return postpone(&error.to_string()),
-        Err(error) => return end(&engine, claim, &info, None, &format!("the run cannot be read: {error}"), true).await,
+        Err(error) => {
+            return end(&engine, &claim, &info, None, &format!("the run cannot be read: {error}"), true).await;
+        }
     };
     let plan = &found.accepted.plan;
     let goes_on = plan.options.continues_without_client || found.earlier.must_roll_back(plan);
     match decide(history.role, takeovers, goes_on) {
-        Decision::End => return end(&engine, claim, &info, Some(found), "the run's executor was lost", false).await,
+        Decision::End => return end(&engine, &claim, &info, Some(found), "the run's executor was lost", false).await,
         Decision::GiveUp => {
             let why = format!("the run has lost its executor after {MAX_TAKEOVERS} takeovers");
-            return end(&engine, claim, &info, Some(found), &why, true).await;
+            return end(&engine, &claim, &info, Some(found), &why, true).await;
         }
         Decision::Continue => {}
     }
-    let (claim, why, gives_up) = match resume(&engine, claim, &info, found, cancel).await {
+    let (why, gives_up) = match resume(&engine, claim.clone(), &info, found, cancel).await {
         Ok(()) => return history.metrics.taken_over(true),
         // Not the run's fault, so it does not count as a takeover.
-        Err((claim, Error::ShuttingDown | Error::TooManyRuns(_) | Error::Store(store::Error::Unavailable(_)))) => {
+        Err(Error::ShuttingDown | Error::TooManyRuns(_) | Error::Store(store::Error::Unavailable(_))) => {
             return claim.release().await;
         }
-        Err((claim, Error::Superseded(why))) => (claim, why, false),
-        Err((claim, error @ Error::Conflict(_))) => (claim, error.to_string(), false),
-        Err((claim, Error::Auth(denied @ auth::Error::Denied { .. }))) => (claim, denied.refusal().message(), false),
+        Err(error @ (Error::Superseded(_) | Error::Conflict(_))) => (error.to_string(), false),
+        Err(Error::Auth(denied @ auth::Error::Denied { .. })) => (denied.refusal().message(), false),
         // Released, so that an outage of the auth cluster does not use up the run's takeovers.
-        Err((claim, Error::Auth(error))) => {
+        Err(Error::Auth(error)) => {
             postpone(&error.to_string());
             engine.shutdown.token().run_until_cancelled(sleep(AUTH_AWAY)).await;
             return claim.release().await;
         }
-        Err((claim, error)) if takeovers >= MAX_TAKEOVERS => (claim, error.refusal().message(), true),
-        Err((_, error)) => return postpone(&error.refusal().message()),
+        Err(error) if takeovers >= MAX_TAKEOVERS => (error.refusal().message(), true),
+        Err(error) => return postpone(&error.refusal().message()),
     };
     let why = format!("the run's executor was lost, and the run cannot be continued: {why}");
-    match load(&engine, &history, &run_id).await {
-        Ok(found) => end(&engine, claim, &info, Some(found), &why, gives_up).await,
+    match load(&engine, history, &info).await {
+        Ok(found) => end(&engine, &claim, &info, Some(found), &why, gives_up).await,
         Err(error) => postpone(&error.to_string()),
     }
 }
@@ -188,8 +187,14 @@ async fn take_over(engine: Arc<Engine>, claim: Claim, Claimed { takeovers, cance
 enum NotLoaded {
     #[error(transparent)]
     Store(#[from] store::Error),
+    #[error("its plan is gone")]
+    PlanGone,
+    #[error(transparent)]
+    Caller(#[from] callers::Damaged),
+    #[error(transparent)]
+    Plan(#[from] intake::Error),
     #[error("{0}")]
-    Content(String),
+    Record(String),
 }
 
 impl NotLoaded {
@@ -200,65 +205,64 @@ impl NotLoaded {
     }
 }
 
-async fn load(engine: &Engine, history: &History, run_id: &str) -> Result<Found, NotLoaded> {
-    let plan = history.counted(history.store.plan(run_id).await)?;
-    let plan = plan.ok_or_else(|| NotLoaded::Content("its plan is gone".into()))?;
-    let Progress { secrets, events, checkpoints } = history.counted(history.store.progress(run_id).await)?;
-    let (caller, secrets) = StoredCaller::split(&secrets).map_err(|why| NotLoaded::Content(why.into()))?;
-    let share = engine.budget.share(usize::MAX);
-    let accepted = stored::restore(share, &plan.head, &plan.steps, secrets);
-    let accepted = accepted.map_err(|error| NotLoaded::Content(error.to_string()))?;
-    let earlier = Arc::new(Earlier::new(&accepted.plan, &events, &checkpoints).map_err(NotLoaded::Content)?);
-    Ok(Found { accepted, caller, earlier, events, checkpoints: checkpoints.len() as u64 })
+async fn load(engine: &Engine, history: &History, info: &v1::RunInfo) -> Result<Found, NotLoaded> {
+    let plan = history.counted(history.store.plan(&info.run_id).await)?.ok_or(NotLoaded::PlanGone)?;
+    let progress = history.counted(history.store.progress(&info.run_id).await)?;
+    read(engine.budget.share(usize::MAX), info, &plan, progress)
 }
 
-/// Continues the run in this executor, or gives the claim back.
+/// Decodes what the store has of a run.
+fn read(share: Share, info: &v1::RunInfo, plan: &store::Plan, progress: Progress) -> Result<Found, NotLoaded> {
+    let Progress { secrets, events, checkpoints } = progress;
+    let (caller, secrets) = StoredCaller::split(&secrets)?;
+    let mut accepted = intake::stored::restore(share, &plan.head, &plan.steps, secrets)?;
+    accepted.start.labels = info.labels.clone();
+    // The stored plan of a comparison is one that deploys. Its record must not be read as that of a run that writes.
+    if info.comparison {
+        accepted.compare_only();
+    }
+    let earlier = Arc::new(Earlier::new(&accepted.plan, &events, &checkpoints).map_err(NotLoaded::Record)?);
+    Ok(Found { accepted, caller, earlier, stored: Stored { events, checkpoints: checkpoints.len() as u64 } })
+}
+
+/// Continues the run in this executor.
 async fn resume(
     engine: &Arc<Engine>,
-    claim: Claim,
+    claim: Arc<HeldClaim>,
     info: &v1::RunInfo,
-    Found { mut accepted, caller, earlier, events, checkpoints }: Found,
+    Found { accepted, caller, earlier, stored }: Found,
     cancel: Option<String>,
-) -> Result<(), (Claim, Error)> {
+) -> Result<(), Error> {
     // This executor may itself be the earlier owner, and still be stopping.
     let end = Instant::now() + claims::term();
     while engine.runs.find(&info.run_id).is_some() {
         if Instant::now() > end {
-            return Err((claim, Error::Internal));
+            return Err(Error::Internal);
         }
         sleep(Duration::from_millis(50)).await;
     }
-    (accepted.plan.compares, accepted.plan.dry_run) = (info.comparison, info.dry_run);
-    accepted.start.labels = info.labels.clone();
-    if let Err(error) = engine.permit_takeover(caller.as_ref(), &accepted).await {
-        return Err((claim, error));
-    }
-    let caller = caller.map(|caller| Arc::new(caller.identity));
-    let mut checks = Checks::of_run(engine.clone(), info.run_id.clone(), caller);
-    if let Some(Event::RunStarted(started)) = events.first().and_then(|first| first.message().ok()?.event) {
-        checks.hold_to(started.clusters);
-    }
-    let trace_id = info.trace_id.clone();
-    let mut resumed = Some(Resumed { claim, earlier, events, checkpoints, trace_id, cancel });
-    match (start::resume(engine, accepted, checks, &mut resumed).await, resumed) {
-        (Err(error), Some(resumed)) => Err((resumed.claim, error)),
-        _ => Ok(()),
-    }
+    engine.callers.permit_takeover(caller.as_ref(), &accepted).await?;
+    let mut preflight = Preflight::new(engine.clone(), info.run_id.clone(), caller.map(|it| Arc::new(it.identity)));
+    preflight.hold_to(history::clusters_in(&stored.events));
+    start::resume(accepted, preflight, Resumed { claim, earlier, stored, trace_id: info.trace_id.clone(), cancel })
+        .await
 }
 
 /// Ends a run with a summary of what is recorded, without contacting its clusters.
-async fn end(engine: &Engine, claim: Claim, info: &v1::RunInfo, found: Option<Found>, why: &str, gives_up: bool) {
-    let (plan, earlier, events, checkpoints) = match found {
-        Some(Found { accepted, earlier, events, checkpoints, .. }) => {
-            let plan = Plan { compares: info.comparison, dry_run: info.dry_run, ..accepted.plan };
-            (Some(Arc::new(plan)), earlier, events, checkpoints)
-        }
+async fn end(engine: &Engine, claim: &HeldClaim, info: &v1::RunInfo, found: Option<Found>, why: &str, gives_up: bool) {
+    let (plan, earlier, Stored { events, checkpoints }) = match found {
+        Some(Found { accepted, earlier, stored, .. }) => (Some(accepted.plan), earlier, stored),
         // Nobody reads this journal, so only the number of its events matters.
-        None => (None, Arc::default(), vec![Kept::default(); info.last_sequence as usize], 0),
+        None => (
+            None,
+            Arc::default(),
+            Stored { events: vec![Kept::default(); info.last_sequence as usize], checkpoints: 0 },
+        ),
     };
     let journal = Journal::stored(engine.budget.share(0), events, checkpoints);
+    // Its owner was lost before it had committed the first event.
     if journal.last_sequence() == 0 {
-        journal.append(Event::RunStarted(started(info, plan.as_deref())));
+        journal.append(Event::RunStarted(runs::started(info, plan.as_deref())));
     }
     let identity = Identity { run_id: info.run_id.clone(), trace_id: info.trace_id.clone() };
     let finished = report::conclude(plan, identity, journal.clone(), &earlier, why, gives_up);
@@ -267,26 +271,6 @@ async fn end(engine: &Engine, claim: Claim, info: &v1::RunInfo, found: Option<Fo
     if journal.lost().is_none() {
         claim.history.metrics.taken_over(false);
         log::concluded(info, &finished, why);
-    }
-}
-
-/// Returns the first event for a run whose owner was lost before it had committed that.
-fn started(info: &v1::RunInfo, plan: Option<&Plan>) -> v1::RunStarted {
-    let cluster = |name: &String| v1::ClusterInfo { name: name.clone(), ..Default::default() };
-    v1::RunStarted {
-        run_id: info.run_id.clone(),
-        plan_id: info.plan_id.clone(),
-        trace_id: info.trace_id.clone(),
-        step_count: plan.map_or(0, |plan| plan.steps.len() as u32),
-        target_count: plan.map_or(0, |plan| plan.steps.iter().map(|step| plan.targets(step).len() as u32).sum()),
-        clusters: info.clusters.iter().map(cluster).collect(),
-        operation: info.operation,
-        dry_run: info.dry_run,
-        comparison: info.comparison,
-        design: info.design.clone(),
-        labels: info.labels.clone(),
-        caller: info.caller.clone(),
-        ..Default::default()
     }
 }
 
@@ -304,10 +288,26 @@ mod tests {
     }
 
     #[test]
+    fn nothing_of_a_lost_comparison_may_have_been_written() {
+        let mut intake = intake::tests::intake().keeping();
+        let mut parts = intake::tests::plan_with(vec![intake::tests::step("a", &[])], |_| ()).into_iter();
+        let accepted = parts.find_map(|part| intake.take(Some(part)).unwrap()).unwrap();
+        let intake::stored::Parts { head, steps, secrets } = accepted.parts.unwrap();
+        let plan = store::Plan { head, steps };
+        let is_in_doubt = |comparison| {
+            let info = v1::RunInfo { comparison, dry_run: comparison, ..Default::default() };
+            let progress = Progress { secrets: secrets.clone(), events: Vec::new(), checkpoints: Vec::new() };
+            let share = switchyard_service::budget::Budget::new(1 << 30).share(1 << 29);
+            !read(share, &info, &plan, progress).unwrap().earlier.in_doubt.is_empty()
+        };
+        assert_eq!([false, true].map(is_in_doubt), [true, false]);
+    }
+
+    #[test]
     fn an_outage_of_the_store_never_makes_a_run_unreadable() {
         let tried = |error: NotLoaded| (1..=4).map(|takeovers| error.is_tried_again(takeovers)).collect::<Vec<_>>();
         assert_eq!(tried(store::Error::Unavailable(String::new()).into()), [true; 4]);
         assert_eq!(tried(store::Error::Unreadable(String::new()).into()), [true, true, false, false]);
-        assert_eq!(tried(NotLoaded::Content(String::new())), [true, true, false, false]);
+        assert_eq!(tried(NotLoaded::PlanGone), [true, true, false, false]);
     }
 }

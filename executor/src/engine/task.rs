@@ -4,7 +4,7 @@ use std::{convert::Infallible, panic::AssertUnwindSafe, sync::Arc, time::Duratio
 
 use futures::FutureExt;
 use switchyard_proto::v1::{self, CancelledBy, execute_response::Event};
-use switchyard_service::{budget::Share, shutdown::Shutdown, status::capped, telemetry};
+use switchyard_service::{budget::Share, shutdown::Shutdown, telemetry};
 use tokio::{
     sync::mpsc,
     time::{sleep, timeout},
@@ -12,11 +12,12 @@ use tokio::{
 use tracing::{Instrument, Span};
 
 use super::{
-    Engine,
-    claims::Claim,
+    claims::HeldClaim,
     history::Role,
-    log::{Logged, Names},
-    runs::Run,
+    log::Logged,
+    preflight::{self, Checked},
+    runs::{self, Run},
+    state::Engine,
 };
 use crate::{
     actions::{
@@ -24,13 +25,8 @@ use crate::{
         adapter::ByAdapter,
         chart::Charts,
         direct::{self, Direct},
-        handover,
     },
-    kubernetes::{
-        locks::Locks,
-        objects::{Cluster, lease::Leave},
-    },
-    mask::OfDesign,
+    kubernetes::{locks::Locks, objects::lease::Leave},
     plan::{Mode, Plan, target::Clusters},
     policy::resume::Earlier,
     run::{
@@ -41,17 +37,14 @@ use crate::{
     telemetry::metrics::ActiveRun,
 };
 
-/// Longest URL and version of a cluster in `RunStarted`, in bytes.
-const MAX_INFO: usize = 255;
 /// Time that the last commit, and then writes in flight, may take when a run leaves this executor.
 const LEAVING: Duration = Duration::from_secs(2);
 
 /// A run that is admitted, on clusters that are checked and locked.
 pub(super) struct Task {
+    pub(super) engine: Arc<Engine>,
     pub(super) run: Arc<Run>,
     pub(super) plan: Arc<Plan>,
-    pub(super) sites: Arc<Clusters<Site>>,
-    pub(super) names: Names,
     /// Options as stated in the plan's header.
     pub(super) options: Option<v1::RunOptions>,
     pub(super) controls: mpsc::Receiver<driver::Control>,
@@ -61,27 +54,23 @@ pub(super) struct Task {
     /// What earlier owners of the run have recorded.
     pub(super) earlier: Arc<Earlier>,
     /// `None` if the run is not stored.
-    pub(super) claim: Option<Claim>,
+    pub(super) claim: Option<Arc<HeldClaim>>,
     pub(super) span: Span,
 }
 
 impl Task {
-    /// Starts the run. `secrets` must not appear in its results. `not_allowed` are the adapters that a real run could not call;
-    /// empty unless this is a dry run.
-    pub(super) fn spawn(
-        self,
-        engine: &Arc<Engine>,
-        mut direct: Direct,
-        secrets: Arc<OfDesign>,
-        not_allowed: Vec<handover::NotAllowed>,
-    ) {
-        let (plan, sites) = (self.plan.clone(), self.sites.clone());
-        let recorder = crate::run::report::recorder(&self.run.journal);
+    /// Starts the run, with the actions that its mode allows.
+    pub(super) fn spawn(self, Checked { sites, secrets, not_allowed }: Checked, mut direct: Direct) {
+        let (engine, plan, recorder) =
+            (&self.engine, self.plan.clone(), crate::run::report::recorder(&self.run.journal));
+        if let Some(claim) = &self.claim {
+            sites.iter().for_each(|site| site.cluster.guard_with_claim(claim.fence.clone()));
+        }
         direct.resume(self.earlier.clone(), recorder.clone());
         let charts = Charts::new(
             plan.clone(),
             sites.clone(),
-            (engine.helm.clone(), &self.names.caller),
+            (engine.helm.clone(), &self.run.origin.caller),
             secrets.clone(),
             engine.everywhere.clone(),
             engine.locking.clone(),
@@ -91,17 +80,17 @@ impl Task {
         match plan.mode() {
             Mode::Rehearse if plan.compares => {
                 let direct = direct::Compare::new(direct);
-                self.spawn_with(engine, Compare { plan, direct });
+                self.spawn_with(&sites, Compare { plan, direct });
             }
             Mode::Rehearse => {
                 let direct = direct::Rehearse::new(direct);
-                self.spawn_with(engine, Rehearse { plan, direct, charts, not_allowed });
+                self.spawn_with(&sites, Rehearse { plan, direct, charts, not_allowed });
             }
             Mode::CarryOut => {
                 let adapter = ByAdapter {
                     plan: plan.clone(),
                     run_id: self.run.id.clone(),
-                    sites,
+                    sites: sites.clone(),
                     adapters: engine.adapters.clone(),
                     secrets,
                     everywhere: engine.everywhere.clone(),
@@ -111,38 +100,29 @@ impl Task {
                 };
                 let direct = direct::Write::new(direct);
                 let is_first_run = self.locks.is_first_run();
-                self.spawn_with(engine, CarryOut { plan, direct, adapter, charts, is_first_run });
+                self.spawn_with(&sites, CarryOut { plan, direct, adapter, charts, is_first_run });
             }
         }
     }
 
-    /// Starts the task. `fulfil` carries out the steps.
-    fn spawn_with(self, engine: &Arc<Engine>, fulfil: impl Fulfil) {
-        let Self { run, plan, sites, names, options, controls, locks, share, claim, earlier, span } = self;
-        let logged = Logged::begin(&run.id, &plan, &names, &span);
-        let resumed = || v1::RunResumed {
-            epoch: names.epoch,
-            warnings: locks.warnings.clone(),
-            trace_id: telemetry::trace_id_of(&span).unwrap_or_default(),
-        };
-        let started = || v1::RunStarted {
-            run_id: run.id.clone(),
-            plan_id: plan.id.clone(),
-            trace_id: run.trace_id.clone(),
-            step_count: plan.steps.len() as u32,
-            clusters: sites.iter().map(|site| info(&site.cluster)).collect(),
-            warnings: locks.warnings.clone(),
-            operation: plan.operation.into(),
-            dry_run: plan.dry_run,
-            comparison: plan.compares,
-            design: Some(plan.design.clone()),
-            options,
-            target_count: plan.steps.iter().map(|step| plan.targets(step).len() as u32).sum(),
-            labels: run.labels.clone(),
-            caller: run.origin.caller.clone(),
-        };
-        let has_begun = run.journal.last_sequence() > 0;
-        run.journal.append(if has_begun { Event::RunResumed(resumed()) } else { Event::RunStarted(started()) });
+    /// Writes the first event and starts the task. `fulfil` carries out the steps.
+    fn spawn_with(self, sites: &Clusters<Site>, fulfil: impl Fulfil) {
+        let Self { engine, run, plan, options, controls, locks, share, claim, earlier, span } = self;
+        let epoch = claim.as_ref().map_or(0, |claim| claim.stored.epoch);
+        let logged = Logged::begin(&run, &plan, epoch, &span);
+        let (has_begun, warnings) = (run.journal.last_sequence() > 0, locks.warnings.clone());
+        run.journal.append(if has_begun {
+            let trace_id = telemetry::trace_id_of(&span).unwrap_or_default();
+            Event::RunResumed(v1::RunResumed { epoch, warnings, trace_id })
+        } else {
+            let clusters = sites.iter().map(|site| preflight::info(&site.cluster)).collect();
+            Event::RunStarted(v1::RunStarted {
+                clusters,
+                warnings,
+                options,
+                ..runs::started(&run.at_start, Some(&plan))
+            })
+        });
         // The smaller limit of request and executor, and never more than the run's share.
         let most = [plan.options.max_in_flight, engine.max_in_flight].into_iter().flatten().min();
         let limit = |Site { cluster, .. }: &Site| {
@@ -150,7 +130,7 @@ impl Task {
             engine.limits.share(&cluster.server, most)
         };
         let limits = sites.iter().map(limit).collect();
-        let identity = Identity { run_id: run.id.clone(), trace_id: run.trace_id.clone() };
+        let identity = Identity { run_id: run.id.clone(), trace_id: run.at_start.trace_id.clone() };
         let journal = run.journal.clone();
         let shutdown = engine.shutdown.clone();
         let of_run = span.clone();
@@ -160,14 +140,10 @@ impl Task {
         // Otherwise a failure of the store would look like a refusal to the caller, although objects were written.
         let awaits_start = claim.is_some() && !has_begun && !plan.dry_run;
         locks.begun();
-        let committing = claim.map(|claim| {
+        let committing = claim.clone().map(|claim| {
             let journal = journal.clone();
-            engine.tasks.spawn(async move {
-                claim.commit(&journal).await;
-                claim
-            })
+            engine.tasks.spawn(async move { claim.commit(&journal).await })
         });
-        let engine = engine.clone();
         engine.tasks.clone().spawn(
             async move {
                 let _active = ActiveRun::begin();
@@ -195,22 +171,18 @@ impl Task {
                     never = stop_on_lost_lock(&run, &locks) => match never {},
                 };
                 let finished = finished.ok();
-                let Some(committing) = committing else {
+                let Some((committing, claim)) = committing.zip(claim) else {
                     logged.end(&of_run, finished.as_ref());
                     return run.end(finished);
                 };
                 run.end(finished);
-                let claim = committing.await;
+                committing.await.ok();
                 engine.runs.forget(&run);
-                match (run.journal.lost(), claim) {
-                    (None, _) => logged.end(&of_run, finished.as_ref()),
-                    (Some(why), claim) => {
-                        logged.left(&why);
-                        // Otherwise the claim expires, so that a run that cannot be stored counts its takeovers.
-                        if let (true, Ok(claim)) = (has_successors && shutdown.is_draining(), claim) {
-                            claim.release().await;
-                        }
-                    }
+                let Some(why) = run.journal.lost() else { return logged.end(&of_run, finished.as_ref()) };
+                logged.left(&why);
+                // Otherwise the claim expires, so that a run that cannot be stored counts its takeovers.
+                if has_successors && shutdown.is_draining() {
+                    claim.release().await;
                 }
             }
             .instrument(span),
@@ -268,14 +240,6 @@ async fn stop_on_lost_claim(run: &Run) -> Infallible {
 async fn stop_on_lost_lock(run: &Run, locks: &Locks) -> Infallible {
     loop {
         run.cancel(CancelledBy::LockLost, locks.lost().await).await;
-    }
-}
-
-pub(super) fn info(cluster: &Cluster) -> v1::ClusterInfo {
-    v1::ClusterInfo {
-        name: cluster.name.clone(),
-        server: capped(&cluster.server, MAX_INFO),
-        version: capped(&cluster.version, MAX_INFO),
     }
 }
 

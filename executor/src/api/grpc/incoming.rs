@@ -19,8 +19,7 @@ use tonic::{Status, Streaming};
 use crate::{
     api::grpc::refuse,
     engine::{
-        Engine,
-        callers::Action,
+        Action, Engine,
         history::History,
         intake::{self, Accepted, Intake, Outlook},
     },
@@ -51,13 +50,13 @@ pub(crate) struct Incoming {
     of_callers: InUse<String, Semaphore>,
 }
 
-/// A place among the plans being received, given up on drop.
-struct Place<'a> {
+/// Counts one plan among those being received, until it is dropped.
+struct Receiving<'a> {
     number: &'a AtomicUsize,
     of_caller: Option<OwnedSemaphorePermit>,
 }
 
-impl Place<'_> {
+impl Receiving<'_> {
     /// Returns how long its stream may be silent at the moment. The streams of one caller do not shorten that for another.
     fn patience(&self) -> Duration {
         let all = self.number.load(Ordering::Relaxed);
@@ -69,7 +68,7 @@ impl Place<'_> {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for Receiving<'_> {
     fn drop(&mut self) {
         self.number.fetch_sub(1, Ordering::Relaxed);
     }
@@ -119,19 +118,19 @@ impl Incoming {
         }
     }
 
-    fn enter(&self, caller: Option<&Identity>) -> Result<Place<'_>, Status> {
+    fn enter(&self, caller: Option<&Identity>) -> Result<Receiving<'_>, Status> {
         let places = caller.map(|caller| self.of_callers.get(caller.name.clone(), || Semaphore::new(MOST_OF_CALLER)));
         let of_caller = places.map(Semaphore::try_acquire_owned).transpose();
         let of_caller = of_caller.map_err(|_| refuse::too_many_plans_of_caller(MOST_OF_CALLER))?;
         let number = self.number.fetch_add(1, Ordering::Relaxed);
-        let place = Place { number: &self.number, of_caller };
+        let place = Receiving { number: &self.number, of_caller };
         if number < MOST { Ok(place) } else { Err(refuse::too_many_plans(MOST)) }
     }
 
     /// Returns the next message, or `None` at the end of the stream.
     async fn next(
         &self,
-        place: &Place<'_>,
+        place: &Receiving<'_>,
         requests: &mut Streaming<ExecuteRequest>,
         end: Instant,
         deadline: Option<Instant>,

@@ -26,7 +26,7 @@ use crate::{
         refuse,
         session::{Session, hand_on},
     },
-    engine::{Engine, callers::Action, feed::Feed, runs::Page},
+    engine::{Action, Engine, feed::Feed, preflight::Ahead, runs::Page},
     run::journal::{BATCH, fit::MAX_LISTED},
 };
 
@@ -70,6 +70,7 @@ pub(crate) struct Limits {
 #[derive(Clone)]
 pub(crate) struct Executor {
     engine: Arc<Engine>,
+    ahead: Arc<Ahead>,
     incoming: Arc<Incoming>,
     /// The tasks that serve streams.
     streams: TaskTracker,
@@ -81,15 +82,20 @@ type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl Executor {
     /// Returns the service of an engine. The tasks that serve its streams are added to `streams`.
-    pub(crate) fn server(engine: Arc<Engine>, limits: Limits, streams: TaskTracker) -> ExecutorServiceServer<Self> {
+    pub(crate) fn server(
+        engine: Arc<Engine>,
+        ahead: Arc<Ahead>,
+        limits: Limits,
+        streams: TaskTracker,
+    ) -> ExecutorServiceServer<Self> {
         let Limits { max_message_bytes, max_plan_bytes, plan_timeout } = limits;
         let capabilities = v1::ExecutorServiceGetCapabilitiesResponse {
             version: env!("CARGO_PKG_VERSION").into(),
             features: FEATURES
                 .into_iter()
                 .chain(engine.history.iter().flat_map(|_| WITH_STORE))
-                .chain(engine.callers.is_some().then_some("callers"))
-                .chain(engine.impersonates.then_some("impersonate"))
+                .chain(engine.callers.auth.is_some().then_some("callers"))
+                .chain(engine.callers.impersonates.then_some("impersonate"))
                 .map(String::from)
                 .collect(),
             max_message_bytes: max_message_bytes as u64,
@@ -101,7 +107,7 @@ impl Executor {
             contexts: Vec::new(),
         };
         let incoming = Arc::new(Incoming::new(engine.clone(), max_plan_bytes, plan_timeout));
-        ExecutorServiceServer::new(Self { engine, incoming, streams, capabilities })
+        ExecutorServiceServer::new(Self { engine, ahead, incoming, streams, capabilities })
             .accept_compressed(CompressionEncoding::Gzip)
             .max_decoding_message_size(max_message_bytes)
     }
@@ -109,7 +115,7 @@ impl Executor {
     /// Returns who makes a call; `None` without authentication.
     fn caller<T>(&self, request: &Request<T>) -> Result<Option<Arc<Identity>>, Status> {
         match request.extensions().get::<Arc<Identity>>() {
-            None if self.engine.callers.is_some() => Err(status::internal().into_status()),
+            None if self.engine.callers.auth.is_some() => Err(status::internal().into_status()),
             caller => Ok(caller.cloned()),
         }
     }
@@ -134,8 +140,9 @@ impl Executor {
         let credential = request.extensions().get::<Credential>().cloned();
         let requests = request.into_inner();
         let (engine, incoming) = (self.engine.clone(), self.incoming.clone());
+        let preflight = self.ahead.take(&engine, caller.clone());
         let session = Session { engine, incoming, caller, credential, requests, waiting, answers, compares, deadline };
-        self.streams.spawn(session.conduct(unparented).in_current_span());
+        self.streams.spawn(session.conduct(preflight, unparented).in_current_span());
         Ok(Response::new(Box::pin(one_by_one(batches))))
     }
 }
@@ -205,7 +212,7 @@ impl ExecutorService for Executor {
         request: Request<v1::ExecutorServiceGetCapabilitiesRequest>,
     ) -> Result<Response<v1::ExecutorServiceGetCapabilitiesResponse>, Status> {
         let caller = self.caller(&request)?;
-        let mut contexts = self.engine.usable(caller.as_deref(), &self.engine.access.contexts()).await?;
+        let mut contexts = self.engine.callers.usable(caller.as_deref(), &self.engine.access.contexts()).await?;
         contexts.truncate(MAX_LISTED);
         let helm = self.engine.helm.clone();
         let has_helm = tokio::task::spawn_blocking(move || helm.is_there()).await.unwrap_or(false);
@@ -232,7 +239,8 @@ impl ExecutorService for Executor {
 /// Returns once the caller has lost its credential or one of these permissions, or they cannot be checked. A stream that needs no
 /// permission is that of the caller's own run, and goes on.
 async fn revoked(engine: &Engine, caller: Option<(&Identity, Credential)>, permissions: &[Permission]) -> Status {
-    let Some(((caller, credential), callers)) = caller.zip(engine.callers.as_ref()).filter(|_| !permissions.is_empty())
+    let Some(((caller, credential), auth)) =
+        caller.zip(engine.callers.auth.as_ref()).filter(|_| !permissions.is_empty())
     else {
         return std::future::pending().await;
     };
@@ -241,7 +249,7 @@ async fn revoked(engine: &Engine, caller: Option<(&Identity, Credential)>, permi
         if let Err(status) = credential.check(caller).await {
             return status;
         }
-        if let Err(error) = callers.auth.require(caller, permissions).await {
+        if let Err(error) = auth.require(caller, permissions).await {
             return error.into();
         }
     }

@@ -24,9 +24,9 @@ use self::follow::follow;
 pub(crate) use self::follow::hand_on;
 use super::{incoming::Incoming, refuse};
 use crate::engine::{
-    self, Checks, Engine, callers,
+    self, Engine, callers,
     intake::{self, Accepted, Outlook},
-    log,
+    preflight::Preflight,
 };
 
 /// Sender of the answers, in batches. Closed when the client has disconnected.
@@ -52,7 +52,7 @@ pub(crate) struct Session {
 impl Session {
     /// Serves the stream to its end. `unparented` is the call's span if the caller sent no trace context. The plan's is used then
     /// (S24), so that a plan piped from Plan to Execute is one trace.
-    pub(crate) async fn conduct(mut self, unparented: Option<Unparented>) {
+    pub(crate) async fn conduct(mut self, mut preflight: Preflight, unparented: Option<Unparented>) {
         let gone = self.answers.clone();
         let mut is_unparented = unparented.is_some();
         let span = unparented.map_or_else(Span::current, |Unparented(span)| span);
@@ -62,10 +62,9 @@ impl Session {
                 telemetry::set_parent_from_plan(&span, traceparent);
             }
         };
-        let mut checks = Checks::new(self.engine.clone(), self.caller.clone());
         let begun = |plan: &Outlook<'_>| {
             set_parent(&plan.header.traceparent);
-            span.in_scope(|| checks.begin(plan));
+            span.in_scope(|| preflight.begin(plan));
         };
         let Self { engine, incoming, caller, requests, waiting, deadline, .. } = &mut self;
         let received = tokio::select! {
@@ -79,13 +78,13 @@ impl Session {
         };
         let received = received.map(|(accepted, earlier_clusters)| {
             set_parent(&accepted.plan.traceparent);
-            checks.hold_to(earlier_clusters);
+            preflight.hold_to(earlier_clusters);
             accepted
         });
-        self.carry_out(received, checks).instrument(span).await;
+        self.carry_out(received, preflight).instrument(span).await;
     }
 
-    async fn carry_out(self, received: Result<Accepted, Status>, checks: Checks) {
+    async fn carry_out(self, received: Result<Accepted, Status>, preflight: Preflight) {
         let Self { engine, caller, credential, requests, waiting, answers, compares, deadline, .. } = self;
         let started = async {
             let received = received.and_then(|accepted| if compares { comparison(accepted) } else { Ok(accepted) });
@@ -95,7 +94,7 @@ impl Session {
                 credential.check(caller).await?;
             }
             let answers = answers.clone();
-            engine.start(accepted, checks, move || answers.is_closed()).await.map_err(Status::from)
+            engine.start(accepted, preflight, move || answers.is_closed()).await.map_err(Status::from)
         };
         let started = tokio::select! {
             started = started => started,
@@ -128,7 +127,7 @@ fn why_closed(shutdown: &Shutdown) -> &'static str {
 /// Logs and counts a plan that was not accepted.
 fn record_refusal(status: &Status, caller: Option<&Identity>) {
     let (reason, why) = status::reason_and_message(status);
-    log::refused(status.code(), &reason, &why, callers::name(caller), &Span::none());
+    engine::record_refusal(status.code(), &reason, &why, callers::name(caller), &Span::none());
 }
 
 /// Turns an accepted plan into one that is only compared with the clusters.
@@ -137,7 +136,6 @@ fn comparison(mut accepted: Accepted) -> Result<Accepted, Status> {
         let what = "the plan undeploys its design; Compare needs a plan that deploys it".to_owned();
         return Err(refuse::intake(&intake::Error::Invalid { field: "header.operation".into(), what }));
     }
-    accepted.plan.compares = true;
-    accepted.plan.dry_run = true;
+    accepted.compare_only();
     Ok(accepted)
 }

@@ -15,6 +15,10 @@ pub(crate) struct StoredCaller {
     pub(crate) impersonated: bool,
 }
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("its caller cannot be read")]
+pub(crate) struct Damaged;
+
 impl StoredCaller {
     pub(crate) fn before(&self, secrets: &[u8]) -> Bytes {
         let json = serde_json::to_vec(self).expect("all keys are strings");
@@ -22,11 +26,10 @@ impl StoredCaller {
     }
 
     /// Returns the caller, if the run has one, and the secrets.
-    pub(crate) fn split(stored: &[u8]) -> Result<(Option<Self>, &[u8]), &'static str> {
-        const DAMAGED: &str = "its caller cannot be read";
+    pub(crate) fn split(stored: &[u8]) -> Result<(Option<Self>, &[u8]), Damaged> {
         let Some(rest) = stored.strip_prefix(&[MARK]) else { return Ok((None, stored)) };
-        let end = rest.iter().position(|byte| *byte == MARK).ok_or(DAMAGED)?;
-        Ok((Some(serde_json::from_slice(&rest[..end]).map_err(|_| DAMAGED)?), &rest[end + 1..]))
+        let end = rest.iter().position(|byte| *byte == MARK).ok_or(Damaged)?;
+        Ok((Some(serde_json::from_slice(&rest[..end]).map_err(|_| Damaged)?), &rest[end + 1..]))
     }
 }
 

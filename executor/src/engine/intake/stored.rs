@@ -389,7 +389,7 @@ mod tests {
         assert_eq!((other.plan.dry_run, &other.header.options), (true, &Some(expected)));
         assert_eq!(other.plan.id, digest::plan_id(&other.header, &[step("a", &[]), step("b", &["a"])]));
         let parts = other.parts.unwrap();
-        assert_eq!((&parts.steps, restored(&parts).unwrap().plan.id), (&kept.steps, other.plan.id));
+        assert_eq!((&parts.steps, &restored(&parts).unwrap().plan.id), (&kept.steps, &other.plan.id));
     }
 
     #[test]

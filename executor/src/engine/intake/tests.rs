@@ -5,7 +5,7 @@ use switchyard_service::budget::Budget;
 
 use super::*;
 
-pub(super) fn step(id: &str, depends_on: &[&str]) -> v1::PlanStep {
+pub(crate) fn step(id: &str, depends_on: &[&str]) -> v1::PlanStep {
     v1::PlanStep {
         id: id.into(),
         depends_on: depends_on.iter().map(|id| (*id).into()).collect(),
@@ -23,7 +23,7 @@ fn plan(steps: Vec<v1::PlanStep>) -> Vec<Part> {
 }
 
 /// Does the same for a plan whose header was changed.
-pub(super) fn plan_with(steps: Vec<v1::PlanStep>, change: impl FnOnce(&mut v1::PlanHeader)) -> Vec<Part> {
+pub(crate) fn plan_with(steps: Vec<v1::PlanStep>, change: impl FnOnce(&mut v1::PlanHeader)) -> Vec<Part> {
     let mut header = v1::PlanHeader {
         operation: v1::Operation::Deploy.into(),
         clusters: vec!["east".into()],
@@ -39,7 +39,7 @@ pub(super) fn plan_with(steps: Vec<v1::PlanStep>, change: impl FnOnce(&mut v1::P
     parts
 }
 
-pub(super) fn intake() -> Intake {
+pub(crate) fn intake() -> Intake {
     Intake::new(Budget::new(1 << 30).share(1 << 29))
 }
 
@@ -468,7 +468,7 @@ fn kubeconfig_is_not_printed() {
 #[test]
 fn options_that_are_not_set_have_their_defaults() {
     let with = |options: v1::RunOptions| {
-        feed(plan_with(vec![], |header| header.options = Some(options))).unwrap().plan.options
+        feed(plan_with(vec![], |header| header.options = Some(options))).unwrap().plan.options.clone()
     };
     let unset = with(v1::RunOptions::default());
     assert_eq!((unset.prune_at_most, unset.max_in_flight, unset.default_namespace.as_str()), (None, None, "default"));

@@ -73,10 +73,10 @@ fn is_visible(Run { origin, .. }: &Run, visible: &Visible) -> bool {
 fn fits(run: &Run, request: &v1::ListRunsRequest) -> bool {
     let verdict = request.verdict();
     let v1::ListRunsRequest { design_id, cluster, labels, going_on, .. } = request;
-    let ended = *run.ended();
-    (design_id.is_empty() || run.design.id == *design_id)
-        && (cluster.is_empty() || run.clusters.contains(cluster))
-        && labels.iter().all(|(key, value)| run.labels.get(key) == Some(value))
+    let (info, ended) = (&run.at_start, *run.ended());
+    (design_id.is_empty() || info.design.as_ref().is_some_and(|design| design.id == *design_id))
+        && (cluster.is_empty() || info.clusters.contains(cluster))
+        && labels.iter().all(|(key, value)| info.labels.get(key) == Some(value))
         && going_on.is_none_or(|going_on| going_on == ended.is_none())
         && (verdict == v1::Verdict::Unspecified || ended.is_some_and(|(_, _, its)| its == verdict))
 }

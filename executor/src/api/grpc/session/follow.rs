@@ -10,7 +10,7 @@ use tonic::{Status, Streaming};
 use super::{Answers, why_closed};
 use crate::{
     api::grpc::refuse,
-    engine::{Engine, feed::Feed, intake, runs::Caller},
+    engine::{Engine, feed::Feed, intake, runs::Follower},
     telemetry::attributes,
 };
 
@@ -23,7 +23,7 @@ const AFTER_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Streams the run's events to their end, and listens for a cancel from the client.
 pub(super) async fn follow(
-    caller: Caller,
+    caller: Follower,
     (requests, waiting): (Streaming<ExecuteRequest>, Option<Received>),
     answers: &Answers,
     deadline: Option<Instant>,

@@ -1,0 +1,82 @@
+//! The Leases of a run: locks its design on its clusters, and finds out whether another run has been there in the meantime.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use futures::future::join_all;
+use tokio::time::Instant;
+use tracing::Instrument;
+
+use super::{error::Error, history::History, preflight::CHECK_TIMEOUT, state::Engine};
+use crate::{
+    actions::Site,
+    clients::user_agent,
+    kubernetes::{
+        locks::{ForRun, Locks},
+        objects::{Cluster, lease::LastRun},
+    },
+    plan::{Mode, Plan, target::Clusters},
+};
+
+/// Locks the design on its clusters. A run that writes nothing only reads what the Leases record.
+pub(super) async fn lock(
+    engine: &Engine,
+    plan: &Plan,
+    (run_id, epoch): (&str, u32),
+    sites: &Clusters<Site>,
+) -> Result<Locks, Error> {
+    let Some(locking) = &engine.locking else { return Ok(Locks::none(engine.tasks.clone(), Vec::new())) };
+    let clusters: Clusters<_> = sites.iter().map(|site| site.cluster.clone()).collect();
+    let design = plan.design_key();
+    let kinds = plan.clusters.keys().map(|cluster| plan.kinds_on(cluster).collect()).collect();
+    if plan.mode() == Mode::Rehearse {
+        return Ok(Locks::none(engine.tasks.clone(), locking.past(design, &clusters.raw, kinds).await));
+    }
+    read_ahead(engine, plan, &clusters);
+    let run = LastRun::begin(run_id, &plan.id, &plan.design.version, plan.operation, user_agent::executor());
+    let for_run = ForRun { design, run, epoch, stop: engine.shutdown.token(), removes: plan.undeploys(), kinds };
+    Ok(locking.lock(for_run, &clusters.raw).await?)
+}
+
+/// Fails if a later run of the design has worked on one of the clusters since this run lost its owner. The Leases show that,
+/// and the store where there is none.
+pub(super) async fn check_not_superseded(
+    locks: &Locks,
+    history: &History,
+    run_id: &str,
+    plan: &Plan,
+    sites: &Clusters<Site>,
+) -> Result<(), Error> {
+    let mut why = locks.superseded(run_id, plan.undeploys()).await;
+    let without_lease: Vec<_> = sites.iter().filter(|it| !it.cluster.is_leased()).map(|it| &it.cluster.name).collect();
+    if why.is_none() && !plan.dry_run && !without_lease.is_empty() {
+        why = history.superseded(run_id, plan, &without_lease).await?;
+    }
+    why.map_or(Ok(()), |why| Err(Error::Superseded(why)))
+}
+
+/// Starts to read what the first writes need: the schemas, and the kinds that do not come with the design. Nobody waits for it here:
+/// the answers are cached, and whoever needs one that is still under way waits for it.
+fn read_ahead(engine: &Engine, plan: &Plan, clusters: &Clusters<Arc<Cluster>>) {
+    let deadline = Instant::now() + CHECK_TIMEOUT;
+    let deploys = !plan.undeploys();
+    for (ix, cluster) in clusters.iter_enumerated() {
+        // One kind of each version is enough, because the answer has all of them.
+        let kinds: BTreeMap<_, _> =
+            plan.served_kinds_on(ix).map(|(version, kind)| (version.to_owned(), kind.to_owned())).collect();
+        let cluster = cluster.clone();
+        let reading = async move {
+            let cluster = &cluster;
+            let find = |(version, kind): (String, String)| async move {
+                cluster.find(&version, &kind, Instant::now(), deadline).await.ok()
+            };
+            let schema = async {
+                if deploys {
+                    cluster.schema("v1", deadline).await;
+                }
+            };
+            tokio::join!(join_all(kinds.into_iter().map(find)), schema);
+        };
+        // A drain does not wait for what no run may need any more.
+        engine.tasks.spawn(engine.shutdown.token().run_until_cancelled_owned(reading).in_current_span());
+    }
+}

@@ -1,0 +1,103 @@
+//! What all runs of an executor share.
+
+use std::sync::Arc;
+
+use switchyard_service::{budget::Budget, shutdown::Shutdown};
+use tokio_util::task::TaskTracker;
+
+use super::{
+    callers::Callers,
+    history::{History, Role},
+    runs::Runs,
+};
+use crate::{
+    clients::{
+        adapter::{Adapters, allow::AddressPattern},
+        helm::Helm,
+    },
+    kubernetes::{
+        client::{access::Access, discovery::Known},
+        locks::Locking,
+        objects::{contents::Everywhere, lease::LeftBehind},
+    },
+    plan::Plan,
+    policy::readiness::Rules,
+    run::limit::Limits,
+};
+
+/// What an engine works with.
+pub(crate) struct Config {
+    pub(crate) access: Access,
+    pub(crate) adapters: Adapters,
+    /// Adapters that may receive the executor's own credentials.
+    pub(crate) adapter_allow: Vec<AddressPattern>,
+    pub(crate) helm: Helm,
+    /// Health rules of the installation.
+    pub(crate) rules: Rules,
+    /// Objects that controllers create in every namespace.
+    pub(crate) everywhere: Everywhere,
+    /// Namespace of the Leases; `None` locks within this process only.
+    pub(crate) lock_namespace: Option<String>,
+    pub(crate) max_runs: usize,
+    /// Maximum number of writes in flight per cluster and run; `None` adapts it to each cluster.
+    pub(crate) max_in_flight: Option<usize>,
+    /// Memory budget of all requests.
+    pub(crate) budget: Budget,
+    /// Its drain cancels all runs, or hands them over.
+    pub(crate) shutdown: Shutdown,
+    /// `None` keeps runs in memory only.
+    pub(crate) history: Option<History>,
+    pub(crate) callers: Callers,
+}
+
+/// State shared by all runs.
+pub(crate) struct Engine {
+    pub(crate) access: Access,
+    pub(crate) helm: Arc<Helm>,
+    pub(crate) runs: Runs,
+    pub(crate) max_in_flight: Option<usize>,
+    pub(crate) budget: Budget,
+    /// The runs, and the tasks that acquire and release their Leases.
+    pub(crate) tasks: TaskTracker,
+    pub(crate) shutdown: Shutdown,
+    pub(crate) history: Option<Arc<History>>,
+    pub(crate) callers: Callers,
+    /// Kinds of the clusters, as discovered by earlier runs.
+    pub(super) known: Known,
+    pub(super) everywhere: Arc<Everywhere>,
+    pub(super) rules: Arc<Rules>,
+    pub(super) adapters: Arc<Adapters>,
+    pub(super) adapter_allow: Vec<AddressPattern>,
+    pub(super) locking: Option<Locking>,
+    pub(super) limits: Limits,
+}
+
+impl Engine {
+    pub(super) fn new(config: Config) -> Self {
+        let tasks = TaskTracker::new();
+        let locking = |namespace| Locking { namespace, tasks: tasks.clone(), left_behind: LeftBehind::default() };
+        Self {
+            access: config.access,
+            helm: Arc::new(config.helm),
+            runs: Runs::new(config.max_runs, config.budget.clone()),
+            max_in_flight: config.max_in_flight,
+            budget: config.budget,
+            shutdown: config.shutdown,
+            history: config.history.map(Arc::new),
+            callers: config.callers,
+            known: Known::default(),
+            everywhere: Arc::new(config.everywhere),
+            rules: Arc::new(config.rules),
+            adapters: Arc::new(config.adapters),
+            adapter_allow: config.adapter_allow,
+            locking: config.lock_namespace.map(locking),
+            limits: Limits::default(),
+            tasks,
+        }
+    }
+
+    /// Returns the store that a run of this plan goes into.
+    pub(super) fn history_for(&self, plan: &Plan) -> Option<Arc<History>> {
+        self.history.clone().filter(|history| history.role == Role::Server || !plan.dry_run)
+    }
+}
