@@ -1,8 +1,10 @@
 //! One run: the [`schedule`] decides what starts when, the [`driver`] performs that, and the [`report`] writes the results to the
-//! [`journal`].
+//! [`journal`]. [`verdict`] decides how the run has ended, and [`resume`] replays the record of one that has lost its executor.
 
 pub(crate) mod driver;
 pub(crate) mod journal;
 pub(crate) mod limit;
 pub(crate) mod report;
+pub(crate) mod resume;
 pub(crate) mod schedule;
+pub(crate) mod verdict;

@@ -11,7 +11,8 @@ use crate::{
     plan::Plan,
     run::{
         journal::{Lost, fit::listed},
-        report::{Counts, Finished},
+        report::Finished,
+        verdict::Counts,
     },
     telemetry::{attributes, metrics},
 };

@@ -26,11 +26,8 @@ use super::{
     state::Engine,
 };
 use crate::{
-    policy::resume::Earlier,
-    run::{
-        journal::Journal,
-        report::{self, Identity},
-    },
+    policy::{self, resume::Earlier},
+    run::{journal::Journal, report::RunIds, resume},
     store::{self, Claimed, Progress},
     telemetry::attributes,
 };
@@ -158,7 +155,7 @@ async fn take_over(engine: Arc<Engine>, claim: Arc<HeldClaim>, Claimed { takeove
         }
         Decision::Continue => {}
     }
-    let (why, gives_up) = match resume(&engine, claim.clone(), &info, found, cancel).await {
+    let (why, gives_up) = match carry_on(&engine, claim.clone(), &info, found, cancel).await {
         Ok(()) => return history.metrics.taken_over(true),
         // Not the run's fault, so it does not count as a takeover.
         Err(Error::ShuttingDown | Error::TooManyRuns(_) | Error::Store(store::Error::Unavailable(_))) => {
@@ -193,8 +190,8 @@ enum NotLoaded {
     Caller(#[from] callers::Damaged),
     #[error(transparent)]
     Plan(#[from] intake::Error),
-    #[error("{0}")]
-    Record(String),
+    #[error(transparent)]
+    Record(#[from] policy::resume::Error),
 }
 
 impl NotLoaded {
@@ -221,12 +218,12 @@ fn read(share: Share, info: &v1::RunInfo, plan: &store::Plan, progress: Progress
     if info.comparison {
         accepted.compare_only();
     }
-    let earlier = Arc::new(Earlier::new(&accepted.plan, &events, &checkpoints).map_err(NotLoaded::Record)?);
+    let earlier = Arc::new(resume::load(&accepted.plan, &events, &checkpoints)?);
     Ok(Found { accepted, caller, earlier, stored: Stored { events, checkpoints: checkpoints.len() as u64 } })
 }
 
 /// Continues the run in this executor.
-async fn resume(
+async fn carry_on(
     engine: &Arc<Engine>,
     claim: Arc<HeldClaim>,
     info: &v1::RunInfo,
@@ -250,22 +247,20 @@ async fn resume(
 
 /// Ends a run with a summary of what is recorded, without contacting its clusters.
 async fn end(engine: &Engine, claim: &HeldClaim, info: &v1::RunInfo, found: Option<Found>, why: &str, gives_up: bool) {
-    let (plan, earlier, Stored { events, checkpoints }) = match found {
-        Some(Found { accepted, earlier, stored, .. }) => (Some(accepted.plan), earlier, stored),
+    let (found, events, checkpoints) = match found {
+        Some(Found { accepted, earlier, stored, .. }) => {
+            (Some((accepted.plan, earlier)), stored.events, stored.checkpoints)
+        }
         // Nobody reads this journal, so only the number of its events matters.
-        None => (
-            None,
-            Arc::default(),
-            Stored { events: vec![Kept::default(); info.last_sequence as usize], checkpoints: 0 },
-        ),
+        None => (None, vec![Kept::default(); info.last_sequence as usize], 0),
     };
     let journal = Journal::stored(engine.budget.share(0), events, checkpoints);
     // Its owner was lost before it had committed the first event.
     if journal.last_sequence() == 0 {
-        journal.append(Event::RunStarted(runs::started(info, plan.as_deref())));
+        journal.append(Event::RunStarted(runs::started(info, found.as_ref().map(|(plan, _)| &**plan))));
     }
-    let identity = Identity { run_id: info.run_id.clone(), trace_id: info.trace_id.clone() };
-    let finished = report::conclude(plan, identity, journal.clone(), &earlier, why, gives_up);
+    let ids = RunIds { run_id: info.run_id.clone(), trace_id: info.trace_id.clone() };
+    let finished = resume::conclude(found, ids, journal.clone(), why, gives_up);
     journal.close();
     claim.commit(&journal).await;
     if journal.lost().is_none() {

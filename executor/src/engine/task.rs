@@ -30,9 +30,9 @@ use crate::{
     plan::{Mode, Plan, target::Clusters},
     policy::resume::Earlier,
     run::{
-        driver,
+        driver::{self, RunEnding},
         journal::Lost,
-        report::{Identity, RunEnding},
+        report::{Account, RunIds},
     },
     telemetry::metrics::ActiveRun,
 };
@@ -61,8 +61,7 @@ pub(super) struct Task {
 impl Task {
     /// Starts the run, with the actions that its mode allows.
     pub(super) fn spawn(self, Checked { sites, secrets, not_allowed }: Checked, mut direct: Direct) {
-        let (engine, plan, recorder) =
-            (&self.engine, self.plan.clone(), crate::run::report::recorder(&self.run.journal));
+        let (engine, plan, recorder) = (&self.engine, self.plan.clone(), self.run.journal.recorder());
         if let Some(claim) = &self.claim {
             sites.iter().for_each(|site| site.cluster.guard_with_claim(claim.fence.clone()));
         }
@@ -130,7 +129,7 @@ impl Task {
             engine.limits.share(&cluster.server, most)
         };
         let limits = sites.iter().map(limit).collect();
-        let identity = Identity { run_id: run.id.clone(), trace_id: run.at_start.trace_id.clone() };
+        let ids = RunIds { run_id: run.id.clone(), trace_id: run.at_start.trace_id.clone() };
         let journal = run.journal.clone();
         let shutdown = engine.shutdown.clone();
         let of_run = span.clone();
@@ -161,7 +160,8 @@ impl Task {
                     if awaits_start {
                         journal.flush().await;
                     }
-                    driver::run(plan, Arc::new(fulfil), limits, identity, journal, controls, earlier, release).await
+                    driver::run(Account::new(plan, ids, journal, earlier), Arc::new(fulfil), limits, controls, release)
+                        .await
                 };
                 let finished = tokio::select! {
                     // A panic must not look like a normal end: without a verdict, readers get an error.

@@ -53,6 +53,13 @@ pub(crate) enum Target {
     Adapter(AdapterIx),
 }
 
+impl Target {
+    /// Returns the cluster; `None` for an adapter.
+    pub(crate) fn cluster(self) -> Option<ClusterIx> {
+        if let Self::Cluster(cluster) = self { Some(cluster) } else { None }
+    }
+}
+
 /// One value per target.
 #[derive(Clone, Debug)]
 pub(crate) struct Targets<T> {

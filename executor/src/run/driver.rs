@@ -14,7 +14,7 @@ mod roll_back;
 
 use std::{
     cmp::Reverse,
-    collections::{BinaryHeap, HashMap, HashSet},
+    collections::{BTreeMap, BinaryHeap, HashMap, HashSet},
     convert::Infallible,
     future::Future,
     panic::AssertUnwindSafe,
@@ -25,10 +25,7 @@ use std::{
 
 use futures::{FutureExt, StreamExt};
 use switchyard_proto::v1;
-use tokio::{
-    sync::mpsc,
-    time::{Duration, Instant},
-};
+use tokio::{sync::mpsc, time::Instant};
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
@@ -37,25 +34,27 @@ use self::{
     progress::{Phase, Wait},
 };
 use crate::{
-    actions::{Attempt, Checked, Done, Fulfil, Need, Needs, Observed, Order, Progress, Search, Update},
+    actions::{Attempt, Fulfil, Need, Needs, Order, Progress, Search, Update},
+    kubernetes::objects::lease::Inventory,
     plan::{
         Plan,
         outcome::{Standing, UnitOutcome},
         target::{Clusters, StepIx, Target, Targets},
     },
     policy::{
-        deletion::Kept,
         responses::{
             classify::Verdict,
             failure::{Failure, Reason},
         },
-        resume::{Checkpoint, Earlier, checkpoint},
+        resume::{Checkpoint, checkpoint},
     },
     run::{
         journal::Journal,
         limit::{Answer, Limit},
-        report::{self, Account, Finished, Identity, RunEnding, UnitEnd},
+        report::{Account, Finished, UnitEnd},
+        resume::{self, Lanes},
         schedule::{Command, End, Ending, Event, Schedule},
+        verdict,
     },
     telemetry::metrics,
     together::Together,
@@ -73,38 +72,31 @@ pub(crate) enum Control {
     Abandon,
 }
 
-/// Runs `plan` to its end, from where `earlier` owners have left it, and writes every event to `journal`, the summary last.
-/// `before_summary` is called with the result when all work is done, and completes before the summary is written, so clients that
-/// have read the summary can rely on it.
-#[expect(clippy::too_many_arguments, reason = "the parts of a run, which have nothing else in common")]
-pub(crate) async fn run<F: Fulfil>(
-    plan: Arc<Plan>,
-    fulfil: Arc<F>,
-    limits: Clusters<Limit>,
-    identity: Identity,
-    journal: Arc<Journal>,
-    controls: mpsc::Receiver<Control>,
-    earlier: Arc<Earlier>,
-    before_summary: impl AsyncFnOnce(RunEnding),
-) -> Finished {
-    let account = Account::new(plan.clone(), identity, journal.clone(), earlier, report::recorder(&journal));
-    run_with(account, plan, fulfil, limits, &journal, controls, before_summary).await
+/// Result of a run, as known before its summary.
+pub(crate) struct RunEnding {
+    pub(crate) verdict: v1::Verdict,
+    /// Whether nothing of the design can be left besides the plan's own objects.
+    pub(crate) none_left: bool,
+    /// What the Leases should record, by the names of their clusters.
+    pub(crate) inventories: BTreeMap<String, Inventory>,
 }
 
-async fn run_with<F: Fulfil>(
+/// Takes the run of `account` to its end, from where earlier owners have left it, and reports every event, the summary last.
+/// `before_summary` is called with the result when all work is done, and completes before the summary is written, so clients that
+/// have read the summary can rely on it.
+pub(crate) async fn run<F: Fulfil>(
     account: Account,
-    plan: Arc<Plan>,
     fulfil: Arc<F>,
     limits: Clusters<Limit>,
-    journal: &Journal,
     mut controls: mpsc::Receiver<Control>,
     before_summary: impl AsyncFnOnce(RunEnding),
 ) -> Finished {
+    let journal = &*account.journal.clone();
     let (updates, mut updated) = mpsc::channel(UPDATES);
     if fulfil.is_first_run() && !account.earlier.is_resumed {
         account.recorder.note(|| Checkpoint::FirstRun(()));
     }
-    let mut driver = Driver::new(plan, fulfil, limits, account, updates);
+    let mut driver = Driver::new(fulfil, limits, account, updates);
     // A cancel that came while the run had no owner comes before any write.
     while driver.account.earlier.is_resumed
         && let Ok(control) = controls.try_recv()
@@ -130,14 +122,22 @@ async fn run_with<F: Fulfil>(
         if driver.begin_awaiting_restored() {
             drive(&mut driver, &mut updated, &mut controls, journal).await;
         }
+        // After a rollback the plan says nothing about what is left over, so there is no search.
+        driver.account.pruned_earlier(false);
     } else {
-        // After a rollback the plan says nothing about what is left over.
-        let search = driver.fulfil.clone().left_overs(driver.account.verdict(), driver.stop.clone());
+        let search = driver.fulfil.clone().left_overs(verdict::decide(driver.account.facts()), driver.stop.clone());
         driver.search(search, &mut controls, journal).await;
         driver.account.search_ended();
     }
-    before_summary(driver.account.ending()).await;
-    driver.account.run_ended(driver.fulfil.is_first_run())
+    let verdict = verdict::decide(driver.account.facts());
+    let left_overs = &driver.account.left_overs;
+    before_summary(RunEnding {
+        verdict,
+        none_left: left_overs.none_left(),
+        inventories: left_overs.inventories.clone(),
+    })
+    .await;
+    driver.account.run_ended(verdict, driver.fulfil.is_first_run())
 }
 
 /// Executes the schedule's commands until it is finished.
@@ -201,32 +201,16 @@ type Timer = (Instant, StepIx, Target);
 /// A unit, from its first attempt to its end.
 struct Unit {
     started: Instant,
-    sent: u32,
+    /// Whether an attempt may have taken effect although its response was lost.
     lost: bool,
-    warnings: Vec<String>,
-    /// Objects found on each cluster after the last attempt.
-    checked: Vec<Checked>,
-    /// Result of the last attempt.
-    last: Option<Result<Done, Failure>>,
-    /// Observed state, in a dry run or a comparison.
-    observed: Option<Box<Observed>>,
-    kept: Option<Box<Kept>>,
     wait: Wait,
+    /// Its result, if it ended now.
+    end: UnitEnd,
 }
 
 impl Unit {
     fn new(started: Instant) -> Self {
-        Self {
-            started,
-            sent: 0,
-            lost: false,
-            warnings: Vec::new(),
-            checked: Vec::new(),
-            last: None,
-            observed: None,
-            kept: None,
-            wait: Wait::new(started),
-        }
+        Self { started, lost: false, wait: Wait::new(started), end: UnitEnd::default() }
     }
 }
 
@@ -288,19 +272,13 @@ struct Driver<F> {
 }
 
 impl<F: Fulfil> Driver<F> {
-    fn new(
-        plan: Arc<Plan>,
-        fulfil: Arc<F>,
-        limits: Clusters<Limit>,
-        mut account: Account,
-        updates: mpsc::Sender<Update>,
-    ) -> Self {
+    fn new(fulfil: Arc<F>, limits: Clusters<Limit>, mut account: Account, updates: mpsc::Sender<Update>) -> Self {
+        let (plan, earlier) = (account.plan.clone(), account.earlier.clone());
         // One call at a time per adapter (D27).
         let limits = Targets { clusters: limits, adapters: plan.adapters.iter().map(|_| Limit::Fixed(1)).collect() };
-        let schedule = Schedule::new(plan.mode(), &plan.nodes(), &lanes(&plan, &limits));
-        let schedule = account.resume(schedule.stopping_on_failure(plan.stops_on_failure()));
+        let schedule = resume::replay(&mut account, &lanes(&plan, &limits), &earlier.in_flight);
         let stop = CancellationToken::new();
-        if account.earlier.stopped.is_some() || (account.is_stopped() && !plan.undeploys()) {
+        if earlier.stopped.is_some() || (schedule.is_stopped() && !plan.undeploys()) {
             stop.cancel();
         }
         Self {
@@ -313,7 +291,7 @@ impl<F: Fulfil> Driver<F> {
             stop,
             is_cancelled: false,
             abandoned: CancellationToken::new(),
-            changed: account.earlier.changed.clone(),
+            changed: earlier.changed.clone(),
             stage: Stage::Forward,
             reverted: HashMap::new(),
             finished: false,
@@ -450,7 +428,8 @@ impl<F: Fulfil> Driver<F> {
         if self.stage != Stage::Forward && !self.is_to_revert(step, target) {
             return self.nothing_to_revert(step, target);
         }
-        let span = if self.stage == Stage::Forward { self.account.began(step) } else { self.account.reverts(step) };
+        let span =
+            if self.stage == Stage::Forward { self.account.began(step) } else { self.account.rollback.span(step) };
         let unit = self.units.entry((step, target)).or_insert_with(|| Unit::new(now));
         let lost_since = unit.lost.then_some(unit.started);
         unit.wait.attempt(attempt);
@@ -521,15 +500,15 @@ impl<F: Fulfil> Driver<F> {
         // A wait that a cancel has ended proves nothing.
         let holds_back = self.plan.options.require_ready && !self.stop.is_cancelled() && attempt.is_not_ready();
         let unit = self.units.get_mut(&(step, target)).expect("a unit is known while it is worked on");
-        unit.sent += attempt.sent;
+        unit.end.sent += attempt.sent;
         for warning in attempt.warnings {
-            if !unit.warnings.contains(&warning) {
-                unit.warnings.push(warning);
+            if !unit.end.warnings.contains(&warning) {
+                unit.end.warnings.push(warning);
             }
         }
-        unit.checked = attempt.checked;
-        unit.observed = attempt.observed;
-        unit.kept = attempt.kept;
+        unit.end.checked = attempt.checked;
+        unit.end.observed = attempt.observed;
+        unit.end.kept = attempt.kept;
         let (last, end) = match attempt.result {
             Ok(done) => (Ok(done), if holds_back { End::NotReady } else { End::Succeeded }),
             Err(Verdict::Refused(failure)) => (Err(failure), End::Failed),
@@ -540,7 +519,7 @@ impl<F: Fulfil> Driver<F> {
                 (Err(failure), End::Again { after, patience, lost })
             }
         };
-        unit.last = Some(last);
+        unit.end.last = Some(last);
         Event::Ended { step, target, end }
     }
 
@@ -574,15 +553,7 @@ impl<F: Fulfil> Driver<F> {
     }
 
     fn conclude(&mut self, step: StepIx, target: Target, outcome: UnitOutcome) {
-        let unit = self.units.remove(&(step, target)).map(|unit| UnitEnd {
-            sent: unit.sent,
-            elapsed: unit.started.elapsed(),
-            warnings: unit.warnings,
-            checked: unit.checked,
-            last: unit.last,
-            observed: unit.observed,
-            kept: unit.kept,
-        });
+        let unit = self.units.remove(&(step, target)).map(|it| UnitEnd { elapsed: it.started.elapsed(), ..it.end });
         match self.stage {
             Stage::Forward => {
                 if self.plan.rolls_back() && self.changed.contains(&(step, target)) {
@@ -591,14 +562,13 @@ impl<F: Fulfil> Driver<F> {
                 self.account.unit_ended(step, target, outcome, unit);
             }
             _ if !self.is_to_revert(step, target) => {}
-            Stage::Reverting => self.account.unit_reverted(step, target, outcome, unit),
-            Stage::AwaitingRestored => self.account.unit_awaited(step, target, unit),
+            Stage::Reverting => self.account.rollback.unit_reverted(step, target, outcome, unit),
+            Stage::AwaitingRestored => self.account.rollback.unit_awaited(step, target, unit),
         }
     }
 }
 
-/// Returns the bound of each target, and the time that a step may take there.
-fn lanes(plan: &Plan, limits: &Targets<Limit>) -> Targets<(usize, Duration)> {
+fn lanes(plan: &Plan, limits: &Targets<Limit>) -> Lanes {
     Targets {
         clusters: limits.clusters.iter().map(|limit| (limit.bound(), plan.time_on_cluster())).collect(),
         adapters: limits.adapters.iter().map(|limit| (limit.bound(), plan.time_through_adapter())).collect(),

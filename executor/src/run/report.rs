@@ -1,17 +1,21 @@
 //! Converts what happened in a run into messages of the contract, spans and log lines. No other module does.
 
 mod account;
+mod causes;
+mod left_overs;
+mod rollback;
 mod summary;
 mod telemetry;
+mod unit;
 
 use std::time::Duration;
 
 use prost::Message;
-use switchyard_proto::v1::{self, target_result};
+use switchyard_proto::v1;
 
 pub(crate) use self::{
-    account::{Account, Finished, Identity, RunEnding, UnitEnd, Waiting, conclude, recorder},
-    summary::Counts,
+    account::{Account, Finished, RunIds, Waiting, without_rows},
+    unit::UnitEnd,
 };
 use crate::{
     actions::{Need, NeedDone, NeedFailed, ObjectId},
@@ -21,13 +25,9 @@ use crate::{
         outcome::UnitOutcome,
         target::{StepIx, Target},
     },
-    policy::{
-        deletion::Kept,
-        diff::{changes::FieldDiff, owners::FieldOwner},
-        responses::failure::Failure,
-    },
+    policy::{deletion::Kept, responses::failure::Failure},
     run::{
-        journal::fit::{MAX_LISTED, fitting, listed, repeated},
+        journal::fit::{MAX_LISTED, fitting, listed},
         schedule::Ending,
     },
 };
@@ -57,20 +57,11 @@ fn failure(failure: &Failure) -> v1::Failure {
 }
 
 fn kept_object(kept: &Kept) -> v1::KeptObject {
-    v1::KeptObject {
-        reason: kept.reason.as_str_name().trim_start_matches("KEEP_REASON_").into(),
-        message: kept.message.clone(),
-    }
+    v1::KeptObject { reason: keep_reason_name(kept.reason).into(), message: kept.message.clone() }
 }
 
-/// Returns a short form of a failure, for the results of the steps that are withheld because of it (case 248).
-fn briefly(failure: &Failure) -> v1::Failure {
-    v1::Failure {
-        reason: failure.reason.as_str().into(),
-        message: repeated(&failure.message),
-        retryable: failure.retryable,
-        causes: Vec::new(),
-    }
+fn keep_reason_name(reason: v1::KeepReason) -> &'static str {
+    reason.as_str_name().trim_start_matches("KEEP_REASON_")
 }
 
 /// Returns the header of a plan to keep: a copy, or a shortened one if it is larger than [`MAX_HEADER`].
@@ -143,34 +134,22 @@ fn object(object: ObjectId) -> v1::ObjectRef {
 }
 
 /// Returns the name of a target.
-fn named(plan: &Plan, target: Target) -> target_result::Target {
+fn named(plan: &Plan, target: Target) -> v1::target_result::Target {
     match target {
-        Target::Cluster(cluster) => target_result::Target::Cluster(plan.clusters[cluster].clone()),
-        Target::Adapter(adapter) => target_result::Target::AdapterAddress(plan.adapters[adapter].clone()),
+        Target::Cluster(cluster) => v1::target_result::Target::Cluster(plan.clusters[cluster].clone()),
+        Target::Adapter(adapter) => v1::target_result::Target::AdapterAddress(plan.adapters[adapter].clone()),
     }
 }
 
-/// Returns the warning for an object that another component of the plan has written as well (case 291).
-fn same_object(other: &str) -> String {
-    format!("this is the same object as that of component {other}; both write it")
+/// Returns the result of a step on a target, without details.
+fn target_result(plan: &Plan, step: StepIx, target: Target, outcome: v1::Outcome) -> v1::TargetResult {
+    let (step_id, target) = (plan.steps[step].id.clone(), Some(named(plan, target)));
+    v1::TargetResult { step_id, target, outcome: outcome.into(), ..Default::default() }
 }
 
-fn field_diff(field: FieldDiff) -> v1::FieldDiff {
-    let FieldDiff { path, before, after, changed_by } = field;
-    v1::FieldDiff {
-        path,
-        before: before.text,
-        after: after.text,
-        before_cut: before.is_cut,
-        after_cut: after.is_cut,
-        changed_by: changed_by.map(|owner| field_owner(*owner)),
-    }
-}
-
-fn field_owner(owner: FieldOwner) -> v1::FieldOwner {
-    let FieldOwner { manager, operation, subresource, time } = owner;
-    let time = humantime::parse_rfc3339(&time).ok().map(prost_types::Timestamp::from);
-    v1::FieldOwner { manager, operation, subresource, time }
+/// Reports whether readiness was requested and not reached.
+fn is_not_ready(readiness: v1::Readiness) -> bool {
+    !matches!(readiness, v1::Readiness::Unspecified | v1::Readiness::Ready)
 }
 
 impl From<Change> for v1::Change {
@@ -210,7 +189,7 @@ impl From<Ending> for v1::Outcome {
 }
 
 /// Returns the name of an outcome in `RunSummary.counts`.
-pub(crate) fn outcome_name(outcome: v1::Outcome) -> &'static str {
+fn outcome_name(outcome: v1::Outcome) -> &'static str {
     match outcome {
         v1::Outcome::Unspecified => "unspecified",
         v1::Outcome::Succeeded => "succeeded",

@@ -446,6 +446,15 @@ impl Schedule {
         self.failed
     }
 
+    /// Reports whether a cancel or a failure has stopped the run.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.cancelled
+    }
+
+    pub(crate) fn is_withheld(&self, step: StepIx) -> bool {
+        matches!(self.steps[step].ending, Some(Ending::Withheld(_)))
+    }
+
     /// Returns how a step stands on the target, where a later step has a unit.
     pub(crate) fn standing(&self, step: StepIx, target: Target) -> Standing {
         let Step { units, ending, .. } = &self.steps[step];

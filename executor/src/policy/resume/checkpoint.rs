@@ -213,11 +213,7 @@ pub(crate) struct Expected {
 
 impl Unit {
     pub(crate) fn new(step: StepIx, target: Target) -> Self {
-        let cluster = match target {
-            Target::Cluster(cluster) => Some(cluster.0.into()),
-            Target::Adapter(_) => None,
-        };
-        Self { step: step.0, cluster }
+        Self { step: step.0, cluster: target.cluster().map(|cluster| cluster.0.into()) }
     }
 }
 

@@ -104,7 +104,8 @@ fn waiting_for(plan: &Plan, step: StepIx, target: Target, unit: &Unit) -> (Strin
     match &unit.wait.phase {
         Phase::Asked => (format!("an answer from {}", plan.describe(target)), unknown),
         Phase::Paused => {
-            let why = unit.last.as_ref().and_then(|last| last.as_ref().err()).map(|failure| failure.message.as_str());
+            let why =
+                unit.end.last.as_ref().and_then(|last| last.as_ref().err()).map(|failure| failure.message.as_str());
             (format!("the next attempt: {}", why.unwrap_or_default()), unknown)
         }
         Phase::Waiting(Ready { readiness, note }) => (note.clone().unwrap_or_default(), *readiness),

@@ -11,8 +11,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::{
+    actions::Done,
     plan::{Direct, Head, Metadata, Options, Step, Work, outcome::Patience, target::ClusterIx},
-    run::journal::Reader,
+    run::{journal::Reader, report::RunIds},
 };
 
 /// Returns duration and result of an attempt, from component name, cluster number and attempt number.
@@ -204,7 +205,7 @@ async fn carry_out_within(
 ) -> (Seen, Vec<(String, u16)>) {
     let fulfil = Arc::new(Scripted { plan: plan.clone(), script: Box::new(script), started: Mutex::default() });
     let journal = Journal::new(Budget::new(0).share(0));
-    let identity = Identity { run_id: "run".into(), trace_id: String::new() };
+    let ids = RunIds { run_id: "run".into(), trace_id: String::new() };
     let (control, controls) = mpsc::channel(1024);
     if let Some(after) = cancel_after {
         let control = control.clone();
@@ -214,7 +215,7 @@ async fn carry_out_within(
         });
     }
     let limits = plan.clusters.iter().map(|_| Limit::Fixed(bound)).collect();
-    run(plan, fulfil.clone(), limits, identity, journal.clone(), controls, Arc::default(), async |_| {}).await;
+    run(Account::new(plan, ids, journal.clone(), Arc::default()), fulfil.clone(), limits, controls, async |_| {}).await;
     journal.close();
     let started = fulfil.started.lock().unwrap().clone();
     (read(journal.read_all()).await, started)

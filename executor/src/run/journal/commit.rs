@@ -4,11 +4,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::{FutureExt as _, future::BoxFuture};
 use prost::Message;
 use switchyard_proto::{Kept, v1::ExecuteResponse};
 use switchyard_service::budget::Share;
 
 use super::{Journal, OVERHEAD};
+use crate::policy::resume::{Recorder, checkpoint::Sink};
 
 /// Why this executor no longer has a run. Nothing more of it is stored.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -57,20 +59,21 @@ impl Journal {
         self.events().pending.is_some()
     }
 
-    /// Adds a checkpoint. It is committed no later than any event that is appended after it.
-    pub(crate) fn note(&self, checkpoint: Bytes) {
-        self.add(checkpoint);
+    /// Returns the recorder for the run's checkpoints.
+    pub(crate) fn recorder(self: &Arc<Self>) -> Recorder {
+        Recorder(self.is_stored().then(|| self.clone() as Arc<dyn Sink>))
     }
 
     /// Adds a checkpoint, and waits until it is committed with everything before it.
-    pub(crate) async fn checkpoint(&self, checkpoint: Bytes) -> Result<(), Lost> {
+    async fn checkpoint(&self, checkpoint: Bytes) -> Result<(), Lost> {
         let Some(count) = self.add(checkpoint) else { return Ok(()) };
         self.hurry();
         self.progress.subscribe().wait_for(|progress| progress.checkpoints >= count || progress.closed).await.ok();
         self.lost().map_or(Ok(()), Err)
     }
 
-    /// Returns the number of checkpoints; `None` if the run is not stored.
+    /// Adds a checkpoint, which is committed no later than any event after it. Returns the number of checkpoints; `None` if the
+    /// run is not stored.
     fn add(&self, checkpoint: Bytes) -> Option<u64> {
         let mut events = self.events();
         let pending = events.pending.as_mut()?;
@@ -154,9 +157,18 @@ impl Journal {
     }
 }
 
+impl Sink for Journal {
+    fn note(&self, checkpoint: Bytes) {
+        self.add(checkpoint);
+    }
+
+    fn commit(&self, checkpoint: Bytes) -> BoxFuture<'_, bool> {
+        self.checkpoint(checkpoint).map(|result| result.is_ok()).boxed()
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt;
     use switchyard_proto::v1::{RunSummary, StepStarted, execute_response::Event};
     use switchyard_service::budget::Budget;
 

@@ -1,39 +1,40 @@
 //! The account of one run: records what happens, and writes it to the journal as messages of the contract.
 
 mod resumed;
-mod rolled_back;
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::HashMap,
     sync::Arc,
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use prost::Message;
-use switchyard_proto::v1::{self, execute_response::Event, step_progress, target_result};
+use switchyard_proto::v1::{self, execute_response::Event, step_progress};
 use tokio::time::Instant;
 use tracing::Span;
 
-pub(crate) use self::resumed::{conclude, recorder};
-use self::rolled_back::RolledBack;
+pub(crate) use self::resumed::without_rows;
 use super::{
-    briefly, duration, failure, field_diff, kept_object, missing, named, object, outcome_name, prerequisite,
-    same_object, standing_name,
-    summary::{self, About, Counts, Ended, LeftOvers},
+    causes::{Causes, Stop},
+    duration, failure, is_not_ready,
+    left_overs::LeftOvers,
+    missing, named, prerequisite,
+    rollback::Rollback,
+    summary::{self, Row},
+    target_result,
     telemetry::{self, Roots},
+    unit::UnitEnd,
 };
 use crate::{
-    actions::{Checked, Done, Fate, LeftOver, Need, Needs, Observed, Ready, Search},
-    kubernetes::objects::lease::Inventory,
+    actions::{Need, Needs, Search},
     plan::{
         Plan,
         outcome::UnitOutcome,
         target::{ClusterIx, StepIx, Steps, Target},
     },
     policy::{
-        deletion::Kept,
-        responses::failure::{Failure, Reason},
-        resume::{Checkpoint, Earlier, Recorder, checkpoint},
+        responses::failure::Reason,
+        resume::{Checkpoint, Earlier, Recorder, Results, checkpoint},
     },
     run::{
         journal::{
@@ -41,8 +42,9 @@ use crate::{
             fit::{MAX_EVENT, repeated},
         },
         schedule::{Ending, Hold},
+        verdict::{Counts, Facts},
     },
-    telemetry::{attributes, metrics},
+    telemetry::attributes,
 };
 
 /// Maximum size of all `StepProgress` events of a run, in bytes.
@@ -50,7 +52,7 @@ const MAX_PROGRESS_BYTES: usize = 4 * 1024 * 1024;
 
 /// Ids of a run.
 #[derive(Clone, Debug)]
-pub(crate) struct Identity {
+pub(crate) struct RunIds {
     pub(crate) run_id: String,
     pub(crate) trace_id: String,
 }
@@ -65,29 +67,19 @@ pub(crate) struct Finished {
     pub(crate) elapsed: Duration,
 }
 
-/// Result of a run, as known before its summary.
-#[derive(Clone, Debug)]
-pub(crate) struct RunEnding {
-    pub(crate) verdict: v1::Verdict,
-    /// Whether nothing of the design can be left besides the plan's own objects.
-    pub(crate) none_left: bool,
-    /// What the Leases should record, by the names of their clusters.
-    pub(crate) inventories: BTreeMap<String, Inventory>,
-}
-
-/// Result of a unit that was attempted.
-pub(crate) struct UnitEnd {
-    /// Number of write requests sent.
-    pub(crate) sent: u32,
-    pub(crate) elapsed: Duration,
-    pub(crate) warnings: Vec<String>,
-    /// Objects found on each cluster after the last attempt.
-    pub(crate) checked: Vec<Checked>,
-    /// Result of the last attempt.
-    pub(crate) last: Option<Result<Done, Failure>>,
-    /// Observed state, in a dry run or a comparison.
-    pub(crate) observed: Option<Box<Observed>>,
-    pub(crate) kept: Option<Box<Kept>>,
+impl Finished {
+    /// Returns the summary of the run, without rows and counts.
+    fn summary(&self, RunIds { run_id, trace_id }: RunIds) -> v1::RunSummary {
+        let (verdict, cancelled_by) = (self.verdict.into(), self.cancelled_by.into());
+        v1::RunSummary {
+            run_id,
+            trace_id,
+            verdict,
+            cancelled_by,
+            elapsed: duration(self.elapsed),
+            ..Default::default()
+        }
+    }
 }
 
 /// A wait of a unit.
@@ -95,30 +87,6 @@ pub(crate) struct Waiting {
     pub(crate) text: String,
     pub(crate) readiness: v1::Readiness,
     pub(crate) attempts: u32,
-}
-
-/// Origin and reason of a run's cancellation.
-#[derive(Debug)]
-struct Stopped {
-    by: v1::CancelledBy,
-    reason: String,
-    /// Whether a retry makes sense. It does not if the caller cancelled the run (case 368).
-    is_retryable: bool,
-}
-
-impl Stopped {
-    /// Returns the failure for steps that were not attempted.
-    fn failure(&self) -> Failure {
-        let text = format!("not attempted: {}", self.reason);
-        Failure { retryable: self.is_retryable, ..Failure::new(Reason::Cancelled, text) }
-    }
-
-    /// Sets `retryable` of a failure that the cancellation caused.
-    fn mark(&self, failure: &mut Failure) {
-        if failure.reason == Reason::Cancelled {
-            failure.retryable = self.is_retryable;
-        }
-    }
 }
 
 /// A step that has begun and not ended yet.
@@ -133,6 +101,10 @@ struct Open {
 }
 
 impl Open {
+    fn new(began: Instant, span: Span) -> Self {
+        Self { began, span, targets: Vec::new(), needs: Vec::new(), diff_bytes: 0 }
+    }
+
     /// Keeps a result for that of the step.
     fn keep(&mut self, at: Option<ClusterIx>, result: &v1::TargetResult) {
         let mut copy = v1::TargetResult { altered: Vec::new(), ..result.clone() };
@@ -147,76 +119,47 @@ impl Open {
 
 /// The state of a run, as reported so far.
 pub(crate) struct Account {
-    plan: Arc<Plan>,
-    identity: Identity,
-    journal: Arc<Journal>,
+    pub(crate) plan: Arc<Plan>,
+    pub(crate) journal: Arc<Journal>,
     pub(crate) earlier: Arc<Earlier>,
     pub(crate) recorder: Recorder,
-    began: Instant,
-    /// How long the run had lasted when this owner began.
-    before: Duration,
-    /// Why the run is ended instead of continued.
-    lost: Option<String>,
-    /// Whether the verdict is FAILED whatever was done.
-    gives_up: bool,
-    /// Whether a unit that was cancelled is indeterminate, because an earlier owner may have written it.
-    has_doubted: bool,
-    /// Left-overs that have been reported, by cluster and uid; only in a run with earlier owners.
-    reported: HashSet<(String, String)>,
+    ids: RunIds,
+    /// When this owner began, and how long the run had lasted by then.
+    began: (Instant, Duration),
     open: HashMap<StepIx, Open>,
-    ended: Steps<Option<Ended>>,
-    /// Failures of steps, for the results of those that are withheld because of them.
-    failures: HashMap<StepIx, Failure>,
-    /// Spans of the same steps.
+    ended: Steps<Option<Row>>,
+    /// Spans of the steps because of which others are withheld.
     roots: Roots,
     /// The step that wrote each object first, by target and uid of the object.
-    met: HashMap<(Target, String), StepIx>,
-    /// `None` unless the run was cancelled.
-    stopped: Option<Stopped>,
+    writers: HashMap<(Target, String), StepIx>,
     /// Size of all `StepProgress` events so far, in bytes.
     progress_bytes: usize,
-    left_overs: LeftOvers,
-    /// Whether left-overs were searched for.
-    is_searched: bool,
-    inventories: BTreeMap<String, Inventory>,
-    /// Comparison: number of targets by standing.
-    standings: BTreeMap<&'static str, u32>,
-    rolled_back: RolledBack,
+    /// Whether a unit that was cancelled is indeterminate, because an earlier owner may have written it.
+    has_doubted: bool,
+    causes: Causes,
+    pub(crate) left_overs: LeftOvers,
+    pub(crate) rollback: Rollback,
 }
 
 impl Account {
     /// Creates the account of a run that begins or continues now.
-    pub(crate) fn new(
-        plan: Arc<Plan>,
-        identity: Identity,
-        journal: Arc<Journal>,
-        earlier: Arc<Earlier>,
-        recorder: Recorder,
-    ) -> Self {
+    pub(crate) fn new(plan: Arc<Plan>, ids: RunIds, journal: Arc<Journal>, earlier: Arc<Earlier>) -> Self {
         Self {
-            before: resumed::age(&earlier),
-            earlier,
-            recorder,
-            lost: None,
-            gives_up: false,
-            has_doubted: false,
-            reported: HashSet::new(),
-            ended: plan.steps.iter().map(|_| None).collect(),
-            plan,
-            identity,
-            journal,
-            began: Instant::now(),
+            recorder: journal.recorder(),
+            began: (Instant::now(), earlier.age(SystemTime::now())),
             open: HashMap::new(),
-            failures: HashMap::new(),
+            ended: plan.steps.iter().map(|_| None).collect(),
             roots: Roots::default(),
-            met: HashMap::new(),
-            stopped: None,
-            left_overs: LeftOvers::default(),
-            is_searched: false,
-            inventories: BTreeMap::new(),
-            standings: BTreeMap::new(),
+            writers: HashMap::new(),
             progress_bytes: 0,
-            rolled_back: RolledBack::default(),
+            has_doubted: false,
+            causes: Causes::new(plan.clone()),
+            left_overs: LeftOvers::new(&earlier),
+            rollback: Rollback::new(plan.clone(), earlier.clone(), ids.run_id.clone()),
+            plan,
+            journal,
+            earlier,
+            ids,
         }
     }
 
@@ -229,13 +172,7 @@ impl Account {
                 step_id: step.id.clone(),
                 component: step.component.name.clone(),
             }));
-            Open {
-                began: Instant::now(),
-                span: telemetry::span_of(step),
-                targets: Vec::new(),
-                needs: Vec::new(),
-                diff_bytes: 0,
-            }
+            Open::new(Instant::now(), telemetry::span_of(step))
         });
         open.span.clone()
     }
@@ -257,8 +194,8 @@ impl Account {
             return;
         }
         let target = match named(&self.plan, target) {
-            target_result::Target::Cluster(name) => step_progress::Target::Cluster(name),
-            target_result::Target::AdapterAddress(address) => step_progress::Target::AdapterAddress(address),
+            v1::target_result::Target::Cluster(name) => step_progress::Target::Cluster(name),
+            v1::target_result::Target::AdapterAddress(address) => step_progress::Target::AdapterAddress(address),
         };
         let progress = v1::StepProgress {
             step_id: self.plan.steps[step].id.clone(),
@@ -277,187 +214,106 @@ impl Account {
             let (after, by_first_owner) = (self.journal.appended(), !self.earlier.is_resumed);
             Checkpoint::Stopped(checkpoint::Stopped { by: by.into(), reason: reason.clone(), after, by_first_owner })
         });
-        self.stop(by, reason);
+        self.cancel(by, reason);
     }
 
-    pub(crate) fn is_stopped(&self) -> bool {
-        self.stopped.is_some()
+    fn cancel(&mut self, by: v1::CancelledBy, reason: String) {
+        // A caller who has cancelled the run does not want it repeated.
+        self.stop(Stop { by, reason, is_retryable: by != v1::CancelledBy::Caller });
     }
 
-    fn stop(&mut self, by: v1::CancelledBy, reason: String) {
-        tracing::info!(
-            { attributes::RUN_ID } = self.identity.run_id,
-            by = by.as_str_name(),
-            reason,
-            "stopping the run"
-        );
-        self.stopped.get_or_insert(Stopped { by, reason, is_retryable: by != v1::CancelledBy::Caller });
-    }
-
-    /// Records that the run stops because a step did not succeed (L9).
+    /// Records that the run stops because a step did not succeed.
     pub(crate) fn stopped_by(&mut self, failed: StepIx) {
-        let why = self.failures.get(&failed);
-        let is_retryable = why.is_some_and(|why| why.retryable);
-        let reason = format!("component {} {}", repeated(&self.plan.steps[failed].component.name), did_not(why));
-        self.stop(v1::CancelledBy::Failure, reason);
-        if let Some(stopped) = &mut self.stopped {
-            stopped.is_retryable = is_retryable;
-        }
+        let is_retryable = self.causes.failure_of(failed).is_some_and(|why| why.retryable);
+        let component = repeated(&self.plan.steps[failed].component.name);
+        let reason = format!("component {component} {}", self.causes.did_not(failed));
+        self.stop(Stop { by: v1::CancelledBy::Failure, reason, is_retryable });
+    }
+
+    fn stop(&mut self, stop: Stop) {
+        let (by, reason) = (stop.by.as_str_name(), &stop.reason);
+        tracing::info!({ attributes::RUN_ID } = self.ids.run_id, by, reason, "stopping the run");
+        self.causes.stop.get_or_insert(stop);
     }
 
     /// Logs that the run no longer waits for work in flight.
     pub(crate) fn abandoned(&self) {
-        tracing::warn!({ attributes::RUN_ID } = self.identity.run_id, "no longer waiting for work in flight");
+        tracing::warn!({ attributes::RUN_ID } = self.ids.run_id, "no longer waiting for work in flight");
     }
 
     /// Records the result of a unit. `unit` is `None` if it was never attempted.
     pub(crate) fn unit_ended(&mut self, step: StepIx, target: Target, outcome: UnitOutcome, unit: Option<UnitEnd>) {
-        let mut result = v1::TargetResult {
-            step_id: self.plan.steps[step].id.clone(),
-            target: Some(named(&self.plan, target)),
-            outcome: v1::Outcome::from(outcome).into(),
-            ..Default::default()
-        };
-        let mut checked = Vec::new();
-        match unit {
-            None if let Some(why) = self.doubt_about(step, target) => {
-                result.outcome = v1::Outcome::Indeterminate.into();
-                result.error = Some(failure(&why));
-                self.has_doubted = true;
-                self.failed(step, why);
+        let results = match unit {
+            Some(mut unit) => {
+                self.annotate(step, target, &mut unit);
+                unit.into_results(&self.plan, step, target, outcome.into())
             }
-            None => result.error = self.stopped.as_ref().map(|stopped| failure(&stopped.failure())),
-            Some(UnitEnd { sent, elapsed, warnings, checked: seen, last, observed, kept }) => {
-                result.kept = kept.map(|kept| self.kept(&kept));
-                checked.extend(seen.into_iter().map(|seen| (seen.cluster, self.checked(&result.step_id, seen))));
-                result.attempts = sent;
-                result.elapsed = duration(elapsed);
-                result.warnings = warnings;
-                match last {
-                    Some(Ok(done)) => {
-                        if outcome == UnitOutcome::NotReady {
-                            let why = self.not_ready(target, done.readiness.as_ref(), &checked);
-                            self.failures.entry(step).or_insert(why);
-                        }
-                        self.succeeded(step, target, &mut result, done);
-                    }
-                    Some(Err(mut why)) => {
-                        if let Some(stopped) = &self.stopped {
-                            stopped.mark(&mut why);
-                        }
-                        if sent > 1 {
-                            why.message.push_str(&format!("; given up after {sent} attempts in {elapsed:.1?}"));
-                        }
-                        result.error = Some(failure(&why));
-                        // Without the causes: results of withheld steps repeat only the message.
-                        self.failed(step, Failure { causes: Vec::new(), ..why });
-                    }
-                    None => {}
-                }
-                if let Some(observed) = observed {
-                    self.observed(&mut result, *observed);
+            None => {
+                let (outcome, why) = match self.doubt_about(step, target) {
+                    Some(doubt) => (v1::Outcome::Indeterminate, Some(doubt)),
+                    None => (outcome.into(), self.causes.not_attempted()),
+                };
+                let result = target_result(&self.plan, step, target, outcome);
+                vec![(target.cluster(), v1::TargetResult { error: why.as_ref().map(failure), ..result })]
+            }
+        };
+        if !self.plan.compares {
+            let (run_id, own) = (&self.ids.run_id, &results[0].1);
+            let log = || telemetry::log_target(run_id, &self.plan.steps[step], own, "component did not succeed");
+            self.open[&step].span.in_scope(log);
+        }
+        if let Target::Adapter(_) = target {
+            let results = || results.iter().map(|(_, result)| result.clone()).collect();
+            self.recorder.note(|| Checkpoint::Called(checkpoint::Called { step: step.0, results: results() }));
+        }
+        self.add_results(step, target, outcome, results, 0);
+    }
+
+    /// Adds to a unit what only the whole run shows, and counts the objects that it has kept.
+    fn annotate(&mut self, step: StepIx, target: Target, unit: &mut UnitEnd) {
+        for kept in unit.kept.iter().chain(unit.checked.iter().flat_map(|checked| &checked.kept)) {
+            self.left_overs.count_kept(kept.is_of_others());
+        }
+        match &mut unit.last {
+            Some(Ok(done)) => {
+                let first = done.object.as_ref().map_or(step, |object| self.first_writer(step, target, &object.uid));
+                if first != step {
+                    let other = &self.plan.steps[first].component.name;
+                    unit.warnings.push(format!("this is the same object as that of component {other}; both write it"));
                 }
             }
-        }
-        let Self { open, plan, journal, identity, recorder, .. } = self;
-        let open = open.get_mut(&step).expect("a step is open until it is settled");
-        if !plan.compares {
-            open.span.in_scope(|| {
-                telemetry::log_target(&identity.run_id, &plan.steps[step], &result, "component did not succeed");
-            });
-        }
-        let own = own_cluster(target);
-        if own.is_none() {
-            recorder.note(|| {
-                let results = std::iter::once(&result).chain(checked.iter().map(|(_, it)| it)).cloned().collect();
-                Checkpoint::Called(checkpoint::Called { step: step.0, results })
-            });
-        }
-        let checked = checked.into_iter().map(|(cluster, result)| (Some(cluster), result));
-        for (at, result) in std::iter::once((own, result)).chain(checked) {
-            open.keep(at, &result);
-            journal.append(Event::TargetResult(result));
+            Some(Err(why)) => {
+                self.causes.mark(why);
+                if unit.sent > 1 {
+                    why.message.push_str(&format!("; given up after {} attempts in {:.1?}", unit.sent, unit.elapsed));
+                }
+            }
+            None => {}
         }
     }
 
-    /// Keeps the first failure of a step.
-    fn failed(&mut self, step: StepIx, why: Failure) {
-        let known = self.failures.entry(step).or_insert_with(|| why.clone());
-        // The outcome of the step is that of its write.
-        if known.reason == Reason::NotReady {
-            *known = why;
-        }
+    /// Notes that a step has written an object, and returns the first step that has.
+    fn first_writer(&mut self, step: StepIx, target: Target, uid: &str) -> StepIx {
+        if uid.is_empty() { step } else { *self.writers.entry((target, uid.to_owned())).or_insert(step) }
     }
 
-    /// Counts an object that is not deleted, and returns the reason.
-    fn kept(&mut self, kept: &Kept) -> v1::KeptObject {
-        self.left_overs.kept += 1;
-        self.left_overs.left += usize::from(!kept.is_of_others());
-        kept_object(kept)
-    }
-
-    /// Copies the observed state into the unit's result.
-    fn observed(&mut self, result: &mut v1::TargetResult, observed: Observed) {
-        let Observed { token, standing, object: found, diff, diff_left_out } = observed;
-        result.observed = token;
-        result.standing = standing.into();
-        if standing != v1::Standing::Unspecified {
-            *self.standings.entry(standing_name(standing)).or_default() += 1;
+    /// Takes the results of a unit, from this owner or an earlier one. The first `sent` are in the journal already.
+    fn add_results(&mut self, step: StepIx, target: Target, outcome: UnitOutcome, results: Results, sent: usize) {
+        let own = &results[0].1;
+        let is_doubted = outcome == UnitOutcome::Cancelled && own.outcome() == v1::Outcome::Indeterminate;
+        self.has_doubted |= is_doubted;
+        if outcome == UnitOutcome::NotReady {
+            self.causes.not_ready(step, target, &results);
         }
-        if !diff.is_empty() {
-            result.diff = diff.into_iter().map(field_diff).collect();
-            result.diff_left_out = diff_left_out;
+        if let Some(error) = own.error.as_ref().filter(|_| outcome != UnitOutcome::Cancelled || is_doubted) {
+            self.causes.failed(step, error);
         }
-        if let Some(found) = found {
-            result.object = Some(object(found));
-        }
-    }
-
-    /// Returns the reason why a component that was applied holds back its dependents (L10).
-    fn not_ready(&self, target: Target, own: Option<&Ready>, checked: &[(ClusterIx, v1::TargetResult)]) -> Failure {
-        let notes = checked.iter().filter(|(_, result)| summary::is_not_ready(result.readiness()));
-        let mut notes = notes.map(|(at, result)| (Target::Cluster(*at), result.warnings.last().map(String::as_str)));
-        let own = own.filter(|ready| ready.readiness != v1::Readiness::Ready);
-        let own = own.map(|ready| (target, ready.note.as_deref()));
-        let (at, note) = own.or_else(|| notes.next()).unwrap_or((target, None));
-        let text = format!("on {}: {}", self.plan.describe(at), note.unwrap_or("not ready"));
-        Failure::new(Reason::NotReady, text)
-    }
-
-    /// Copies the details of a successful attempt into the unit's result.
-    fn succeeded(&mut self, step: StepIx, target: Target, result: &mut v1::TargetResult, done: Done) {
-        if let Some(object) = done.object.as_ref().filter(|object| !object.uid.is_empty()) {
-            let first = *self.met.entry((target, object.uid.clone())).or_insert(step);
-            if first != step {
-                result.warnings.push(same_object(&self.plan.steps[first].component.name));
+        for (position, (at, result)) in results.into_iter().enumerate() {
+            self.opened(step).keep(at, &result);
+            if position >= sent {
+                self.journal.append(Event::TargetResult(result));
             }
         }
-        result.change = done.change.into();
-        result.object = done.object.map(object);
-        result.diff_left_out = done.diff_left_out;
-        result.diff = done.diff.into_iter().map(field_diff).collect();
-        result.altered = done.altered.into_iter().map(field_diff).collect();
-        result.evidence = done.evidence.into();
-        result.recreated = done.recreated;
-        result.shared_with = done.shared_with.map(String::from).unwrap_or_default();
-        set_readiness(result, done.readiness);
-    }
-
-    /// Returns the result for a cluster that was checked after an adapter had done the work (D26).
-    fn checked(&mut self, step_id: &str, seen: Checked) -> v1::TargetResult {
-        let mut result = v1::TargetResult {
-            step_id: step_id.to_owned(),
-            target: Some(named(&self.plan, Target::Cluster(seen.cluster))),
-            outcome: v1::Outcome::from(seen.outcome).into(),
-            change: seen.change.unwrap_or_default().into(),
-            error: seen.failure.as_ref().map(failure),
-            object: seen.object.map(object),
-            kept: seen.kept.map(|kept| self.kept(&kept)),
-            evidence: if seen.failure.is_none() { v1::Evidence::Read } else { v1::Evidence::Unspecified }.into(),
-            ..Default::default()
-        };
-        set_readiness(&mut result, seen.readiness);
-        result
     }
 
     /// Records the result of a step. `would_be_withheld` is set in a dry run if a real run would have withheld the step.
@@ -478,24 +334,20 @@ impl Account {
             component: Some(step.component.clone()),
             route: step.route().into(),
             outcome: outcome.into(),
-            would_be_withheld: would_be_withheld.map(|hold| self.withheld(hold).0),
+            would_be_withheld: would_be_withheld.map(|hold| self.causes.withheld(hold).0),
             ..Default::default()
         };
         let mut because = match ending {
             Ending::Succeeded | Ending::NotReady => String::new(),
             Ending::Failed | Ending::Indeterminate => {
-                self.failures.get(&ix).map(|failure| failure.message.clone()).unwrap_or_default()
+                self.causes.failure_of(ix).map(|failure| failure.message.clone()).unwrap_or_default()
             }
-            Ending::Cancelled => self.stopped.as_ref().map(|stopped| stopped.failure().message).unwrap_or_default(),
+            Ending::Cancelled => self.causes.not_attempted().map(|why| why.message).unwrap_or_default(),
             Ending::Withheld(hold) => {
-                let (withheld, because) = self.withheld(hold);
+                let (withheld, because) = self.causes.withheld(hold);
                 result.withheld = Some(withheld);
-                match self.is_in_doubt(ix) {
-                    true => {
-                        format!("{because}; the run's earlier executor may have carried it out before that failure")
-                    }
-                    false => because,
-                }
+                let doubt = "; the run's earlier executor may have carried it out before that failure";
+                if self.is_in_doubt(ix) { because + doubt } else { because }
             }
         };
         match self.open.remove(&ix) {
@@ -517,7 +369,7 @@ impl Account {
             None => {
                 result.elapsed = duration(Duration::ZERO);
                 if ending == Ending::Cancelled {
-                    result.error = self.stopped.as_ref().map(|stopped| failure(&stopped.failure()));
+                    result.error = self.causes.not_attempted().as_ref().map(failure);
                 }
                 let root = match ending {
                     Ending::Withheld(Hold { root, .. }) => Some(root),
@@ -528,170 +380,98 @@ impl Account {
                 }
             }
         }
-        let path = if step.route() == v1::Route::Adapter { "adapter" } else { "direct" };
-        if recorded.is_none() {
-            metrics::step_ended(outcome_name(outcome), path);
-        }
-        self.ended[ix] = Some(Ended {
-            outcome: recorded.map_or(outcome, |(it, _)| it.outcome()),
-            because,
-            fulfilled_by: summary::fulfilled_by(&plan, step, &result),
-            prerequisites: result.prerequisites.clone(),
-            targets_failed: summary::targets_failed(&result),
-            readiness: summary::readiness(&result),
-            warnings: result.targets.iter().map(|target| target.warnings.len()).sum(),
-            at: recorded.map_or_else(|| self.elapsed(), |(_, at)| *at),
-        });
-        if self.plan.rolls_back() {
-            self.rolled_back.keep(ix, recorded.map_or(&result, |(it, _)| it));
-        }
-        if recorded.is_none() {
+        let at = recorded.map_or_else(|| self.elapsed(), |(_, at)| *at);
+        let row = self.ended[ix].insert(Row::new(&plan, step, &result, because, at));
+        if let Some((recorded, _)) = recorded {
+            row.outcome = recorded.outcome();
+            self.rollback.keep(ix, recorded);
+        } else {
+            telemetry::count(step, outcome);
+            self.rollback.keep(ix, &result);
             self.journal.append(Event::StepResult(result));
         }
     }
 
     fn elapsed(&self) -> Duration {
-        self.before + self.began.elapsed()
+        let (began, before) = self.began;
+        before + began.elapsed()
     }
 
     fn prerequisite(&self, step: StepIx, mut need: Need) -> v1::PrerequisiteResult {
-        if let (Err(failed), Some(stopped)) = (&mut need.result, &self.stopped) {
-            stopped.mark(&mut failed.failure);
+        if let Err(failed) = &mut need.result {
+            self.causes.mark(&mut failed.failure);
         }
         prerequisite(&self.plan, step, &need)
     }
 
-    fn withheld(&self, Hold { by, root }: Hold) -> (v1::Withheld, String) {
-        let name = |ix: StepIx| {
-            let step = &self.plan.steps[ix];
-            (step.id.clone(), repeated(&step.component.name))
-        };
-        let ((step_id, component), (root_step_id, root_component)) = (name(by), name(root));
-        let why = self.failures.get(&root);
-        let text = why.map(|why| repeated(&why.message)).unwrap_or_default();
-        let did_not = did_not(why);
-        let because = if by == root {
-            format!("withheld: it depends on {component}, which {did_not}: {text}")
-        } else {
-            format!(
-                "withheld: it depends on {component}, which was withheld because {root_component} {did_not}: {text}"
-            )
-        };
-        let root_error = why.map(briefly);
-        (v1::Withheld { step_id, component, root_step_id, root_component, root_error }, because)
+    /// Reports whether a step failed only because the run was stopped or has lost its lock.
+    pub(crate) fn was_cut_short(&self, step: StepIx) -> bool {
+        self.causes.failure_of(step).is_some_and(|why| why.reason == Reason::Cancelled)
     }
 
-    /// Returns the verdict on the steps that have ended so far.
-    pub(crate) fn verdict(&self) -> v1::Verdict {
-        if self.gives_up {
-            return v1::Verdict::Failed;
+    /// Records that the run is rolled back because of a step.
+    pub(crate) fn rolls_back(&mut self, failed: StepIx) {
+        let component = repeated(&self.plan.steps[failed].component.name);
+        self.rollback.because = format!("{component} {}", self.causes.did_not(failed));
+        tracing::info!({ attributes::RUN_ID } = self.ids.run_id, component, "rolling the run back");
+    }
+
+    /// Records the result of reverting a step, and sends the step's result again. `changed` are the targets that the run
+    /// may have changed.
+    pub(crate) fn step_reverted(&mut self, step: StepIx, ending: Ending, changed: &[Target]) {
+        let row = self.ended[step].as_mut();
+        if let Some(result) = row.and_then(|row| self.rollback.step_reverted(step, ending, changed, row)) {
+            self.journal.append(Event::StepResult(result));
         }
-        let was_stopped = self.cancelled_by() == v1::CancelledBy::Failure;
-        let outcomes = self.ended.iter().flatten().map(|ended| ended.outcome);
-        let outcomes = outcomes.chain(self.has_doubted.then_some(v1::Outcome::Cancelled));
-        let lacks_readiness = self.plan.options.require_ready
-            && self.ended.iter().flatten().any(|it| summary::is_not_ready(it.readiness));
-        let is_cut_short = self.plan.prunes() && self.stopped.is_some() && !self.is_searched;
-        summary::verdict(outcomes, was_stopped || is_cut_short || lacks_readiness || self.left_overs.failed > 0)
-    }
-
-    fn cancelled_by(&self) -> v1::CancelledBy {
-        self.stopped.as_ref().map_or(v1::CancelledBy::Unspecified, |stopped| stopped.by)
     }
 
     /// Reports the objects of the design that are no longer in the plan.
     pub(crate) fn left_over(&mut self, search: Search) {
-        (self.is_searched, self.inventories) = (search.is_done, search.inventories);
-        self.left_overs.warnings = search.warnings;
-        for LeftOver { cluster, object: left, component, fate, kept } in search.found {
-            if self.earlier.is_resumed && !self.reported.insert((self.plan.clusters[cluster].clone(), left.uid.clone()))
-            {
-                continue;
-            }
-            let mut message = v1::LeftOver {
-                object: Some(object(left)),
-                component_id: component,
-                kept: kept.as_ref().map(|kept| self.kept(kept)),
-                cluster: self.plan.clusters[cluster].clone(),
-                ..Default::default()
-            };
-            self.left_overs.total += 1;
-            match fate {
-                Fate::Left => self.left_overs.left += usize::from(kept.is_none()),
-                Fate::Gone(change) => {
-                    message.outcome = v1::Outcome::Succeeded.into();
-                    message.change = change.into();
-                }
-                Fate::Failed(outcome, why) => {
-                    self.left_overs.left += usize::from(kept.is_none());
-                    self.left_overs.failed += 1;
-                    message.outcome = outcome.into();
-                    message.error = Some(failure(&why));
-                }
-            }
-            self.journal.append(Event::LeftOver(message));
-        }
+        self.left_overs.found(&self.plan, search, &self.journal);
     }
 
     /// Records that all left-overs have been reported.
     pub(crate) fn search_ended(&mut self) {
-        self.report_pruned(self.is_searched && self.left_overs.warnings.is_empty());
-        let searched =
-            || checkpoint::Searched { is_done: self.is_searched, warnings: self.left_overs.warnings.clone() };
+        self.pruned_earlier(self.left_overs.is_complete());
+        let LeftOvers { is_searched, warnings, .. } = &self.left_overs;
+        let searched = || checkpoint::Searched { is_done: *is_searched, warnings: warnings.clone() };
         self.recorder.note(|| Checkpoint::Searched(searched()));
     }
 
-    /// Returns the result of the run, as known before its summary.
-    pub(crate) fn ending(&self) -> RunEnding {
-        let none_left = self.is_searched && self.left_overs.warnings.is_empty() && self.left_overs.left == 0;
-        RunEnding { verdict: self.verdict(), none_left, inventories: self.inventories.clone() }
+    /// Returns what the verdict depends on, as far as the run has got.
+    pub(crate) fn facts(&self) -> Facts {
+        let rows = || self.ended.iter().flatten();
+        Facts {
+            steps: Counts::of(rows().map(|row| row.outcome)),
+            stopped_by: self.causes.stop.as_ref().map(|stop| stop.by),
+            cancelled_in_doubt: self.has_doubted,
+            lacks_readiness: self.plan.options.require_ready && rows().any(|row| is_not_ready(row.readiness)),
+            prune: self.left_overs.prune(&self.plan),
+            gives_up: false,
+        }
     }
 
     /// Writes the summary, which is the last event. Every step must have ended. `is_first_run` means that the design had no
     /// Lease on any cluster.
-    pub(crate) fn run_ended(mut self, is_first_run: bool) -> Finished {
-        self.report_pruned(false);
-        let is_first_run = is_first_run || self.earlier.is_first_run;
+    pub(crate) fn run_ended(self, verdict: v1::Verdict, is_first_run: bool) -> Finished {
+        let (Facts { steps: counts, stopped_by, .. }, elapsed) = (self.facts(), self.elapsed());
+        let Self { plan, journal, earlier, ids, ended, left_overs, .. } = self;
+        let LeftOvers { total, kept, is_searched, mut warnings, .. } = left_overs;
         // A prune or an undeploy does not rely on the absence of a Lease, which may have been lost.
-        let may_have_left_overs = !is_first_run || self.plan.prunes() || self.plan.undeploys();
-        if may_have_left_overs && !self.is_searched && self.plan.options.prune != v1::Prune::Never {
-            let text = "the run failed or was stopped before the search for left-overs, so some may remain";
-            self.left_overs.warnings.push(text.into());
+        let may_have_left_overs = !(is_first_run || earlier.is_first_run) || plan.prunes() || plan.undeploys();
+        if may_have_left_overs && !is_searched && plan.options.prune != v1::Prune::Never {
+            warnings.push("the run failed or was stopped before the search for left-overs, so some may remain".into());
         }
-        let (verdict, cancelled_by, elapsed) = (self.verdict(), self.cancelled_by(), self.elapsed());
-        let ended: Steps<_> = self.ended.into_iter().map(|ended| ended.expect("every step has ended")).collect();
-        let Identity { run_id, trace_id } = &self.identity;
-        let (left_overs, standings) = (&self.left_overs, &self.standings);
-        let about = About { run_id, trace_id, elapsed, cancelled_by, left_overs, standings, verdict };
-        let messages = summary::summary(&self.plan, &ended, &about);
-        for message in messages {
-            self.journal.append(Event::Summary(message));
+        let finished = Finished { verdict, counts, cancelled_by: stopped_by.unwrap_or_default(), elapsed };
+        let of_run = v1::RunSummary { left_overs: total, kept, warnings, ..finished.summary(ids) };
+        let rows = ended.into_iter().map(|row| row.expect("every step has ended")).collect();
+        for message in summary::summary(&plan, &rows, of_run) {
+            journal.append(Event::Summary(message));
         }
-        let counts = Counts::of(ended.iter().map(|ended| ended.outcome));
-        Finished { verdict, counts, cancelled_by, elapsed: about.elapsed }
+        finished
     }
 
     fn opened(&mut self, step: StepIx) -> &mut Open {
         self.open.get_mut(&step).expect("a step is open while it is worked on")
-    }
-}
-
-/// Returns the cluster of a unit's own result; `None` for an adapter.
-fn own_cluster(target: Target) -> Option<ClusterIx> {
-    match target {
-        Target::Cluster(cluster) => Some(cluster),
-        Target::Adapter(_) => None,
-    }
-}
-
-/// Returns what happened to a step that held others back, for a sentence about it.
-fn did_not(why: Option<&Failure>) -> &'static str {
-    if why.is_some_and(|why| why.reason == Reason::NotReady) { "is not ready" } else { "did not succeed" }
-}
-
-fn set_readiness(target: &mut v1::TargetResult, ready: Option<Ready>) {
-    if let Some(Ready { readiness, note }) = ready {
-        target.readiness = readiness.into();
-        target.warnings.extend(note);
     }
 }

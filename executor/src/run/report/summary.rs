@@ -1,15 +1,12 @@
-//! The summary of a run: one row a component, counts, and the verdict.
+//! The summary of a run: one row a component, and counts.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    time::Duration,
-};
+use std::{collections::HashMap, time::Duration};
 
 use prost::Message;
 use switchyard_proto::v1;
 use switchyard_service::status::capped;
 
-use super::{duration, outcome_name};
+use super::{is_not_ready, outcome_name, standing_name};
 use crate::{
     plan::{
         Plan, Step, Work,
@@ -31,121 +28,54 @@ const MAX_PATH: usize = 256 * 1024;
 const MAX_WARNINGS: usize = 99;
 
 /// Result of a step, kept for the summary.
-#[derive(Clone, Debug)]
-pub(super) struct Ended {
-    pub(crate) outcome: v1::Outcome,
-    pub(crate) because: String,
+pub(super) struct Row {
+    pub(super) outcome: v1::Outcome,
+    pub(super) because: String,
     /// Clusters where it was fulfilled, or the adapter's address.
-    pub(crate) fulfilled_by: Vec<String>,
-    /// Results for the charts that it needs.
-    pub(crate) prerequisites: Vec<v1::PrerequisiteResult>,
-    /// Targets on which it did not succeed.
-    pub(crate) targets_failed: Vec<String>,
+    pub(super) fulfilled_by: Vec<String>,
     /// The worst readiness of its targets.
-    pub(crate) readiness: v1::Readiness,
+    pub(super) readiness: v1::Readiness,
+    /// Results for the charts that it needs.
+    prerequisites: Vec<v1::PrerequisiteResult>,
+    /// Targets on which it did not succeed.
+    targets_failed: Vec<String>,
+    /// In a comparison, how each target stands.
+    standings: Vec<v1::Standing>,
     /// Number of warnings.
-    pub(crate) warnings: usize,
+    warnings: usize,
     /// Time from the start of the run to its end.
-    pub(crate) at: Duration,
+    at: Duration,
 }
 
-/// Number of steps by outcome.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Counts {
-    pub(crate) succeeded: u32,
-    pub(crate) failed: u32,
-    pub(crate) withheld: u32,
-    pub(crate) indeterminate: u32,
-    pub(crate) cancelled: u32,
-    pub(crate) rolled_back: u32,
-}
-
-impl Counts {
-    pub(super) fn of(outcomes: impl Iterator<Item = v1::Outcome>) -> Self {
-        let mut counts = Self::default();
-        for outcome in outcomes {
-            let count = match outcome {
-                v1::Outcome::Succeeded => &mut counts.succeeded,
-                v1::Outcome::Failed => &mut counts.failed,
-                v1::Outcome::Withheld => &mut counts.withheld,
-                v1::Outcome::Unspecified | v1::Outcome::Indeterminate => &mut counts.indeterminate,
-                v1::Outcome::Cancelled => &mut counts.cancelled,
-                v1::Outcome::RolledBack => &mut counts.rolled_back,
-            };
-            *count += 1;
-        }
-        counts
-    }
-}
-
-/// Returns the verdict on a run. An empty plan succeeds. `is_flawed` means that something other than a step went wrong.
-pub(super) fn verdict(outcomes: impl Iterator<Item = v1::Outcome>, is_flawed: bool) -> v1::Verdict {
-    let (mut succeeded, mut cancelled, mut other) = (false, false, false);
-    for outcome in outcomes {
-        match outcome {
-            v1::Outcome::Succeeded => succeeded = true,
-            v1::Outcome::Cancelled => cancelled = true,
-            _ => other = true,
+impl Row {
+    pub(super) fn new(plan: &Plan, step: &Step, result: &v1::StepResult, because: String, at: Duration) -> Self {
+        let standings = result.targets.iter().map(v1::TargetResult::standing);
+        Self {
+            outcome: result.outcome(),
+            because,
+            fulfilled_by: fulfilled_by(plan, step, result),
+            readiness: readiness(result),
+            prerequisites: result.prerequisites.clone(),
+            targets_failed: targets_failed(result),
+            standings: standings.filter(|standing| *standing != v1::Standing::Unspecified).collect(),
+            warnings: result.targets.iter().map(|target| target.warnings.len()).sum(),
+            at,
         }
     }
-    match (succeeded, cancelled, other) {
-        (_, true, _) => v1::Verdict::Cancelled,
-        (_, false, false) if is_flawed => v1::Verdict::Partial,
-        (_, false, false) => v1::Verdict::Succeeded,
-        (true, false, true) => v1::Verdict::Partial,
-        (false, false, true) => v1::Verdict::Failed,
-    }
 }
 
-/// Fields of the summary that do not come from the steps.
-pub(super) struct About<'a> {
-    pub(crate) run_id: &'a str,
-    pub(crate) trace_id: &'a str,
-    pub(crate) elapsed: Duration,
-    /// Unspecified if the run was not cancelled.
-    pub(crate) cancelled_by: v1::CancelledBy,
-    pub(crate) left_overs: &'a LeftOvers,
-    /// Comparison: number of targets by standing.
-    pub(crate) standings: &'a BTreeMap<&'static str, u32>,
-    pub(crate) verdict: v1::Verdict,
-}
-
-/// Numbers of objects of the design that are no longer in the plan.
-#[derive(Clone, Debug, Default)]
-pub(super) struct LeftOvers {
-    /// All that were reported.
-    pub(super) total: u32,
-    /// Those that still exist, and the objects of the plan that an undeploy has kept.
-    pub(super) left: usize,
-    /// Those that should have been removed, but were not.
-    pub(super) failed: usize,
-    /// Objects that were reported as kept, in the plan or not.
-    pub(super) kept: u32,
-    /// What the search may have missed.
-    pub(super) warnings: Vec<String>,
-}
-
-/// Returns the summary in as many messages as needed. The last one has `complete` set.
-pub(super) fn summary(plan: &Plan, ended: &Steps<Ended>, about: &About<'_>) -> Vec<v1::RunSummary> {
-    let mut counts = BTreeMap::new();
-    let message = || v1::RunSummary {
-        run_id: about.run_id.into(),
-        trace_id: about.trace_id.into(),
-        elapsed: duration(about.elapsed),
-        ..Default::default()
-    };
-    let mut messages = vec![message()];
-    let mut size = 0;
+/// Returns the summary in as many messages as needed. `of_run` has the fields that do not come from the steps. They go into the
+/// last message, which has `complete` set.
+pub(super) fn summary(plan: &Plan, ended: &Steps<Row>, of_run: v1::RunSummary) -> Vec<v1::RunSummary> {
+    let (mut messages, mut rows, mut size) = (Vec::new(), Vec::new(), 0);
     for (step, ended) in plan.steps.iter().zip(ended) {
-        let outcome = ended.outcome;
-        *counts.entry(outcome_name(outcome)).or_insert(0) += 1;
         let row = v1::SummaryRow {
             step_id: step.id.clone(),
             component: step.component.name.clone(),
             model: step.component.model.clone(),
             route: step.route().into(),
             fulfilled_by: listed(&ended.fulfilled_by, MAX_LISTED),
-            outcome: outcome.into(),
+            outcome: ended.outcome.into(),
             because: capped(&ended.because, MAX_BECAUSE),
             prerequisites: briefly_needed(&ended.prerequisites),
             readiness: ended.readiness.into(),
@@ -154,28 +84,35 @@ pub(super) fn summary(plan: &Plan, ended: &Steps<Ended>, about: &About<'_>) -> V
         };
         size += row.encoded_len() + 8;
         if size > MAX_MESSAGE {
-            messages.push(message());
+            let (run_id, trace_id, rows) = (of_run.run_id.clone(), of_run.trace_id.clone(), std::mem::take(&mut rows));
+            messages.push(v1::RunSummary { run_id, trace_id, elapsed: of_run.elapsed, rows, ..Default::default() });
             size = row.encoded_len();
         }
-        messages.last_mut().expect("there is always one").rows.push(row);
+        rows.push(row);
     }
-    let last = messages.last_mut().expect("there is always one");
-    last.verdict = about.verdict.into();
-    last.left_overs = about.left_overs.total;
-    last.kept = about.left_overs.kept;
-    last.warnings = listed(&about.left_overs.warnings, MAX_WARNINGS);
-    last.standings = about.standings.iter().map(|(name, count)| ((*name).to_owned(), *count)).collect();
-    last.counts = counts.into_iter().map(|(name, count)| (name.to_owned(), count)).collect::<HashMap<_, _>>();
-    last.critical_path = critical_path(plan, ended);
-    last.cancelled_by = about.cancelled_by.into();
-    last.not_ready = ended.iter().filter(|ended| is_not_ready(ended.readiness)).count() as u32;
-    last.complete = true;
+    messages.push(v1::RunSummary {
+        rows,
+        warnings: listed(&of_run.warnings, MAX_WARNINGS),
+        counts: counted(ended.iter().map(|row| outcome_name(row.outcome))),
+        standings: counted(ended.iter().flat_map(|row| &row.standings).map(|it| standing_name(*it))),
+        critical_path: critical_path(plan, ended),
+        not_ready: ended.iter().filter(|row| is_not_ready(row.readiness)).count() as u32,
+        complete: true,
+        ..of_run
+    });
     messages
+}
+
+/// Returns how often each name occurs.
+fn counted(names: impl Iterator<Item = &'static str>) -> HashMap<String, u32> {
+    let mut counts = HashMap::new();
+    names.for_each(|name| *counts.entry(name).or_insert(0) += 1);
+    counts.into_iter().map(|(name, count)| (name.to_owned(), count)).collect()
 }
 
 /// Returns where a step was fulfilled: the clusters on which it succeeded, or the adapter's address, whichever clusters the adapter
 /// wrote to.
-pub(super) fn fulfilled_by(plan: &Plan, step: &Step, result: &v1::StepResult) -> Vec<String> {
+fn fulfilled_by(plan: &Plan, step: &Step, result: &v1::StepResult) -> Vec<String> {
     match &step.work {
         Work::Adapter(adapter) if result.outcome() == v1::Outcome::Succeeded => {
             vec![plan.adapters[adapter.address].clone()]
@@ -193,7 +130,7 @@ pub(super) fn fulfilled_by(plan: &Plan, step: &Step, result: &v1::StepResult) ->
 }
 
 /// Returns the targets on which a step was tried and did not succeed.
-pub(super) fn targets_failed(result: &v1::StepResult) -> Vec<String> {
+fn targets_failed(result: &v1::StepResult) -> Vec<String> {
     let failed =
         |target: &&v1::TargetResult| matches!(target.outcome(), v1::Outcome::Failed | v1::Outcome::Indeterminate);
     let name = |target: &v1::TargetResult| match &target.target {
@@ -206,7 +143,7 @@ pub(super) fn targets_failed(result: &v1::StepResult) -> Vec<String> {
 }
 
 /// Returns the worst readiness of a step's targets; unspecified if readiness was not requested.
-pub(super) fn readiness(result: &v1::StepResult) -> v1::Readiness {
+fn readiness(result: &v1::StepResult) -> v1::Readiness {
     let rank = |readiness: &v1::Readiness| match readiness {
         v1::Readiness::Unspecified => 0,
         v1::Readiness::Ready => 1,
@@ -217,21 +154,16 @@ pub(super) fn readiness(result: &v1::StepResult) -> v1::Readiness {
     result.targets.iter().map(v1::TargetResult::readiness).max_by_key(rank).unwrap_or_default()
 }
 
-/// Reports whether readiness was requested and not reached.
-pub(super) fn is_not_ready(readiness: v1::Readiness) -> bool {
-    !matches!(readiness, v1::Readiness::Unspecified | v1::Readiness::Ready)
-}
-
 /// Returns the chain of steps that took longest: starts at the step that ended last, and follows from each step the one that it
 /// waited for last.
-fn critical_path(plan: &Plan, ended: &Steps<Ended>) -> Vec<String> {
+fn critical_path(plan: &Plan, ended: &Steps<Row>) -> Vec<String> {
     let latest = |steps: &mut dyn Iterator<Item = StepIx>| steps.max_by_key(|ix| (ended[*ix].at, *ix));
     let mut chain = Vec::new();
     let mut next = latest(&mut plan.steps.keys());
     while let Some(ix) = next {
         let step = &plan.steps[ix];
         chain.push(step.id.clone());
-        next = latest(&mut step.depends_on.iter().chain(&step.runs_after).copied());
+        next = latest(&mut step.before());
     }
     let mut size = 0;
     let fits = |id: &&String| {
@@ -253,22 +185,4 @@ fn briefly_needed(needs: &[v1::PrerequisiteResult]) -> Vec<v1::PrerequisiteResul
         keep_within(&mut needs, MAX_NEEDED);
     }
     needs
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn verdict_follows_from_the_endings() {
-        use v1::Outcome::{Cancelled, Failed, Indeterminate, RolledBack, Succeeded, Withheld};
-        let of = |outcomes: &[v1::Outcome]| verdict(outcomes.iter().copied(), false);
-        assert_eq!(of(&[]), v1::Verdict::Succeeded);
-        assert_eq!(of(&[Succeeded]), v1::Verdict::Succeeded);
-        assert_eq!(of(&[Succeeded, Indeterminate]), v1::Verdict::Partial);
-        assert_eq!(of(&[Failed, Withheld]), v1::Verdict::Failed);
-        assert_eq!(of(&[Failed, RolledBack]), v1::Verdict::Failed);
-        assert_eq!(of(&[Succeeded, Cancelled, Failed]), v1::Verdict::Cancelled);
-        assert_eq!(verdict([Succeeded].into_iter(), true), v1::Verdict::Partial);
-    }
 }

@@ -13,7 +13,7 @@ use tracing::{Span, field::Empty};
 use super::outcome_name;
 use crate::{
     plan::{Step, target::StepIx},
-    telemetry::attributes,
+    telemetry::{attributes, metrics},
 };
 
 /// Longest text of a log line or a span, in bytes.
@@ -67,6 +67,11 @@ pub(super) fn log_target(run_id: &str, step: &Step, target: &v1::TargetResult, w
         attempts = target.attempts,
         "{what}"
     );
+}
+
+/// Counts a step that has this outcome now.
+pub(super) fn count(step: &Step, outcome: v1::Outcome) {
+    metrics::step_ended(outcome_name(outcome), if step.route() == v1::Route::Adapter { "adapter" } else { "direct" });
 }
 
 /// Returns the cluster or the adapter of a result.

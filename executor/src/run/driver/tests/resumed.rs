@@ -8,7 +8,7 @@ use proptest::{prelude::*, test_runner::RngSeed};
 use switchyard_proto::Kept as Encoded;
 
 use super::*;
-use crate::policy::resume::{Recorder, checkpoint::Sink};
+use crate::policy::resume::{Earlier, Error, Recorder, checkpoint::Sink};
 
 /// An object, by component and cluster.
 type Object = (String, u16);
@@ -162,7 +162,7 @@ fn earlier(plan: &Plan, acts: &[Act]) -> Earlier {
     };
     let checkpoints =
         acts.iter().filter_map(|it| if let Act::Checkpoint(it, _) = it { Some(it.clone()) } else { None });
-    Earlier::new(plan, &events(acts).zip(1..).map(encoded).collect::<Vec<_>>(), &checkpoints.collect::<Vec<_>>())
+    resume::load(plan, &events(acts).zip(1..).map(encoded).collect::<Vec<_>>(), &checkpoints.collect::<Vec<_>>())
         .unwrap()
 }
 
@@ -180,9 +180,9 @@ async fn own(case: &Case, owner: Owner, past: &[Act]) -> Vec<Act> {
     let known = journal.last_sequence();
     let earlier = if owner == Owner::First { Earlier::default() } else { earlier(&plan, past) };
     let log = Arc::new(Log { journal: journal.clone(), acts: Mutex::default() });
-    let identity = Identity { run_id: "run".into(), trace_id: String::new() };
+    let ids = RunIds { run_id: "run".into(), trace_id: String::new() };
     if owner == Owner::Concludes {
-        report::conclude(Some(plan), identity, journal.clone(), &earlier, "its executor is gone", false);
+        resume::conclude(Some((plan, Arc::new(earlier))), ids, journal.clone(), "its executor is gone", false);
     } else {
         let (control, controls) = mpsc::channel(1);
         match (owner, case.cancel_after) {
@@ -194,11 +194,11 @@ async fn own(case: &Case, owner: Owner, past: &[Act]) -> Vec<Act> {
             (_, None) => {}
         }
         let scripted = Arc::new(Scripted { plan: plan.clone(), script: case.script(), started: Mutex::default() });
-        let account =
-            Account::new(plan.clone(), identity, journal.clone(), Arc::new(earlier), Recorder(Some(log.clone())));
+        let mut account = Account::new(plan.clone(), ids, journal.clone(), Arc::new(earlier));
+        account.recorder = Recorder(Some(log.clone()));
         let limits = plan.clusters.iter().map(|_| Limit::Fixed(case.bound)).collect();
         let fulfil = Arc::new(Logged { scripted, log: log.clone() });
-        run_with(account, plan, fulfil, limits, &journal, controls, async |_| {}).await;
+        run(account, fulfil, limits, controls, async |_| {}).await;
     }
     journal.close();
     let (mut acts, mut reader) = (Vec::new(), journal.read_all());
@@ -347,10 +347,10 @@ proptest! {
 
 #[test]
 fn record_that_cannot_be_understood_is_refused() {
-    let read = |checkpoint: &'static [u8]| Earlier::new(&plan("a"), &[], &[Bytes::from_static(checkpoint)]).map(drop);
+    let read = |checkpoint: &'static [u8]| resume::load(&plan("a"), &[], &[Bytes::from_static(checkpoint)]).map(drop);
     // The beginning of a rollback because of the first step, as it is stored; then of the eighth, which the plan does not have.
     assert_eq!(read(b"\x48\x00"), Ok(()));
-    assert!(read(b"\x48\x07").unwrap_err().contains("names a step"));
-    assert!(read(b"\xf8\x07\x01").unwrap_err().contains("newer executor"));
-    assert!(read(b"\xff").unwrap_err().contains("damaged"));
+    assert_eq!(read(b"\x48\x07"), Err(Error::NotInPlan("step")));
+    assert!(read(b"\xf8\x07\x01").unwrap_err().to_string().contains("newer executor"));
+    assert!(read(b"\xff").unwrap_err().to_string().contains("damaged"));
 }

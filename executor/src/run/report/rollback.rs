@@ -1,91 +1,83 @@
-//! Results of reverting what a run has changed (L9).
+//! Results of reverting what a run has changed.
 
 use std::{
     collections::{BTreeMap, HashMap},
+    sync::Arc,
     time::Duration,
 };
 
-use switchyard_proto::v1::{self, execute_response::Event};
+use switchyard_proto::v1;
 use tracing::Span;
 
-use super::{Account, UnitEnd, did_not, duration, failure, named, object, repeated, set_readiness, telemetry};
+use super::{
+    duration, failure, is_not_ready, kept_object, object,
+    summary::Row,
+    target_result, telemetry,
+    unit::{UnitEnd, set_readiness},
+};
 use crate::{
     plan::{
+        Plan,
         outcome::UnitOutcome,
         target::{StepIx, Target},
     },
-    policy::responses::failure::{Failure, Reason},
+    policy::{
+        responses::failure::{Failure, Reason},
+        resume::Earlier,
+    },
     run::{
-        report::{outcome_name, summary::is_not_ready},
+        journal::fit::repeated,
         schedule::{Ending, Hold},
     },
-    telemetry::{attributes, metrics},
 };
 
 /// Reason why the rest is not reverted.
 const SHUTTING_DOWN: &str = "the executor is shutting down";
 
-/// State of a rollback.
-#[derive(Default)]
-pub(super) struct RolledBack {
+/// The results of a run's rollback so far.
+pub(crate) struct Rollback {
+    plan: Arc<Plan>,
+    earlier: Arc<Earlier>,
+    run_id: String,
     /// The component because of which the run is rolled back, and what happened to it.
-    because: String,
+    pub(super) because: String,
     /// The first result of each step.
     first: HashMap<StepIx, v1::StepResult>,
     /// Results of reverting the steps that are not settled yet.
     targets: HashMap<StepIx, BTreeMap<Target, v1::TargetResult>>,
 }
 
-impl RolledBack {
+impl Rollback {
+    pub(super) fn new(plan: Arc<Plan>, earlier: Arc<Earlier>, run_id: String) -> Self {
+        Self { targets: earlier.reverted.clone(), plan, earlier, run_id, because: String::new(), first: HashMap::new() }
+    }
+
     /// Keeps the result of a step, which is sent again with the result of its rollback.
     pub(super) fn keep(&mut self, step: StepIx, result: &v1::StepResult) {
         // Steps that were never attempted have nothing to revert.
-        if !result.targets.is_empty() {
+        if self.plan.rolls_back() && !result.targets.is_empty() {
             self.first.insert(step, result.clone());
         }
     }
-}
 
-impl Account {
-    /// Records that the run is rolled back because of a step.
-    pub(crate) fn rolls_back(&mut self, failed: StepIx) {
-        let component = repeated(&self.plan.steps[failed].component.name);
-        self.rolled_back.because = format!("{component} {}", did_not(self.failures.get(&failed)));
-        tracing::info!({ attributes::RUN_ID } = self.identity.run_id, component, "rolling the run back");
-        self.rolled_back.targets.clone_from(&self.earlier.reverted);
-    }
-
-    /// Reports the rollback of a run that is not continued, for `reason`. Returns whether the rollback was finished.
-    pub(super) fn end_rollback(&mut self, failed: StepIx, reason: &str) -> bool {
-        self.rolls_back(failed);
-        let (plan, earlier, mut is_finished) = (self.plan.clone(), self.earlier.clone(), true);
-        for (step, of_plan) in plan.steps.iter_enumerated().rev() {
-            let is_open = |it: &Target| earlier.changed.contains(&(step, *it)) && !earlier.reverted.contains_key(&step);
-            for target in plan.targets(of_plan).into_iter().filter(is_open) {
-                let mut result = self.not_reverted(step, target, reason);
-                if earlier.rolling_back.is_some() {
-                    let text = format!("it is unknown whether it was rolled back: {reason}");
-                    result.error = Some(failure(&Failure::new(Reason::AnswerLost, text)));
-                    (result.outcome, result.elapsed) = (v1::Outcome::Indeterminate.into(), None);
-                }
-                self.rolled_back.targets.entry(step).or_default().insert(target, result);
-                is_finished = false;
+    /// Records that the rest is not reverted, because the run is not continued, for `reason`. Returns whether there is a rest.
+    pub(super) fn break_off(&mut self, reason: &str) -> bool {
+        let earlier = self.earlier.clone();
+        let rest: Vec<_> = earlier.changed.iter().filter(|(step, _)| !earlier.reverted.contains_key(step)).collect();
+        for &&(step, target) in &rest {
+            let mut result = self.not_reverted(step, target, reason);
+            if earlier.rolling_back.is_some() {
+                let text = format!("it is unknown whether it was rolled back: {reason}");
+                result.error = Some(failure(&Failure::new(Reason::AnswerLost, text)));
+                (result.outcome, result.elapsed) = (v1::Outcome::Indeterminate.into(), None);
             }
-            self.step_reverted(step, Ending::Succeeded, &[]);
+            self.targets.entry(step).or_default().insert(target, result);
         }
-        if !is_finished {
-            self.left_overs.warnings.push("the rollback was not finished, so changes of the run may remain".into());
-        }
-        is_finished
-    }
-
-    /// Reports whether a step failed only because the run was stopped or has lost its lock.
-    pub(crate) fn was_cut_short(&self, step: StepIx) -> bool {
-        self.failures.get(&step).is_some_and(|why| why.reason == Reason::Cancelled)
+        !rest.is_empty()
     }
 
     /// Returns the span for reverting a step on a target.
-    pub(crate) fn reverts(&self, step: StepIx) -> Span {
+    pub(crate) fn span(&self, step: StepIx) -> Span {
         telemetry::span_of_rollback(&self.plan.steps[step])
     }
 
@@ -93,17 +85,12 @@ impl Account {
     pub(crate) fn unit_reverted(&mut self, step: StepIx, target: Target, outcome: UnitOutcome, unit: Option<UnitEnd>) {
         let Some(UnitEnd { sent, elapsed, warnings, last, kept, .. }) = unit else {
             let result = self.not_reverted(step, target, SHUTTING_DOWN);
-            self.rolled_back.targets.entry(step).or_default().insert(target, result);
+            self.targets.entry(step).or_default().insert(target, result);
             return;
         };
-        let mut result = v1::TargetResult {
-            step_id: self.plan.steps[step].id.clone(),
-            target: Some(named(&self.plan, target)),
-            outcome: v1::Outcome::from(outcome).into(),
-            ..Default::default()
-        };
+        let mut result = target_result(&self.plan, step, target, outcome.into());
         (result.attempts, result.elapsed, result.warnings) = (sent, duration(elapsed), warnings);
-        result.kept = kept.as_deref().map(super::kept_object);
+        result.kept = kept.as_deref().map(kept_object);
         match last {
             // There was nothing to revert.
             Some(Ok(done)) if done.change == v1::Change::Unspecified => return,
@@ -120,14 +107,13 @@ impl Account {
             }
             None => {}
         }
-        let step_of_plan = &self.plan.steps[step];
-        telemetry::log_target(&self.identity.run_id, step_of_plan, &result, "component was not rolled back");
-        self.rolled_back.targets.entry(step).or_default().insert(target, result);
+        telemetry::log_target(&self.run_id, &self.plan.steps[step], &result, "component was not rolled back");
+        self.targets.entry(step).or_default().insert(target, result);
     }
 
     /// Records the readiness of what was restored. `unit` is `None` if the wait did not begin.
     pub(crate) fn unit_awaited(&mut self, step: StepIx, target: Target, unit: Option<UnitEnd>) {
-        let Some(result) = self.rolled_back.targets.get_mut(&step).and_then(|it| it.get_mut(&target)) else { return };
+        let Some(result) = self.targets.get_mut(&step).and_then(|it| it.get_mut(&target)) else { return };
         match unit.and_then(|unit| unit.last) {
             Some(Ok(done)) => set_readiness(result, done.readiness),
             Some(Err(why)) => {
@@ -141,22 +127,21 @@ impl Account {
     /// Returns the result for a target that was not reverted.
     fn not_reverted(&self, step: StepIx, target: Target, why: &str) -> v1::TargetResult {
         let why = Failure::new(Reason::Cancelled, format!("not rolled back, because {why}"));
-        v1::TargetResult {
-            step_id: self.plan.steps[step].id.clone(),
-            target: Some(named(&self.plan, target)),
-            outcome: v1::Outcome::Cancelled.into(),
-            error: Some(failure(&why)),
-            elapsed: duration(Duration::ZERO),
-            ..Default::default()
-        }
+        let (error, elapsed) = (Some(failure(&why)), duration(Duration::ZERO));
+        v1::TargetResult { error, elapsed, ..target_result(&self.plan, step, target, v1::Outcome::Cancelled) }
     }
 
-    /// Records the result of reverting a step, and sends the step's result again. `changed` are the targets that the run
-    /// may have changed.
-    pub(crate) fn step_reverted(&mut self, ix: StepIx, ending: Ending, changed: &[Target]) {
+    /// Records the result of reverting a step in its row, and returns the step's result if that is to be sent again. `changed` are
+    /// the targets that the run may have changed.
+    pub(super) fn step_reverted(
+        &mut self,
+        ix: StepIx,
+        ending: Ending,
+        changed: &[Target],
+        ended: &mut Row,
+    ) -> Option<v1::StepResult> {
         let plan = self.plan.clone();
-        let step = &plan.steps[ix];
-        let mut targets = self.rolled_back.targets.remove(&ix).unwrap_or_default();
+        let mut targets = self.targets.remove(&ix).unwrap_or_default();
         let is_recorded = self.earlier.reverted.contains_key(&ix);
         let why_not = match ending {
             Ending::Withheld(Hold { by, .. }) => {
@@ -171,7 +156,7 @@ impl Account {
                 targets.entry(target).or_insert_with(|| self.not_reverted(ix, target, &why));
             }
         }
-        let (Some(mut result), Some(ended)) = (self.rolled_back.first.remove(&ix), &mut self.ended[ix]) else { return };
+        let mut result = self.first.remove(&ix)?;
         let stays = targets.values().find(|target| target.outcome() != v1::Outcome::Succeeded);
         let mut notes = Vec::new();
         if let Some(stays) = stays {
@@ -183,10 +168,9 @@ impl Account {
             });
         } else if !targets.is_empty() && ended.outcome == v1::Outcome::Succeeded {
             ended.outcome = v1::Outcome::RolledBack;
-            notes.push(format!("rolled back, because {}", self.rolled_back.because));
-            let path = if step.route() == v1::Route::Adapter { "adapter" } else { "direct" };
+            notes.push(format!("rolled back, because {}", self.because));
             if !is_recorded {
-                metrics::step_ended(outcome_name(ended.outcome), path);
+                telemetry::count(&plan.steps[ix], ended.outcome);
             }
         }
         if let Some(late) = targets.values().find(|target| is_not_ready(target.readiness())) {
@@ -200,19 +184,12 @@ impl Account {
         }
         let because = [std::mem::take(&mut ended.because)].into_iter().chain(notes).filter(|text| !text.is_empty());
         ended.because = because.collect::<Vec<_>>().join("; ");
-        if targets.is_empty() {
-            return;
-        }
         let reverted = targets.iter().filter(|(_, result)| result.outcome() == v1::Outcome::Succeeded);
-        for (target, _) in reverted {
-            if let Target::Cluster(cluster) = target {
-                ended.fulfilled_by.retain(|name| *name != plan.clusters[*cluster]);
-            }
+        for cluster in reverted.filter_map(|(target, _)| target.cluster()) {
+            ended.fulfilled_by.retain(|name| *name != plan.clusters[cluster]);
         }
         result.outcome = ended.outcome.into();
         result.rolled_back = targets.into_values().collect();
-        if !is_recorded {
-            self.journal.append(Event::StepResult(result));
-        }
+        (!is_recorded && !result.rolled_back.is_empty()).then_some(result)
     }
 }

@@ -1,0 +1,131 @@
+//! Reports and counts what stays of a design: objects that the plan no longer has, and those that an undeploy keeps.
+
+use std::collections::{BTreeMap, HashSet};
+
+use switchyard_proto::v1::{self, execute_response::Event};
+
+use super::{failure, keep_reason_name, kept_object, object};
+use crate::{
+    actions::{Fate, LeftOver, Search},
+    kubernetes::objects::lease::Inventory,
+    plan::Plan,
+    policy::{deletion::Kept, responses::failure::Failure, resume::Earlier},
+    run::{journal::Journal, verdict::Prune},
+};
+
+/// The left-overs of a run so far.
+#[derive(Default)]
+pub(crate) struct LeftOvers {
+    /// All that were reported.
+    pub(super) total: u32,
+    /// Objects that were reported as kept, in the plan or not.
+    pub(super) kept: u32,
+    /// Those that still exist, and the objects of the plan that an undeploy has kept.
+    left: usize,
+    /// Those that should have been removed, but were not.
+    failed: usize,
+    pub(super) is_searched: bool,
+    /// What the search may have missed.
+    pub(super) warnings: Vec<String>,
+    /// What the Leases should record, by the names of their clusters.
+    pub(crate) inventories: BTreeMap<String, Inventory>,
+    /// Cluster and uid of those that were reported; `None` unless the run has earlier owners.
+    reported: Option<HashSet<(String, String)>>,
+}
+
+impl LeftOvers {
+    /// Begins with those that earlier owners have reported.
+    pub(super) fn new(earlier: &Earlier) -> Self {
+        let mut all = Self { reported: earlier.is_resumed.then(HashSet::new), ..Self::default() };
+        for left_over in &earlier.left_overs {
+            all.is_new(left_over);
+            all.count(left_over, left_over.kept.as_ref().is_some_and(is_protected));
+        }
+        all
+    }
+
+    /// Reports what a search has found.
+    pub(super) fn found(&mut self, plan: &Plan, search: Search, journal: &Journal) {
+        (self.is_searched, self.warnings, self.inventories) = (search.is_done, search.warnings, search.inventories);
+        for LeftOver { cluster, object: left, component, fate, kept } in search.found {
+            let mut message = v1::LeftOver {
+                object: Some(object(left)),
+                component_id: component,
+                kept: kept.as_ref().map(kept_object),
+                cluster: plan.clusters[cluster].clone(),
+                ..Default::default()
+            };
+            match fate {
+                Fate::Left => {}
+                Fate::Gone(change) => {
+                    (message.outcome, message.change) = (v1::Outcome::Succeeded.into(), change.into())
+                }
+                Fate::Failed(outcome, why) => (message.outcome, message.error) = (outcome.into(), Some(failure(&why))),
+            }
+            self.report(message, kept.as_ref().is_some_and(Kept::is_of_others), journal);
+        }
+    }
+
+    /// Reports those that an earlier owner was about to delete, and that no search has found since. They are gone if a search
+    /// was complete, and else in `doubt`.
+    pub(super) fn pruned_earlier(&mut self, pruning: &[v1::LeftOver], doubt: Option<Failure>, journal: &Journal) {
+        for mut left_over in pruning.iter().cloned() {
+            if let Some(doubt) = &doubt {
+                (left_over.outcome, left_over.error) = (v1::Outcome::Indeterminate.into(), Some(failure(doubt)));
+            } else {
+                (left_over.outcome, left_over.change) = (v1::Outcome::Succeeded.into(), v1::Change::Removed.into());
+            }
+            self.report(left_over, false, journal);
+        }
+    }
+
+    /// Counts an object that is not deleted. One that `is_of_others` is not the design's to remove.
+    pub(super) fn count_kept(&mut self, is_of_others: bool) {
+        self.kept += 1;
+        self.left += usize::from(!is_of_others);
+    }
+
+    /// Reports whether there was a search, and it can have missed nothing.
+    pub(super) fn is_complete(&self) -> bool {
+        self.is_searched && self.warnings.is_empty()
+    }
+
+    /// Reports whether nothing of the design can be left besides the plan's own objects.
+    pub(crate) fn none_left(&self) -> bool {
+        self.is_complete() && self.left == 0
+    }
+
+    pub(super) fn prune(&self, plan: &Plan) -> Prune {
+        match self.failed {
+            0 if plan.prunes() && !self.is_searched => Prune::Pending,
+            0 => Prune::AsPlanned,
+            _ => Prune::Failed,
+        }
+    }
+
+    fn report(&mut self, left_over: v1::LeftOver, is_of_others: bool, journal: &Journal) {
+        if self.is_new(&left_over) {
+            self.count(&left_over, is_of_others);
+            journal.append(Event::LeftOver(left_over));
+        }
+    }
+
+    /// Remembers a left-over, and reports whether no owner of the run has reported it before.
+    fn is_new(&mut self, left_over: &v1::LeftOver) -> bool {
+        let uid = || left_over.object.as_ref().map(|it| it.uid.clone()).unwrap_or_default();
+        self.reported.as_mut().is_none_or(|reported| reported.insert((left_over.cluster.clone(), uid())))
+    }
+
+    fn count(&mut self, left_over: &v1::LeftOver, is_of_others: bool) {
+        self.total += 1;
+        self.failed += usize::from(left_over.error.is_some());
+        match left_over.kept {
+            Some(_) => self.count_kept(is_of_others),
+            None => self.left += usize::from(left_over.outcome() != v1::Outcome::Succeeded),
+        }
+    }
+}
+
+pub(super) fn is_protected(kept: &v1::KeptObject) -> bool {
+    kept.reason == keep_reason_name(v1::KeepReason::Protected)
+}

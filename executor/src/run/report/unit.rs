@@ -1,0 +1,120 @@
+//! The results of one step on one target, as messages.
+
+use std::time::Duration;
+
+use switchyard_proto::v1;
+
+use super::{duration, failure, kept_object, object, target_result};
+use crate::{
+    actions::{Checked, Done, Observed, Ready},
+    plan::{
+        Plan,
+        target::{StepIx, Target},
+    },
+    policy::{
+        deletion::Kept,
+        diff::{changes::FieldDiff, owners::FieldOwner},
+        responses::failure::Failure,
+        resume::Results,
+    },
+};
+
+/// Result of a unit that was attempted.
+#[derive(Default)]
+pub(crate) struct UnitEnd {
+    /// Number of write requests sent.
+    pub(crate) sent: u32,
+    pub(crate) elapsed: Duration,
+    pub(crate) warnings: Vec<String>,
+    /// Objects found on each cluster after the last attempt.
+    pub(crate) checked: Vec<Checked>,
+    /// Result of the last attempt.
+    pub(crate) last: Option<Result<Done, Failure>>,
+    /// Observed state, in a dry run or a comparison.
+    pub(crate) observed: Option<Box<Observed>>,
+    pub(crate) kept: Option<Box<Kept>>,
+}
+
+impl UnitEnd {
+    pub(super) fn into_results(self, plan: &Plan, step: StepIx, target: Target, outcome: v1::Outcome) -> Results {
+        let Self { sent, elapsed, warnings, checked, last, observed, kept } = self;
+        let mut own = target_result(plan, step, target, outcome);
+        (own.attempts, own.elapsed, own.warnings) = (sent, duration(elapsed), warnings);
+        own.kept = kept.as_deref().map(kept_object);
+        match last {
+            Some(Ok(done)) => set_done(&mut own, done),
+            Some(Err(why)) => own.error = Some(failure(&why)),
+            None => {}
+        }
+        if let Some(observed) = observed {
+            set_observed(&mut own, *observed);
+        }
+        let checked = checked.into_iter().map(|seen| (Some(seen.cluster), of_checked(plan, step, seen)));
+        std::iter::once((target.cluster(), own)).chain(checked).collect()
+    }
+}
+
+/// Returns the result for a cluster that was read after an adapter had done the work.
+fn of_checked(plan: &Plan, step: StepIx, seen: Checked) -> v1::TargetResult {
+    let mut result = v1::TargetResult {
+        change: seen.change.unwrap_or_default().into(),
+        error: seen.failure.as_ref().map(failure),
+        object: seen.object.map(object),
+        kept: seen.kept.as_deref().map(kept_object),
+        evidence: if seen.failure.is_none() { v1::Evidence::Read } else { v1::Evidence::Unspecified }.into(),
+        ..target_result(plan, step, Target::Cluster(seen.cluster), seen.outcome.into())
+    };
+    set_readiness(&mut result, seen.readiness);
+    result
+}
+
+fn set_done(result: &mut v1::TargetResult, done: Done) {
+    result.change = done.change.into();
+    result.object = done.object.map(object);
+    result.diff_left_out = done.diff_left_out;
+    result.diff = done.diff.into_iter().map(field_diff).collect();
+    result.altered = done.altered.into_iter().map(field_diff).collect();
+    result.evidence = done.evidence.into();
+    result.recreated = done.recreated;
+    result.shared_with = done.shared_with.map(String::from).unwrap_or_default();
+    set_readiness(result, done.readiness);
+}
+
+fn set_observed(result: &mut v1::TargetResult, observed: Observed) {
+    let Observed { token, standing, object: found, diff, diff_left_out } = observed;
+    result.observed = token;
+    result.standing = standing.into();
+    if !diff.is_empty() {
+        result.diff = diff.into_iter().map(field_diff).collect();
+        result.diff_left_out = diff_left_out;
+    }
+    if let Some(found) = found {
+        result.object = Some(object(found));
+    }
+}
+
+/// Sets the readiness. Why an object is not ready becomes the last warning.
+pub(super) fn set_readiness(result: &mut v1::TargetResult, ready: Option<Ready>) {
+    if let Some(Ready { readiness, note }) = ready {
+        result.readiness = readiness.into();
+        result.warnings.extend(note);
+    }
+}
+
+fn field_diff(field: FieldDiff) -> v1::FieldDiff {
+    let FieldDiff { path, before, after, changed_by } = field;
+    v1::FieldDiff {
+        path,
+        before: before.text,
+        after: after.text,
+        before_cut: before.is_cut,
+        after_cut: after.is_cut,
+        changed_by: changed_by.map(|owner| field_owner(*owner)),
+    }
+}
+
+fn field_owner(owner: FieldOwner) -> v1::FieldOwner {
+    let FieldOwner { manager, operation, subresource, time } = owner;
+    let time = humantime::parse_rfc3339(&time).ok().map(prost_types::Timestamp::from);
+    v1::FieldOwner { manager, operation, subresource, time }
+}

@@ -1,0 +1,160 @@
+//! Replays the record of a run that has lost its executor to the schedule, to continue the run or to end it.
+//!
+//! The schedule alone knows what a result withholds and when it stops the run, so nothing of that is derived here.
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use switchyard_proto::{Kept, v1};
+use tokio::time::Instant;
+
+use super::{
+    journal::Journal,
+    report::{self, Account, Finished, RunIds},
+    schedule::{Command, Event, Schedule},
+    verdict::{self, Facts},
+};
+use crate::{
+    plan::{
+        Mode, Plan,
+        outcome::UnitOutcome,
+        target::{Target, Targets},
+    },
+    policy::{
+        responses::failure::{Failure, Reason},
+        resume::{At, Earlier, Error},
+    },
+};
+
+/// The bound of writes in flight on each target, and the time that a step may take there.
+pub(super) type Lanes = Targets<(usize, Duration)>;
+
+/// Reads the committed events and checkpoints of a run, and finds out what its earlier owners may have done beyond them.
+pub(crate) fn load(plan: &Plan, events: &[Kept<v1::ExecuteResponse>], checkpoints: &[Bytes]) -> Result<Earlier, Error> {
+    let mut earlier = Earlier::read(plan, events, checkpoints)?;
+    let (mut schedule, now) = (schedule(plan, &earlier, &unused_lanes(plan), &[]), Instant::now().into_std());
+    for position in 0..=earlier.units.len() {
+        if position == earlier.of_first_owner && plan.mode() == Mode::CarryOut {
+            find_doubts(plan, &schedule, &mut earlier);
+        }
+        if earlier.cancel_before(position).is_some() {
+            _ = schedule.handle(Event::Cancel, now);
+        }
+        let Some(unit) = earlier.units.get_mut(position) else { break };
+        // A wait that a stop has ended proves nothing.
+        if unit.outcome == UnitOutcome::NotReady && schedule.is_stopped() {
+            unit.outcome = UnitOutcome::Succeeded;
+        }
+        let ((step, target), had_failed) = (unit.at, schedule.failed().is_some());
+        _ = schedule.handle(Event::Recorded { step, target, outcome: unit.outcome }, now);
+        let was_cut_short =
+            unit.own().error.as_ref().is_some_and(|it| Failure::recorded(it).reason == Reason::Cancelled);
+        if !had_failed && !was_cut_short {
+            earlier.failed = schedule.failed();
+        }
+    }
+    Ok(earlier)
+}
+
+/// Finds the units that may have been written without a result. `schedule` is where the first owner has left it. Only that
+/// rules a write out: the first owner may have got further than a successor that then failed or was stopped.
+fn find_doubts(plan: &Plan, schedule: &Schedule, earlier: &mut Earlier) {
+    let has_failed = plan.stops_on_failure() && schedule.failed().is_some();
+    // The steps that had begun before a stop are recorded before it.
+    let is_stopped = has_failed || earlier.stopped.as_ref().is_some_and(|(it, _)| it.by_first_owner);
+    let was_attempted: HashMap<_, _> = earlier.units.iter().map(|unit| (unit.at, unit.was_attempted())).collect();
+    for (ix, step) in plan.steps.iter_enumerated().filter(|(ix, _)| !schedule.is_withheld(*ix)) {
+        let has_begun = earlier.begun.contains_key(&ix);
+        for at in plan.targets(step).into_iter().map(|target| (ix, target)) {
+            let is_announced = earlier.formers.contains_key(&at) || earlier.calls.contains_key(&ix);
+            if plan.rolls_back() && is_announced && was_attempted.get(&at) != Some(&true) {
+                earlier.changed.insert(at);
+            }
+            let needs_checkpoint = plan.rolls_back() || matches!(at.1, Target::Adapter(_));
+            let may_be_written = if needs_checkpoint { is_announced } else { has_begun || !is_stopped };
+            if !may_be_written || was_attempted.contains_key(&at) || earlier.steps.contains_key(&ix) {
+                continue;
+            }
+            earlier.in_doubt.insert(at);
+            let is_prepared = !plan.is_prepared(step) || earlier.charts.contains_key(&at);
+            if has_begun && (is_announced || (has_failed && is_prepared)) {
+                earlier.in_flight.push(at);
+            }
+        }
+    }
+}
+
+/// Returns the schedule of a run, which has not begun, and brings it and the account to where earlier owners have left them.
+/// Events that follow from the record and are not in it are written. The units `in_flight` are attempted even after a failure.
+pub(super) fn replay(account: &mut Account, lanes: &Lanes, in_flight: &[At]) -> Schedule {
+    let earlier = account.earlier.clone();
+    let mut schedule = schedule(&account.plan, &earlier, lanes, in_flight);
+    account.steps_recorded();
+    for position in 0..=earlier.units.len() {
+        if let Some(stopped) = earlier.cancel_before(position) {
+            account.cancel_recorded(stopped);
+            follow(account, &mut schedule, Event::Cancel);
+        }
+        if let Some(unit) = earlier.units.get(position) {
+            account.unit_recorded(unit);
+            let ((step, target), outcome) = (unit.at, unit.outcome);
+            follow(account, &mut schedule, Event::Recorded { step, target, outcome });
+        }
+    }
+    schedule
+}
+
+/// Ends a run without contacting its clusters. `found` is `None` if it cannot be read. If the run `gives_up`, it has failed
+/// whatever was done.
+pub(crate) fn conclude(
+    found: Option<(Arc<Plan>, Arc<Earlier>)>,
+    ids: RunIds,
+    journal: Arc<Journal>,
+    reason: &str,
+    gives_up: bool,
+) -> Finished {
+    let Some((plan, earlier)) = found else {
+        let verdict = verdict::decide(Facts { cancelled_in_doubt: true, gives_up, ..Facts::default() });
+        return report::without_rows(ids, &journal, reason, verdict);
+    };
+    let mut account = Account::new(plan.clone(), ids, journal, earlier.clone());
+    account.not_continued(reason);
+    let mut schedule = replay(&mut account, &unused_lanes(&plan), &[]);
+    let rollback = earlier.rolling_back.or(earlier.failed.filter(|_| plan.rolls_back()));
+    let lacks_prune = plan.prunes() && rollback.is_none() && earlier.searched.is_none();
+    let is_complete = account.has_all_results() && !lacks_prune;
+    if !is_complete {
+        account.stopped(v1::CancelledBy::ExecutorLost, reason.to_owned());
+        follow(&mut account, &mut schedule, Event::Cancel);
+    }
+    let is_rolled_back = rollback.is_none_or(|failed| account.end_rollback(failed, reason));
+    if !is_complete || !is_rolled_back {
+        account.stopped_by_loss();
+    }
+    account.pruned_earlier(false);
+    let verdict = verdict::decide(Facts { gives_up, ..account.facts() });
+    account.run_ended(verdict, false)
+}
+
+fn schedule(plan: &Plan, earlier: &Earlier, lanes: &Lanes, in_flight: &[At]) -> Schedule {
+    let schedule = Schedule::new(plan.mode(), &plan.nodes(), lanes).stopping_on_failure(plan.stops_on_failure());
+    if earlier.is_resumed { schedule.resuming(earlier.units.iter().map(|unit| unit.at), in_flight) } else { schedule }
+}
+
+/// Returns lanes for a schedule that never begins.
+fn unused_lanes(plan: &Plan) -> Lanes {
+    let lane = |_: &String| (1, Duration::ZERO);
+    Targets { clusters: plan.clusters.iter().map(lane).collect(), adapters: plan.adapters.iter().map(lane).collect() }
+}
+
+/// Passes an event to a schedule that has not begun, and reports what it decides.
+fn follow(account: &mut Account, schedule: &mut Schedule, event: Event) {
+    for command in schedule.handle(event, Instant::now().into_std()) {
+        match command {
+            Command::Conclude { step, target, outcome } => account.unit_ended(step, target, outcome, None),
+            Command::Settle { step, ending, would_be_withheld } => account.step_ended(step, ending, would_be_withheld),
+            Command::Stop { failed } => account.stopped_by(failed),
+            Command::Prepare { .. } | Command::Start { .. } | Command::Pause { .. } | Command::Finish => {}
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! The verdict on a run: the one place that decides it. Pure.
+
+use switchyard_proto::v1::{self, CancelledBy, Verdict};
+
+/// What the verdict depends on. The default is a run without steps.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Facts {
+    pub(crate) steps: Counts,
+    /// Who stopped the run, if anybody did.
+    pub(crate) stopped_by: Option<CancelledBy>,
+    /// Whether work was cancelled that does not count among the cancelled steps, because an earlier owner may have done it.
+    pub(crate) cancelled_in_doubt: bool,
+    /// Whether a step is not ready although the plan requires that.
+    pub(crate) lacks_readiness: bool,
+    pub(crate) prune: Prune,
+    /// Whether the run is ended because it cannot be read, or has lost too many executors.
+    pub(crate) gives_up: bool,
+}
+
+/// What has become of the prune of a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Prune {
+    /// It is done, or the plan asks for none.
+    #[default]
+    AsPlanned,
+    /// The plan asks for it, and left-overs have not been searched for.
+    Pending,
+    /// A left-over that should have been removed was not.
+    Failed,
+}
+
+/// Number of steps by outcome.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Counts {
+    pub(crate) succeeded: u32,
+    pub(crate) failed: u32,
+    pub(crate) withheld: u32,
+    pub(crate) indeterminate: u32,
+    pub(crate) cancelled: u32,
+    pub(crate) rolled_back: u32,
+}
+
+impl Counts {
+    pub(crate) fn of(outcomes: impl Iterator<Item = v1::Outcome>) -> Self {
+        let mut counts = Self::default();
+        for outcome in outcomes {
+            let count = match outcome {
+                v1::Outcome::Succeeded => &mut counts.succeeded,
+                v1::Outcome::Failed => &mut counts.failed,
+                v1::Outcome::Withheld => &mut counts.withheld,
+                v1::Outcome::Unspecified | v1::Outcome::Indeterminate => &mut counts.indeterminate,
+                v1::Outcome::Cancelled => &mut counts.cancelled,
+                v1::Outcome::RolledBack => &mut counts.rolled_back,
+            };
+            *count += 1;
+        }
+        counts
+    }
+}
+
+/// Returns the verdict on a run. An empty plan succeeds.
+pub(crate) fn decide(facts: Facts) -> Verdict {
+    let Facts { steps, stopped_by, cancelled_in_doubt, lacks_readiness, prune, gives_up } = facts;
+    let Counts { succeeded, failed, withheld, indeterminate, cancelled, rolled_back } = steps;
+    // A pending prune is no flaw unless the run was stopped: it comes last, and depends on the verdict up to then.
+    let lacks_prune = prune == Prune::Failed || (prune == Prune::Pending && stopped_by.is_some());
+    if gives_up {
+        Verdict::Failed
+    } else if cancelled > 0 || cancelled_in_doubt {
+        Verdict::Cancelled
+    } else if failed + withheld + indeterminate + rolled_back > 0 {
+        if succeeded > 0 { Verdict::Partial } else { Verdict::Failed }
+    } else if lacks_readiness || lacks_prune || stopped_by == Some(CancelledBy::Failure) {
+        Verdict::Partial
+    } else {
+        Verdict::Succeeded
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{bool::weighted, prelude::*, sample::select, test_runner::RngSeed};
+    use v1::Outcome::{self, Cancelled, Failed, Indeterminate, RolledBack, Succeeded, Withheld};
+
+    use super::*;
+
+    fn of(outcomes: &[Outcome]) -> Facts {
+        Facts { steps: Counts::of(outcomes.iter().copied()), ..Facts::default() }
+    }
+
+    #[test]
+    fn verdict_follows_from_the_endings() {
+        assert_eq!(decide(of(&[])), Verdict::Succeeded);
+        assert_eq!(decide(of(&[Succeeded])), Verdict::Succeeded);
+        assert_eq!(decide(of(&[Succeeded, Indeterminate])), Verdict::Partial);
+        assert_eq!(decide(of(&[Failed, Withheld])), Verdict::Failed);
+        assert_eq!(decide(of(&[Failed, RolledBack])), Verdict::Failed);
+        assert_eq!(decide(of(&[Succeeded, Cancelled, Failed])), Verdict::Cancelled);
+        assert_eq!(decide(Facts { lacks_readiness: true, ..of(&[Succeeded]) }), Verdict::Partial);
+    }
+
+    fn runs() -> impl Strategy<Value = (Vec<Outcome>, Facts)> {
+        let outcome =
+            prop_oneof![Just(Succeeded), select(vec![Failed, Withheld, Indeterminate, Cancelled, RolledBack])];
+        let by = select(vec![CancelledBy::Caller, CancelledBy::Failure, CancelledBy::ExecutorLost]);
+        let prune = select(vec![Prune::AsPlanned, Prune::Pending, Prune::Failed]);
+        let flags = [weighted(0.15), weighted(0.15), weighted(0.15)];
+        (prop::collection::vec(outcome, 0..4), prop::option::of(by), prune, flags).prop_map(
+            |(outcomes, stopped_by, prune, [cancelled_in_doubt, lacks_readiness, gives_up])| {
+                let facts = Facts { stopped_by, cancelled_in_doubt, lacks_readiness, prune, gives_up, ..of(&outcomes) };
+                (outcomes, facts)
+            },
+        )
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 4096, rng_seed: RngSeed::Fixed(34), failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn each_verdict_keeps_its_promise((outcomes, facts) in runs()) {
+            let is_unfinished = outcomes.contains(&Cancelled) || facts.cancelled_in_doubt;
+            let is_pruned = facts.prune == Prune::AsPlanned || (facts.prune == Prune::Pending && facts.stopped_by.is_none());
+            let is_as_planned = outcomes.iter().all(|outcome| *outcome == Succeeded)
+                && is_pruned
+                && !facts.lacks_readiness
+                && facts.stopped_by != Some(CancelledBy::Failure);
+            let achieved_something = outcomes.is_empty() || outcomes.contains(&Succeeded);
+            let is_kept = match decide(facts) {
+                verdict if facts.gives_up => verdict == Verdict::Failed,
+                Verdict::Cancelled => is_unfinished,
+                Verdict::Succeeded => !is_unfinished && is_as_planned,
+                Verdict::Partial => !is_unfinished && !is_as_planned && achieved_something,
+                Verdict::Failed => !is_unfinished && !achieved_something,
+                Verdict::Unspecified => false,
+            };
+            prop_assert!(is_kept);
+        }
+
+        #[test]
+        fn no_further_trouble_turns_a_run_into_a_success((_, facts) in runs()) {
+            let worse = [
+                Facts { steps: Counts { failed: facts.steps.failed + 1, ..facts.steps }, ..facts },
+                Facts { stopped_by: facts.stopped_by.or(Some(CancelledBy::Caller)), ..facts },
+                Facts { prune: Prune::Failed, ..facts },
+            ];
+            for worse in worse {
+                prop_assert!(decide(worse) != Verdict::Succeeded || decide(facts) == Verdict::Succeeded);
+            }
+        }
+    }
+}
