@@ -1,14 +1,29 @@
-//! The trait [`Fulfil`]: one step's work on one target. The driver knows no kind of work.
+//! What is done for one step on one target. The driver asks for it through the trait [`Fulfil`], and knows no kind of work.
 //!
-//! It has two implementations: [`CarryOut`], and [`Rehearse`], which has no code that writes.
+//! The trait has three implementations: [`Execute`], [`DryRun`] and [`Compare`]. What a write would do is decided for all of them
+//! in [`apply`].
 
-pub(crate) mod adapter;
-mod carry_out;
+mod adapter;
+mod apply;
 pub(crate) mod chart;
 mod compare;
-pub(crate) mod direct;
+mod context;
+mod delete;
+mod deploy;
+mod diff;
+mod direct;
+mod dry_run;
+mod execute;
+mod expected;
 pub(crate) mod handover;
-mod rehearse;
+mod inventory;
+mod manifests;
+mod prune;
+mod resumed;
+mod rollback;
+mod share;
+mod task;
+mod wait;
 
 use std::{
     collections::BTreeMap,
@@ -23,7 +38,9 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::{carry_out::CarryOut, compare::Compare, rehearse::Rehearse};
+pub(crate) use self::{
+    compare::Compare, context::Context, direct::Direct, dry_run::DryRun, execute::Execute, expected::Changed,
+};
 use crate::{
     kubernetes::{
         client::access::Reader,

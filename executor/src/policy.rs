@@ -8,3 +8,4 @@ pub mod proof;
 pub(crate) mod readiness;
 pub(crate) mod responses;
 pub(crate) mod resume;
+pub(crate) mod write;

@@ -9,7 +9,7 @@ mod before;
 mod judge;
 mod look;
 
-use std::{borrow::Cow, sync::Arc};
+use std::borrow::Cow;
 
 use futures::future::join_all;
 use switchyard_proto::v1::{self, Operation};
@@ -17,27 +17,21 @@ use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
 use self::{before::Before, judge::Judged};
-use super::{Attempt, Checked, Done, ObjectId, Order, Ready, Site};
+use super::{Attempt, Checked, Done, ObjectId, Order, Ready, context::Context};
 use crate::{
     clients::adapter::{Adapters, Call, Error, oam},
     kubernetes::objects::{
-        Cluster,
-        contents::Everywhere,
         definition,
         look::Place,
         readiness::{self, Awaited},
     },
-    mask::{OfDesign, Secrets, Unmasked},
-    plan::{
-        self, Plan,
-        outcome::UnitOutcome,
-        target::{ClusterIx, Clusters},
-    },
+    mask::{Secrets, Unmasked},
+    plan::{self, outcome::UnitOutcome, target::ClusterIx},
     policy::{
-        deletion::{Judge, Live, State},
+        deletion::Live,
         readiness::Written,
-        responses::classify::{self, Subject, Verdict},
-        resume::{Checkpoint, Earlier, Recorder, checkpoint},
+        responses::classify::{self, Verdict},
+        resume::{Checkpoint, checkpoint},
     },
     wire::Metadata,
 };
@@ -47,18 +41,10 @@ const LOOK_SHARE: u32 = 10;
 const LONGEST_LOOK: Duration = Duration::from_secs(10);
 
 /// Carries out the adapter steps of one plan.
-pub(crate) struct ByAdapter {
-    pub(crate) plan: Arc<Plan>,
-    pub(crate) run_id: String,
-    pub(crate) sites: Arc<Clusters<Site>>,
-    pub(crate) adapters: Arc<Adapters>,
-    pub(crate) secrets: Arc<OfDesign>,
-    /// Objects that controllers create in every namespace.
-    pub(crate) everywhere: Arc<Everywhere>,
-    pub(crate) state: Arc<State>,
-    /// The record of the run's earlier owners.
-    pub(crate) earlier: Arc<Earlier>,
-    pub(crate) recorder: Recorder,
+pub(super) struct ByAdapter<'a> {
+    pub(super) cx: &'a Context,
+    pub(super) adapters: &'a Adapters,
+    pub(super) run_id: &'a str,
 }
 
 /// One attempt at a component.
@@ -71,12 +57,12 @@ struct Task<'a> {
     removes: bool,
 }
 
-impl ByAdapter {
-    pub(crate) async fn carry_out(&self, work: &plan::Adapter, order: &Order) -> Attempt {
+impl ByAdapter<'_> {
+    pub(super) async fn carry_out(&self, work: &plan::Adapter, order: &Order) -> Attempt {
         let adapter = self.adapters.at(&work.host, work.port);
-        let removes = self.plan.operation == Operation::Undeploy;
+        let removes = self.cx.plan.operation == Operation::Undeploy;
         let task = Task { work, order, address: adapter.address(), removes };
-        if let Some(recorded) = self.earlier.calls.get(&order.step) {
+        if let Some(recorded) = self.cx.earlier.calls.get(&order.step) {
             return self.check_earlier_call(task, recorded).await;
         }
         let left = order.deadline.saturating_duration_since(Instant::now());
@@ -97,15 +83,15 @@ impl ByAdapter {
             return attempt;
         }
         let (idle, called): (Vec<_>, Vec<_>) = before.iter().partition(|(_, before)| before.is_idle(removes));
-        let kubeconfigs = join_all(called.iter().map(|(at, _)| self.sites[*at].for_adapter_call())).await;
+        let kubeconfigs = join_all(called.iter().map(|(at, _)| self.cx.sites[*at].for_adapter_call())).await;
         let declaration = self.declaration(work, deadline).await;
         let call = Call {
             protocol: work.protocol,
             removes,
             declaration: &declaration,
             kubeconfigs: &kubeconfigs,
-            run_id: &self.run_id,
-            step_id: &self.plan.steps[order.step].id,
+            run_id: self.run_id,
+            step_id: &self.cx.plan.steps[order.step].id,
             deadline,
             hindrance: &|| self.hindrance(work, &order.stop),
         };
@@ -113,14 +99,14 @@ impl ByAdapter {
             let clusters = called.iter().map(|(at, before)| before.stored(*at)).collect();
             Checkpoint::Call(checkpoint::Call { step: order.step.0, clusters })
         };
-        if let Err(failure) = self.recorder.commit(announced).await {
+        if let Err(failure) = self.cx.recorder.commit(announced).await {
             return Attempt::ended(Verdict::Refused(failure));
         }
         let answer = turn.call(&call).await;
         if let Err(error) = &answer
             && !error.may_have_acted()
         {
-            self.recorder.note(|| Checkpoint::NotCalled(order.step.0));
+            self.cx.recorder.note(|| Checkpoint::NotCalled(order.step.0));
             return self.attempt(task, judge::not_called(error), 0, Vec::new());
         }
         self.conclude(task, &answer, &called, &idle, note).await
@@ -172,12 +158,12 @@ impl ByAdapter {
                 let Before::There { uid, .. } = before else { continue };
                 let metadata = &Metadata { uid: uid.clone(), name: head.metadata.name.clone(), ..Metadata::default() };
                 let object = Live { api_version: &head.api_version, kind: &head.kind, plural: "", metadata };
-                Judge { state: &self.state, at: *at, step: Some(order.step) }.removed(object);
+                self.cx.judge(*at, Some(order.step)).removed(object);
             }
         }
         if !removes && attempt.result.is_ok() {
             attempt.warnings.extend(looks.iter().filter_map(|look| look.taken(called)));
-            if self.plan.options.wait_until_ready {
+            if self.cx.plan.options.wait_until_ready {
                 order.progress.written();
                 join_all(attempt.checked.iter_mut().map(|checked| self.until_ready(work, checked, order))).await;
             }
@@ -196,7 +182,7 @@ impl ByAdapter {
         if stop.is_cancelled() {
             return Some("the run was stopped".into());
         }
-        let mut clusters = work.clusters.iter().map(|at| self.cluster(*at));
+        let mut clusters = work.clusters.iter().map(|at| self.cx.cluster(*at));
         clusters.find(|cluster| !cluster.may_be_written()).map(|cluster| classify::lock_lost(&cluster.name))
     }
 
@@ -208,8 +194,8 @@ impl ByAdapter {
             return declaration;
         };
         for &at in &work.clusters {
-            let cluster = self.cluster(at);
-            let place = cluster.locate(&self.subject(cluster, object), deadline).await;
+            let cluster = self.cx.cluster(at);
+            let place = cluster.locate(&self.cx.subject(object, cluster), deadline).await;
             if place.is_ok_and(|place| !place.resource.namespaced) {
                 return oam::without_namespace(&declaration).map_or(declaration, Cow::Owned);
             }
@@ -226,7 +212,7 @@ impl ByAdapter {
         };
         let deadline = deadline.min(Instant::now() + LONGEST_LOOK);
         let waits = work.clusters.iter().map(|&at| {
-            let cluster = self.cluster(at);
+            let cluster = self.cx.cluster(at);
             definition::served(cluster, &head.api_version, &head.metadata.name, manifest, stop, deadline)
         });
         join_all(waits).await;
@@ -234,35 +220,18 @@ impl ByAdapter {
 
     /// Waits until the object is ready on a cluster where it was found, as the direct path does (D16).
     async fn until_ready(&self, work: &plan::Adapter, checked: &mut Checked, order: &Order) {
-        let cluster = self.cluster(checked.cluster);
+        let cluster = self.cx.cluster(checked.cluster);
         let (Some(object), UnitOutcome::Succeeded) = (&work.object, checked.outcome) else { return };
-        let Ok(place) = cluster.locate(&self.subject(cluster, object), order.deadline).await else { return };
+        let Ok(place) = cluster.locate(&self.cx.subject(object, cluster), order.deadline).await else { return };
         let Place { subject, resource } = &place;
-        let design_id = &self.plan.design.id;
-        let masked = |report| Ready::masked(report, &Secrets::around(&object.manifest, &self.secrets));
+        let design_id = &self.cx.plan.design.id;
+        let masked = |report| Ready::masked(report, &Secrets::around(&object.manifest, &self.cx.secrets));
         let show = |report| order.progress.waiting(masked(report));
         let written = Written { is_unchanged: checked.change == Some(v1::Change::Unchanged), ..Written::default() };
-        let is_required = self.plan.options.require_ready;
+        let is_required = self.cx.plan.options.require_ready;
         let awaited = Awaited { subject: subject.clone(), resource, design_id, written, is_required, report: &show };
         let report = readiness::until_ready(cluster, awaited, &order.stop, order.deadline).await;
         checked.readiness = Some(masked(report));
-    }
-
-    fn cluster(&self, at: ClusterIx) -> &Cluster {
-        &self.sites[at].cluster
-    }
-
-    fn subject<'a>(&'a self, cluster: &'a Cluster, object: &'a plan::Direct) -> Subject<'a> {
-        let head = &object.head;
-        Subject {
-            cluster: &cluster.name,
-            api_version: &head.api_version,
-            kind: &head.kind,
-            namespace: head.metadata.namespace.as_deref().unwrap_or(&self.plan.options.default_namespace),
-            name: &head.metadata.name,
-            kind_in_design: object.kind_by.is_some(),
-            namespace_in_design: object.namespace_by.is_some(),
-        }
     }
 }
 

@@ -1,26 +1,61 @@
-//! Compares a plan with what the clusters have, and changes nothing (L5).
+//! The actions of a comparison: they compare each step's object with what a cluster has, and change nothing.
+//!
+//! What the lists prove to be as planned needs no request. For the others the API server computes the differences itself, in a dry
+//! run of the apply. Where it refuses that, as without permission to patch, the object is compared field by field.
 
 use std::sync::Arc;
 
-use switchyard_proto::v1::{self, Standing};
+use serde_json::Value;
+use switchyard_proto::v1::{self, Evidence, Standing};
 use tokio_util::sync::CancellationToken;
 
-use super::{Attempt, Fulfil, Needs, Observed, Order, Progress, Search, direct, direct::Prune as _};
+use super::{
+    Attempt, Done, Fulfil, Needs, Observed, Order, Progress, Search,
+    apply::{
+        conflict::{self, Shared},
+        hold::{self, Left},
+    },
+    context::Context,
+    diff::{self, describe_owner},
+    direct::Direct,
+    dry_run::request,
+    inventory::{Seen, Signs},
+    prune::Prune,
+    task::{Task, done, unchanged},
+};
 use crate::{
+    kubernetes::client::discovery::Absence,
     plan::{
-        Adapter, Plan, Work,
-        target::{StepIx, Target},
+        self, Adapter, Work,
+        target::{ClusterIx, StepIx, Target},
     },
-    policy::responses::{
-        classify::Verdict,
-        failure::{Failure, Reason},
+    policy::{
+        diff::{changes::FieldDiff, owners},
+        ownership::{Owner, is_of_a_design},
+        proof::DESIGN_VERSION,
+        responses::{
+            classify::{self, Verdict},
+            failure::{Failure, Reason, capped},
+        },
+        write::{self, Resolution, Treatment},
     },
+    wire::Metadata,
 };
 
-/// Compares the steps of one plan.
+/// Maximum number of fields that a message names.
+const NAMED: usize = 3;
+
+/// Compares the direct steps of one plan, and the objects of adapter steps.
 pub(crate) struct Compare {
-    pub(crate) plan: Arc<Plan>,
-    pub(crate) direct: direct::Compare,
+    direct: Direct,
+}
+
+/// Differences between an object and the plan.
+#[derive(Default)]
+struct Differences {
+    fields: Vec<FieldDiff>,
+    left_out: u32,
+    warnings: Vec<String>,
 }
 
 impl Fulfil for Compare {
@@ -30,16 +65,14 @@ impl Fulfil for Compare {
     }
 
     async fn attempt(self: Arc<Self>, order: Order) -> Attempt {
-        let Target::Cluster(cluster) = order.target else { unreachable!("steps are compared on clusters") };
-        match &self.plan.steps[order.step].work {
+        let Target::Cluster(at) = order.target else { unreachable!("steps are compared on clusters") };
+        match &self.direct.cx.plan.steps[order.step].work {
             Work::Direct(object) | Work::Adapter(Adapter { object: Some(object), .. }) => {
-                self.direct.compare(object, cluster, &order).await
+                self.object(object, at, &order).await
             }
             Work::Adapter(Adapter { object: None, .. }) => {
                 let text = "cannot be compared: the component is not a Kubernetes object, and only its adapter knows its state";
-                let observed = Observed { standing: Standing::Unknown, ..Observed::default() };
-                let verdict = Verdict::Unknown(Failure::new(Reason::KindUnknown, text));
-                Attempt { observed: Some(Box::new(observed)), ..Attempt::ended(verdict) }
+                unknown(Failure::new(Reason::KindUnknown, text))
             }
         }
     }
@@ -49,6 +82,162 @@ impl Fulfil for Compare {
     }
 
     async fn left_overs(self: Arc<Self>, verdict: v1::Verdict, stop: CancellationToken) -> Search {
-        self.direct.left_overs(verdict, &stop).await
+        Prune::new(&self.direct, &stop).after_steps(verdict).await
     }
+}
+
+impl Compare {
+    pub(crate) fn new(direct: Direct) -> Self {
+        Self { direct }
+    }
+
+    async fn object(&self, object: &plan::Direct, at: ClusterIx, order: &Order) -> Attempt {
+        let (cx, head) = (&self.direct.cx, &object.head);
+        let attempt =
+            Box::pin(self.direct.attempt((object, at), order, async |task: Task<'_>| compare(task).await)).await;
+        self.direct.predict((order.step, at), attempt.observed.as_ref().is_some_and(|it| would_fail(cx, head, it)));
+        let (Err(verdict), None) = (&attempt.result, &attempt.observed) else { return attempt };
+        let failure = verdict.failure().clone();
+        // An object of a kind that no version serves does not exist.
+        if failure.reason == Reason::KindUnknown
+            && let Ok(Absence::Proven) =
+                cx.cluster(at).absence(&head.api_version, &head.kind, order.answer_deadline).await
+        {
+            return absent(cx, object, &failure.message);
+        }
+        if matches!(verdict, Verdict::Again { .. }) {
+            attempt
+        } else {
+            Attempt { warnings: attempt.warnings, ..unknown(failure) }
+        }
+    }
+}
+
+/// Reports whether deploying an object in this state would fail, so that nothing would be pruned.
+fn would_fail(cx: &Context, head: &plan::Head, Observed { standing, diff, .. }: &Observed) -> bool {
+    let options = &cx.plan.options;
+    let is_of_others = |manager: &str| !is_of_a_design(manager) && !cx.taken().has(manager);
+    let conflicts = |field: &FieldDiff| {
+        !field.before.text.is_empty()
+            && !field.after.text.is_empty()
+            && field.changed_by.as_ref().is_some_and(|by| is_of_others(&by.manager))
+    };
+    let conflict = write::Conflict { with_others: true, may_force: options.force_conflicts, ..Default::default() };
+    match standing {
+        // One that could be shared would be as planned.
+        Standing::OfAnotherDesign => {
+            write::treatment(Owner::Design(""), options.existing, head) != Treatment::TakeOver("")
+        }
+        Standing::BeingDeleted => true,
+        _ => diff.iter().any(conflicts) && write::resolve(conflict, options.existing, head) != Resolution::Force,
+    }
+}
+
+/// Compares the object. This asks what a deployment asks, in the same order: whether the object is proven to be as planned,
+/// whether it is held back, whether it is another design's, and what the apply would change.
+async fn compare(mut task: Task<'_>) -> Result<Attempt, Verdict> {
+    let (cx, name, seen) = (task.cx, classify::name(&task.subject), task.listed().await);
+    if let Some(seen) = seen.filter(|seen| seen.is_proven && !seen.signs.is_paused) {
+        return Ok(Left::listed(seen).into_attempt(&task));
+    }
+    let live = match seen.and_then(Seen::object) {
+        Some(listed) => Some(listed),
+        None => task.read().await?,
+    };
+    let Some(live) = live else { return Ok(absent(cx, task.object, &format!("{name} does not exist"))) };
+    task.signs = (!task.is_of_an_adapter()).then(|| Signs::of(&task.object.manifest, &live, &cx.manager, false));
+    let task = &task;
+    let metadata = serde_json::from_value::<Metadata>(live["metadata"].clone());
+    let metadata = metadata.map_err(|_| classify::unexpected_answer(&task.subject, "it is not an object"))?;
+    let differs = |standing, text: String, Differences { fields: diff, left_out: diff_left_out, warnings }| {
+        let object = done(&task.subject, unchanged(metadata.clone()), Evidence::Read).object;
+        let observed = Observed { token: cx.token(task.object, Some(&live)), standing, object, diff, diff_left_out };
+        Ok(Attempt { warnings, ..not_as_planned(&text, observed) })
+    };
+    if metadata.deletion_timestamp.is_some() {
+        return differs(Standing::BeingDeleted, format!("{name} is being deleted"), Differences::default());
+    }
+    if !task.is_of_an_adapter()
+        && let Ok(Some(left)) = hold::decide(task, &live)
+    {
+        return Ok(left.into_attempt(task));
+    }
+    if let Owner::Design(other) = cx.state.instance.owner_of_planned(&metadata)
+        && !task.is_protected()
+    {
+        if write::may_share(task.options().existing, &task.object.head)
+            && let Ok(Shared { applied, with, .. }) =
+                conflict::share(task, other, Failure::new(Reason::OwnedByDesign, "")).await
+        {
+            let attempt = Left { applied, ..Left::read(task, &live, Vec::new()) }.into_attempt(task);
+            return Ok(Attempt {
+                result: attempt.result.map(|done| Done { shared_with: Some(with), ..done }),
+                ..attempt
+            });
+        }
+        return differs(Standing::OfAnotherDesign, format!("{name} belongs to design {other}"), Differences::default());
+    }
+    let mut differences = differences(task, &live).await?;
+    if differences.fields.is_empty() {
+        return Ok(Left::read(task, &live, differences.warnings).into_attempt(task));
+    }
+    for field in &mut differences.fields {
+        field.changed_by = owners::owner(&live, &field.path).map(Box::new);
+    }
+    differs(Standing::Differs, format!("{name} differs: {}", describe(&differences)), differences)
+}
+
+/// Has the API server compute what applying the object would change, conflicts included.
+async fn differences(task: &Task<'_>, live: &Value) -> Result<Differences, Verdict> {
+    let by_field = |warnings| Differences { fields: diff::by_field(task, live), left_out: 0, warnings };
+    if task.is_of_an_adapter() {
+        return Ok(by_field(Vec::new()));
+    }
+    let mut outcome = request::send(task, true, Some(live.clone())).await;
+    match outcome.result {
+        Ok(result) => {
+            // A new version of the design is no reason to write.
+            let version = format!("metadata.annotations[\"{DESIGN_VERSION}\"]");
+            let fields = result.diff.into_iter().filter(|field| field.path != version).collect();
+            Ok(Differences { fields, left_out: result.diff_left_out, warnings: outcome.warnings })
+        }
+        Err(Verdict::Refused(failure)) => {
+            outcome.warnings.push(match failure.reason {
+                Reason::Forbidden => "compared field by field, because the credentials may not patch it".to_owned(),
+                _ => {
+                    format!("compared field by field, because the API server refuses to apply it: {}", failure.message)
+                }
+            });
+            Ok(by_field(outcome.warnings))
+        }
+        Err(verdict) => Err(verdict),
+    }
+}
+
+fn absent(cx: &Context, object: &plan::Direct, text: &str) -> Attempt {
+    not_as_planned(text, Observed { token: cx.token(object, None), standing: Standing::Absent, ..Observed::default() })
+}
+
+fn not_as_planned(text: &str, observed: Observed) -> Attempt {
+    let verdict = Verdict::Refused(Failure::new(Reason::NotAsAsked, capped(text)));
+    Attempt { observed: Some(Box::new(observed)), ..Attempt::ended(verdict) }
+}
+
+fn unknown(failure: Failure) -> Attempt {
+    let observed = Observed { standing: Standing::Unknown, ..Observed::default() };
+    Attempt { observed: Some(Box::new(observed)), ..Attempt::ended(Verdict::Unknown(failure)) }
+}
+
+/// Describes the first differences, such as `spec.replicas is 5, planned: 3`, each with who wrote it.
+fn describe(Differences { fields, left_out, .. }: &Differences) -> String {
+    let named = fields.iter().take(NAMED).map(|field| {
+        let by = field.changed_by.as_deref().map(describe_owner).unwrap_or_default();
+        format!("{} is {}, planned: {}{by}", field.path, field.before.in_sentence(), field.after.in_sentence())
+    });
+    let mut text = named.collect::<Vec<_>>().join("; ");
+    let more = fields.len().saturating_sub(NAMED) + *left_out as usize;
+    if more > 0 {
+        text.push_str(&format!("; and {more} more"));
+    }
+    text
 }

@@ -25,10 +25,7 @@ use super::{
     task::Task,
 };
 use crate::{
-    actions::{
-        Site,
-        direct::{Changed, Direct, Lists},
-    },
+    actions::{Changed, Context, Direct, Site},
     kubernetes::{locks::Locks, objects::lease::Leave},
     policy::resume::Earlier,
     run::driver::Control,
@@ -172,8 +169,8 @@ impl Start {
     /// Returns the run's direct path, unless an object is no longer as the caller observed it.
     async fn hold_to_expectations(&self, Checked { sites, secrets, .. }: &Checked) -> Result<Direct, Error> {
         let (engine, Accepted { plan, expected, .. }) = (&self.engine, &self.accepted);
-        let lists = Lists::new(plan, self.locks.past.clone().into(), engine.budget.clone(), !expected.is_empty());
-        let mut direct = Direct::new(plan.clone(), sites.clone(), secrets.clone(), engine.everywhere.clone(), lists);
+        let cx = Context::new(plan.clone(), sites.clone(), secrets.clone(), engine.everywhere.clone());
+        let mut direct = Direct::new(cx, self.locks.past.clone().into(), engine.budget.clone(), !expected.is_empty());
         if expected.is_empty() {
             return Ok(direct);
         }

@@ -20,12 +20,7 @@ use super::{
     state::Engine,
 };
 use crate::{
-    actions::{
-        CarryOut, Compare, Fulfil, Rehearse, Site,
-        adapter::ByAdapter,
-        chart::Charts,
-        direct::{self, Direct},
-    },
+    actions::{Compare, Direct, DryRun, Execute, Fulfil, Site, chart::Charts},
     kubernetes::{locks::Locks, objects::lease::Leave},
     plan::{Mode, Plan, target::Clusters},
     policy::resume::Earlier,
@@ -65,41 +60,24 @@ impl Task {
         if let Some(claim) = &self.claim {
             sites.iter().for_each(|site| site.cluster.guard_with_claim(claim.fence.clone()));
         }
-        direct.resume(self.earlier.clone(), recorder.clone());
+        direct.resume(self.earlier.clone(), recorder);
         let charts = Charts::new(
             plan.clone(),
             sites.clone(),
             (engine.helm.clone(), &self.run.origin.caller),
-            secrets.clone(),
+            secrets,
             engine.everywhere.clone(),
             engine.locking.clone(),
-            direct.state.clone(),
+            direct.state(),
         );
         charts.resume(&self.earlier);
         match plan.mode() {
-            Mode::Rehearse if plan.compares => {
-                let direct = direct::Compare::new(direct);
-                self.spawn_with(&sites, Compare { plan, direct });
-            }
-            Mode::Rehearse => {
-                let direct = direct::Rehearse::new(direct);
-                self.spawn_with(&sites, Rehearse { plan, direct, charts, not_allowed });
-            }
+            Mode::Rehearse if plan.compares => self.spawn_with(&sites, Compare::new(direct)),
+            Mode::Rehearse => self.spawn_with(&sites, DryRun::new(direct, charts, not_allowed)),
             Mode::CarryOut => {
-                let adapter = ByAdapter {
-                    plan: plan.clone(),
-                    run_id: self.run.id.clone(),
-                    sites: sites.clone(),
-                    adapters: engine.adapters.clone(),
-                    secrets,
-                    everywhere: engine.everywhere.clone(),
-                    state: direct.state.clone(),
-                    earlier: self.earlier.clone(),
-                    recorder,
-                };
-                let direct = direct::Write::new(direct);
-                let is_first_run = self.locks.is_first_run();
-                self.spawn_with(&sites, CarryOut { plan, direct, adapter, charts, is_first_run });
+                let (adapters, run_id) = (engine.adapters.clone(), self.run.id.clone());
+                let actions = Execute::new(direct, adapters, run_id, charts, self.locks.is_first_run());
+                self.spawn_with(&sites, actions);
             }
         }
     }

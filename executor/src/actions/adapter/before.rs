@@ -5,12 +5,11 @@ use std::sync::OnceLock;
 
 use futures::future::join_all;
 use serde_json::Value;
-use switchyard_proto::v1::Existing;
 use tokio::time::Instant;
 
 use super::{ByAdapter, Task, judge::Judged};
 use crate::{
-    actions::{Checked, direct::record_use},
+    actions::{Checked, share::record_use},
     kubernetes::{
         client::discovery::Absence,
         objects::{
@@ -23,13 +22,14 @@ use crate::{
     },
     plan::{self, outcome::UnitOutcome, target::ClusterIx},
     policy::{
-        deletion::{Judge, Kept},
-        ownership::{self, Owner},
+        deletion::Kept,
+        ownership,
         responses::{
-            classify::{self, Verdict},
+            classify::{self, Subject, Verdict},
             failure::{Failure, Reason},
         },
         resume::checkpoint::BeforeCall,
+        write::{self, Treatment},
     },
     wire::Metadata,
 };
@@ -139,7 +139,7 @@ pub(super) fn without_call(task: Task<'_>, before: &[(ClusterIx, Before)]) -> Op
     Some(Judged::not(lead.clone().with_message(message)))
 }
 
-impl ByAdapter {
+impl ByAdapter<'_> {
     /// Checks the state of these clusters before the adapter is called.
     pub(super) async fn look_before(
         &self,
@@ -159,9 +159,8 @@ impl ByAdapter {
     }
 
     async fn before_write(&self, at: ClusterIx, object: &plan::Direct, task: Task<'_>, deadline: Instant) -> Before {
-        let cluster = self.cluster(at);
-        let subject = self.subject(cluster, object);
-        let existing = self.plan.options.existing;
+        let cluster = self.cx.cluster(at);
+        let subject = self.cx.subject(object, cluster);
         let metadata = match cluster.look::<Bare>(&subject, METADATA_ONLY, deadline).await {
             Ok(Found::NotThere) => return Before::Absent,
             Ok(Found::There(Bare { metadata })) => metadata,
@@ -173,20 +172,19 @@ impl ByAdapter {
         if metadata.deletion_timestamp.is_some() {
             return Before::Barred(classify::being_deleted(&subject));
         }
-        let taken = match self.state.instance.owner_of_planned(&metadata) {
-            Owner::Ours => None,
-            Owner::Nobody if existing == Existing::RefuseUnmarked => {
-                return Before::Barred(classify::unmarked(&subject));
-            }
-            Owner::Nobody => Some(Taken::Unmarked),
-            Owner::Design(other) if existing == Existing::TakeOver => Some(Taken::From(other.to_owned())),
-            Owner::Design(other) => return self.shared(at, object, other, task, deadline).await,
+        let owner = self.cx.state.instance.owner_of_planned(&metadata);
+        let taken = match write::treatment(owner, self.cx.plan.options.existing, &object.head) {
+            Treatment::Update => None,
+            Treatment::Adopt => Some(Taken::Unmarked),
+            Treatment::TakeOver(other) => Some(Taken::From(other.to_owned())),
+            Treatment::Share(other) => return self.shared(at, object, other, task, deadline).await,
+            Treatment::RefuseUnlabelled => return Before::Barred(classify::unmarked(&subject)),
+            Treatment::Refuse(other) => return owned_by(&subject, other, &[]),
         };
         Before::there(metadata, taken)
     }
 
-    /// Decides about an object of another design. A namespace or a definition, which many designs contain, is left as
-    /// it is if it matches the declaration.
+    /// Leaves an object of another design as it is, if it matches the declaration.
     async fn shared(
         &self,
         at: ClusterIx,
@@ -195,17 +193,8 @@ impl ByAdapter {
         task: Task<'_>,
         deadline: Instant,
     ) -> Before {
-        let cluster = self.cluster(at);
-        let subject = self.subject(cluster, object);
-        let refused = |differs: &[&str]| {
-            let conflict = Failure::new(Reason::OwnedByDesign, "");
-            Before::Barred(classify::owned_by_design(&subject, other, differs, conflict))
-        };
-        let may =
-            object.head.is_namespace() || object.head.is_definition() || self.plan.options.existing == Existing::Share;
-        if !may {
-            return refused(&[]);
-        }
+        let cluster = self.cx.cluster(at);
+        let subject = self.cx.subject(object, cluster);
         match cluster.look::<Value>(&subject, "application/json", deadline).await {
             Ok(Found::There(found)) => {
                 let read = Metadata::of(&found);
@@ -213,13 +202,13 @@ impl ByAdapter {
                 let differs: Vec<_> =
                     differs.iter().map(|field| field.path.as_str()).filter(|path| !is_mark(path)).collect();
                 if !differs.is_empty() {
-                    return refused(&differs);
+                    return owned_by(&subject, other, &differs);
                 }
                 let Ok(Place { subject, resource }) = &cluster.locate(&subject, deadline).await else {
                     return Before::Barred(classify::changed_meanwhile(&subject));
                 };
-                let records = Records { cluster, subject, resource, instance: &self.state.instance, deadline };
-                let recorded = record_use(&records, &read, (&self.plan, task.order.step), "").await;
+                let records = Records { cluster, subject, resource, instance: &self.cx.state.instance, deadline };
+                let recorded = record_use(&records, &read, (&self.cx.plan, task.order.step), "").await;
                 recorded.map_or_else(Before::Barred, |_| Before::Shared(other.to_owned()))
             }
             Ok(Found::NotThere) => Before::Absent,
@@ -229,8 +218,8 @@ impl ByAdapter {
     }
 
     async fn before_removal(&self, at: ClusterIx, object: &plan::Direct, task: Task<'_>, deadline: Instant) -> Before {
-        let cluster = self.cluster(at);
-        let subject = self.subject(cluster, object);
+        let cluster = self.cx.cluster(at);
+        let subject = self.cx.subject(object, cluster);
         match cluster.locate(&subject, deadline).await {
             Ok(place) => self.examine(at, place, object, task, deadline).await,
             Err(Unseen::Unreadable(verdict)) => Before::Barred(verdict),
@@ -255,14 +244,14 @@ impl ByAdapter {
         task: Task<'_>,
         deadline: Instant,
     ) -> Before {
-        let cluster = self.cluster(at);
+        let cluster = self.cx.cluster(at);
         let first_seen = OnceLock::new();
         let removal = Removal {
             subject: place.subject,
             resource: &place.resource,
-            judge: Judge { state: &self.state, at, step: Some(task.order.step) },
+            judge: self.cx.judge(at, Some(task.order.step)),
             manifest: &object.manifest,
-            everywhere: &self.everywhere,
+            everywhere: &self.cx.everywhere,
             attempt: task.order.attempt,
             lost_before: false,
             first_seen: &first_seen,
@@ -278,6 +267,11 @@ impl ByAdapter {
             Err(verdict) => Before::Barred(verdict),
         }
     }
+}
+
+/// Refuses an object of the design `other`, which `differs` from the declaration in these fields.
+fn owned_by(subject: &Subject<'_>, other: &str, differs: &[&str]) -> Before {
+    Before::Barred(classify::owned_by_design(subject, other, differs, Failure::new(Reason::OwnedByDesign, "")))
 }
 
 /// Reports whether a field belongs to the design's mark, which always differs between two designs.

@@ -160,7 +160,7 @@ fn fields(differs: &[FieldDiff]) -> String {
     text
 }
 
-impl ByAdapter {
+impl ByAdapter<'_> {
     /// Checks the state of each cluster that the adapter was called for.
     pub(super) async fn look_after(
         &self,
@@ -172,7 +172,7 @@ impl ByAdapter {
             self.await_definition(task.work, &task.order.stop, task.order.deadline).await;
         }
         let looks = called.iter().map(|(at, before)| async move {
-            let cluster = self.cluster(*at);
+            let cluster = self.cx.cluster(*at);
             let seen = match &task.work.object {
                 None => Seen::Unknown("the component is not a Kubernetes object".into()),
                 Some(object) if task.removes => self.going(cluster, object, task, before, answer.is_ok()).await,
@@ -192,7 +192,7 @@ impl ByAdapter {
         before: &Before,
         is_ok: bool,
     ) -> Seen {
-        let subject = self.subject(cluster, object);
+        let subject = self.cx.subject(object, cluster);
         let (began, deadline) = (Instant::now(), task.order.deadline);
         loop {
             let look = cluster.look_in_any_version::<Object>(&subject, remove::accept(&subject), deadline).await;
@@ -227,7 +227,7 @@ impl ByAdapter {
 
     /// Checks whether the object exists as declared.
     async fn written(&self, cluster: &Cluster, object: &plan::Direct, before: &Before, deadline: Instant) -> Seen {
-        let subject = self.subject(cluster, object);
+        let subject = self.cx.subject(object, cluster);
         let found: Value = match cluster.look(&subject, "application/json", deadline).await {
             Ok(Found::There(found)) => found,
             Ok(Found::NotThere) => return Seen::Absent,
@@ -250,7 +250,7 @@ impl ByAdapter {
         if differs.is_empty() || as_spec() {
             return Vec::new();
         }
-        let secrets = Secrets::between(&object.manifest, found, &self.secrets);
+        let secrets = Secrets::between(&object.manifest, found, &self.cx.secrets);
         compare::to_diffs(&differs, |text| secrets.mask(text))
     }
 
@@ -273,7 +273,7 @@ impl ByAdapter {
             | Before::Kept(..)
             | Before::Barred(_) => Change::Created,
         };
-        let foreign = match owner(&metadata, &self.plan.design.id) {
+        let foreign = match owner(&metadata, &self.cx.plan.design.id) {
             Owner::Ours => None,
             Owner::Nobody => Some((Reason::NotOurs, "an object without the design's mark".to_owned())),
             Owner::Design(other) => Some((Reason::OwnedByDesign, format!("an object of design {other}"))),

@@ -1,0 +1,116 @@
+//! What applying an object does. A deployment and its dry run take this one path, and differ only in their [`Writer`]. A comparison
+//! asks the same functions, but stops at the object's state and gets past no refusal.
+//!
+//! Before the apply, [`hold`] finds the objects that are not written at all. The common case is then one PATCH. Only if the API
+//! server refuses it is the object read, to see whether the run may get past the refusal. Nothing in this module writes: it sends
+//! reads and dry runs, and leaves writes to the [`Writer`].
+
+pub(super) mod adjust;
+pub(super) mod conflict;
+pub(super) mod hold;
+pub(super) mod other_managers;
+pub(super) mod protected;
+pub(super) mod refusal;
+
+use serde_json::Value;
+
+use self::{
+    conflict::{Settled, Shared},
+    hold::Left,
+};
+use super::task::Task;
+use crate::{
+    kubernetes::objects::apply::Outcome,
+    policy::{
+        ownership::Conflict,
+        responses::{classify::Verdict, failure::Reason},
+    },
+};
+
+/// Carries out the writes that [`apply`] decides on, or works out what they would do.
+pub(super) trait Writer {
+    /// What a successful apply returns.
+    type Applied;
+
+    /// Applies the object.
+    async fn send(&mut self, task: &Task<'_>, force: bool) -> Outcome<Self::Applied>;
+
+    /// Records that the design uses an object of another design.
+    async fn share(&mut self, task: &Task<'_>, shared: Shared) -> Result<Self::Applied, Verdict>;
+
+    /// Takes over the fields of `live` that make the object invalid, and applies it, which removes them.
+    async fn clear(&mut self, task: &Task<'_>, force: bool, live: Value) -> Outcome<Self::Applied>;
+
+    /// Deletes `live`, and creates the object again.
+    async fn recreate(&mut self, task: &Task<'_>, live: Value) -> Outcome<Self::Applied>;
+}
+
+/// The end of an apply that was not held back.
+pub(super) struct Sent<T> {
+    pub(super) outcome: Outcome<T>,
+    /// The other design that the object belongs to, if it was only shared.
+    pub(super) shared_with: Option<Box<str>>,
+    /// Whether it conflicted with values of a manager that is no design.
+    pub(super) has_conflicted: bool,
+}
+
+/// Applies the object, and gets past a refusal where the run may. The error is an object that turned out to be paused.
+pub(super) async fn apply<W: Writer>(task: &Task<'_>, writer: &mut W) -> Result<Sent<W::Applied>, Box<Left>> {
+    let sent = Sent { outcome: writer.send(task, false).await, shared_with: None, has_conflicted: false };
+    match sent.outcome.result {
+        Err(Verdict::Refused(_)) => Box::pin(get_past(task, writer, sent)).await,
+        Ok(_) | Err(_) => Ok(sent),
+    }
+}
+
+/// Tries the remedy for each kind of refusal, in the order in which an API server checks: conflicts, validity, immutable fields.
+async fn get_past<W: Writer>(
+    task: &Task<'_>,
+    writer: &mut W,
+    Sent { mut outcome, mut shared_with, mut has_conflicted }: Sent<W::Applied>,
+) -> Result<Sent<W::Applied>, Box<Left>> {
+    let mut force = false;
+    if let Some(failure) = refusal::of(&outcome, Reason::Conflict) {
+        if let Some(paused) = hold::in_conflict(task).await {
+            return Err(paused);
+        }
+        has_conflicted = Conflict::of(&failure.causes).is_some_and(|it| it.others);
+        match conflict::settle(task, failure).await {
+            Ok(Settled::Force { from }) => {
+                force = true;
+                outcome = writer.send(task, force).await;
+                outcome
+                    .warnings
+                    .extend(from.map(|design| format!("it belonged to design {design} and was taken over")));
+            }
+            Ok(Settled::Share(shared)) => {
+                shared_with = Some(shared.with.clone());
+                outcome.result = writer.share(task, *shared).await;
+            }
+            Err(verdict) => outcome.result = Err(verdict),
+        }
+    }
+    if let Some(failure) = refusal::of(&outcome, Reason::Invalid)
+        && let Some(live) = refusal::to_clear(task, &failure).await
+    {
+        outcome = after(outcome.warnings, writer.clear(task, force, live).await);
+    }
+    if let Some(failure) = refusal::of(&outcome, Reason::Immutable) {
+        match refusal::to_recreate(task, &failure).await {
+            Ok(Some(live)) => outcome = after(outcome.warnings, writer.recreate(task, live).await),
+            Ok(None) => {}
+            Err(verdict) => outcome.result = Err(verdict),
+        }
+    }
+    Ok(Sent { outcome, shared_with, has_conflicted })
+}
+
+/// Returns the outcome of a further request, with the warnings of those before it.
+fn after<T>(mut warnings: Vec<String>, next: Outcome<T>) -> Outcome<T> {
+    warnings.extend(next.warnings);
+    Outcome { result: next.result, warnings }
+}
+
+pub(super) fn failed<T>(verdict: Verdict) -> Outcome<T> {
+    Outcome { result: Err(verdict), warnings: Vec::new() }
+}

@@ -1,0 +1,133 @@
+//! Existing objects that do not belong to the design, or not to it alone. This collects the facts for [`write`](mod@write), which decides.
+//!
+//! The common case needs no extra request: if somebody else owns fields, the API server itself reports a conflict. Only
+//! then is the object read.
+
+use switchyard_proto::v1::Existing;
+
+use super::adjust;
+use crate::{
+    actions::task::Task,
+    kubernetes::objects::apply::{Applied, Marks, Rehearsed},
+    policy::{
+        ownership::{Conflict, Owner, is_a_mark, is_of_a_design, manager_in},
+        responses::{
+            classify::{self, Verdict},
+            failure::Failure,
+        },
+        write::{self, Resolution, Treatment},
+    },
+    wire::Metadata,
+};
+
+/// Number of fields that are named if an object of another design does not match the manifest.
+const NAMED: usize = 5;
+
+/// Warning for an existing object that had no ownership label.
+pub(in crate::actions) const ADOPTED: &str =
+    "it existed before and carried no design's mark; it now belongs to the design and is removed with it";
+
+/// The way past a conflict.
+pub(super) enum Settled {
+    /// The request is repeated with force.
+    Force {
+        /// The design that the object is taken from, if it has one.
+        from: Option<String>,
+    },
+    Share(Box<Shared>),
+}
+
+/// An object that stays as it is, because it belongs to another design and matches the manifest.
+pub(in crate::actions) struct Shared {
+    pub(in crate::actions) applied: Applied,
+    /// The design that it belongs to.
+    pub(in crate::actions) with: Box<str>,
+    pub(in crate::actions) metadata: Metadata,
+}
+
+/// Refuses an existing object without an ownership label, if the run does not adopt those. The object is read for that, unless a
+/// list by the label has shown it.
+pub(in crate::actions) async fn refuse_unlabelled(task: &Task<'_>) -> Result<(), Verdict> {
+    if task.options().existing != Existing::RefuseUnmarked || task.seen.is_some() || task.is_protected() {
+        return Ok(());
+    }
+    match Box::pin(task.read_metadata()).await? {
+        Some(metadata) if task.treatment(&metadata) == Treatment::RefuseUnlabelled => {
+            Err(classify::unmarked(&task.subject))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Finds the way past a conflict over fields.
+pub(super) async fn settle(task: &Task<'_>, failure: Failure) -> Result<Settled, Verdict> {
+    let Some(conflict) = Conflict::of(&failure.causes) else { return Err(Verdict::Refused(failure)) };
+    let options = task.options();
+    let design = match !task.is_protected() && (conflict.over_the_mark || !conflict.designs.is_empty()) {
+        true => other_design(task, &conflict, &failure).await?,
+        false => None,
+    };
+    let may_take = conflict.others
+        && (design.is_none() || options.existing == Existing::TakeOver)
+        && !options.take_over_managers.is_empty();
+    let facts = write::Conflict {
+        design: design.as_deref(),
+        with_others: conflict.others,
+        only_annotations: failure.causes.iter().all(|cause| is_a_mark(&cause.field)),
+        may_force: options.force_conflicts
+            || task.is_of_an_adapter()
+            || (may_take && takes_over_all(task, &failure).await?),
+    };
+    match write::resolve(facts, options.existing, &task.object.head) {
+        Resolution::Force => Ok(Settled::Force { from: design }),
+        Resolution::Fail => Err(Verdict::Refused(failure)),
+        Resolution::Share(other) => Ok(Settled::Share(share(task, other, failure).await?.into())),
+        Resolution::Refuse(other) => Err(classify::owned_by_design(&task.subject, other, &[], failure)),
+    }
+}
+
+/// Returns the other design that the object belongs to. If it has no ownership label at all, a design that owns fields counts.
+async fn other_design(task: &Task<'_>, conflict: &Conflict<'_>, failure: &Failure) -> Result<Option<String>, Verdict> {
+    let metadata = task.read_metadata().await?.ok_or_else(|| classify::gone_meanwhile(failure.clone()))?;
+    if metadata.deletion_timestamp.is_some() {
+        return Err(classify::being_deleted(&task.subject));
+    }
+    let other = match task.cx.state.instance.owner_of_planned(&metadata) {
+        Owner::Ours => None,
+        Owner::Design(other) => Some(other),
+        Owner::Nobody => conflict.designs.iter().copied().find(|design| *design != task.cx.plan.design.id),
+    };
+    Ok(other.map(str::to_owned))
+}
+
+/// Reports whether a conflict is only with managers whose fields the run takes over.
+async fn takes_over_all(task: &Task<'_>, conflict: &Failure) -> Result<bool, Verdict> {
+    let (taken, takes_objects) = (task.cx.taken(), task.options().existing == Existing::TakeOver);
+    let is_taken = |manager: &str| taken.has(manager) || (takes_objects && is_of_a_design(manager));
+    if !conflict.causes.iter().all(|it| is_a_mark(&it.field) || manager_in(&it.message).is_some_and(is_taken)) {
+        return Ok(false);
+    }
+    // A failure has only the first causes. A forced dry run shows everybody who would lose a field.
+    match adjust::dry_run(task, &task.patch(true).await, Marks::Count, None).await.result {
+        Ok(Rehearsed { before: Some(before), after: Some(after), .. }) => Ok(!taken.is_exceeded(&before, &after)),
+        Ok(_) | Err(Verdict::Refused(_)) => Ok(true),
+        Err(verdict) => Err(verdict),
+    }
+}
+
+/// Checks with a dry run that an object of the design `other` matches the manifest: apart from the ownership label and its
+/// annotations, no field may change.
+pub(in crate::actions) async fn share(task: &Task<'_>, other: &str, conflict: Failure) -> Result<Shared, Verdict> {
+    let dry_run = adjust::dry_run(task, &task.patch(true).await, Marks::Aside, None).await;
+    let Rehearsed { applied, diff, before, .. } = match dry_run.result {
+        Ok(result) => result,
+        Err(Verdict::Refused(_)) => return Err(classify::owned_by_design(&task.subject, other, &[], conflict)),
+        Err(verdict) => return Err(verdict),
+    };
+    if !diff.is_empty() {
+        let differs: Vec<_> = diff.iter().take(NAMED).map(|field| field.path.as_str()).collect();
+        return Err(classify::owned_by_design(&task.subject, other, &differs, conflict));
+    }
+    let metadata = before.as_ref().map(Metadata::of).filter(|it| it.deletion_timestamp.is_none());
+    Ok(Shared { applied, with: other.into(), metadata: metadata.ok_or_else(|| classify::gone_meanwhile(conflict))? })
+}

@@ -1,0 +1,139 @@
+//! Finds the objects that are not written at all: those that are paused, and those that are only created.
+
+use serde_json::Value;
+use switchyard_proto::v1::{Evidence, Existing, Standing};
+
+use crate::{
+    actions::{
+        Attempt, Observed,
+        inventory::{Seen, Signs},
+        task::{Task, done, unchanged},
+    },
+    kubernetes::objects::apply::Applied,
+    policy::{
+        deletion::Live,
+        fields,
+        ownership::tracking::Tracking,
+        responses::classify::{self, Verdict},
+        write::Treatment,
+    },
+    wire::Metadata,
+};
+
+const PAUSED: &str =
+    "it is paused and was left as it is; remove its annotation `switchyard.dev/apply: paused` to resume";
+/// Warning for a paused object that no list has shown.
+pub(in crate::actions) const PAUSE_UNSEEN: &str = "it has the annotation `switchyard.dev/apply: paused`, which did not prevent the write, \
+                                       because the run did not know the object as the design's";
+const NOT_ADOPTED: &str =
+    "it is create-only and exists without the design's mark, so it is neither adopted nor removed with the design";
+
+/// An object that stays as it is.
+pub(in crate::actions) struct Left {
+    pub(in crate::actions) applied: Applied,
+    pub(in crate::actions) evidence: Evidence,
+    pub(in crate::actions) warnings: Vec<String>,
+    /// Token for its state, in a dry run or a comparison.
+    pub(in crate::actions) token: String,
+}
+
+impl Left {
+    /// Returns an object as a list has shown it.
+    pub(in crate::actions) fn listed(seen: &Seen) -> Self {
+        Self {
+            applied: seen.as_applied(),
+            evidence: Evidence::Listed,
+            warnings: Vec::new(),
+            token: seen.observed.clone(),
+        }
+    }
+
+    /// Returns an object as a read has shown it.
+    pub(in crate::actions) fn read(task: &Task<'_>, live: &Value, warnings: Vec<String>) -> Self {
+        let applied = Applied { body: live.to_string().into(), ..unchanged(Metadata::of(live)) };
+        let token = if task.cx.plan.dry_run { task.cx.token(task.object, Some(live)) } else { String::new() };
+        Self { applied, evidence: Evidence::Read, warnings, token }
+    }
+
+    /// Returns the result of a step that waits for nothing. That of a dry run or a comparison has the token.
+    pub(in crate::actions) fn into_attempt(self, task: &Task<'_>) -> Attempt {
+        let plan = &task.cx.plan;
+        let standing = if plan.compares { Standing::AsAsked } else { Standing::Unspecified };
+        let observed = plan.dry_run.then(|| Box::new(Observed { token: self.token, standing, ..Observed::default() }));
+        Attempt { observed, ..Attempt::new(Ok(done(&task.subject, self.applied, self.evidence)), 0, self.warnings) }
+    }
+}
+
+/// Completes the task with what is known of its object, and returns the object if it stays as it is. It is read only if it is
+/// paused or create-only, or the list of its kind has failed.
+pub(in crate::actions) async fn look(task: &mut Task<'_>) -> Result<Option<Box<Left>>, Verdict> {
+    let is_create_only = task.policy.is_create_only;
+    if task.is_of_an_adapter() || !(is_create_only || task.inventory.may_be_there(task.cx, task.at)) {
+        return Ok(None);
+    }
+    let Some(seen) = Box::pin(task.listed()).await else {
+        let reads = is_create_only || task.is_unlisted();
+        return if reads { Box::pin(read(task, is_create_only)).await } else { Ok(None) };
+    };
+    (task.seen, task.signs, task.tracking) = (Some(seen), Some(seen.signs), seen.tracking.clone());
+    if seen.signs.is_paused || (is_create_only && seen.signs.is_terminating) {
+        return Box::pin(read(task, true)).await;
+    }
+    Ok(is_create_only.then(|| Left::listed(seen).into()))
+}
+
+/// Reads the object and decides whether it stays as it is. Unless it `may_stay`, a refused read does not keep it from being applied.
+async fn read(task: &mut Task<'_>, may_stay: bool) -> Result<Option<Box<Left>>, Verdict> {
+    let live = match task.read().await {
+        Ok(Some(live)) => live,
+        Err(verdict) if may_stay || matches!(verdict, Verdict::Again { .. }) => return Err(verdict),
+        Ok(None) | Err(_) => return Ok(None),
+    };
+    if task.seen.is_none() {
+        task.tracking = Tracking::of(&task.cx.plan.design.id, &Metadata::of(&live), &task.address());
+        // An earlier attempt may have written what is read now. Applying it again shows whether it has.
+        if task.order.lost_since.is_some() && !fields::is_paused(&live) && task.tracking.is_some() {
+            return Ok(None);
+        }
+        let signs = Signs::of(&task.object.manifest, &live, &task.cx.manager, false);
+        task.signs = Some(Signs { content: signs.content.filter(|_| task.order.attempt == 1), ..signs });
+    }
+    decide(task, &live)
+}
+
+/// Returns an object that no list has shown if it is paused, and the run would get past a conflict with it.
+pub(super) async fn in_conflict(task: &Task<'_>) -> Option<Box<Left>> {
+    let options = task.options();
+    let may_force =
+        options.force_conflicts || options.existing == Existing::TakeOver || !options.take_over_managers.is_empty();
+    if !may_force || task.signs.is_some() || task.is_of_an_adapter() {
+        return None;
+    }
+    decide(task, &task.read().await.ok()??).ok()?
+}
+
+/// Decides whether a live object stays as it is.
+pub(in crate::actions) fn decide(task: &Task<'_>, live: &Value) -> Result<Option<Box<Left>>, Verdict> {
+    let is_paused = fields::is_paused(live);
+    if !is_paused && !task.policy.is_create_only {
+        return Ok(None);
+    }
+    let (metadata, subject) = (Metadata::of(live), &task.subject);
+    if metadata.deletion_timestamp.is_some() {
+        return Err(classify::being_deleted(subject));
+    }
+    let is_ours = match task.treatment(&metadata) {
+        _ if task.is_protected() => true,
+        Treatment::Update => true,
+        Treatment::Adopt | Treatment::TakeOver(_) => false,
+        Treatment::RefuseUnlabelled => return Err(classify::unmarked(subject)),
+        // It is refused or shared, as any other object of another design.
+        Treatment::Share(_) | Treatment::Refuse(_) => return Ok(None),
+    };
+    if is_paused {
+        let (api_version, kind, plural) = (subject.api_version, subject.kind, &task.resource.plural);
+        task.cx.judge(task.at, Some(task.order.step)).paused(Live { api_version, kind, plural, metadata: &metadata });
+    }
+    let warning = if is_paused { Some(PAUSED) } else { (!is_ours).then_some(NOT_ADOPTED) };
+    Ok(Some(Left::read(task, live, warning.into_iter().map(String::from).collect()).into()))
+}

@@ -1,0 +1,35 @@
+//! The fields that other managers have in an applied object and the design does not: which of them go, and the warnings about them.
+
+use serde_json::Value;
+
+use super::adjust;
+use crate::{
+    actions::task::Task,
+    policy::{
+        fields::{
+            self, ignore,
+            others::{self, Fate, Field},
+        },
+        responses::{classify::Verdict, failure::capped},
+    },
+};
+
+/// Returns the fields that go, because the run takes their managers over, and those that stay.
+pub(in crate::actions) async fn undeclared(
+    task: &Task<'_>,
+    object: &Value,
+) -> Result<(Vec<Field>, Vec<Field>), Verdict> {
+    let declared = serde_json::from_slice(task.declared()).unwrap_or_default();
+    let mut ignored = adjust::ignored(task, &declared, object).await?;
+    ignored.extend(task.has_autoscaler().then(fields::replicas));
+    Ok(task.cx.taken().undeclared(object, &task.cx.manager, &ignore::paths(&declared, object, &ignored)))
+}
+
+/// Returns the warnings about fields. The keys of list items are values of the object, and may be secret.
+pub(in crate::actions) fn warnings(task: &Task<'_>, object: &Value, fields: &[Field], fate: Fate) -> Vec<String> {
+    if fields.is_empty() {
+        return Vec::new();
+    }
+    let secrets = task.secrets(object);
+    others::warnings(fields, fate).iter().map(|warning| capped(&secrets.mask(warning))).collect()
+}

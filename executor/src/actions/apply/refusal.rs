@@ -1,0 +1,132 @@
+//! Finds out whether the run may get past an apply that was refused as invalid, or for an immutable field.
+//!
+//! Nothing is removed or deleted before the API server has accepted the new object in a dry run, and a deletion is judged like any
+//! other.
+
+use std::sync::OnceLock;
+
+use serde_json::Value;
+
+use crate::{
+    actions::task::Task,
+    kubernetes::objects::{
+        apply::{self, Outcome, Patch},
+        remove::{self, Removed},
+    },
+    policy::{
+        fields::{self, filled},
+        ownership::{is_of_a_design, manager_in, managers},
+        responses::{
+            classify::{self, Verdict},
+            failure::{Cause, Failure, Reason, capped},
+        },
+        write::Treatment,
+    },
+    wire::Metadata,
+};
+
+/// Returns the failure of a request that was refused for this reason.
+pub(super) fn of<T>(outcome: &Outcome<T>, reason: Reason) -> Option<Failure> {
+    match &outcome.result {
+        Err(Verdict::Refused(failure)) if failure.reason == reason => Some(failure.clone()),
+        Ok(_) | Err(_) => None,
+    }
+}
+
+/// Returns the object if former field managers may be why an apply was refused: that of format version 1, or that of a former
+/// owner. Beside conflicting, they keep fields that the manifest has dropped, and these can make the object invalid.
+pub(in crate::actions) async fn to_migrate(task: &Task<'_>, verdict: &Verdict) -> Option<Value> {
+    let Verdict::Refused(Failure { reason, causes, .. }) = verdict else { return None };
+    if !(*reason == Reason::Invalid || causes.iter().any(is_with_a_design)) {
+        return None;
+    }
+    task.read().await.ok()?.filter(|object| managers::needs_migration(object, &task.cx.state.instance))
+}
+
+pub(in crate::actions) fn is_with_a_design(cause: &Cause) -> bool {
+    manager_in(&cause.message).is_some_and(is_of_a_design)
+}
+
+/// Returns the object if it is `invalid` only because of fields that the run removes anyway.
+pub(super) async fn to_clear(task: &Task<'_>, invalid: &Failure) -> Option<Value> {
+    let options = task.options();
+    let may_be = options.force_conflicts
+        || !options.take_over_managers.is_empty()
+        || invalid.causes.iter().any(|cause| cause.field.ends_with(".rollingUpdate"));
+    if !may_be || task.is_of_an_adapter() {
+        return None;
+    }
+    let live = task.read().await.ok()??;
+    let stays_with_another = matches!(task.treatment(&Metadata::of(&live)), Treatment::Share(_) | Treatment::Refuse(_));
+    let is_obstructed = task.cx.taken().is_in(&live) || stale_strategy(task, &live).is_some();
+    if !is_obstructed || fields::is_paused(&live) || stays_with_another {
+        return None;
+    }
+    match validate_as_new(task, &live).await {
+        // Updating needs no permission to create, and no quota.
+        Err(verdict) if verdict.failure().reason != Reason::Forbidden => None,
+        Ok(()) | Err(_) => Some(live),
+    }
+}
+
+pub(in crate::actions) fn stale_strategy(task: &Task<'_>, live: &Value) -> Option<Value> {
+    filled::stale_strategy(&task.declared_beside(live), live)
+}
+
+/// Returns the object if the design or the run asks to recreate it when an `immutable` field changes.
+///
+/// # Errors
+///
+/// Returns the verdict if that is asked for and not possible.
+pub(super) async fn to_recreate(task: &Task<'_>, immutable: &Failure) -> Result<Option<Value>, Verdict> {
+    let (head, by_run) = (&task.object.head, task.options().recreate_immutable);
+    if task.is_of_an_adapter() || !(by_run || task.policy.recreates(head, &Value::Null, false)) {
+        return Ok(None);
+    }
+    let live = task.read().await?.ok_or_else(|| classify::gone_meanwhile(immutable.clone()))?;
+    if !task.policy.recreates(head, &live, by_run) {
+        let why = "deleting it would destroy data, so recreate_immutable does not apply; only the annotation \
+                   `switchyard.dev/on-immutable: recreate` does";
+        return Err(not_recreated(task, immutable, why));
+    }
+    validate_as_new(task, &live).await.map_err(|verdict| {
+        let text = format!("the new object is not accepted, so the present one stays: {}", verdict.failure().message);
+        verdict.with_message(capped(&text))
+    })?;
+    let uid = OnceLock::from(Metadata::of(&live).uid);
+    match remove::rehearse(task.cluster, &task.removal(&uid), task.order.answer_deadline).await.result? {
+        Removed { kept: Some(kept), .. } => Err(not_recreated(task, immutable, &kept.about("it"))),
+        Removed { kept: None, .. } => Ok(Some(live)),
+    }
+}
+
+/// Checks that the object could be created, if `live` did not exist.
+async fn validate_as_new(task: &Task<'_>, live: &Value) -> Result<(), Verdict> {
+    let mut manifest = as_new(task).await;
+    // The node ports of a Service are free once it is gone.
+    let is_held =
+        |port: &Value| live["spec"]["ports"].as_array().into_iter().flatten().any(|it| it["nodePort"] == *port);
+    let ports =
+        manifest.pointer_mut("/spec/ports").filter(|_| task.subject.kind == "Service").and_then(Value::as_array_mut);
+    for port in ports.into_iter().flatten().filter_map(Value::as_object_mut) {
+        port.retain(|key, value| key != "nodePort" || !is_held(value));
+    }
+    let patch = Patch { manifest: manifest.to_string().into(), ..task.patch(false).await };
+    apply::validate_as_new(task.cluster, &patch, task.order.answer_deadline).await
+}
+
+/// Returns the manifest without the uid that binds it to the present object.
+pub(in crate::actions) async fn as_new(task: &Task<'_>) -> Value {
+    let mut manifest: Value = serde_json::from_slice(&task.manifest().await).unwrap_or_default();
+    if let Some(Value::Object(metadata)) = manifest.get_mut("metadata") {
+        metadata.shift_remove("uid");
+    }
+    manifest
+}
+
+fn not_recreated(task: &Task<'_>, immutable: &Failure, why: &str) -> Verdict {
+    let fields: Vec<_> = immutable.causes.iter().map(|cause| cause.field.as_str()).collect();
+    let name = classify::name(&task.subject);
+    let text = format!("{name} changes an immutable field ({}) and is not recreated: {why}", fields.join(", "));
+    Verdict::Refused(Failure { message: capped(&text), ..immutable.clone() })
+}

@@ -1,0 +1,150 @@
+//! What all actions of a run share: the plan, its clusters, and what the run and its earlier owners have found.
+
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use super::{Order, Site, manifests::Manifests};
+use crate::{
+    kubernetes::objects::{Cluster, contents::Everywhere},
+    mask::{OfDesign, Secrets},
+    plan::{
+        self, Plan, Work,
+        outcome::Standing,
+        target::{ClusterIx, Clusters, StepIx},
+    },
+    policy::{
+        deletion::{Judge, State},
+        diff::observed,
+        fields::{self, Policy, ignore, others::Taken},
+        ownership,
+        responses::classify::{self, Provided, Provider, ProviderState, Referred, Subject, Verdict},
+        resume::{Earlier, Recorder},
+    },
+};
+
+/// The facts of one run.
+pub(crate) struct Context {
+    pub(super) plan: Arc<Plan>,
+    pub(super) sites: Arc<Clusters<Site>>,
+    /// The design's field manager.
+    pub(super) manager: String,
+    pub(super) secrets: Arc<OfDesign>,
+    /// Objects that controllers create in every namespace.
+    pub(super) everywhere: Arc<Everywhere>,
+    pub(super) manifests: Manifests,
+    /// What decisions about deletions are based on.
+    pub(super) state: Arc<State>,
+    /// The record of the run's earlier owners.
+    pub(super) earlier: Arc<Earlier>,
+    pub(super) recorder: Recorder,
+}
+
+impl Context {
+    pub(crate) fn new(
+        plan: Arc<Plan>,
+        sites: Arc<Clusters<Site>>,
+        secrets: Arc<OfDesign>,
+        everywhere: Arc<Everywhere>,
+    ) -> Self {
+        Self {
+            manager: ownership::manager(&plan.design.id),
+            manifests: Manifests::new(plan.clone()),
+            state: Arc::new(State::new(plan.clone())),
+            earlier: Arc::default(),
+            recorder: Recorder::default(),
+            plan,
+            sites,
+            secrets,
+            everywhere,
+        }
+    }
+
+    pub(super) fn cluster(&self, at: ClusterIx) -> &Cluster {
+        &self.sites[at].cluster
+    }
+
+    /// Returns the identity of an object as the design declares it.
+    pub(super) fn subject<'a>(&'a self, object: &'a plan::Direct, cluster: &'a Cluster) -> Subject<'a> {
+        Subject {
+            cluster: &cluster.name,
+            api_version: &object.head.api_version,
+            kind: &object.head.kind,
+            namespace: self.plan.namespace_of(object),
+            name: &object.head.metadata.name,
+            kind_in_design: object.kind_by.is_some(),
+            namespace_in_design: object.namespace_by.is_some(),
+        }
+    }
+
+    pub(super) fn judge(&self, at: ClusterIx, step: Option<StepIx>) -> Judge<'_> {
+        Judge { state: &self.state, at, step }
+    }
+
+    /// Returns the field managers whose fields the run takes over.
+    pub(super) fn taken(&self) -> Taken<'_> {
+        Taken::by(&self.plan.options)
+    }
+
+    /// Reports whether an adapter carries out the step, so that this is a dry run or a comparison of its object. Unlike a PATCH,
+    /// an adapter writes the whole object whoever owns its fields, and may create the namespace and the kind.
+    pub(super) fn is_of_an_adapter(&self, order: &Order) -> bool {
+        matches!(self.plan.steps[order.step].work, Work::Adapter(_))
+    }
+
+    /// Returns the token for the state of an object, with which a caller can demand that a later run finds it the same.
+    pub(super) fn token(&self, object: &plan::Direct, found: Option<&Value>) -> String {
+        let mut declared: Value = serde_json::from_slice(&object.manifest).unwrap_or_default();
+        let secrets = |found: &Value| Secrets::between(&object.manifest, found, &self.secrets);
+        let Some(found) = found else { return observed::token(&declared, None, &self.manager, secrets) };
+        let Policy { mut ignored, is_create_only, .. } = Policy::of(&object.manifest);
+        if is_create_only || fields::is_paused(found) {
+            // It is not written, whatever its values are. No manager is named, so the token differs once the pause ends.
+            return observed::token(&serde_json::json!({}), Some(found), "", secrets);
+        }
+        if fields::drops_replicas(&declared, found, |_| true) {
+            ignored.push(fields::replicas());
+        }
+        if ignored.is_empty() {
+            return observed::token(&declared, Some(found), &self.manager, secrets);
+        }
+        let without_owners = ignore::without_owners(&declared, found, &ignored);
+        ignore::overlay(&mut declared, found, &ignored);
+        observed::token(&declared, Some(&without_owners), &self.manager, secrets)
+    }
+
+    /// Refines a verdict by what other components of the design provide.
+    pub(super) fn refine(
+        &self,
+        verdict: Verdict,
+        subject: &Subject<'_>,
+        object: &plan::Direct,
+        order: &Order,
+    ) -> Verdict {
+        // A comparison creates nothing, so nothing is provided.
+        if self.plan.compares {
+            return verdict;
+        }
+        let provider = |step: StepIx| Provider {
+            component: self.plan.steps[step].component.name.as_str(),
+            state: match order.without.iter().find(|(without, _)| *without == step) {
+                None | Some((_, Standing::Sound)) => ProviderState::Sound,
+                Some((_, Standing::Failed)) => ProviderState::Failed,
+                Some((_, Standing::Missing)) => ProviderState::Missing,
+            },
+        };
+        let reference =
+            |it: &plan::Reference| Referred { kind: it.kind.clone(), name: it.name.clone(), by: provider(it.by) };
+        let referred: Vec<_> = object.refers_to.iter().map(reference).collect();
+        let provided = Provided {
+            kind: object.kind_by.map(provider),
+            namespace: object.namespace_by.map(provider),
+            referred: &referred,
+            chart: self.plan.steps[order.step].chart.is_some(),
+            adapter: self.is_of_an_adapter(order),
+            creates_namespaces: self.plan.options.create_namespaces,
+        };
+        let refine = if self.plan.dry_run { classify::in_light_of_rehearsal } else { classify::in_light_of };
+        refine(provided, verdict, subject)
+    }
+}

@@ -1,0 +1,90 @@
+//! Deletes a step's object from a cluster, or asks what that would do.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, OnceLock},
+};
+
+use switchyard_proto::v1::Evidence;
+
+use super::{
+    Attempt, Done,
+    task::{Task, after_lost_response, done},
+};
+use crate::{
+    kubernetes::objects::{apply::Applied, look_back, remove},
+    plan::target::{ClusterIx, StepIx},
+    policy::{
+        responses::classify::{self, Verdict},
+        resume::Earlier,
+    },
+};
+
+/// The uid of an object as the first attempt saw it. A later attempt leaves a new object of that name in place.
+type FirstSeen = Arc<OnceLock<String>>;
+
+/// The deletions of an undeploy.
+#[derive(Default)]
+pub(super) struct Deletions(Mutex<HashMap<(StepIx, ClusterIx), FirstSeen>>);
+
+impl Deletions {
+    /// Deletes the object, and waits for the proof that it is gone.
+    pub(super) async fn delete(&self, task: &Task<'_>) -> Attempt {
+        let Task { cluster, subject, order, .. } = task;
+        let first_seen =
+            self.0.lock().expect("nothing panics while it holds the lock").entry(task.unit()).or_default().clone();
+        if let Some(uid) = uid_before(&task.cx.earlier, task.unit()) {
+            first_seen.get_or_init(|| uid.clone());
+        }
+        // Later attempts read the object, since an earlier one may have changed it.
+        let listed = task.inventory.seen_before(task.unit()).filter(|_| order.attempt == 1);
+        let listed = listed.and_then(|seen| seen.labelled.as_ref()).map(|it| &it.metadata);
+        let listed = listed.filter(|it| first_seen.get().is_none_or(|uid| *uid == it.uid));
+        let (removal, accepted) = (task.removal(&first_seen), || order.progress.written());
+        let outcome = remove::remove(cluster, &removal, listed, order.answer_deadline, order.deadline, accepted).await;
+        match outcome.result {
+            Err(Verdict::Refused(failure)) if order.lost_since.is_some() => {
+                let seen = look_back::removed(cluster, subject, &task.resource).await;
+                let result = after_lost_response(seen, failure).map(|applied| {
+                    done(subject, Applied { namespace: subject.namespace.to_owned(), ..applied }, Evidence::Read)
+                });
+                Attempt::new(result, outcome.sent, outcome.warnings)
+            }
+            _ => into_attempt(task, outcome),
+        }
+    }
+}
+
+/// Deletes the object in a dry run.
+pub(super) async fn dry_run(task: &Task<'_>) -> Attempt {
+    let first_seen = OnceLock::new();
+    into_attempt(task, remove::rehearse(task.cluster, &task.removal(&first_seen), task.order.answer_deadline).await)
+}
+
+/// Returns the uid that a step's object had before an earlier owner of the run began to undeploy.
+pub(super) fn uid_before(earlier: &Earlier, (step, at): (StepIx, ClusterIx)) -> Option<&String> {
+    earlier.listed.get(&at)?.uids.get(&step.0)
+}
+
+/// Returns the result of a deletion. Its evidence is the response to the DELETE, or what was read or watched after it.
+pub(super) fn into_attempt(
+    task: &Task<'_>,
+    remove::Outcome { result, mut warnings, sent }: remove::Outcome,
+) -> Attempt {
+    let remove::Removed { change, uid, by_answer, kept } = match result {
+        Ok(removed) => removed,
+        Err(verdict) => return Attempt::new(Err(verdict), sent, warnings),
+    };
+    let applied = Applied { change, namespace: task.subject.namespace.to_owned(), uid, ..Applied::default() };
+    let evidence = if by_answer { Evidence::Written } else { Evidence::Read };
+    let shared_with = kept.as_ref().and_then(|kept| kept.shared_with.clone());
+    let mut result = Ok(Done { shared_with, ..done(&task.subject, applied, evidence) });
+    if let Some(kept) = &kept {
+        match kept.as_failure(&classify::name(&task.subject)) {
+            Some(failure) => result = Err(Verdict::Refused(failure)),
+            // For clients that do not know `kept`.
+            None => warnings.push(kept.about("it")),
+        }
+    }
+    Attempt { kept: kept.map(Box::new), ..Attempt::new(result, sent, warnings) }
+}

@@ -1,0 +1,177 @@
+//! Deploys a step's object to a cluster: leaves it if it is as planned, and else applies it and waits for it.
+
+mod complete;
+mod namespace;
+mod unit;
+mod writer;
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex},
+};
+
+use serde_json::Value;
+use switchyard_proto::v1::{self, Evidence};
+
+use self::{namespace::Namespaces, unit::Unit, writer::Writes};
+use super::{
+    Attempt, Done,
+    apply::{
+        self, Sent, conflict,
+        hold::{self, Left},
+    },
+    context::Context,
+    diff,
+    expected::Expectations,
+    rollback::Formers,
+    task::{Task, after_lost_response, done},
+    wait,
+};
+use crate::{
+    kubernetes::objects::{Change, apply::Applied, look_back},
+    plan::{
+        Work,
+        target::{ClusterIx, StepIx},
+    },
+    policy::{
+        diff::changes::FieldDiff,
+        proof::DESIGN_VERSION,
+        responses::{classify::Verdict, failure::Reason},
+    },
+};
+
+/// What a deployment remembers of its writes.
+pub(super) struct Deploy {
+    units: Mutex<HashMap<(StepIx, ClusterIx), Arc<Unit>>>,
+    namespaces: Namespaces,
+    /// Objects as they were before the run, if it may have to revert them.
+    pub(super) formers: Formers,
+}
+
+impl Deploy {
+    pub(super) fn new(cx: &Context) -> Self {
+        Self { units: Mutex::default(), namespaces: Namespaces::default(), formers: Formers::recorded(cx) }
+    }
+
+    /// Makes one attempt at the object. An error means that nothing was written.
+    pub(super) async fn object(&self, mut task: Task<'_>, expected: &Expectations) -> Result<Attempt, Verdict> {
+        if let Some(left) = hold::look(&mut task).await? {
+            return Ok(leave(&task, *left).await);
+        }
+        let as_planned = task.proven().filter(|_| self.is_proof_current(&task));
+        if let Some(seen) = as_planned.filter(|seen| seen.tracking == Some(task.wanted_tracking())) {
+            return Ok(leave(&task, Left::listed(seen)).await);
+        }
+        keep_design_version(&mut task).await;
+        let unit =
+            self.units.lock().expect("nothing panics while it holds the lock").entry(task.unit()).or_default().clone();
+        // The object that the caller observed is gone if an earlier attempt has deleted it to recreate it.
+        if !unit.has_deleted() {
+            expected.bind(&mut task, unit.is_touched()).await?;
+        }
+        unit.touch(true);
+        conflict::refuse_unlabelled(&task).await?;
+        let former = self.formers.remember(&task).await?;
+
+        let mut attempt = self.write(&task, &unit).await;
+
+        let Ok(done) = &mut attempt.result else { return Ok(attempt) };
+        if let Some(former) = former {
+            former.note_write(task.order, done);
+        }
+        // Only the tracking annotation had to be written, which a dry run does not count as a change either.
+        if as_planned.is_some() && done.change == v1::Change::Configured && !done.recreated {
+            (done.change, done.recorded_use) = (v1::Change::Unchanged, true);
+        }
+        if done.change == v1::Change::Unchanged && task.order.attempt == 1 {
+            unit.touch(false);
+        }
+        Ok(attempt)
+    }
+
+    /// Reports whether what a list has proven of the object still holds: neither the step itself nor anything that it comes after
+    /// may have changed the cluster since.
+    fn is_proof_current(&self, Task { cx, order, at, .. }: &Task<'_>) -> bool {
+        let (steps, units) = (&cx.plan.steps, self.units.lock().expect("nothing panics while it holds the lock"));
+        let is_touched = |before: StepIx| {
+            matches!(steps[before].work, Work::Adapter(_))
+                || units.get(&(before, *at)).is_some_and(|it| it.is_touched())
+        };
+        let step = &steps[order.step];
+        order.attempt == 1 && order.lost_since.is_none() && step.chart.is_none() && !step.before().any(is_touched)
+    }
+
+    /// Applies the object, completes the records on it, and waits for it.
+    async fn write(&self, task: &Task<'_>, unit: &Arc<Unit>) -> Attempt {
+        let mut writes = Writes::new(unit.clone());
+        let Sent { mut outcome, shared_with, has_conflicted } = match apply::apply(task, &mut writes).await {
+            Ok(sent) => sent,
+            Err(paused) => return leave(task, *paused).await,
+        };
+        if shared_with.is_some() || outcome.result.is_ok() {
+            self.formers.set_shared(task, shared_with.is_some());
+        }
+        outcome.result = match outcome.result {
+            Ok(applied) if complete::is_needed(&applied) => {
+                Box::pin(complete::apply(task, unit, applied, has_conflicted, &mut outcome.warnings)).await
+            }
+            result => result,
+        };
+        let recreated = (writes.sent > 1 || task.order.attempt > 1) && unit.include_earlier(&mut outcome);
+        let result = match outcome.result {
+            Ok(applied) => {
+                let (recorded_use, altered) = (applied.only_records, altered(task, &applied, &mut outcome.warnings));
+                let evidence = if shared_with.is_some() { Evidence::Read } else { Evidence::Written };
+                let done = wait::conclude(task, applied, evidence, shared_with.as_deref()).await;
+                done.map(|done| Done { recorded_use, altered, ..done })
+            }
+            Err(verdict) => Box::pin(self.after_failure(task, verdict)).await,
+        };
+        let result = result.map(|done| Done { shared_with, recreated, ..done });
+        Attempt { took: writes.took, ..Attempt::new(result, writes.sent, outcome.warnings) }
+    }
+
+    /// Returns what becomes of a failed apply. It is a success if an earlier attempt, whose response was lost, was carried out.
+    async fn after_failure(&self, task: &Task<'_>, verdict: Verdict) -> Result<Done, Verdict> {
+        let verdict = match verdict {
+            Verdict::Refused(missing)
+                if missing.reason == Reason::NamespaceNotFound && task.options().create_namespaces =>
+            {
+                return Err(self.namespaces.create(task, missing).await);
+            }
+            verdict => task.refine(verdict),
+        };
+        match verdict {
+            Verdict::Refused(failure) if task.order.lost_since.is_some() => {
+                let seen = look_back::applied(task.cluster, &task.patch(false).await).await;
+                Ok(done(&task.subject, after_lost_response(seen, failure)?, Evidence::Read))
+            }
+            verdict => Err(verdict),
+        }
+    }
+}
+
+/// Leaves the object as it is, and waits for it as for one that was written.
+async fn leave(task: &Task<'_>, Left { applied, evidence, warnings, .. }: Left) -> Attempt {
+    Attempt::new(wait::conclude(task, applied, evidence, None).await, 0, warnings)
+}
+
+/// Keeps the version of the design on an object that is written although it is as planned: it names the version that last changed
+/// the object.
+async fn keep_design_version(task: &mut Task<'_>) {
+    let Some(version) = task.seen.and_then(|seen| seen.design_version.as_deref()) else { return };
+    if let Ok(mut manifest) = serde_json::from_slice::<Value>(&task.manifest().await)
+        && !manifest["metadata"]["annotations"][DESIGN_VERSION].is_null()
+    {
+        manifest["metadata"]["annotations"][DESIGN_VERSION] = version.into();
+        task.send_instead(&manifest);
+    }
+}
+
+/// Returns the fields that the API server has stored with other values, if the plan asks for them.
+fn altered(task: &Task<'_>, applied: &Applied, warnings: &mut Vec<String>) -> Vec<FieldDiff> {
+    if !task.options().report_altered || applied.change == Change::Unchanged {
+        return Vec::new();
+    }
+    serde_json::from_slice(&applied.body).map(|after| diff::altered(task, &after, warnings)).unwrap_or_default()
+}

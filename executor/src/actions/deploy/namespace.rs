@@ -1,0 +1,63 @@
+//! Creates the missing namespaces of a design, if the plan asks for that.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+};
+
+use tokio::{sync::OnceCell, time::timeout_at};
+
+use crate::{
+    actions::task::{Task, namespace_of},
+    kubernetes::objects::apply::{self, Patch},
+    plan::target::ClusterIx,
+    policy::responses::{
+        classify::{self, Verdict},
+        failure::Failure,
+    },
+};
+
+type Creation = Arc<OnceCell<()>>;
+
+/// The namespaces that a run has created, by cluster and name.
+#[derive(Default)]
+pub(super) struct Namespaces(Mutex<BTreeMap<(ClusterIx, String), Creation>>);
+
+impl Namespaces {
+    /// Creates the object's namespace, once for all objects that miss it, and asks for another attempt.
+    pub(super) async fn create(&self, task: &Task<'_>, missing: Failure) -> Verdict {
+        let Task { cx, cluster, at, order, subject, .. } = task;
+        let name = subject.namespace;
+        let cell = self
+            .0
+            .lock()
+            .expect("nothing panics while it holds the lock")
+            .entry((*at, name.to_owned()))
+            .or_default()
+            .clone();
+        let create = || async {
+            let manifest = serde_json::json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
+            let (subject, resource) = namespace_of(subject);
+            let patch = Patch {
+                subject,
+                resource: &resource,
+                manifest: manifest.to_string().into(),
+                known_version: None,
+                manager: &cx.manager,
+                force: false,
+                attempt: 1,
+                lost_since: None,
+            };
+            apply::apply(cluster, &patch, order.answer_deadline).await.result.map(|_| ())
+        };
+        // A caller that waits for another one's request waits until its own deadline.
+        match timeout_at(order.answer_deadline, cell.get_or_try_init(create)).await.unwrap_or(Ok(&())) {
+            Ok(()) => classify::namespace_created(missing),
+            Err(Verdict::Refused(failure)) => Verdict::Refused(Failure {
+                message: format!("{}; creating it failed: {}", missing.message, failure.message),
+                ..failure
+            }),
+            Err(verdict) => verdict,
+        }
+    }
+}

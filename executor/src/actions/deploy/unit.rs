@@ -1,0 +1,77 @@
+//! What the attempts of one step on one cluster have done so far, which the response to the last write does not show.
+
+use std::sync::{
+    Mutex, MutexGuard,
+    atomic::{AtomicBool, Ordering},
+};
+
+use crate::{
+    kubernetes::objects::{
+        Change,
+        apply::{Applied, Outcome},
+    },
+    policy::responses::classify::Verdict,
+};
+
+const RECREATED: &str = "it was deleted and created again, because an immutable field changed";
+const DELETED: &str = "the former object was deleted in order to recreate it; deploy again to create the new one";
+
+/// One step on one cluster.
+#[derive(Default)]
+pub(super) struct Unit {
+    is_touched: AtomicBool,
+    earlier: Mutex<Option<Earlier>>,
+}
+
+/// A write before the last one.
+enum Earlier {
+    Changed(Change),
+    /// A DELETE was sent for the object with this uid, to recreate it.
+    Deleted {
+        uid: String,
+        is_gone: bool,
+    },
+}
+
+impl Unit {
+    /// Records whether the step may have changed something in the cluster.
+    pub(super) fn touch(&self, is_touched: bool) {
+        self.is_touched.store(is_touched, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_touched(&self) -> bool {
+        self.is_touched.load(Ordering::Relaxed)
+    }
+
+    /// Records a change by an attempt that then failed. The first one counts.
+    pub(super) fn changed(&self, change: Change) {
+        self.earlier().get_or_insert(Earlier::Changed(change));
+    }
+
+    pub(super) fn deleted(&self, uid: String, is_gone: bool) {
+        *self.earlier() = Some(Earlier::Deleted { uid, is_gone });
+    }
+
+    pub(super) fn has_deleted(&self) -> bool {
+        matches!(*self.earlier(), Some(Earlier::Deleted { .. }))
+    }
+
+    /// Corrects a result by what the step has done before, and reports whether the object was recreated.
+    pub(super) fn include_earlier(&self, Outcome { result, warnings }: &mut Outcome<Applied>) -> bool {
+        match (&*self.earlier(), result) {
+            (Some(Earlier::Changed(change)), Ok(applied)) => applied.change = *change,
+            (Some(Earlier::Deleted { uid, .. }), Ok(applied)) if applied.uid != *uid => {
+                applied.change = Change::Configured;
+                warnings.push(RECREATED.into());
+                return true;
+            }
+            (Some(Earlier::Deleted { is_gone: true, .. }), Err(Verdict::Refused(_))) => warnings.push(DELETED.into()),
+            _ => {}
+        }
+        false
+    }
+
+    fn earlier(&self) -> MutexGuard<'_, Option<Earlier>> {
+        self.earlier.lock().expect("nothing panics while it holds the lock")
+    }
+}

@@ -1,0 +1,113 @@
+//! The actions of a dry run: they ask the clusters what each step would do, and change nothing.
+
+mod object;
+pub(super) mod request;
+mod schema;
+
+use std::sync::Arc;
+
+use switchyard_proto::v1;
+use tokio_util::sync::CancellationToken;
+
+use self::schema::Schemas;
+use super::{
+    Attempt, Fulfil, Needs, Order, Progress, Search, chart::Charts, delete, direct::Direct, handover::NotAllowed,
+    prune::Prune, task::Task,
+};
+use crate::{
+    plan::{
+        self, Adapter, Work,
+        target::{ClusterIx, StepIx, Target},
+    },
+    policy::responses::{
+        classify::Verdict,
+        failure::{Failure, Reason},
+    },
+};
+
+/// Warning for every component of an adapter.
+const NOT_CALLED: &str = "adapters are not called in a dry run";
+
+/// Tries the steps of one plan.
+pub(crate) struct DryRun {
+    direct: Direct,
+    schemas: Schemas,
+    charts: Charts,
+    /// Adapters that a run would not be allowed to call.
+    not_allowed: Vec<NotAllowed>,
+}
+
+impl DryRun {
+    pub(crate) fn new(direct: Direct, charts: Charts, not_allowed: Vec<NotAllowed>) -> Self {
+        Self { direct, schemas: Schemas::default(), charts, not_allowed }
+    }
+
+    async fn object(&self, what: (&plan::Direct, ClusterIx), order: &Order) -> Attempt {
+        let direct = &self.direct;
+        let act = async |task: Task<'_>| {
+            if !direct.cx.plan.undeploys() {
+                return object::deploy(task).await;
+            }
+            direct.search_before(task.at, order).await;
+            Ok(delete::dry_run(&task).await)
+        };
+        let attempt = Box::pin(direct.attempt(what, order, act)).await;
+        let attempt = match attempt.result {
+            Err(missing @ Verdict::Unknown(_))
+                if attempt.sent == 0 && missing.failure().reason == Reason::KindUnknown =>
+            {
+                Box::pin(self.schemas.check(&direct.cx, missing, what, order)).await
+            }
+            _ => attempt,
+        };
+        // What a dry run cannot determine may succeed, so the deletions that would follow are shown.
+        direct
+            .predict((order.step, what.1), matches!(attempt.result, Err(Verdict::Refused(_) | Verdict::Again { .. })));
+        attempt
+    }
+
+    /// Tries the object that the adapter would be asked to create or remove.
+    async fn for_adapter(&self, adapter: &Adapter, at: ClusterIx, order: &Order) -> Attempt {
+        let Some(object) = &adapter.object else {
+            let text = format!(
+                "cannot be determined in a dry run: the component is not a Kubernetes object, and {NOT_CALLED}"
+            );
+            return Attempt::ended(Verdict::Unknown(Failure::new(Reason::KindUnknown, text)));
+        };
+        let mut attempt = self.object((object, at), order).await;
+        attempt.warnings.push(NOT_CALLED.into());
+        attempt
+    }
+}
+
+impl Fulfil for DryRun {
+    async fn prepare(self: Arc<Self>, step: StepIx, target: Target, stop: CancellationToken) -> Needs {
+        self.charts.prepare(step, target, &stop).await
+    }
+
+    async fn attempt(self: Arc<Self>, order: Order) -> Attempt {
+        let Target::Cluster(at) = order.target else { unreachable!("a dry run has clusters as targets") };
+        match &self.direct.cx.plan.steps[order.step].work {
+            Work::Direct(object) => self.object((object, at), &order).await,
+            Work::Adapter(adapter) => {
+                let mut attempt = self.for_adapter(adapter, at, &order).await;
+                let address = crate::clients::adapter::address(&adapter.host, adapter.port.into());
+                let not_allowed = self.not_allowed.iter().find(|not_allowed| not_allowed.address == address);
+                attempt.warnings.extend(not_allowed.map(|it| format!("the run would be refused: {it}")));
+                attempt
+            }
+        }
+    }
+
+    async fn clear_up(self: Arc<Self>, progress: Progress) -> Needs {
+        self.charts.clear_up(&progress).await
+    }
+
+    async fn before_steps(self: Arc<Self>, stop: CancellationToken) -> Search {
+        Prune::new(&self.direct, &stop).before_steps().await
+    }
+
+    async fn left_overs(self: Arc<Self>, verdict: v1::Verdict, stop: CancellationToken) -> Search {
+        Prune::new(&self.direct, &stop).after_steps(verdict).await
+    }
+}

@@ -1,0 +1,97 @@
+//! One apply as a dry run, with what the writes that follow a real one would add: the migration of former field managers, and the
+//! take-over of others.
+
+use serde_json::Value;
+
+use crate::{
+    actions::{
+        apply::{adjust, hold::PAUSE_UNSEEN, other_managers, refusal},
+        diff,
+        task::Task,
+    },
+    kubernetes::objects::{
+        Change,
+        apply::{Marks, Outcome, Patch, Rehearsed},
+    },
+    mask::Secrets,
+    policy::{
+        diff::changes::{self, FieldDiff},
+        fields::{self, others::Fate},
+        ownership::{MARKS, managers},
+        responses::classify::Verdict,
+    },
+};
+
+/// Applies the object in a dry run. `before` is the object as it was listed or read.
+pub(in crate::actions) async fn send(task: &Task<'_>, force: bool, before: Option<Value>) -> Outcome<Rehearsed> {
+    let mut outcome = as_if_migrated(task, task.patch(force).await, before).await;
+    let Ok(result) = &mut outcome.result else { return outcome };
+    if !task.is_of_an_adapter()
+        && let Err(verdict) = Box::pin(add_take_over(task, result, &mut outcome.warnings)).await
+    {
+        return Outcome { result: Err(verdict), ..outcome };
+    }
+    add_migration(task, result);
+    let is_ours = |field: &FieldDiff| MARKS.iter().any(|key| field.path == changes::join("metadata.annotations", key));
+    // A run knows that only our annotations have changed if it has seen the object before.
+    if result.before.is_some() && task.signs.is_some() && result.diff.iter().all(is_ours) {
+        (result.applied.change, result.diff) = (Change::Unchanged, Vec::new());
+    }
+    outcome
+}
+
+/// Sends the dry run. It cannot migrate an object, but an apply as the former manager has the same result.
+async fn as_if_migrated(task: &Task<'_>, patch: Patch<'_>, before: Option<Value>) -> Outcome<Rehearsed> {
+    let outcome = adjust::dry_run(task, &patch, Marks::Count, before).await;
+    let unmigrated = match &outcome.result {
+        Ok(it) => it.before.as_ref().filter(|it| managers::needs_migration(it, &task.cx.state.instance)).cloned(),
+        Err(verdict) => Box::pin(refusal::to_migrate(task, verdict)).await,
+    };
+    let Some(object) = unmigrated else { return outcome };
+    let manager = former_appliers(&object, &task.cx.manager).next().unwrap_or(&task.cx.manager);
+    // If the fields are spread over several of our managers, only force gets past the others.
+    let causes = outcome.result.as_ref().err().map(|verdict| &verdict.failure().causes[..]).unwrap_or_default();
+    let patch = Patch { manager, force: patch.force || causes.iter().all(refusal::is_with_a_design), ..patch };
+    Box::pin(adjust::dry_run(task, &patch, Marks::Count, Some(object.clone()))).await
+}
+
+/// Adds the fields that a take-over would remove, and warns about those that stay.
+async fn add_take_over(task: &Task<'_>, result: &mut Rehearsed, warnings: &mut Vec<String>) -> Result<(), Verdict> {
+    let Rehearsed { applied, diff, diff_left_out, before: Some(before), after: Some(after), .. } = result else {
+        return Ok(());
+    };
+    let (go, stay) = other_managers::undeclared(task, after).await?;
+    warnings.extend(other_managers::warnings(task, after, &go, Fate::WouldBeRemoved));
+    warnings.extend(other_managers::warnings(task, after, &stay, Fate::Stay));
+    warnings.extend(fields::is_paused(before).then(|| PAUSE_UNSEEN.to_owned()));
+    if !go.is_empty() {
+        go.iter().for_each(|field| field.remove_from(after));
+        let secrets = || Secrets::around(&task.object.manifest, &task.cx.secrets);
+        (*diff, *diff_left_out) = changes::diff(Some(before), after, secrets);
+        applied.change = Change::Configured;
+    }
+    Ok(())
+}
+
+/// Adds the fields that only former managers keep, and that a migration would therefore remove.
+fn add_migration(task: &Task<'_>, result: &mut Rehearsed) {
+    let Some(after) = result.after.as_ref().filter(|it| managers::needs_migration(it, &task.cx.state.instance)) else {
+        return;
+    };
+    let own = task.cx.manager.as_str();
+    for field in former_appliers(after, own).chain([own]).flat_map(|manager| diff::dropped(task, after, manager)) {
+        if result.diff.iter().all(|known| known.path != field.path) {
+            result.diff.push(field);
+            result.applied.change = Change::Configured;
+        }
+    }
+}
+
+/// Returns the former managers that have applied the object. Their names go into a query, so those with other characters than
+/// ours are left out.
+fn former_appliers<'a>(object: &'a Value, manager: &'a str) -> impl Iterator<Item = &'a str> {
+    let names = managers::former(object, manager)
+        .filter(|it| it["operation"] == "Apply")
+        .filter_map(|it| it["manager"].as_str());
+    names.filter(|name| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_.".contains(&byte)))
+}

@@ -1,0 +1,127 @@
+//! The actions of a run that changes the clusters.
+
+use std::sync::Arc;
+
+use futures::future::join_all;
+use switchyard_proto::v1;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    Attempt, Fulfil, Needs, Order, Progress, Search, adapter::ByAdapter, chart::Charts, delete::Deletions,
+    deploy::Deploy, direct::Direct, prune::Prune, resumed, task::Task,
+};
+use crate::{
+    clients::adapter::Adapters,
+    plan::{
+        self, Work,
+        target::{ClusterIx, StepIx, Target},
+    },
+    policy::responses::{
+        classify::Verdict,
+        failure::{Failure, Reason},
+    },
+};
+
+/// Deploys or undeploys a plan.
+///
+/// An attempt's future is copied a few times on its way to where it runs. Rarely needed parts are boxed, here and in the functions
+/// that are called, so that the common case, one PATCH, stays small.
+pub(crate) struct Execute {
+    direct: Direct,
+    deploy: Deploy,
+    deletions: Deletions,
+    adapters: Arc<Adapters>,
+    run_id: String,
+    charts: Charts,
+    is_first_run: bool,
+}
+
+impl Execute {
+    pub(crate) fn new(
+        direct: Direct,
+        adapters: Arc<Adapters>,
+        run_id: String,
+        charts: Charts,
+        is_first_run: bool,
+    ) -> Self {
+        let (deploy, deletions) = (Deploy::new(&direct.cx), Deletions::default());
+        Self { direct, deploy, deletions, adapters, run_id, charts, is_first_run }
+    }
+
+    /// Returns the object of an order and its cluster, unless an adapter carries the order out.
+    fn object(&self, order: &Order) -> Option<(&plan::Direct, ClusterIx)> {
+        match (&self.direct.cx.plan.steps[order.step].work, order.target) {
+            (Work::Direct(object), Target::Cluster(at)) => Some((object, at)),
+            (Work::Adapter(_) | Work::Direct(_), _) => None,
+        }
+    }
+
+    async fn directly(&self, what: (&plan::Direct, ClusterIx), order: &Order) -> Attempt {
+        let Self { direct, deploy, .. } = self;
+        let act = async |task: Task<'_>| match direct.cx.plan.undeploys() {
+            true => Ok(Box::pin(self.delete(&task)).await),
+            false => deploy.object(task, &direct.expected).await,
+        };
+        let mut attempt = direct.attempt(what, order, act).await;
+        if direct.cx.earlier.in_doubt.contains(&(order.step, order.target)) {
+            Box::pin(resumed::correct(&direct.cx, &deploy.formers, what, order, &mut attempt)).await;
+        }
+        attempt
+    }
+
+    async fn delete(&self, task: &Task<'_>) -> Attempt {
+        self.direct.search_before(task.at, task.order).await;
+        self.deletions.delete(task).await
+    }
+
+    async fn through_adapter(&self, work: &plan::Adapter, order: &Order) -> Attempt {
+        let Self { direct, adapters, run_id, .. } = self;
+        if direct.cx.plan.undeploys() {
+            join_all(work.clusters.iter().map(|&at| direct.search_before(at, order))).await;
+        }
+        ByAdapter { cx: &direct.cx, adapters, run_id }.carry_out(work, order).await
+    }
+}
+
+impl Fulfil for Execute {
+    async fn prepare(self: Arc<Self>, step: StepIx, target: Target, stop: CancellationToken) -> Needs {
+        self.charts.prepare(step, target, &stop).await
+    }
+
+    async fn attempt(self: Arc<Self>, order: Order) -> Attempt {
+        match (&self.direct.cx.plan.steps[order.step].work, order.target) {
+            (Work::Direct(object), Target::Cluster(at)) => self.directly((object, at), &order).await,
+            (Work::Adapter(work), _) => Box::pin(self.through_adapter(work, &order)).await,
+            (Work::Direct(_), Target::Adapter(_)) => unreachable!("direct steps have clusters as targets"),
+        }
+    }
+
+    async fn roll_back(self: Arc<Self>, order: Order) -> Attempt {
+        let Some(what) = self.object(&order) else {
+            let text = "not rolled back: what an adapter has done cannot be reverted";
+            return Attempt::ended(Verdict::Refused(Failure::new(Reason::Cancelled, text)));
+        };
+        Box::pin(self.deploy.formers.roll_back(&self.direct, what, &order)).await
+    }
+
+    async fn await_restored(self: Arc<Self>, order: Order) -> Attempt {
+        let Some(what) = self.object(&order) else { return Attempt::nothing_to_revert() };
+        Box::pin(self.deploy.formers.await_restored(&self.direct, what, &order)).await
+    }
+
+    async fn clear_up(self: Arc<Self>, progress: Progress) -> Needs {
+        Box::pin(self.charts.clear_up(&progress)).await
+    }
+
+    fn is_first_run(&self) -> bool {
+        self.is_first_run
+    }
+
+    async fn before_steps(self: Arc<Self>, stop: CancellationToken) -> Search {
+        Prune::new(&self.direct, &stop).before_steps().await
+    }
+
+    async fn left_overs(self: Arc<Self>, verdict: v1::Verdict, stop: CancellationToken) -> Search {
+        Prune::new(&self.direct, &stop).after_steps(verdict).await
+    }
+}

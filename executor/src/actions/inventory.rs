@@ -1,0 +1,271 @@
+//! What a design has on a cluster when a run begins, from one list per kind.
+//!
+//! Objects that the lists prove to be as planned are not written ([`prove`]), those that an undeploy deletes need no read, and
+//! those that the plan does not have are [`left_overs`]. The requests are in [`list`].
+
+mod items;
+pub(super) mod left_overs;
+mod list;
+mod needs;
+pub(super) mod order;
+mod prove;
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::{Mutex, OnceLock},
+};
+
+use futures::{FutureExt, StreamExt, stream};
+use sha2::{Digest as _, Sha256};
+use switchyard_proto::v1::Prune;
+use switchyard_service::budget::{Budget, Share};
+use tokio::{
+    sync::OnceCell,
+    time::{Duration, Instant},
+};
+
+use self::{
+    items::{Item, Items},
+    list::Query,
+    prove::Prover,
+};
+pub(super) use self::{
+    list::Labelled,
+    prove::{Seen, Signs},
+};
+use super::{Order, context::Context};
+use crate::{
+    kubernetes::{
+        locks::Past,
+        objects::{holdings::Listed, listing::Unlisted},
+    },
+    plan::{
+        self, Plan, Work,
+        kind::{self, group},
+        target::{ClusterIx, Clusters, StepIx},
+    },
+    policy::{
+        ownership::tracking::{Tracking, address},
+        proof::DESIGN_LABEL,
+        resume::{Checkpoint, checkpoint},
+    },
+};
+
+/// Number of kinds that are listed concurrently on one cluster.
+const AT_ONCE: usize = 8;
+/// Timeout for all lists of a cluster. Objects that they do not show are written.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The lists of a run.
+pub(super) struct Inventory {
+    /// Past of the design on each cluster. Empty if the executor keeps no Leases.
+    past: Clusters<Past>,
+    by_cluster: Clusters<OnceCell<Lists>>,
+    /// Budget that pages count against while they are read.
+    budget: Budget,
+    /// Memory for the objects that are kept.
+    memory: Mutex<Share>,
+    /// Whether each object gets a token for its state.
+    observes: bool,
+    /// Origin of a design that has nothing in common with what is there.
+    new_origin: OnceLock<String>,
+}
+
+/// Result of the lists of one cluster.
+#[derive(Default)]
+struct Lists {
+    /// The plan's objects.
+    seen: HashMap<StepIx, Seen>,
+    /// Objects of the design that the plan has no step for.
+    others: Vec<Labelled>,
+    /// Origins of the plan's objects, Namespaces aside, if the design's id is derived.
+    origins: BTreeSet<String>,
+    /// By apiVersion and kind: whether all namespaces were listed, or why nothing was.
+    kinds: BTreeMap<(String, String), Result<bool, Unlisted>>,
+}
+
+/// Direct steps with their objects.
+type Steps<'a> = Vec<(StepIx, &'a plan::Direct)>;
+
+impl Inventory {
+    pub(super) fn new(plan: &Plan, past: Clusters<Past>, budget: Budget, has_expectations: bool) -> Self {
+        Self {
+            past,
+            by_cluster: plan.clusters.iter().map(|_| OnceCell::new()).collect(),
+            memory: Mutex::new(budget.share(usize::MAX)),
+            budget,
+            observes: has_expectations || plan.dry_run,
+            new_origin: OnceLock::new(),
+        }
+    }
+
+    /// Returns what the Lease on a cluster records of the design; `None` if the executor keeps no Leases.
+    pub(super) fn past(&self, at: ClusterIx) -> Option<&Past> {
+        self.past.get(at)
+    }
+
+    /// Reports whether a cluster is listed before anything is written there: the design was there before, or it matters whether it
+    /// was and the lack of a Lease does not prove the opposite.
+    pub(super) fn may_be_there(&self, cx: &Context, at: ClusterIx) -> bool {
+        let was_there = self.past(at).is_some_and(|past| *past != Past::Nothing || cx.plan.undeploys());
+        was_there || cx.plan.prunes() || cx.state.instance.is_derived
+    }
+
+    /// Returns a step's object as listed. The first call for a cluster takes its lists.
+    pub(super) async fn seen(&self, cx: &Context, (step, at): (StepIx, ClusterIx), deadline: Instant) -> Option<&Seen> {
+        if self.may_be_there(cx, at) { self.lists(cx, at, deadline).await.seen.get(&step) } else { None }
+    }
+
+    /// Returns a step's object as listed, if the lists of its cluster have been taken.
+    pub(super) fn seen_before(&self, (step, at): (StepIx, ClusterIx)) -> Option<&Seen> {
+        self.by_cluster[at].get()?.seen.get(&step)
+    }
+
+    /// Reports whether the list of a kind has failed.
+    pub(super) fn has_failed(&self, at: ClusterIx, api_version: &str, kind: &str) -> bool {
+        let result = self.by_cluster[at].get().and_then(|lists| lists.kinds.get(&(api_version.into(), kind.into())));
+        result.is_some_and(Result::is_err)
+    }
+
+    /// Returns the origin for tracking annotations on a cluster. `unlisted` is the annotation of an object whose list has failed.
+    pub(super) fn origin<'a>(&'a self, cx: &Context, at: ClusterIx, unlisted: Option<&'a Tracking>) -> &'a str {
+        if !cx.state.instance.is_derived {
+            return "";
+        }
+        let inherited = self.by_cluster[at].get().and_then(|lists| lists.origins.last());
+        let new = || {
+            let heads = cx.plan.steps.iter().filter_map(plan::Step::object).map(|it| &it.head);
+            let names = heads.map(|it| {
+                address(&it.api_version, &it.kind, it.metadata.namespace.as_deref().unwrap_or(""), &it.metadata.name)
+            });
+            hex::encode(&names.fold(Sha256::new(), Sha256::chain_update).finalize()[..6])
+        };
+        inherited.or(unlisted.map(|it| &it.origin)).unwrap_or_else(|| self.new_origin.get_or_init(new))
+    }
+
+    /// Returns the result of a cluster's lists, which are taken once.
+    async fn lists(&self, cx: &Context, at: ClusterIx, deadline: Instant) -> &Lists {
+        self.by_cluster[at].get_or_init(|| self.list(cx, at, deadline).boxed()).await
+    }
+
+    async fn list(&self, cx: &Context, at: ClusterIx, deadline: Instant) -> Lists {
+        let (plan, namespaces) = (&cx.plan, &namespaces(&cx.plan));
+        let label = (DESIGN_LABEL, plan.design.id.as_str());
+        let query = &Query { cluster: cx.cluster(at), label, namespaces, budget: &self.budget, deadline };
+        let mut requests = Vec::new();
+        for (kind, steps) in self.kinds(plan, at) {
+            requests.push(async move { (self.list_kind(cx, at, query, &kind, steps).await, kind) }.boxed());
+        }
+        let (mut results, mut lists) = (stream::iter(requests).buffer_unordered(AT_ONCE), Lists::default());
+        while let Some((result, kind)) = results.next().await {
+            let result = result.map(|(listed, origins)| lists.add(listed, origins));
+            lists.kinds.insert(kind, result);
+        }
+        // The writes give all objects one origin, and a prune has to know the others.
+        if lists.origins.len() > 1 && plan.prunes() && !plan.undeploys() && !plan.dry_run {
+            let origins = lists.origins.iter().cloned().collect();
+            let before = checkpoint::Listed { cluster: at.0.into(), origins, ..Default::default() };
+            cx.recorder.commit(|| Checkpoint::Listed(before)).boxed().await.ok();
+        }
+        lists
+    }
+
+    /// Returns the kinds to list, by apiVersion and kind: those of the plan's direct steps, and those that the design had before.
+    fn kinds<'a>(&self, plan: &'a Plan, at: ClusterIx) -> BTreeMap<(String, String), Steps<'a>> {
+        let mut kinds = BTreeMap::<_, Steps<'_>>::new();
+        for (ix, step) in plan.steps.iter_enumerated() {
+            if let Work::Direct(object) = &step.work
+                && object.is_on(at)
+            {
+                kinds
+                    .entry((object.head.api_version.clone(), object.head.kind.clone()))
+                    .or_default()
+                    .push((ix, object));
+            }
+        }
+        if wants_others(plan) {
+            let known = match self.past(at) {
+                Some(Past::Kinds(recorded)) => recorded.kinds.clone(),
+                _ => plan.kinds_on(at).collect(),
+            };
+            for (api_version, kind) in known.iter() {
+                // The objects of a kind are the same in every version.
+                if !kinds.keys().any(|(version, listed)| listed == kind && group(version) == group(api_version)) {
+                    kinds.insert((api_version.into(), kind.into()), Vec::new());
+                }
+            }
+        }
+        kinds
+    }
+
+    /// Lists the objects of one kind. Returns what is kept of them, and the origins of those that the plan has.
+    async fn list_kind(
+        &self,
+        cx: &Context,
+        at: ClusterIx,
+        query: &Query<'_>,
+        kind: &(String, String),
+        steps: Steps<'_>,
+    ) -> Result<(Listed<Item>, BTreeSet<String>), Unlisted> {
+        let Some(kind) = query.served(kind).await? else { return Ok((list::whole(Vec::new()), BTreeSet::new())) };
+        let to_prove = if cx.plan.undeploys() { &[] } else { &steps[..] };
+        let schema = match to_prove.first() {
+            Some((_, object)) => cx.manifests.schema(object, query.cluster, query.deadline).await,
+            None => None,
+        };
+        // Tokens are made of the whole object.
+        let may_hash = kind::is_definition(&kind.api_version, &kind.kind) && !self.observes;
+        let hashed = to_prove.iter().filter(|_| may_hash).map(|(step, _)| (*step, OnceLock::new())).collect();
+        let prover = Prover { cx, kind: &kind, schema, observes: self.observes, hashed };
+        let mut items = Items::new(&prover, &kind, at, &steps, &self.memory);
+        let listing = async {
+            match query.cluster.ahead.take(&kind.api_version, &kind.kind, query.deadline).await {
+                Some(early) => Ok(list::whole(early.items.iter().filter_map(|text| items.read(text)).collect())),
+                None => query.objects(&kind, cx.plan.undeploys(), |text: &str| items.read(text)).await,
+            }
+        };
+        // The manifests are prepared for the comparison while the first page is under way.
+        let preparing = async { to_prove.iter().for_each(|step| _ = prover.stamp(*step, may_hash)) };
+        let listed = tokio::join!(biased; listing, preparing).0?;
+        Ok((listed, items.origins))
+    }
+}
+
+impl Lists {
+    /// Adds the list of a kind, and reports whether it covers all namespaces.
+    fn add(&mut self, listed: Listed<Item>, origins: BTreeSet<String>) -> bool {
+        self.origins.extend(origins);
+        for item in listed.kept {
+            match item {
+                // One name is one object. A list that shows it twice proves nothing.
+                Item::Planned(step, seen) => {
+                    _ = self.seen.entry(step).and_modify(|it| it.is_proven = false).or_insert(*seen)
+                }
+                Item::Other(other) => self.others.push(*other),
+            }
+        }
+        listed.of_all_namespaces
+    }
+}
+
+/// Returns the deadline for lists that an attempt waits for. It leaves at least half of the time for the write.
+pub(super) fn deadline_of(order: &Order) -> Instant {
+    let now = Instant::now();
+    now + (order.answer_deadline.saturating_duration_since(now) / 2).min(TIMEOUT)
+}
+
+/// Reports whether the run needs the objects that the plan does not have: to report them, or to keep what they need.
+fn wants_others(plan: &Plan) -> bool {
+    plan.options.prune != Prune::Never || plan.undeploys()
+}
+
+/// Returns the namespaces to list one by one if the credentials may not list all at once.
+fn namespaces(plan: &Plan) -> BTreeSet<String> {
+    let named = plan.steps.iter().filter_map(|step| step.object()?.head.metadata.namespace.as_ref());
+    let mut namespaces: BTreeSet<_> = named.collect();
+    // The credentials of one namespace may not list `default`.
+    if namespaces.is_empty() || plan.options.default_namespace != "default" {
+        namespaces.insert(&plan.options.default_namespace);
+    }
+    namespaces.into_iter().cloned().collect()
+}

@@ -1,0 +1,117 @@
+//! Sorts the listed objects of one kind into those that the plan has and the others.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::{Arc, Mutex},
+};
+
+use serde::Deserialize as _;
+use serde_json::Value;
+use switchyard_service::budget::Share;
+
+use super::{
+    list::Labelled,
+    prove::{Prover, Seen},
+    wants_others,
+};
+use crate::{
+    kubernetes::objects::listing::Kind,
+    plan::{
+        self, Step,
+        kind::{self, group},
+        target::{ClusterIx, StepIx},
+    },
+    policy::{
+        ownership::tracking::{Tracking, address},
+        proof::{DESIGN_LABEL, TRACKING, schemas},
+    },
+    wire::{self, Identity},
+};
+
+/// What is kept of a listed object.
+pub(super) enum Item {
+    Planned(StepIx, Box<Seen>),
+    Other(Box<Labelled>),
+}
+
+/// The plan's objects by namespace and name, each with the step that it is checked for. There is none if an adapter writes the
+/// object, or if it is listed in another version, or if two steps declare it, so that each may undo the other's changes.
+type Planned<'a> = HashMap<(String, String), Option<(StepIx, &'a plan::Direct)>>;
+
+/// Reads the items of one list.
+pub(super) struct Items<'a> {
+    prover: &'a Prover<'a>,
+    kind: &'a Arc<Kind>,
+    at: ClusterIx,
+    planned: Planned<'a>,
+    /// Memory for the objects that are kept until the run ends. One that does not fit is read again when it is needed.
+    memory: &'a Mutex<Share>,
+    /// Origins of the plan's objects, Namespaces aside, if the design's id is derived.
+    pub(super) origins: BTreeSet<String>,
+}
+
+impl<'a> Items<'a> {
+    /// `steps` are the direct steps of the kind, in the version that was asked for.
+    pub(super) fn new(
+        prover: &'a Prover<'a>,
+        kind: &'a Arc<Kind>,
+        at: ClusterIx,
+        steps: &[(StepIx, &'a plan::Direct)],
+        memory: &'a Mutex<Share>,
+    ) -> Self {
+        let plan = &prover.cx.plan;
+        let key = |object: &plan::Direct| {
+            let namespace = if kind.resource.namespaced { plan.namespace_of(object) } else { "" };
+            (namespace.to_owned(), object.head.metadata.name.clone())
+        };
+        let mut planned = Planned::new();
+        for step in steps {
+            planned.entry(key(step.1)).and_modify(|twice| *twice = None).or_insert(Some(*step));
+        }
+        let is_of_kind = |it: &&plan::Direct| it.head.kind == kind.kind && it.head.group() == group(&kind.api_version);
+        for object in plan.steps.iter().filter_map(Step::object).filter(|it| it.is_on(at)).filter(is_of_kind) {
+            planned.entry(key(object)).or_default();
+        }
+        Self { prover, kind, at, planned, memory, origins: BTreeSet::new() }
+    }
+
+    /// Reads an item. A CRD is first tried with hashes in place of its schemas, which is much faster and enough if it is unchanged.
+    pub(super) fn read(&mut self, text: &str) -> Option<Item> {
+        let hashed = (!self.prover.hashed.is_empty()).then(|| schemas::hashed(text)).flatten();
+        let is_proven = |item: &Item| matches!(item, Item::Planned(_, seen) if seen.is_proven);
+        hashed.and_then(|hashed| self.sort(&hashed, true)).filter(is_proven).or_else(|| self.sort(text, false))
+    }
+
+    fn sort(&mut self, text: &str, is_hashed: bool) -> Option<Item> {
+        let (cx, Kind { api_version, kind, .. }) = (self.prover.cx, &**self.kind);
+        // Items are parsed one at a time and dropped after the check, because they may hold secrets.
+        let object: Value = serde_json::from_str(text).ok()?;
+        let Identity { name, namespace, uid, resource_version, .. } = wire::Item::deserialize(&object).ok()?.metadata;
+        // Whatever the selector made of the design's id.
+        if object["metadata"]["labels"][DESIGN_LABEL] != cx.plan.design.id {
+            return None;
+        }
+        let (key, labelled) = ((namespace, name), || Box::new(Labelled::new(self.kind, &object)));
+        let Some(step) = self.planned.get(&key) else { return wants_others(&cx.plan).then(|| Item::Other(labelled())) };
+        let annotation = object["metadata"]["annotations"][TRACKING].as_str();
+        let address = address(api_version, kind, &key.0, &key.1);
+        let tracking = annotation.map(Tracking::parse).filter(|it| it.names(&cx.plan.design.id, &address));
+        if cx.state.instance.is_derived
+            && annotation.is_some() == tracking.is_some()
+            && !kind::is_namespace(api_version, kind)
+        {
+            self.origins.insert(tracking.as_ref().map(|it| it.origin.clone()).unwrap_or_default());
+        }
+        if !cx.plan.undeploys() && !object["metadata"]["ownerReferences"].is_null() {
+            cx.state.deploys_owned(self.at, labelled().live());
+        }
+        let (step, seen) = ((*step)?, Seen { namespace: key.0, uid, resource_version, tracking, ..Seen::default() });
+        let has_memory =
+            || self.memory.lock().expect("nothing panics while it holds the lock").take(text.len()).is_ok();
+        let seen = match cx.plan.undeploys() {
+            true => Seen { labelled: Some(labelled()), ..seen },
+            false => self.prover.check(step, (object, is_hashed), seen, has_memory),
+        };
+        Some(Item::Planned(step.0, seen.into()))
+    }
+}

@@ -1,0 +1,249 @@
+//! Searches a cluster for the objects of the design that the plan no longer has, and says what it may have missed.
+//!
+//! Mostly the run's lists have shown them all. Kinds whose list failed are listed again. The Lease names the kinds to list, but it
+//! can be lost, and format version 1 kept none: then all kinds are searched once, and the Lease records the result.
+
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::{
+        Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use futures::{FutureExt as _, StreamExt as _, stream};
+use switchyard_proto::v1::{Change, KeepReason};
+use tokio::{sync::OnceCell, time::Instant};
+
+use super::{
+    Inventory, Lists,
+    list::{Labelled, Query},
+    namespaces, needs,
+};
+use crate::{
+    actions::{Attempt, context::Context},
+    kubernetes::{
+        locks::Past,
+        objects::{
+            lease,
+            listing::{self, Unlisted},
+        },
+    },
+    plan::{
+        Plan,
+        kind::{self, group},
+        target::{ClusterIx, Clusters},
+    },
+    policy::{
+        deletion::{Kept, Live},
+        ownership::{
+            COMPONENT_ID, Owner, owner,
+            tracking::{Tracking, user_key},
+        },
+        proof::DESIGN_LABEL,
+        responses::failure::capped,
+    },
+};
+
+/// Number of concurrent lists on one cluster.
+const AT_ONCE: usize = 16;
+/// Number of kinds that a warning names for one cause.
+const NAMED: usize = 10;
+
+/// The searches of a run.
+pub(in crate::actions) struct LeftOvers {
+    by_cluster: Clusters<OnceCell<Dropped>>,
+    /// Whether a step has found its object to exist.
+    has_met: Clusters<AtomicBool>,
+}
+
+/// Result of the search on one cluster.
+#[derive(Default)]
+pub(in crate::actions) struct Dropped {
+    pub(in crate::actions) objects: Vec<Labelled>,
+    /// Uids of those that have been reported.
+    pub(in crate::actions) reported: Mutex<HashSet<String>>,
+    /// What the Lease should record from now on.
+    pub(in crate::actions) inventory: Option<lease::Inventory>,
+    /// The kinds that may have more, by cause.
+    gaps: BTreeMap<String, Vec<String>>,
+}
+
+/// The search on one cluster.
+struct Search<'a> {
+    cx: &'a Context,
+    inventory: &'a Inventory,
+    at: ClusterIx,
+    deadline: Instant,
+    dropped: Dropped,
+}
+
+impl LeftOvers {
+    pub(in crate::actions) fn new(plan: &Plan) -> Self {
+        Self {
+            by_cluster: plan.clusters.iter().map(|_| OnceCell::new()).collect(),
+            has_met: plan.clusters.iter().map(|_| AtomicBool::new(false)).collect(),
+        }
+    }
+
+    /// Records what an attempt shows about the past of the design.
+    pub(in crate::actions) fn note(&self, cx: &Context, at: ClusterIx, attempt: &Attempt) {
+        let done = attempt.result.as_ref().ok();
+        let Some(object) =
+            done.and_then(|it| it.object.as_ref()).or_else(|| attempt.observed.as_ref()?.object.as_ref())
+        else {
+            return;
+        };
+        let was_ours = done
+            .is_none_or(|it| matches!(it.change, Change::Configured | Change::Unchanged) && it.shared_with.is_none());
+        if was_ours && !kind::is_protected(&object.api_version, &object.kind, &object.name) {
+            self.has_met[at].store(true, Ordering::Relaxed);
+        }
+        if cx.plan.prunes() && !cx.plan.undeploys() {
+            cx.state.applied(at, &object.uid);
+        }
+    }
+
+    /// Returns the result of the search on a cluster, which is done once.
+    pub(in crate::actions) async fn on(
+        &self,
+        cx: &Context,
+        inventory: &Inventory,
+        at: ClusterIx,
+        deadline: Instant,
+    ) -> &Dropped {
+        let search = || Search { cx, inventory, at, deadline, dropped: Dropped::default() };
+        self.by_cluster[at].get_or_init(|| search().run(self.has_met[at].load(Ordering::Relaxed)).boxed()).await
+    }
+
+    /// Reports whether all clusters have been searched.
+    pub(in crate::actions) fn are_known(&self) -> bool {
+        self.by_cluster.iter().all(OnceCell::initialized)
+    }
+}
+
+impl Dropped {
+    fn gap(&mut self, kind: &str, cause: &str) {
+        let kinds = self.gaps.entry(cause.to_owned()).or_default();
+        if !kinds.iter().any(|known| known == kind) {
+            kinds.push(kind.to_owned());
+        }
+    }
+
+    fn listed(&mut self, kind: &str, result: &Result<bool, Unlisted>) {
+        match result {
+            Ok(true) => {}
+            Ok(false) => self.gap(kind, "only the plan's namespaces were searched, because listing all is forbidden"),
+            Err(Unlisted::Forbidden(_)) => self.gap(kind, "listing is forbidden"),
+            Err(Unlisted::Failed(why)) => self.gap(kind, why),
+        }
+    }
+
+    pub(in crate::actions) fn warning(&self, cluster: &str) -> Option<String> {
+        let gaps = self.gaps.iter().map(|(cause, kinds)| {
+            let more = if kinds.len() > NAMED { format!(" and {} more", kinds.len() - NAMED) } else { String::new() };
+            format!("{}{more} ({cause})", kinds[..kinds.len().min(NAMED)].join(", "))
+        });
+        let gaps = gaps.reduce(|all, gap| format!("{all}; {gap}"))?;
+        Some(capped(&format!(
+            "the search for left-overs on cluster {cluster} was incomplete, so some may remain: {gaps}"
+        )))
+    }
+}
+
+impl Search<'_> {
+    async fn run(mut self, has_met: bool) -> Dropped {
+        let Self { cx, inventory, at, deadline, .. } = self;
+        let (plan, past) = (&cx.plan, inventory.past(at));
+        if !inventory.may_be_there(cx, at) && (past.is_none() || !has_met) {
+            if past.is_none() {
+                self.dropped.gap("all kinds", "the executor keeps no Leases; PRUNE_DELETE searches without one");
+            }
+            return self.dropped;
+        }
+        let lists = inventory.lists(cx, at, deadline).await;
+        let mut recorded = match past {
+            Some(Past::Kinds(recorded)) => recorded.clone(),
+            _ => lease::Inventory { kinds: plan.kinds_on(at).collect(), is_complete: None },
+        };
+        let is_lost = past == Some(&Past::Nothing) && (has_met || !lists.seen.is_empty() || !lists.others.is_empty());
+        let searches_all = recorded.is_complete != Some(true) && (plan.prunes() || is_lost);
+        let unrecorded = if searches_all { self.unrecorded_kinds(lists).await } else { Vec::new() };
+        if !searches_all && (recorded.is_complete == Some(false) || matches!(past, None | Some(Past::Unknown))) {
+            let cause = "the design's Lease was lost or cannot be read; PRUNE_DELETE searches without it";
+            self.dropped.gap("kinds that the plan does not have", cause);
+        }
+        self.list(lists, &unrecorded, plan.prunes() || searches_all).await;
+
+        let (mut dropped, mut uids) = (self.dropped, HashSet::new());
+        dropped.objects.retain(|it| is_left_over(cx, at, it.live()) && uids.insert(it.metadata.uid.clone()));
+        dropped.objects.sort_by_cached_key(|it| it.live().address());
+        if searches_all {
+            dropped.objects.iter().for_each(|it| recorded.kinds.insert(&it.kind.api_version, &it.kind.kind));
+            if dropped.gaps.is_empty() || is_lost {
+                recorded.is_complete = Some(dropped.gaps.is_empty());
+            }
+            dropped.inventory = Some(recorded);
+        }
+        let reported = cx.earlier.left_overs.iter().filter(|it| it.cluster == plan.clusters[at]);
+        dropped.reported = Mutex::new(reported.filter_map(|it| Some(it.object.as_ref()?.uid.clone())).collect());
+        needs::record(cx, at, lists, &dropped.objects, deadline).await;
+        dropped
+    }
+
+    /// Returns apiVersion and kind of all that the cluster serves and the run has not listed.
+    async fn unrecorded_kinds(&mut self, lists: &Lists) -> Vec<(String, String)> {
+        let (all, unknown) = listing::all_kinds(self.cx.cluster(self.at), self.deadline).await;
+        unknown.iter().for_each(|why| self.dropped.gap("unknown kinds", why));
+        let listed: HashSet<_> = lists.kinds.keys().map(|(version, kind)| (group(version), kind)).collect();
+        let rest = all.iter().filter(|it| !listed.contains(&(group(&it.api_version), &it.kind)));
+        rest.map(|it| (it.api_version.clone(), it.kind.clone())).collect()
+    }
+
+    /// Collects the design's objects: from the run's `lists`, from those that failed, and of the `unrecorded` kinds. `with_shared`
+    /// adds the objects of other designs that this one uses.
+    async fn list(&mut self, lists: &Lists, unrecorded: &[(String, String)], with_shared: bool) {
+        let Self { cx, inventory, at, deadline, ref mut dropped } = *self;
+        let user = user_key(&cx.plan.design.id);
+        let (owns, uses) = ((DESIGN_LABEL, cx.plan.design.id.as_str()), (user.as_str(), "true"));
+        let mut wanted = Vec::new();
+        for (kind, result) in &lists.kinds {
+            match result {
+                Err(Unlisted::Failed(_)) => wanted.push((kind, owns)),
+                result => dropped.listed(&kind.1, result),
+            }
+        }
+        wanted.extend(unrecorded.iter().map(|kind| (kind, owns)));
+        if with_shared {
+            wanted.extend(lists.kinds.keys().chain(unrecorded).map(|kind| (kind, uses)));
+        }
+        let (cluster, namespaces, budget) = (cx.cluster(at), &namespaces(&cx.plan), &inventory.budget);
+        let requests: Vec<_> = wanted
+            .iter()
+            .map(|&(kind, label)| Query { cluster, label, namespaces, budget, deadline }.metadata(kind).boxed())
+            .collect();
+        let results: Vec<_> = stream::iter(requests).buffered(AT_ONCE).collect().await;
+        dropped.objects.clone_from(&lists.others);
+        for ((kind, _), result) in wanted.into_iter().zip(results) {
+            let result = result.map(|list| {
+                dropped.objects.extend(list.kept);
+                list.of_all_namespaces
+            });
+            if matches!(result, Err(Unlisted::Failed(_))) && lists.kinds.contains_key(kind) && cx.plan.prunes() {
+                let why = format!("objects of kind {} could not be listed and may need it; run again", kind.1);
+                cx.state.hold(at, Kept::not_attempted(KeepReason::RunIncomplete, why));
+            }
+            dropped.listed(&kind.1, &result);
+        }
+    }
+}
+
+/// Reports whether a labelled object is worth reporting. What controllers make with the labels of another object is not.
+fn is_left_over(cx: &Context, at: ClusterIx, object: Live<'_>) -> bool {
+    let (instance, metadata) = (&cx.state.instance, object.metadata);
+    let is_derived = !metadata.owner_references.is_empty()
+        || (object.kind == "Endpoints" && !metadata.annotations.contains_key(COMPONENT_ID));
+    let is_labelled = owner(metadata, &instance.id) == Owner::Ours && (instance.has_applied(metadata) || !is_derived);
+    let is_recorded = || Tracking::of(&instance.id, metadata, &object.address()).is_some();
+    !metadata.name.is_empty() && (is_labelled || is_recorded()) && cx.state.step_of(at, object).is_none()
+}

@@ -1,0 +1,106 @@
+//! Lists the objects that have a label. This knows no plan and no run.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use serde_json::Value;
+use switchyard_service::budget::Budget;
+use tokio::time::Instant;
+
+use crate::{
+    kubernetes::{
+        client::discovery::{self, Absence},
+        objects::{
+            Cluster,
+            holdings::{self, Listed},
+            listing::{Kind, Unlisted},
+        },
+    },
+    policy::deletion::Live,
+    wire::Metadata,
+};
+
+/// Longest annotation of others that stays in memory. Those that decide a deletion are short; long ones may hold whole manifests.
+const LONGEST_ANNOTATION: usize = 1024;
+
+/// Where and what to list.
+pub(super) struct Query<'a> {
+    pub(super) cluster: &'a Cluster,
+    /// Key and value of the label.
+    pub(super) label: (&'a str, &'a str),
+    /// Namespaces to list one by one if the credentials may not list all at once.
+    pub(super) namespaces: &'a BTreeSet<String>,
+    /// Budget that pages count against while they are read.
+    pub(super) budget: &'a Budget,
+    pub(super) deadline: Instant,
+}
+
+/// Kind and metadata of an object that a list has shown.
+#[derive(Clone)]
+pub(in crate::actions) struct Labelled {
+    pub(in crate::actions) kind: Arc<Kind>,
+    pub(in crate::actions) metadata: Metadata,
+}
+
+impl Query<'_> {
+    /// Returns the kind as it is served, preferably in the given version. `None` if it is not served, so that it has no objects.
+    pub(super) async fn served(&self, (api_version, kind): &(String, String)) -> Result<Option<Arc<Kind>>, Unlisted> {
+        let Self { cluster, deadline, .. } = *self;
+        let (api_version, resource) = match cluster.find(api_version, kind, Instant::now(), deadline).await {
+            Ok(resource) => (api_version.clone(), resource),
+            Err(discovery::Error::Unknown { .. }) => {
+                match cluster.absence(api_version, kind, deadline).await.map_err(Unlisted::Failed)? {
+                    Absence::Elsewhere(version, resource) => (version, resource),
+                    Absence::Proven => return Ok(None),
+                }
+            }
+            Err(discovery::Error::NoVersion) => {
+                return Err(Unlisted::Failed("no version of its group is served".into()));
+            }
+            Err(discovery::Error::Failed(why)) => return Err(Unlisted::Failed(why)),
+        };
+        Ok(Some(Arc::new(Kind { api_version, kind: kind.clone(), resource })))
+    }
+
+    /// Calls `keep` with each object of a kind as JSON, and returns what it keeps.
+    pub(super) async fn objects<T>(
+        &self,
+        Kind { api_version, kind, resource }: &Kind,
+        metadata_only: bool,
+        keep: impl FnMut(&str) -> Option<T>,
+    ) -> Result<Listed<T>, Unlisted> {
+        let Self { cluster, label, namespaces, budget, deadline } = *self;
+        let wanted =
+            holdings::Wanted { label, api_version, kind, resource: resource.clone(), namespaces, metadata_only };
+        holdings::objects(cluster, &wanted, budget, deadline, keep).await
+    }
+
+    /// Lists the metadata of the objects of a kind. A failure is tried once more, since a CRD may just have been deleted.
+    pub(super) async fn metadata(self, kind: &(String, String)) -> Result<Listed<Labelled>, Unlisted> {
+        let list = || async {
+            let Some(kind) = self.served(kind).await? else { return Ok(whole(Vec::new())) };
+            self.objects(&kind, true, |text: &str| Some(Labelled::new(&kind, &serde_json::from_str(text).ok()?))).await
+        };
+        match list().await {
+            Err(Unlisted::Failed(_)) => list().await,
+            listed => listed,
+        }
+    }
+}
+
+impl Labelled {
+    pub(super) fn new(kind: &Arc<Kind>, object: &Value) -> Self {
+        let mut metadata = Metadata::of(object);
+        metadata.annotations.retain(|key, value| value.len() <= LONGEST_ANNOTATION || key.contains("switchyard.dev/"));
+        Self { kind: kind.clone(), metadata }
+    }
+
+    pub(in crate::actions) fn live(&self) -> Live<'_> {
+        let Kind { api_version, kind, resource } = &*self.kind;
+        Live { api_version, kind, plural: &resource.plural, metadata: &self.metadata }
+    }
+}
+
+/// Returns a list that covers all namespaces.
+pub(super) fn whole<T>(kept: Vec<T>) -> Listed<T> {
+    Listed { kept, of_all_namespaces: true }
+}

@@ -1,0 +1,88 @@
+//! Tells the decision on deletions what the search has found, and what the objects that stay need.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use futures::FutureExt as _;
+use tokio::time::Instant;
+
+use super::{Lists, list::Labelled, order::waves};
+use crate::{
+    actions::context::Context,
+    plan::{self, kind::group, target::ClusterIx},
+    policy::{
+        deletion::{Decision, Live},
+        resume::{Checkpoint, checkpoint},
+    },
+};
+
+/// Records the `lists` of a cluster and its `left_overs`, before anything is deleted there.
+pub(super) async fn record(cx: &Context, at: ClusterIx, lists: &Lists, left_overs: &[Labelled], deadline: Instant) {
+    let plan = &cx.plan;
+    // Deleting the plan's objects destroys what the lists have shown of them.
+    if !plan.dry_run && plan.undeploys() {
+        let listed = || checkpoint::Listed {
+            cluster: at.0.into(),
+            origins: lists.origins.iter().cloned().collect(),
+            uids: lists.seen.iter().map(|(step, seen)| (step.0, seen.uid.clone())).collect(),
+            is_complete: lists.kinds.values().all(Result::is_ok),
+        };
+        // If this fails the run has lost its locks too, and writes nothing more.
+        cx.recorder.commit(|| Checkpoint::Listed(listed())).boxed().await.ok();
+    }
+    cx.state.listed(at, lists.origins.clone(), left_overs.iter().map(Labelled::live));
+    for (step, object) in lists.seen.iter().filter_map(|(step, seen)| Some((*step, seen.labelled.as_ref()?.live()))) {
+        let judge = cx.judge(at, Some(step));
+        if judge.is_asked_to_keep(object) {
+            judge.record(object, &judge.decide(object, None));
+        }
+    }
+    if !plan.undeploys() && !left_overs.is_empty() {
+        note_planned(cx, at, deadline).await;
+    }
+    // The objects that a partial plan leaves out are no left-overs.
+    if !plan.partial {
+        note_needs(cx, at, left_overs);
+    }
+}
+
+/// Records what the objects of the plan need, also those that a dry run has not created.
+async fn note_planned(cx: &Context, at: ClusterIx, deadline: Instant) {
+    let mut resources = BTreeMap::new();
+    for (api_version, kind) in cx.plan.kinds_on(at).collect::<BTreeSet<_>>() {
+        let resource = cx.cluster(at).find(api_version, kind, Instant::now(), deadline).await;
+        resources.insert((api_version, kind), resource.ok());
+    }
+    for object in cx.plan.steps.iter().filter_map(plan::Step::object).filter(|it| it.is_on(at)) {
+        let head = &object.head;
+        let (plural, is_namespaced) = match &resources[&(head.api_version.as_str(), head.kind.as_str())] {
+            Some(resource) => (&resource.plural, resource.namespaced),
+            None => (&head.kind, head.metadata.namespace.is_some()),
+        };
+        cx.state.deploys(at, object, plural, if is_namespaced { cx.plan.namespace_of(object) } else { "" });
+    }
+}
+
+/// Records what the left-overs need that are going to stay, before anything is deleted.
+fn note_needs(cx: &Context, at: ClusterIx, objects: &[Labelled]) {
+    let (judge, ordered) = (cx.judge(at, None), waves(&cx.plan.design.id, objects.iter()).concat());
+    let heads = cx.plan.steps.iter().filter_map(plan::Step::object).map(|it| &it.head);
+    let containers: HashSet<_> =
+        heads.filter(|it| it.is_namespace() || it.is_definition()).map(|it| &it.metadata.name).collect();
+    let goes_with_another = |object: Live<'_>| {
+        // A finalizer may wait for the operator that the object depends on.
+        let may_hang = !object.metadata.finalizers.is_empty() && !object.component(&cx.plan.design.id).1.is_empty();
+        let crd = format!("{}.{}", object.plural, group(object.api_version));
+        !may_hang && (containers.contains(&object.metadata.namespace) || containers.contains(&crd))
+    };
+    let mut needed = None;
+    while needed.replace(cx.state.needed(at)) != needed {
+        for object in ordered.iter().map(|found| found.live()) {
+            match judge.decide(object, None) {
+                Decision::Delete(_) if cx.plan.prunes() || !cx.plan.undeploys() => {}
+                Decision::Delete(_) if object.is_terminating() => judge.not_removed(object),
+                Decision::Delete(_) if !goes_with_another(object) => judge.not_pruned(object),
+                decision => judge.record(object, &decision),
+            }
+        }
+    }
+}

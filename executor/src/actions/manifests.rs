@@ -1,0 +1,113 @@
+//! The manifests of a plan as they are sent: with the annotation that records what an object was applied from.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashSet},
+    sync::{Arc, OnceLock},
+};
+
+use bytes::Bytes;
+use serde_json::Value;
+use tokio::time::Instant;
+
+use crate::{
+    kubernetes::objects::Cluster,
+    plan::{
+        self, Plan, Step,
+        target::{StepIx, Steps},
+    },
+    policy::{
+        fields,
+        ownership::tracking::USERS,
+        proof::{DESIGN_LABEL, Stamp, TRACKING},
+    },
+};
+
+/// What is worked out once for each manifest of a plan, whatever the cluster.
+pub(super) struct Manifests {
+    plan: Arc<Plan>,
+    /// The manifests prepared for the annotation; none if an object cannot have it.
+    stamps: Steps<OnceLock<Option<Stamp>>>,
+    /// A digest of each CRD whose kind the plan has objects of. The API server's own documents show a changed CRD only later.
+    crds: BTreeMap<StepIx, String>,
+    /// Namespace, kind and name of the workloads that the plan has an autoscaler for.
+    scaled: HashSet<(String, String, String)>,
+}
+
+impl Manifests {
+    pub(super) fn new(plan: Arc<Plan>) -> Self {
+        let objects = || plan.steps.iter().filter_map(Step::object);
+        let digest = |ix: StepIx| {
+            let crd = plan.steps[ix].object()?;
+            Some((ix, format!("definition {}", Stamp::new(&crd.manifest)?.put("").digest)))
+        };
+        let target = |object: &plan::Direct| {
+            let manifest = serde_json::from_slice(&object.manifest).ok()?;
+            let (kind, name) = fields::scale_target(&manifest)?;
+            Some((plan.namespace_of(object).to_owned(), kind.to_owned(), name.to_owned()))
+        };
+        let crds: BTreeSet<_> = objects().filter_map(|object| object.kind_by).collect();
+        Self {
+            stamps: plan.steps.iter().map(|_| OnceLock::new()).collect(),
+            crds: crds.into_iter().filter_map(digest).collect(),
+            scaled: objects().filter(|it| fields::is_autoscaler(&it.head)).filter_map(target).collect(),
+            plan,
+        }
+    }
+
+    /// Returns the object of a step, prepared for the annotation.
+    pub(super) fn stamp(&self, step: StepIx, object: &plan::Direct) -> Option<&Stamp> {
+        let prepare = || Some(Stamp::new(&without_records(&object.manifest))?.after(&depends_on(&self.plan, step)));
+        self.stamps[step].get_or_init(prepare).as_ref()
+    }
+
+    /// Returns the name of the schema of the object's kind.
+    pub(super) async fn schema<'a>(
+        &'a self,
+        object: &plan::Direct,
+        cluster: &'a Cluster,
+        deadline: Instant,
+    ) -> Option<&'a str> {
+        match object.kind_by {
+            Some(crd) => self.crds.get(&crd).map(String::as_str),
+            None => cluster.schema(&object.head.api_version, deadline).await,
+        }
+    }
+
+    pub(super) fn has_autoscaler(&self, object: &plan::Direct) -> bool {
+        let key =
+            || (self.plan.namespace_of(object).to_owned(), object.head.kind.clone(), object.head.metadata.name.clone());
+        !self.scaled.is_empty() && self.scaled.contains(&key())
+    }
+}
+
+/// Returns the ids of the components that a step depends on. They are the same for a part of the design as for all of it, so that
+/// neither changes the object.
+pub(super) fn depends_on(Plan { steps, .. }: &Plan, step: StepIx) -> Vec<&str> {
+    let planned = steps[step].depends_on.iter().map(|before| &steps[*before].id);
+    let mut depends_on: Vec<_> = planned.chain(&steps[step].left_out).map(String::as_str).collect();
+    depends_on.sort_unstable();
+    depends_on
+}
+
+/// Reports whether a manifest has the ownership label. In a plan that no planner made it may not, and then nobody owns the object.
+pub(super) fn is_labelled(object: &plan::Direct) -> bool {
+    mentions(&object.manifest, DESIGN_LABEL)
+}
+
+/// Removes the records that a manifest has because it was exported from a cluster.
+pub(super) fn without_records(manifest: &Bytes) -> Bytes {
+    let suspect = Some(manifest).filter(|it| mentions(it, TRACKING) || mentions(it, USERS));
+    let Some(mut object) = suspect.and_then(|it| serde_json::from_slice::<Value>(it).ok()) else {
+        return manifest.clone();
+    };
+    for map in ["/metadata/labels", "/metadata/annotations"] {
+        if let Some(Value::Object(entries)) = object.pointer_mut(map) {
+            entries.retain(|key, _| key != TRACKING && !key.starts_with(USERS));
+        }
+    }
+    object.to_string().into()
+}
+
+fn mentions(manifest: &[u8], key: &str) -> bool {
+    str::from_utf8(manifest).is_ok_and(|text| text.contains(key))
+}

@@ -1,0 +1,278 @@
+//! Reports or prunes the objects that the search has found, dependents first. A run and its dry run differ only in how they
+//! remove one object.
+
+use std::{collections::HashSet, sync::OnceLock};
+
+use futures::{FutureExt as _, StreamExt as _, future::join_all, stream};
+use switchyard_proto::v1::{self, KeepReason, Verdict as RunVerdict};
+use tokio::time::{Duration, Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    Fate, LeftOver, ObjectId, Search,
+    context::Context,
+    direct::Direct,
+    inventory::{Labelled, left_overs::Dropped, order::waves},
+};
+use crate::{
+    kubernetes::objects::remove::{self, Removal, Removed},
+    plan::target::ClusterIx,
+    policy::{
+        deletion::{Decision, Kept, Live},
+        responses::{
+            classify::{Subject, Verdict},
+            failure::Reason,
+        },
+        resume::{Checkpoint, checkpoint::Pruning},
+    },
+    wire::Metadata,
+};
+
+/// Number of concurrent removals on one cluster.
+const AT_ONCE: usize = 8;
+/// Number of attempts at a removal if the API server is busy.
+const TRIES: u32 = 3;
+/// Least time for the search, however short the timeout of a step is.
+const SEARCH: Duration = Duration::from_secs(30);
+
+/// Handles the left-overs of a run.
+pub(super) struct Prune<'a> {
+    direct: &'a Direct,
+    cx: &'a Context,
+    stop: &'a CancellationToken,
+}
+
+impl<'a> Prune<'a> {
+    pub(super) fn new(direct: &'a Direct, stop: &'a CancellationToken) -> Self {
+        Self { direct, cx: &direct.cx, stop }
+    }
+
+    /// Searches all clusters; `None` if the run is stopped meanwhile.
+    async fn search_all(&self) -> Option<Vec<(ClusterIx, &Dropped)>> {
+        let deadline = Instant::now() + self.cx.plan.time_on_cluster().max(SEARCH);
+        let searches =
+            self.cx.plan.clusters.keys().map(|at| async move { (at, self.direct.dropped(at, deadline).await) });
+        tokio::select! {
+            // A result that needs no request is reported in any case.
+            biased;
+            all = join_all(searches) => Some(all),
+            () = self.stop.cancelled() => None,
+        }
+    }
+
+    /// Prunes the left-overs that depend on objects which the steps of an undeploy are about to remove.
+    pub(super) async fn before_steps(&self) -> Search {
+        let all = self.search_all().await.unwrap_or_default();
+        self.check_limit(&all);
+        let each = all.iter().map(|&(at, dropped)| {
+            let mut needed: HashSet<_> = self.cx.plan.steps.iter().map(|step| step.id.clone()).collect();
+            let mut dependents = Vec::new();
+            for found in waves(&self.cx.plan.design.id, dropped.objects.iter()).into_iter().rev().flatten() {
+                let (component, depends_on) = found.live().component(&self.cx.plan.design.id);
+                if !found.live().has_contents() && depends_on.iter().any(|id| needed.contains(id)) {
+                    needed.insert(component);
+                    dependents.push(found);
+                }
+            }
+            self.prune(at, dropped, dependents).boxed()
+        });
+        let each: Vec<_> = each.collect();
+        Search { found: join_all(each).await.concat(), ..Search::default() }
+    }
+
+    /// Reports the left-overs, and prunes them if the plan asks for that. The steps have ended with `verdict`.
+    pub(super) async fn after_steps(&self, verdict: RunVerdict) -> Search {
+        let plan = &self.cx.plan;
+        // If no step has succeeded, the clusters may not answer at all.
+        let is_known = plan.dry_run || self.direct.left_overs.are_known();
+        if plan.options.prune == v1::Prune::Never
+            || verdict == RunVerdict::Cancelled
+            || (verdict == RunVerdict::Failed && !is_known)
+        {
+            return Search::default();
+        }
+        let Some(all) = self.search_all().await else { return Search::default() };
+        let has_failed = if plan.dry_run { self.cx.state.would_fail() } else { verdict != RunVerdict::Succeeded };
+        if plan.prunes() && has_failed {
+            let why = if plan.options.require_ready { "succeeded and is ready" } else { "succeeded" };
+            self.hold_all(KeepReason::RunIncomplete, &format!("not every component {why}"));
+        } else if plan.prunes() {
+            self.check_limit(&all);
+        }
+        let each: Vec<_> =
+            all.iter().map(|&(at, it)| self.prune(at, it, it.objects.iter().collect()).boxed()).collect();
+        let found = join_all(each).await.concat();
+        let named = || all.iter().map(|(at, dropped)| (&plan.clusters[*at], dropped));
+        Search {
+            found,
+            is_done: true,
+            warnings: named().filter_map(|(name, it)| it.warning(name)).collect(),
+            inventories: named().filter_map(|(name, it)| Some((name.clone(), it.inventory.clone()?))).collect(),
+        }
+    }
+
+    fn hold_all(&self, reason: KeepReason, why: &str) {
+        self.cx.plan.clusters.keys().for_each(|at| self.cx.state.hold(at, Kept::not_attempted(reason, why)));
+    }
+
+    /// Prevents the prune if it would delete more than the plan allows.
+    fn check_limit(&self, all: &[(ClusterIx, &Dropped)]) {
+        let Some(most) = self.cx.plan.options.prune_at_most else { return };
+        let decisions = all
+            .iter()
+            .flat_map(|(at, it)| it.objects.iter().map(|it| self.cx.judge(*at, None).decide(it.live(), None)));
+        let number = decisions.filter(|it| matches!(it, Decision::Delete(_) | Decision::ListContents)).count();
+        if number > most {
+            self.hold_all(
+                KeepReason::PruneLimit,
+                &format!("{number} objects would be removed, and `prune_at_most` is {most}"),
+            );
+        }
+    }
+
+    /// Handles those of the objects that have not been reported yet.
+    async fn prune(&self, at: ClusterIx, dropped: &Dropped, mut objects: Vec<&Labelled>) -> Vec<LeftOver> {
+        objects.retain(|it| {
+            dropped.reported.lock().expect("nothing panics while it holds the lock").insert(it.metadata.uid.clone())
+        });
+        // The result of their Namespace or CRD has named them.
+        objects.retain(|it| self.cx.plan.prunes() || !self.cx.state.went_with_another(at, it.live()));
+        let mut all = Vec::new();
+        for wave in waves(&self.cx.plan.design.id, objects.into_iter()) {
+            if self.cx.plan.prunes() && !self.cx.plan.dry_run {
+                self.announce(at, &wave).boxed().await;
+            }
+            let fates: Vec<_> = wave.iter().map(|found| self.fate(at, found).boxed()).collect();
+            let fates: Vec<_> = stream::iter(fates).buffered(AT_ONCE).collect().await;
+            for (found, (fate, kept)) in wave.into_iter().zip(fates) {
+                let Live { api_version, kind, metadata, .. } = found.live();
+                if matches!(fate, Fate::Failed(..))
+                    && kept.as_ref().is_none_or(|it| it.reason != KeepReason::ImplausiblePlan)
+                {
+                    self.cx.judge(at, None).not_removed(found.live());
+                    // Not every dependency is declared, so all later waves wait for it.
+                    let why = format!("{kind} {} could not be removed", metadata.name);
+                    self.cx.state.hold(at, Kept::not_attempted(KeepReason::RunIncomplete, why));
+                }
+                let Metadata { namespace, name, uid, resource_version, .. } = metadata.clone();
+                let object = ObjectId {
+                    api_version: api_version.into(),
+                    kind: kind.into(),
+                    namespace,
+                    name,
+                    uid,
+                    resource_version,
+                };
+                all.push(LeftOver {
+                    cluster: at,
+                    object,
+                    component: found.live().component(&self.cx.plan.design.id).0,
+                    fate,
+                    kept,
+                });
+            }
+        }
+        // Without any removal, the order of removal means nothing.
+        if all.iter().all(|it| matches!(it.fate, Fate::Left | Fate::Failed(v1::Outcome::Cancelled, _))) {
+            all.sort_by_cached_key(|LeftOver { object: it, .. }| {
+                [&it.api_version, &it.kind, &it.namespace, &it.name].map(String::clone)
+            });
+        }
+        all
+    }
+
+    /// Records which objects are about to be deleted, since a successor would not find them any more.
+    async fn announce(&self, at: ClusterIx, wave: &[&Labelled]) {
+        let goes = |it: &Live<'_>| {
+            matches!(self.cx.judge(at, None).decide(*it, None), Decision::Delete(_) | Decision::ListContents)
+        };
+        let left_over = |it: Live<'_>| {
+            let Metadata { namespace, name, uid, resource_version, .. } = it.metadata.clone();
+            let (api_version, kind) = (it.api_version.into(), it.kind.into());
+            v1::LeftOver {
+                object: Some(v1::ObjectRef { api_version, kind, namespace, name, uid, resource_version }),
+                component_id: it.component(&self.cx.plan.design.id).0,
+                cluster: self.cx.plan.clusters[at].clone(),
+                ..Default::default()
+            }
+        };
+        let objects: Vec<_> = wave.iter().map(|it| it.live()).filter(goes).map(left_over).collect();
+        if !objects.is_empty() && self.cx.recorder.commit(|| Checkpoint::Pruning(Pruning { objects })).await.is_err() {
+            self.cx.state.hold(at, Kept::not_attempted(KeepReason::RunIncomplete, "the run can no longer be recorded"));
+        }
+    }
+
+    async fn fate(&self, at: ClusterIx, found: &Labelled) -> (Fate, Option<Kept>) {
+        let (judge, object) = (self.cx.judge(at, None), found.live());
+        if self.cx.state.went_with_another(at, object) {
+            return (Fate::Gone(v1::Change::Removed), None);
+        }
+        if self.stop.is_cancelled() {
+            self.cx.state.hold(at, Kept::not_attempted(KeepReason::RunIncomplete, "the run was stopped"));
+        }
+        let decision = judge.decide(object, None);
+        judge.record(object, &decision);
+        let kept = match decision {
+            Decision::Keep(kept) => kept,
+            _ if !self.cx.plan.prunes() => return (Fate::Left, None),
+            _ => match self.remove_left_over(at, found).await {
+                Ok(Removed { kept: Some(kept), .. }) => kept,
+                Ok(removed) => return (Fate::Gone(removed.change.into()), None),
+                Err(Verdict::Unknown(failure) | Verdict::Again { failure, lost: true, .. }) => {
+                    return (Fate::Failed(v1::Outcome::Indeterminate, failure), None);
+                }
+                Err(verdict) => return (Fate::Failed(v1::Outcome::Failed, verdict.failure().clone()), None),
+            },
+        };
+        let fate = match kept.as_failure(&object.label()).filter(|_| self.cx.plan.prunes()) {
+            None => Fate::Left,
+            Some(failure) if failure.reason == Reason::Cancelled => Fate::Failed(v1::Outcome::Cancelled, failure),
+            Some(failure) => Fate::Failed(v1::Outcome::Failed, failure),
+        };
+        (fate, Some(kept))
+    }
+
+    async fn remove_left_over(&self, at: ClusterIx, found: &Labelled) -> Result<Removed, Verdict> {
+        let cluster = self.cx.cluster(at);
+        let Live { api_version, kind, metadata, .. } = found.live();
+        let Metadata { namespace, name, uid, .. } = metadata;
+        let deadline = Instant::now() + self.cx.plan.time_on_cluster();
+        let mut removal = Removal {
+            subject: Subject {
+                cluster: &cluster.name,
+                api_version,
+                kind,
+                namespace,
+                name,
+                kind_in_design: false,
+                namespace_in_design: false,
+            },
+            resource: &found.kind.resource,
+            judge: self.cx.judge(at, None),
+            manifest: b"{}",
+            everywhere: &self.cx.everywhere,
+            attempt: 1,
+            lost_before: false,
+            first_seen: &OnceLock::from(uid.clone()),
+            stop: self.stop,
+        };
+        loop {
+            // Later attempts read the object, since an earlier one may have changed it.
+            let listed = Some(metadata).filter(|_| removal.attempt == 1);
+            let result = match self.cx.plan.dry_run {
+                true => remove::rehearse(cluster, &removal, deadline).boxed().await.result,
+                false => remove::remove(cluster, &removal, listed, deadline, deadline, || {}).boxed().await.result,
+            };
+            let Err(Verdict::Again { after, .. }) = &result else { return result };
+            let pause = after.unwrap_or(Duration::from_secs(1)).saturating_mul(removal.attempt);
+            if removal.attempt == TRIES
+                || pause >= deadline.saturating_duration_since(Instant::now())
+                || self.stop.is_cancelled()
+            {
+                return result;
+            }
+            sleep(pause).await;
+            (removal.attempt, removal.lost_before) = (removal.attempt + 1, true);
+        }
+    }
+}

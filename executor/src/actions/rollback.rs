@@ -1,0 +1,352 @@
+//! Remembers objects as they were before the run's first write to them, and restores them if the run is rolled back.
+//!
+//! An object that the run created is deleted, by the rules of an undeploy and with its uid as precondition. An object that
+//! the run changed gets back the values of the fields that the design had applied before, and those of fields that the run
+//! took from others ([`revert`]). That is an apply without force, so what somebody else has changed since is a conflict and
+//! stays. What then still differs is repaired or reported.
+
+mod restore;
+
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc, Mutex, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use bytes::Bytes;
+use serde_json::{Value, value::RawValue};
+use switchyard_proto::v1::{self, Evidence};
+
+use super::{
+    Attempt, Done, Order,
+    context::Context,
+    delete,
+    direct::Direct,
+    task::{Task, absent},
+    wait,
+};
+use crate::{
+    kubernetes::{
+        client::discovery::Absence,
+        objects::{
+            apply::Applied,
+            look::Place,
+            metadata::Records,
+            object::{self, Found},
+            remove,
+        },
+    },
+    plan::{
+        self,
+        target::{ClusterIx, StepIx, Target},
+    },
+    policy::{
+        fields,
+        ownership::tracking::User,
+        proof::revert,
+        responses::{
+            classify::{self, Subject, Verdict},
+            failure::{Failure, Reason},
+        },
+        resume::{Checkpoint, checkpoint},
+        write::{self, Treatment},
+    },
+    wire::{Bare, Metadata},
+};
+
+/// The objects that the run has written, as they were before.
+pub(super) struct Formers(Mutex<HashMap<(StepIx, ClusterIx), Arc<Before>>>);
+
+/// An object before the run's first write to it.
+pub(super) struct Before {
+    /// The object as JSON; `None` if it did not exist.
+    object: Option<Bytes>,
+    /// The same in the version that the run writes, if that is another one.
+    in_planned_version: Option<Bytes>,
+    /// The object after its rollback.
+    restored: OnceLock<Applied>,
+    /// Result of the write, if it is known.
+    written: OnceLock<Written>,
+    /// Whether the object is of another design, and the run at most recorded that it uses it.
+    is_shared: AtomicBool,
+    /// Whether an earlier owner of the run has read it, and may have written or reverted it since.
+    is_inherited: bool,
+}
+
+struct Written {
+    change: v1::Change,
+    uid: String,
+}
+
+impl Before {
+    /// Notes the result of a write. After a lost response, an earlier attempt may have created what this one has found.
+    pub(super) fn note_write(&self, order: &Order, Done { change, object, .. }: &Done) {
+        if let Some(object) = object
+            && (*change == v1::Change::Created || (order.lost_since.is_none() && !self.is_inherited))
+        {
+            self.written.get_or_init(|| Written { change: *change, uid: object.uid.clone() });
+        }
+    }
+}
+
+impl Formers {
+    /// Returns the states that earlier owners of the run have recorded.
+    pub(super) fn recorded(Context { earlier, state, plan, .. }: &Context) -> Self {
+        let results: HashMap<_, _> = earlier.units.iter().map(|unit| (unit.at, unit.own())).collect();
+        let mut all = HashMap::new();
+        for (&(step, target), checkpoint::Former { object, in_planned_version, .. }) in &earlier.formers {
+            let Target::Cluster(at) = target else { continue };
+            let result = results.get(&(step, target)).filter(|it| it.outcome() == v1::Outcome::Succeeded);
+            // After several attempts, an earlier one may have created what the last one found.
+            let known = result.filter(|it| object.is_some() || it.change() == v1::Change::Created || it.attempts == 1);
+            let written =
+                known.and_then(|it| Some(Written { change: it.change(), uid: it.object.as_ref()?.uid.clone() }));
+            let is_of_another = || {
+                let former = object.as_ref().and_then(|it| serde_json::from_slice::<Bare>(it).ok());
+                let owner = former.as_ref().map(|it| state.instance.owner_of_planned(&it.metadata));
+                let treatment = owner
+                    .zip(plan.steps[step].object())
+                    .map(|(owner, it)| write::treatment(owner, plan.options.existing, &it.head));
+                matches!(treatment, Some(Treatment::Share(_) | Treatment::Refuse(_)))
+            };
+            let before = Before {
+                object: object.clone(),
+                in_planned_version: in_planned_version.clone(),
+                restored: OnceLock::new(),
+                written: written.map(OnceLock::from).unwrap_or_default(),
+                is_shared: result.map_or_else(is_of_another, |it| !it.shared_with.is_empty()).into(),
+                is_inherited: true,
+            };
+            all.insert((step, at), Arc::new(before));
+        }
+        Self(Mutex::new(all))
+    }
+
+    fn of(&self, at: (StepIx, ClusterIx)) -> Option<Arc<Before>> {
+        self.0.lock().expect("nothing panics while it holds the lock").get(&at).cloned()
+    }
+
+    /// Notes whether the object is only shared. A step's result cannot tell: it may be cancelled after the write, or lose the response.
+    pub(super) fn set_shared(&self, task: &Task<'_>, is_shared: bool) {
+        if let Some(before) = self.of(task.unit()) {
+            before.is_shared.store(is_shared, Ordering::Relaxed);
+        }
+    }
+
+    /// Remembers what the object is before the run's first write to it, if the run may be rolled back. If that cannot be read or
+    /// recorded, nothing may be written.
+    pub(super) async fn remember(&self, task: &Task<'_>) -> Result<Option<Arc<Before>>, Verdict> {
+        match self.of(task.unit()) {
+            None if task.cx.plan.rolls_back() => Box::pin(self.record(task)).await.map(Some),
+            before => Ok(before),
+        }
+    }
+
+    async fn record(&self, task: &Task<'_>) -> Result<Arc<Before>, Verdict> {
+        let [object, in_planned_version] = read_before(task).await?;
+        let unit = checkpoint::Unit::new(task.order.step, task.order.target);
+        let former =
+            checkpoint::Former { unit, object: object.clone(), in_planned_version: in_planned_version.clone() };
+        task.cx.recorder.commit(|| Checkpoint::Former(former)).await.map_err(Verdict::Refused)?;
+        let (written, restored, is_shared) = Default::default();
+        let before = Arc::new(Before { object, in_planned_version, restored, written, is_shared, is_inherited: false });
+        Ok(self.0.lock().expect("nothing panics while it holds the lock").entry(task.unit()).or_insert(before).clone())
+    }
+
+    /// Corrects a result by the state that an earlier owner of the run had found. Reports whether that was possible.
+    pub(super) async fn compare(
+        &self,
+        cx: &Context,
+        at: ClusterIx,
+        order: &Order,
+        Place { subject, resource }: &Place<'_>,
+        done: &mut Done,
+    ) -> bool {
+        let Some(before) = self.of((order.step, at)) else { return true };
+        let (cluster, manager) = (cx.cluster(at), &cx.manager);
+        let found = object::read::<Value>(cluster, subject, resource, "application/json", order.deadline).await;
+        let Ok(Found::There(now)) = found else { return false };
+        let former = before.in_planned_version.as_ref().or(before.object.as_ref());
+        match former.map(|it| serde_json::from_slice::<Value>(it).unwrap_or_default()) {
+            _ if revert::applied_in(&now, manager).is_none() => return true,
+            None => done.change = v1::Change::Created,
+            Some(former) if former["metadata"]["uid"] != now["metadata"]["uid"] => {
+                (done.change, done.recreated) = (v1::Change::Configured, true);
+            }
+            Some(former) if fields::applied_content(&former, manager) != fields::applied_content(&now, manager) => {
+                done.change = v1::Change::Configured;
+            }
+            Some(_) => {}
+        }
+        if done.change != v1::Change::Unchanged {
+            before.written.get_or_init(|| Written { change: done.change, uid: Metadata::of(&now).uid });
+        }
+        true
+    }
+
+    /// Reverts what the run has changed in an object on a cluster.
+    pub(super) async fn roll_back(
+        &self,
+        direct: &Direct,
+        (object, cluster): (&plan::Direct, ClusterIx),
+        order: &Order,
+    ) -> Attempt {
+        let Some(before) = self.of((order.step, cluster)) else { return Attempt::nothing_to_revert() };
+        let may_be_reverted = before.is_inherited && direct.cx.earlier.rolling_back.is_some();
+        let was_written = before.written.get().is_some_and(|it| it.change != v1::Change::Unchanged);
+        // An earlier owner may have gone on to delete the definition of the kind.
+        if may_be_reverted && before.object.is_none() && object.kind_by.is_some() {
+            let site = direct.cx.cluster(cluster);
+            let subject = direct.cx.subject(object, site);
+            let absence = site.absence(subject.api_version, subject.kind, order.answer_deadline).await;
+            match absence {
+                Ok(Absence::Proven) if was_written => {
+                    return Attempt::done(Done { change: v1::Change::Removed, ..absent(&subject) }, 0);
+                }
+                Ok(Absence::Proven) => return Attempt::nothing_to_revert(),
+                _ => {}
+            }
+        }
+        let act = async |task: Task<'_>| Ok(revert(&task, &before).await);
+        let mut attempt = direct.attempt((object, cluster), order, act).await;
+        if let Ok(done) = &mut attempt.result
+            && done.change == v1::Change::Unchanged
+            && may_be_reverted
+            && was_written
+        {
+            done.change = v1::Change::Configured;
+        }
+        attempt
+    }
+
+    /// Waits until an object that was restored is ready.
+    pub(super) async fn await_restored(
+        &self,
+        direct: &Direct,
+        (object, cluster): (&plan::Direct, ClusterIx),
+        order: &Order,
+    ) -> Attempt {
+        let restored = self.of((order.step, cluster)).and_then(|before| before.restored.get().cloned());
+        let Some(restored) = restored else { return Attempt::nothing_to_revert() };
+        let act = async |task: Task<'_>| {
+            Ok(Attempt::done(wait::conclude(&task, restored, Evidence::Written, None).await?, 0))
+        };
+        direct.attempt((object, cluster), order, act).await
+    }
+}
+
+/// Returns the object as it is before the run's first write to it: in the version in which it was applied and, if that is
+/// another one, in that of the plan. Costs a read unless a list has shown the object.
+async fn read_before(task: &Task<'_>) -> Result<[Option<Bytes>; 2], Verdict> {
+    let Task { cluster, order, subject, resource, .. } = task;
+    // A forced write may take fields that somebody has changed since the list.
+    let options = &task.cx.plan.options;
+    let may_take = options.force_conflicts || !options.take_over_managers.is_empty();
+    let listed = task.inventory.seen_before(task.unit()).filter(|_| !may_take).map(|seen| seen.body.clone());
+    let body = match listed.filter(|body| !body.is_empty()) {
+        Some(body) => body,
+        None => match read(task, subject).await? {
+            Some(body) => body,
+            None => return Ok([None, None]),
+        },
+    };
+    let object: Value =
+        serde_json::from_slice(&body).map_err(|_| classify::unexpected_answer(subject, "it is not an object"))?;
+    // Managed fields refer to the version in which they were applied.
+    match revert::applied_in(&object, &task.cx.manager) {
+        Some(version) if version != subject.api_version => {
+            let (subject, accept) = (Subject { api_version: version, ..subject.clone() }, "application/json");
+            match object::read::<Box<RawValue>>(cluster, &subject, resource, accept, order.answer_deadline).await? {
+                Found::There(object) => Ok([Some(bytes(&object)), Some(body)]),
+                // That version is no longer served.
+                Found::NotThere => Ok([Some(body), None]),
+            }
+        }
+        _ => Ok([Some(body), None]),
+    }
+}
+
+async fn revert(task: &Task<'_>, before: &Before) -> Attempt {
+    let Some(object) = &before.object else { return revert_creation(task, before.written.get()).await };
+    match serde_json::from_slice(object) {
+        Ok(object) if before.is_shared.load(Ordering::Relaxed) => {
+            restore_use(task, &object).await.map_or_else(Attempt::ended, |()| Attempt::nothing_to_revert())
+        }
+        Ok(object) => {
+            let attempt = restore::object(task, before, &object).await;
+            let is_unchanged = attempt.result.as_ref().is_ok_and(|done| done.change == v1::Change::Unchanged);
+            // The write was refused, and only others have written the object.
+            if is_unchanged && before.written.get().is_none() { Attempt::nothing_to_revert() } else { attempt }
+        }
+        Err(_) => Attempt::ended(classify::unexpected_answer(&task.subject, "it is not an object")),
+    }
+}
+
+/// Gives the record that the design uses an object of another design the value that it had before the run.
+async fn restore_use(task: &Task<'_>, before: &Value) -> Result<(), Verdict> {
+    let records = task.records();
+    let user = User::all(&Metadata::of(before), &task.address()).find(|it| it.tracking.id == records.instance.id);
+    let Some(now) = records.read().await? else { return Ok(()) };
+    records.set_user(&Metadata::of(&now), user.as_ref()).await
+}
+
+/// Deletes an object that did not exist before the run.
+async fn revert_creation(task: &Task<'_>, written: Option<&Written>) -> Attempt {
+    let subject = &task.subject;
+    let uid = match written {
+        Some(Written { change: v1::Change::Created, uid, .. }) => uid.clone(),
+        Some(_) => {
+            let text = format!("{} was created by somebody else during the run", classify::name(subject));
+            return Attempt::ended(refused(Reason::Stale, text));
+        }
+        // It is not known whether the write took effect.
+        None => match read(task, subject).await {
+            Ok(None) => return Attempt::nothing_to_revert(),
+            Ok(Some(body)) => match ours(&body, &task.cx.manager) {
+                Some(uid) => uid,
+                None => return Attempt::nothing_to_revert(),
+            },
+            Err(verdict) => return Attempt::ended(verdict),
+        },
+    };
+    let first_seen = OnceLock::from(uid);
+    let order = task.order;
+    let removal = task.removal(&first_seen);
+    let outcome = remove::remove(task.cluster, &removal, None, order.answer_deadline, order.deadline, || {}).await;
+    let mut attempt = delete::into_attempt(task, outcome);
+    if let (Ok(_), Some(kept)) = (&attempt.result, &attempt.kept) {
+        let reason = if kept.shared_with.is_some() { Reason::OwnedByDesign } else { Reason::Cancelled };
+        let text = format!("not rolled back, because {}", kept.about(&classify::name(subject)));
+        attempt.result = Err(Verdict::Refused(Failure { retryable: false, ..Failure::new(reason, text) }));
+    }
+    attempt
+}
+
+fn refused(reason: Reason, text: String) -> Verdict {
+    Verdict::Refused(Failure::new(reason, text))
+}
+
+async fn read(task: &Task<'_>, subject: &Subject<'_>) -> Result<Option<Bytes>, Verdict> {
+    let Task { cluster, order, resource, .. } = task;
+    match object::read::<Box<RawValue>>(cluster, subject, resource, "application/json", order.answer_deadline).await? {
+        Found::There(object) => Ok(Some(bytes(&object))),
+        Found::NotThere => Ok(None),
+    }
+}
+
+async fn read_value(task: &Task<'_>, subject: &Subject<'_>) -> Result<Option<Value>, Verdict> {
+    Records { subject, ..task.records() }.read().await
+}
+
+fn bytes(object: &RawValue) -> Bytes {
+    Bytes::copy_from_slice(object.get().as_bytes())
+}
+
+/// Returns the uid of an object that the manager has applied.
+fn ours(object: &[u8], manager: &str) -> Option<String> {
+    let object: Value = serde_json::from_slice(object).ok()?;
+    revert::applied_in(&object, manager)?;
+    object["metadata"]["uid"].as_str().map(str::to_owned)
+}

@@ -1,0 +1,192 @@
+//! Gives an object that the run has changed its former values and field managers, and verifies the result.
+
+use bytes::Bytes;
+use serde_json::Value;
+use switchyard_proto::v1::Evidence;
+
+use super::{Before, read_value, refused};
+use crate::{
+    actions::{
+        Attempt,
+        task::{Task, done},
+    },
+    kubernetes::objects::{
+        Change,
+        apply::{self, Applied, Patch},
+        metadata::Records,
+    },
+    mask::Secrets,
+    policy::{
+        diff::changes,
+        fields::{self, ignore},
+        ownership::{is_of_a_design, managers},
+        proof::revert,
+        responses::{
+            classify::{self, Subject, Verdict},
+            failure::{Failure, Reason},
+        },
+    },
+    wire::Metadata,
+};
+
+/// Number of times that a conditional write is computed again, if controllers write the object at the same time.
+const TRIES: u32 = 10;
+/// Number of fields that a message names.
+const NAMED: usize = 5;
+/// Warning for an object whose managed fields could not be set.
+const OWNERS_STAY: &str = "its fields have their former values, but some that others owned still belong to the design";
+
+/// `former` is the object before the run, in the version in which the design had applied it.
+pub(super) async fn object(task: &Task<'_>, before: &Before, former: &Value) -> Attempt {
+    let mut warnings = Vec::new();
+    match try_restore(task, before, former, &mut warnings).await {
+        Ok(Some(applied)) => {
+            before.restored.get_or_init(|| applied.clone());
+            let subject = Subject { api_version: version(task, former), ..task.subject.clone() };
+            Attempt::new(Ok(done(&subject, applied, Evidence::Written)), 1, warnings)
+        }
+        Ok(None) => Attempt::nothing_to_revert(),
+        Err(verdict) => Attempt::new(Err(verdict), 1, warnings),
+    }
+}
+
+async fn try_restore(
+    task: &Task<'_>,
+    before: &Before,
+    former: &Value,
+    warnings: &mut Vec<String>,
+) -> Result<Option<Applied>, Verdict> {
+    let Task { cluster, order, resource, .. } = task;
+    let subject = Subject { api_version: version(task, former), ..task.subject.clone() };
+    let name = classify::name(&subject);
+    let gone = || refused(Reason::NotFound, format!("{name} was deleted during the run"));
+    let found = read_value(task, &subject).await?.ok_or_else(gone)?;
+    let same = |key: &str| found["metadata"][key] == former["metadata"][key];
+    if same("resourceVersion") {
+        return Ok(None);
+    }
+    if !same("uid") {
+        return Err(refused(Reason::Stale, format!("{name} was recreated during the run")));
+    }
+    if fields::is_paused(&found) {
+        return Err(refused(Reason::Cancelled, format!("{name} was paused during the run")));
+    }
+    let (manager, mut manifest) = (&task.cx.manager, former_manifest(task, former, &found));
+    // The run has not changed them, and an autoscaler may have.
+    ignore::adjust(&mut manifest, &found, &task.policy.ignored, manager);
+    let patch = Patch {
+        subject: subject.clone(),
+        resource,
+        manifest: Bytes::from(manifest.to_string()),
+        known_version: found["metadata"]["resourceVersion"].as_str(),
+        manager,
+        force: false,
+        attempt: order.attempt,
+        lost_since: order.lost_since,
+    };
+    let mut outcome = apply::apply(cluster, &patch, order.answer_deadline).await;
+    warnings.append(&mut outcome.warnings);
+    let (change, applied) = match outcome.result {
+        Ok(applied) => (applied.change, serde_json::from_slice(&applied.body).unwrap_or_default()),
+        // The former values may contradict a default that the run's values caused. Conflicts are checked before validity, so
+        // there are none.
+        Err(Verdict::Refused(failure)) if failure.reason == Reason::Invalid => (Change::Unchanged, found.clone()),
+        Err(verdict) => return Err(verdict),
+    };
+    let (mut now, mut is_repaired) = repair(task, &subject, (former, &found), applied).await?;
+    // The version that the run wrote may have fields which the former one does not show.
+    if let Some(seen) = before.in_planned_version.as_ref().and_then(|it| serde_json::from_slice(it).ok()) {
+        let other = read_value(task, &task.subject).await?.ok_or_else(gone)?;
+        is_repaired |= repair(task, &task.subject, (&seen, &other), other.clone()).await?.1;
+        now = read_value(task, &subject).await?.ok_or_else(gone)?;
+    }
+    let owners = restore_owners(task, &patch, (former, &found), now.clone()).await;
+    warnings.extend(owners.is_none().then(|| OWNERS_STAY.into()));
+    let Metadata { namespace, uid, resource_version, .. } = Metadata::of(&now);
+    let change = if is_repaired || owners == Some(true) { Change::Configured } else { change };
+    Ok(Some(Applied { change, namespace, uid, resource_version, body: now.to_string().into(), ..Applied::default() }))
+}
+
+/// Returns the manifest that brings back the fields which the design had applied, or which the run took from others.
+fn former_manifest(task: &Task<'_>, former: &Value, found: &Value) -> Value {
+    let manager = &task.cx.manager;
+    // If the run has migrated the object, the fields of its former managers have to come back too.
+    let mut ours = former.clone();
+    if let Some(merged) =
+        managers::merged(former, manager).filter(|_| managers::former(found, manager).next().is_none())
+    {
+        ours["metadata"]["managedFields"] = merged;
+    }
+    let mut manifest = revert::manifest_with(&ours, found, manager, &task.cx.plan.options.take_over_managers);
+    // An address can only be chosen while the Service has none.
+    if former["kind"] == "Service" && former["apiVersion"] == "v1" && found["spec"]["clusterIP"].is_null() {
+        for key in ["clusterIP", "clusterIPs"].into_iter().filter(|key| !former["spec"][key].is_null()) {
+            manifest["spec"][key] = former["spec"][key].clone();
+        }
+    }
+    manifest
+}
+
+/// Writes what the apply could not, and returns the object and whether that was necessary. Fails if the object then still
+/// differs from what it was.
+async fn repair(
+    task: &Task<'_>,
+    subject: &Subject<'_>,
+    (former, found): (&Value, &Value),
+    mut now: Value,
+) -> Result<(Value, bool), Verdict> {
+    let records = Records { subject, ..task.records() };
+    let is_ours = |entry: &Value| entry["manager"].as_str().is_some_and(is_of_a_design);
+    let mut is_repaired = false;
+    for _ in 0..TRIES {
+        let target = revert::target(former, found, &now, &is_ours);
+        if target == now {
+            return Ok((now, is_repaired));
+        }
+        let differs = |reason, cause: &str| {
+            let (differing, _) = changes::diff(Some(&now), &target, Secrets::default);
+            let paths: Vec<_> = differing.iter().take(NAMED).map(|field| field.path.as_str()).collect();
+            let text = format!("{} is not what it was in {}: {cause}", classify::name(subject), paths.join(", "));
+            refused(reason, text)
+        };
+        if is_repaired {
+            let cause = "the cluster stores other values than were sent, as a mutating webhook may cause";
+            return Err(differs(Reason::NotAsAsked, cause));
+        }
+        now = match records.replace(&now, &target).await {
+            Ok(Some(repaired)) => {
+                is_repaired = true;
+                repaired
+            }
+            Ok(None) => match records.read().await? {
+                Some(read) if read["metadata"]["uid"] == former["metadata"]["uid"] => read,
+                _ => break,
+            },
+            Err(Verdict::Refused(Failure { reason, message, .. })) => return Err(differs(reason, &message)),
+            Err(verdict) => return Err(verdict),
+        };
+    }
+    Err(classify::changed_meanwhile(subject))
+}
+
+/// Sets the managed fields as they were before the run. Returns whether that took a write; `None` if it failed.
+async fn restore_owners(
+    task: &Task<'_>,
+    patch: &Patch<'_>,
+    (former, found): (&Value, &Value),
+    mut now: Value,
+) -> Option<bool> {
+    for _ in 0..TRIES {
+        let Some(owners) = revert::owners(former, found, &now, &task.cx.manager) else { return Some(false) };
+        let version = now["metadata"]["resourceVersion"].as_str().unwrap_or_default();
+        if apply::set_owners(task.cluster, patch, &owners, version, task.order.answer_deadline).await {
+            return Some(true);
+        }
+        now = read_value(task, &patch.subject).await.ok()??;
+    }
+    None
+}
+
+fn version<'a>(task: &Task<'a>, object: &'a Value) -> &'a str {
+    object["apiVersion"].as_str().unwrap_or(task.subject.api_version)
+}

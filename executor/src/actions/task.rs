@@ -1,0 +1,264 @@
+//! One attempt at one object on one cluster: what is known of the object, and the requests that are built from that.
+
+use std::sync::OnceLock;
+
+use bytes::Bytes;
+use serde_json::Value;
+use switchyard_proto::v1::Evidence;
+use tokio::sync::OnceCell;
+
+use super::{
+    Done, ObjectId, Order,
+    context::Context,
+    inventory::{Inventory, Seen, Signs, deadline_of},
+    manifests::is_labelled,
+};
+use crate::{
+    kubernetes::{
+        client::discovery::Resource,
+        objects::{
+            Change, Cluster,
+            apply::{Applied, Patch},
+            look_back::LookBack,
+            metadata::Records,
+            object::{self, Found, METADATA_ONLY},
+            remove::Removal,
+        },
+    },
+    mask::Secrets,
+    plan::{
+        self, Options, kind,
+        target::{ClusterIx, StepIx},
+    },
+    policy::{
+        fields::{self, Policy, ignore},
+        ownership::{self, is_of_a_design, tracking::Tracking},
+        responses::{
+            classify::{self, Subject, Verdict},
+            failure::Failure,
+        },
+        write::{self, Treatment},
+    },
+    wire::{Bare, Metadata},
+};
+
+/// One attempt at an object on a cluster.
+pub(super) struct Task<'a> {
+    pub(super) cx: &'a Context,
+    pub(super) inventory: &'a Inventory,
+    pub(super) cluster: &'a Cluster,
+    pub(super) at: ClusterIx,
+    pub(super) object: &'a plan::Direct,
+    pub(super) order: &'a Order,
+    pub(super) subject: Subject<'a>,
+    pub(super) resource: Resource,
+    pub(super) policy: Policy,
+    /// The object as JSON, as it is sent. [`Task::manifest`] prepares it, which an object that is left as it is never needs.
+    pub(super) manifest: OnceCell<Bytes>,
+    /// The object before the write, if a list has shown it.
+    pub(super) seen: Option<&'a Seen>,
+    /// The design's tracking annotation before the write, if the object has one and that is known.
+    pub(super) tracking: Option<Tracking>,
+    /// What the object looked like before the write, if a list or a read has shown it.
+    pub(super) signs: Option<Signs>,
+}
+
+impl<'a> Task<'a> {
+    pub(super) fn unit(&self) -> (StepIx, ClusterIx) {
+        (self.order.step, self.at)
+    }
+
+    pub(super) fn options(&self) -> &'a Options {
+        &self.cx.plan.options
+    }
+
+    /// Reports whether the object is a Namespace that no design may own, such as `default`.
+    pub(super) fn is_protected(&self) -> bool {
+        kind::is_protected(self.subject.api_version, self.subject.kind, self.subject.name)
+    }
+
+    pub(super) fn is_of_an_adapter(&self) -> bool {
+        self.cx.is_of_an_adapter(self.order)
+    }
+
+    pub(super) fn has_autoscaler(&self) -> bool {
+        self.cx.manifests.has_autoscaler(self.object)
+    }
+
+    pub(super) fn address(&self) -> String {
+        let Subject { api_version, kind, namespace, name, .. } = self.subject;
+        ownership::tracking::address(api_version, kind, namespace, name)
+    }
+
+    /// Returns what a write does with the object, by who owns it.
+    pub(super) fn treatment<'m>(&self, metadata: &'m Metadata) -> Treatment<'m> {
+        write::treatment(self.cx.state.instance.owner_of_planned(metadata), self.options().existing, &self.object.head)
+    }
+
+    /// Returns the object as listed. The first task on a cluster takes the lists.
+    pub(super) async fn listed(&self) -> Option<&'a Seen> {
+        if self.is_of_an_adapter() {
+            return None;
+        }
+        self.inventory.seen(self.cx, self.unit(), deadline_of(self.order)).await
+    }
+
+    /// Returns the object as listed, if that proves it to be as planned and the run does not write such objects.
+    pub(super) fn proven(&self) -> Option<&'a Seen> {
+        self.seen.filter(|seen| seen.is_proven && !self.options().write_always)
+    }
+
+    /// Reports whether the list of the object's kind has failed.
+    pub(super) fn is_unlisted(&self) -> bool {
+        self.inventory.has_failed(self.at, self.subject.api_version, self.subject.kind)
+    }
+
+    /// Returns the origin for the object's tracking annotation.
+    pub(super) fn origin(&self) -> &str {
+        self.inventory.origin(self.cx, self.at, self.tracking.as_ref().filter(|_| self.is_unlisted()))
+    }
+
+    /// Returns the tracking annotation that the object should have, if it has `present` now.
+    pub(super) fn tracking_after(&self, present: Option<&Tracking>) -> Tracking {
+        Tracking::new(&self.cx.state.instance, self.origin(), self.address(), present)
+    }
+
+    /// Returns the tracking annotation that is sent.
+    pub(super) fn wanted_tracking(&self) -> Tracking {
+        self.tracking_after(self.tracking.as_ref())
+    }
+
+    /// Returns the manifest as the plan has it or, of a protected Namespace, as it is sent.
+    pub(super) fn declared(&self) -> &[u8] {
+        self.manifest.get().filter(|_| self.is_protected()).unwrap_or(&self.object.manifest)
+    }
+
+    /// Returns the manifest with the values that its ignored fields have in `live`.
+    pub(super) fn declared_beside(&self, live: &Value) -> Value {
+        let mut declared: Value = serde_json::from_slice(self.declared()).unwrap_or_default();
+        let mut ignored = self.policy.ignored.clone();
+        ignored.extend((self.has_autoscaler() && self.drops_replicas(&declared, live)).then(fields::replicas));
+        ignore::overlay(&mut declared, live, &ignored);
+        declared
+    }
+
+    /// Reports whether dropping a field would reset the number of replicas.
+    pub(super) fn drops_replicas(&self, declared: &Value, live: &Value) -> bool {
+        let taken = self.cx.taken();
+        fields::drops_replicas(declared, live, |manager| is_of_a_design(manager) || taken.has(manager))
+    }
+
+    /// Returns the secret values of the manifest and of `live`.
+    pub(super) fn secrets(&self, live: &Value) -> Secrets {
+        Secrets::between(&self.object.manifest, live, &self.cx.secrets)
+    }
+
+    /// Returns the object as it is sent. It has no digest annotation if the schema of its kind on the cluster is unknown.
+    pub(super) async fn manifest(&self) -> Bytes {
+        let Self { cx, object, order, cluster, .. } = self;
+        let prepare = async || {
+            let stamp = if self.is_of_an_adapter() { None } else { cx.manifests.stamp(order.step, object) };
+            let Some(stamp) = stamp else { return object.manifest.clone() };
+            let tracking = is_labelled(object).then(|| self.wanted_tracking().to_string());
+            let schema = cx.manifests.schema(object, cluster, order.answer_deadline).await;
+            stamp.tracked(schema, tracking.as_deref()).manifest
+        };
+        self.manifest.get_or_init(prepare).await.clone()
+    }
+
+    /// Replaces the manifest that is sent.
+    pub(super) fn send_instead(&mut self, manifest: &Value) {
+        self.manifest = Bytes::from(manifest.to_string()).into();
+    }
+
+    pub(super) async fn patch(&self, force: bool) -> Patch<'_> {
+        Patch {
+            subject: self.subject.clone(),
+            resource: &self.resource,
+            manifest: self.manifest().await,
+            known_version: self.seen.map(|seen| seen.resource_version.as_str()),
+            manager: &self.cx.manager,
+            force,
+            attempt: self.order.attempt,
+            lost_since: self.order.lost_since,
+        }
+    }
+
+    pub(super) fn records(&self) -> Records<'_> {
+        let Self { cx, cluster, subject, resource, order, .. } = self;
+        Records { cluster, subject, resource, instance: &cx.state.instance, deadline: order.answer_deadline }
+    }
+
+    /// Reads the object; `None` if it does not exist.
+    pub(super) async fn read(&self) -> Result<Option<Value>, Verdict> {
+        self.records().read().await
+    }
+
+    /// Reads only the object's metadata; `None` if it does not exist.
+    pub(super) async fn read_metadata(&self) -> Result<Option<Metadata>, Verdict> {
+        let Self { cluster, order, subject, resource, .. } = self;
+        match object::read::<Bare>(cluster, subject, resource, METADATA_ONLY, order.answer_deadline).await? {
+            Found::There(Bare { metadata }) => Ok(Some(metadata)),
+            Found::NotThere => Ok(None),
+        }
+    }
+
+    /// Returns the request to delete the object, if it has the uid `first_seen`. An empty cell gets the uid that is found.
+    pub(super) fn removal<'r>(&'r self, first_seen: &'r OnceLock<String>) -> Removal<'r> {
+        Removal {
+            subject: self.subject.clone(),
+            resource: &self.resource,
+            judge: self.cx.judge(self.at, Some(self.order.step)),
+            manifest: &self.object.manifest,
+            everywhere: &self.cx.everywhere,
+            attempt: self.order.attempt,
+            lost_before: self.order.lost_since.is_some(),
+            first_seen,
+            stop: &self.order.stop,
+        }
+    }
+
+    /// Refines a verdict by what other components of the design provide.
+    pub(super) fn refine(&self, verdict: Verdict) -> Verdict {
+        self.cx.refine(verdict, &self.subject, self.object, self.order)
+    }
+}
+
+/// Returns the success of a step whose object is now as `applied` says.
+pub(super) fn done(subject: &Subject<'_>, applied: Applied, evidence: Evidence) -> Done {
+    let object = ObjectId {
+        api_version: subject.api_version.to_owned(),
+        kind: subject.kind.to_owned(),
+        namespace: applied.namespace,
+        name: subject.name.to_owned(),
+        uid: applied.uid,
+        resource_version: applied.resource_version,
+    };
+    Done { evidence, ..Done::new(applied.change.into(), Some(object)) }
+}
+
+/// Returns the success of a removal that found nothing.
+pub(super) fn absent(subject: &Subject<'_>) -> Done {
+    done(subject, Applied { change: Change::Absent, ..Applied::default() }, Evidence::Read)
+}
+
+/// Returns an object that was read and not written.
+pub(super) fn unchanged(Metadata { namespace, uid, resource_version, .. }: Metadata) -> Applied {
+    Applied { change: Change::Unchanged, namespace, uid, resource_version, ..Applied::default() }
+}
+
+/// Decides what a refusal means after an attempt whose response was lost, given what a read showed of that attempt.
+pub(super) fn after_lost_response(seen: LookBack, refused: Failure) -> Result<Applied, Verdict> {
+    match seen {
+        LookBack::Done(applied) => Ok(applied),
+        LookBack::NotDone => Err(Verdict::Refused(refused)),
+        LookBack::Unknown => Err(classify::in_doubt(refused)),
+    }
+}
+
+/// Returns the Namespace that an object is in.
+pub(super) fn namespace_of<'a>(object: &Subject<'a>) -> (Subject<'a>, Resource) {
+    let subject =
+        Subject { api_version: "v1", kind: "Namespace", namespace: "", name: object.namespace, ..object.clone() };
+    (subject, Resource { plural: "namespaces".into(), namespaced: false, has_status: false })
+}

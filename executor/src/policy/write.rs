@@ -1,0 +1,143 @@
+//! Decides what a write does with an object that exists, by who owns the object and its fields.
+//!
+//! A deployment, its dry run, a comparison and the check before a call of an adapter all ask here.
+
+use switchyard_proto::v1::Existing;
+
+use super::ownership::Owner;
+use crate::plan::Head;
+
+/// What a write does with an existing object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Treatment<'a> {
+    /// It is the design's own.
+    Update,
+    /// It has no ownership label, and becomes the design's.
+    Adopt,
+    /// It has no ownership label, and the run adopts nothing.
+    RefuseUnlabelled,
+    /// It is taken from this design.
+    TakeOver(&'a str),
+    /// It stays with this design, and is used if it matches the manifest.
+    Share(&'a str),
+    /// It stays with this design, and the step fails.
+    Refuse(&'a str),
+}
+
+/// What is known of an apply that the API server refused with a conflict over fields.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Conflict<'a> {
+    /// The other design that the object belongs to.
+    pub(crate) design: Option<&'a str>,
+    /// Whether a manager that is no design owns one of the fields.
+    pub(crate) with_others: bool,
+    /// Whether all the fields are Switchyard's own annotations, which get another manager when a backup is restored.
+    pub(crate) only_annotations: bool,
+    /// Whether the run may take the fields from those managers.
+    pub(crate) may_force: bool,
+}
+
+/// What is done about a [`Conflict`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Resolution<'a> {
+    /// The apply is repeated with force.
+    Force,
+    /// The step fails with the conflict.
+    Fail,
+    /// As [`Treatment::Share`].
+    Share(&'a str),
+    /// As [`Treatment::Refuse`].
+    Refuse(&'a str),
+}
+
+/// Returns what a write does with an object of this owner.
+pub(crate) fn treatment<'a>(owner: Owner<'a>, existing: Existing, head: &Head) -> Treatment<'a> {
+    match owner {
+        Owner::Ours => Treatment::Update,
+        Owner::Nobody if existing == Existing::RefuseUnmarked => Treatment::RefuseUnlabelled,
+        Owner::Nobody => Treatment::Adopt,
+        Owner::Design(other) if existing == Existing::TakeOver => Treatment::TakeOver(other),
+        Owner::Design(other) if may_share(existing, head) => Treatment::Share(other),
+        Owner::Design(other) => Treatment::Refuse(other),
+    }
+}
+
+/// Reports whether a matching object of another design is accepted. Namespaces and CRDs always are, because many designs
+/// contain the same ones.
+pub(crate) fn may_share(existing: Existing, head: &Head) -> bool {
+    head.is_namespace() || head.is_definition() || existing == Existing::Share
+}
+
+/// Returns what is done about a conflict. Taking fields from other managers and taking an object from another design are
+/// separate permissions, and neither implies the other.
+pub(crate) fn resolve<'a>(conflict: Conflict<'a>, existing: Existing, head: &Head) -> Resolution<'a> {
+    let Conflict { design, with_others, only_annotations, may_force } = conflict;
+    let takes_only_from_designs = existing == Existing::TakeOver && !with_others;
+    match treatment(design.map_or(Owner::Ours, Owner::Design), existing, head) {
+        Treatment::Share(other) => Resolution::Share(other),
+        Treatment::Refuse(other) => Resolution::Refuse(other),
+        Treatment::Update if only_annotations => Resolution::Force,
+        _ if may_force || takes_only_from_designs => Resolution::Force,
+        _ => Resolution::Fail,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        Treatment::{Adopt, RefuseUnlabelled},
+        *,
+    };
+
+    const EXISTING: [Existing; 5] =
+        [Existing::Unspecified, Existing::Refuse, Existing::RefuseUnmarked, Existing::Share, Existing::TakeOver];
+
+    fn head(kind: &str) -> Head {
+        serde_json::from_value(serde_json::json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "a"}}))
+            .unwrap()
+    }
+
+    /// Returns every conflict, under every option, for a Namespace and a ConfigMap, with its resolution.
+    fn all() -> impl Iterator<Item = (Conflict<'static>, Existing, &'static str, Resolution<'static>)> {
+        (0..32 * EXISTING.len()).map(|case: usize| {
+            let bit = |n: usize| case >> n & 1 == 1;
+            let conflict = Conflict {
+                design: bit(0).then_some("other"),
+                with_others: bit(1),
+                only_annotations: bit(2),
+                may_force: bit(3),
+            };
+            let (kind, existing) = (if bit(4) { "Namespace" } else { "ConfigMap" }, EXISTING[case >> 5]);
+            (conflict, existing, kind, resolve(conflict, existing, &head(kind)))
+        })
+    }
+
+    #[test]
+    fn object_of_another_design_is_written_only_in_a_take_over() {
+        for (conflict, existing, kind, resolution) in all().filter(|(conflict, ..)| conflict.design.is_some()) {
+            let expected = match (existing, kind) {
+                (Existing::TakeOver, _) if conflict.with_others && !conflict.may_force => Resolution::Fail,
+                (Existing::TakeOver, _) => Resolution::Force,
+                (Existing::Share, _) | (_, "Namespace") => Resolution::Share("other"),
+                _ => Resolution::Refuse("other"),
+            };
+            assert_eq!(resolution, expected, "{conflict:?} {existing:?} {kind}");
+        }
+    }
+
+    #[test]
+    fn values_of_other_managers_are_taken_only_with_force() {
+        let own = all().filter(|(conflict, ..)| conflict.design.is_none() && conflict.with_others);
+        for (conflict, existing, kind, resolution) in own {
+            let is_forced = conflict.may_force || conflict.only_annotations;
+            let expected = if is_forced { Resolution::Force } else { Resolution::Fail };
+            assert_eq!(resolution, expected, "{conflict:?} {existing:?} {kind}");
+        }
+    }
+
+    #[test]
+    fn unlabelled_object_is_adopted_unless_the_run_refuses_that() {
+        let treatments = EXISTING.map(|existing| treatment(Owner::Nobody, existing, &head("Namespace")));
+        assert_eq!(treatments, [Adopt, Adopt, RefuseUnlabelled, Adopt, Adopt]);
+    }
+}
