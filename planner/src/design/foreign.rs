@@ -1,6 +1,5 @@
 //! Recognises documents that are easily taken for a design or a manifest, and says what to do with them.
 
-use super::manifests::is_manifest;
 use crate::document::{Node, Value};
 
 /// Keys under which Meshery's API has the text of a design.
@@ -56,6 +55,16 @@ pub(crate) fn of_other_tool(node: &Node<'_>, file: &str) -> Option<&'static str>
         )
     } else {
         None
+    }
+}
+
+/// Reports whether a document is meant as a Kubernetes manifest, even if it is incomplete.
+pub(crate) fn is_manifest(node: &Node<'_>) -> bool {
+    let has = |keys: &[&str]| node.get(keys).is_some();
+    match (has(&["apiVersion"]), has(&["kind"])) {
+        (false, false) => false,
+        (true, true) if has(&["metadata", "name"]) => true,
+        _ => !is_design(node) || is_kustomization(node),
     }
 }
 

@@ -27,16 +27,6 @@ pub(super) const LAYOUT: Layout = Layout {
     annotations: &["metadata", "annotations"],
 };
 
-/// Reports whether a document is meant as a Kubernetes manifest, even if it is incomplete.
-pub(crate) fn is_manifest(node: &Node<'_>) -> bool {
-    let has = |keys: &[&str]| node.get(keys).is_some();
-    match (has(&["apiVersion"]), has(&["kind"])) {
-        (false, false) => false,
-        (true, true) if has(&["metadata", "name"]) => true,
-        _ => !foreign::is_design(node) || foreign::is_kustomization(node),
-    }
-}
-
 /// Reads the objects in some documents.
 pub(crate) struct Reader<'r, 't> {
     pub(crate) source: Option<Text<'t>>,

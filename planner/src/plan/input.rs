@@ -26,7 +26,7 @@ impl<'t> Read<'t> {
     /// Takes a tree that was not read from text.
     pub(super) fn of_tree(node: Node<'t>, doubts: Vec<Doubt>) -> Self {
         let content =
-            if manifests::is_manifest(&node) { Content::Manifests(vec![node]) } else { Content::Design(Some(node)) };
+            if foreign::is_manifest(&node) { Content::Manifests(vec![node]) } else { Content::Design(Some(node)) };
         Self { content, problems: Problems::default(), doubts, text: None, origins: Origins::default() }
     }
 
@@ -45,9 +45,9 @@ impl<'t> Read<'t> {
             return Ok(Self::of_design(text, Origins::default(), limits, budget));
         }
         let (before, mut stream) = (budget.mark(), Stream::default());
-        stream.read(text, 0..text.len(), manifests::is_manifest, limits, budget)?;
+        stream.read(text, 0..text.len(), foreign::is_manifest, limits, budget)?;
         let is_blank = stream.documents.is_empty() && stream.problems.is_empty();
-        if stream.documents.iter().any(manifests::is_manifest) || (is_blank && !wishes.name.is_empty()) {
+        if stream.documents.iter().any(foreign::is_manifest) || (is_blank && !wishes.name.is_empty()) {
             return Ok(Self::of_stream(stream, Content::Manifests, text, Origins::default()));
         }
         Ok(Self::design_in(stream, text, Origins::default(), before, limits, budget))
@@ -62,13 +62,13 @@ impl<'t> Read<'t> {
         let mut filled = Vec::new();
         for file in origins.files() {
             let found = (stream.documents.len(), stream.problems.count());
-            stream.read(text, file.range.clone(), manifests::is_manifest, limits, budget)?;
+            stream.read(text, file.range.clone(), foreign::is_manifest, limits, budget)?;
             filled.extend(Some(file).filter(|_| found != (stream.documents.len(), stream.problems.count())));
         }
         if let ([file], true) = (filled.as_slice(), are_decoded) {
             let is_of_tool =
                 |node: &Node<'_>| !foreign::is_design(node) && foreign::of_other_tool(node, &file.name).is_some();
-            if !stream.documents.iter().any(|node| manifests::is_manifest(node) || is_of_tool(node)) {
+            if !stream.documents.iter().any(|node| foreign::is_manifest(node) || is_of_tool(node)) {
                 let (text, origins) = (&text[file.range.clone()], Origins::one(file.name.clone()));
                 return Ok(Self::design_in(stream, text, origins, before, limits, budget));
             }
