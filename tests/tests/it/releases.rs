@@ -1,5 +1,6 @@
 //! Programs written against a release keep working. `tests/releases` has what each release was.
 
+mod command;
 mod stored;
 
 use std::process::Command;
@@ -17,9 +18,15 @@ use crate::{
     world::World,
 };
 
-const RELEASES: [&str; 2] = ["9fe7bad", "1489aae"];
+const RELEASES: [&str; 3] = ["9fe7bad", "1489aae", "b525fc5"];
 
-/// Declares a module with the generated client of a release and its README's example.
+/// Returns the releases from this one on.
+fn since(release: &str) -> impl Iterator<Item = &'static str> {
+    assert!(RELEASES.contains(&release), "{release} is no release");
+    RELEASES.into_iter().skip_while(move |it| *it != release)
+}
+
+/// Declares a module with the generated client of a release and its example.
 macro_rules! release {
     ($module:ident, $commit:literal) => {
         mod $module {
@@ -36,10 +43,22 @@ macro_rules! release {
 
 release!(first, "9fe7bad");
 release!(second, "1489aae");
+release!(third, "b525fc5");
 
 mod second_with_todays_crate {
     use ::switchyard_proto;
     include!(concat!(env!("OUT_DIR"), "/releases/1489aae/example.rs"));
+}
+
+mod third_with_todays_crate {
+    use ::switchyard_proto;
+    include!(concat!(env!("OUT_DIR"), "/releases/b525fc5/example.rs"));
+}
+
+/// Compiles only while the crates have every public item of the release, with the same types and traits.
+#[allow(warnings, clippy::all, reason = "generated code that is compiled and never run")]
+mod public_items_of_b525fc5 {
+    include!("../../releases/b525fc5/items.rs");
 }
 
 /// Returns a plan after a client that has these types for header and step has passed it on.
@@ -54,14 +73,16 @@ fn passed_on<H: Message + Default, S: Message + Default>(plan: &PlanParts) -> Pl
 #[tokio::test]
 async fn examples_of_the_readmes_deploy() {
     let (pair, folder) = (Pair::shared().await, Folder::new("examples").unwrap());
-    let roles = [(); 3].map(|()| uuid::Uuid::new_v4().to_string()).map(|id| (object("ClusterRole", &id, ""), id));
-    let [a, b, c] = roles.each_ref().map(|(role, id)| {
+    let roles = [(); 5].map(|()| uuid::Uuid::new_v4().to_string()).map(|id| (object("ClusterRole", &id, ""), id));
+    let [a, b, c, d, e] = roles.each_ref().map(|(role, id)| {
         let file = folder.write(id, &design(id, &[role]).to_string()).unwrap();
         [pair.planner.url(), pair.executor.url(), file.display().to_string()]
     });
     first::main(a).await.unwrap();
     second::main(b).await.unwrap();
     second_with_todays_crate::main(c).await.unwrap();
+    third::main(d).await.unwrap();
+    third_with_todays_crate::main(e).await.unwrap();
     for (role, _) in &roles {
         assert!(Api::of(pair.world.west()).await.has(role).await);
     }

@@ -9,12 +9,17 @@ use switchyard_proto::{
     },
 };
 
-use super::RELEASES;
+use super::{RELEASES, since};
 use crate::{
     deletion::{Api, Request, lease, text, until, with},
     readme::read,
     world::World,
 };
+
+/// Reports whether a release wrote no tracking annotation, and derived an id from the name of a design in a Meshery response.
+fn is_before_format_3(release: &str) -> bool {
+    !since("b525fc5").any(|it| it == release)
+}
 
 /// What a release left of `tests/releases/design.json`, under an id and in a namespace of the test's own.
 struct Stored {
@@ -25,14 +30,16 @@ struct Stored {
     objects: [Value; 4],
 }
 
+fn fixture(name: &str, namespace: &str, id: &str) -> String {
+    read(&format!("tests/releases/{name}")).replace("fixture-space", namespace).replace("fixture-design", id)
+}
+
 impl Stored {
     async fn by(release: &str, id_of_name: fn(&str) -> String) -> Self {
         let cluster = World::shared().await.cluster();
         let (api, namespace) = (Api::of(cluster).await, cluster.namespace_for("stored").await.unwrap());
         let id = id_of_name(&namespace);
-        let file = |name: &str| {
-            read(&format!("tests/releases/{name}")).replace("fixture-space", &namespace).replace("fixture-design", &id)
-        };
+        let file = |name: &str| fixture(name, &namespace, &id);
         let mut objects: Vec<Value> =
             file(&format!("{release}/objects.jsonl")).lines().map(|it| it.parse().unwrap()).collect();
         // The Lease of 9fe7bad exists during a run, and after a crash. By now it has expired.
@@ -130,7 +137,7 @@ async fn objects_are_pruned_and_undeployed_without_a_migration_and_possible_copi
             (web, "REMOVED"),
             (data, "REMOVED"),
             (space, "PROTECTED"),
-            (&copy, "POSSIBLE_COPY"),
+            (&copy, if is_before_format_3(release) { "POSSIBLE_COPY" } else { "COPY" }),
         ];
         stored.request().undeploy().prune().expect(Succeeded, &wanted).await;
         assert!(stored.api.has(&copy).await && !stored.api.has(data).await);
@@ -140,7 +147,7 @@ async fn objects_are_pruned_and_undeployed_without_a_migration_and_possible_copi
 
 #[tokio::test]
 async fn objects_with_the_id_derived_from_the_name_move_to_the_outer_id() {
-    for release in RELEASES {
+    for release in RELEASES.into_iter().filter(|it| is_before_format_3(it)) {
         let mut stored = Stored::by(release, |name| derived::id(name, "")).await;
         stored.configuration(0)["data"] = json!({"colour": "red"});
         stored.design = json!({"id": stored.namespace, "patternFile": with(&stored.design, "id", "").to_string()});
@@ -149,5 +156,53 @@ async fn objects_with_the_id_derived_from_the_name_move_to_the_outer_id() {
         let live = stored.live(0).await;
         assert_eq!(live["metadata"]["labels"]["design.meshery.io/id"], stored.namespace);
         assert_eq!(live["data"], json!({"colour": "red"}));
+    }
+}
+
+/// Executors of that release may still work on the same cluster, and read these.
+#[tokio::test]
+async fn labels_and_annotations_of_format_3_are_still_written() {
+    for release in since("b525fc5") {
+        let cluster = World::shared().await.cluster();
+        let (api, name) = (Api::of(cluster).await, cluster.namespace_for("format").await.unwrap());
+        let design = fixture("design.json", &name, &name).parse().unwrap();
+        Request::of(&design).default_namespace(&name).prune().run(Succeeded).await;
+        for line in fixture(&format!("{release}/objects.jsonl"), &name, &name).lines() {
+            let then: Value = line.parse().unwrap();
+            let now = api.get(&if then["kind"] == "Lease" { lease(&name) } else { then.clone() }).await.unwrap();
+            for map in ["labels", "annotations"] {
+                for (key, value) in then["metadata"][map].as_object().into_iter().flatten() {
+                    let found = &now["metadata"][map][key];
+                    match key.as_str() {
+                        // A digest that includes the names, and the schema of the server.
+                        "switchyard.dev/applied" => assert!(found.is_string(), "{release}: {now}"),
+                        "switchyard.dev/last-run" => {
+                            let [then, now] = [value, found].map(|it| text(it).parse::<Value>().unwrap());
+                            assert!(then.as_object().unwrap().keys().all(|key| now[key].is_string()), "{now}");
+                            assert_eq!((&now["operation"], &now["verdict"]), (&then["operation"], &then["verdict"]));
+                        }
+                        _ => assert_eq!(found, value, "{release}: {key} of the {}", then["kind"]),
+                    }
+                }
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn shared_object_passes_to_its_user_and_goes_with_it() {
+    for release in since("b525fc5") {
+        let cluster = World::shared().await.cluster();
+        let (api, name) = (Api::of(cluster).await, cluster.namespace_for("shared").await.unwrap());
+        let shared: Value = fixture(&format!("{release}/shared.json"), &name, &name).parse().unwrap();
+        api.restore(&shared).await.unwrap();
+        let mut design: Value = fixture("design.json", &name, &name).parse().unwrap();
+        design["components"].as_array_mut().unwrap().truncate(1);
+        let undeploy = |id: &str| Request::of(&with(&design, "id", id)).default_namespace(&name).undeploy();
+
+        undeploy(&name).expect(Succeeded, &[(&shared, "SHARED")]).await;
+        let user = format!("{name}-user");
+        assert_eq!(api.get(&shared).await.unwrap()["metadata"]["labels"]["design.meshery.io/id"], user);
+        undeploy(&user).expect(Succeeded, &[(&shared, "REMOVED")]).await;
     }
 }
