@@ -1,4 +1,4 @@
-//! Checks the instructions and code of the README, and the examples of the manual.
+//! Checks the instructions of the README, and the examples of the manual.
 
 use std::{fs, path::Path, process::Command};
 
@@ -14,7 +14,7 @@ use switchyard_tests::{
     sandbox::{ControlPlane, Folder, Tool, Toolbox},
 };
 
-use crate::pair::Pair;
+use crate::{command::User, pair::Pair, world::World};
 
 pub(crate) fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is a folder of the repository")
@@ -22,6 +22,36 @@ pub(crate) fn root() -> &'static Path {
 
 pub(crate) fn read(path: &str) -> String {
     fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
+}
+
+#[tokio::test]
+async fn manifest_of_the_readme_is_deployed_with_the_output_that_is_printed() {
+    let (user, namespace) = User::of(World::shared().await.cluster(), "readme").await;
+    fs::create_dir_all(user.folder.path().join("tests/examples")).unwrap();
+    user.write("tests/examples/web.yaml", &read("tests/examples/web.yaml"));
+    // Ids and times vary, and so do the order of concurrent steps and the width of columns.
+    let comparable = |text: &str| {
+        let without_times = |line: &str| {
+            let words: Vec<_> = line.split_whitespace().chain([""]).collect();
+            let is_unit = |word: &str| matches!(word.trim_end_matches(':'), "ms" | "s");
+            let kept = words.windows(2).filter(|pair| !pair.iter().any(|word| is_unit(word)));
+            kept.map(|pair| pair[0]).collect::<Vec<_>>().join(" ")
+        };
+        let mut lines: Vec<_> =
+            text.lines().filter(|it| !it.is_empty() && !it.starts_with("run ")).map(without_times).collect();
+        lines.sort();
+        lines
+    };
+    let session = examples("README.md", "console").concat();
+    let commands: Vec<_> = session.split("\n$ ").skip(1).map(|it| it.split_once('\n').unwrap()).collect();
+    assert!(commands.iter().any(|(line, _)| line.starts_with("switchyard deploy")), "{session}");
+    for (line, printed) in commands {
+        // Tests share the cluster, so each deployment needs a name of its own.
+        let ran = user.run(&line.replace("--name web", &format!("--name {namespace}"))).await;
+        let out =
+            ran.out.replace(&format!("{namespace}/"), "default/").replace(&namespace, "web").replace(" main", " east");
+        assert_eq!(comparable(&out), comparable(printed), "{line}\n{}", ran.err);
+    }
 }
 
 #[tokio::test]
@@ -52,7 +82,7 @@ async fn grpcurl_pipe_of_the_readme_works_as_printed() {
 
 /// The life of a design after its first deployment, with clusters of its own.
 #[tokio::test]
-async fn second_day_of_the_readme_works_as_printed() {
+async fn second_day_of_the_manual_works_as_printed() {
     let control_plane = ControlPlane::builder().cluster("east").cluster("west").start().await.unwrap();
     let folder = Folder::new("second-day").unwrap();
     let kubeconfig = folder.write("kubeconfig.yaml", &control_plane.kubeconfig().to_string()).unwrap();
@@ -75,8 +105,8 @@ async fn second_day_of_the_readme_works_as_printed() {
         assert!(output.status.success(), "{said}{}", String::from_utf8_lossy(&output.stderr));
         said
     };
-    let readme = read("README.md");
-    let block = |with: &str| readme.split("```").find(|block| block.contains(with)).unwrap().trim_start_matches("sh");
+    let pages = read("README.md") + &read("docs/grpcurl.md");
+    let block = |with: &str| pages.split("```").find(|block| block.contains(with)).unwrap().trim_start_matches("sh");
     assert!(run(block("PlannerService/Plan <")).await.contains("VERDICT_SUCCEEDED"));
     let said = run(block("ExecutorService/Compare")).await;
     let lines: Vec<_> = said.lines().skip(1).collect();
@@ -95,10 +125,10 @@ async fn second_day_of_the_readme_works_as_printed() {
 }
 
 #[test]
-fn code_of_the_readme_is_the_example_that_is_compiled() {
+fn code_of_the_manual_is_the_example_that_is_compiled() {
     let example = read("tests/examples/deploy.rs");
     let (_, code) = example.split_once("\n\n").unwrap();
-    assert!(read("README.md").contains(&format!("```rust\n{code}```")), "README.md shows something else than\n{code}");
+    assert_eq!(examples("docs/calling.md", "rust"), [format!("\n{code}")]);
 }
 
 #[test]
