@@ -3,6 +3,7 @@
 pub(crate) mod deletion;
 pub(crate) mod diff;
 pub(crate) mod fields;
+pub(crate) mod managed_fields;
 pub(crate) mod ownership;
 pub mod proof;
 pub(crate) mod readiness;

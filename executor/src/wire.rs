@@ -45,15 +45,17 @@ pub(crate) struct OwnerReference {
     pub(crate) uid: String,
 }
 
-/// An entry of `managedFields`, without the fields themselves.
-#[derive(Clone, Debug, Default, Deserialize)]
+/// An entry of `managedFields`, without the fields themselves. [`crate::policy::managed_fields`] says what it means.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
-pub(crate) struct ManagedFields {
-    pub(crate) manager: String,
-    pub(crate) operation: String,
-    pub(crate) subresource: String,
-    /// Time of the last write by the API server's clock, to the second.
-    pub(crate) time: String,
+pub(crate) struct ManagedFields<S = String> {
+    pub(crate) manager: S,
+    /// `Apply` or `Update`.
+    pub(crate) operation: S,
+    /// Empty for the object itself.
+    pub(crate) subresource: S,
+    /// Time of the last write by the API server's clock, to the second, in RFC 3339 format; empty if it is not stated.
+    pub(crate) time: S,
 }
 
 /// A condition in the status of an object.

@@ -5,7 +5,6 @@
 pub(crate) mod filled;
 pub(crate) mod ignore;
 pub(crate) mod others;
-mod tree;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -15,6 +14,7 @@ use serde_json::Value;
 use crate::{
     plan::{Head, kind},
     policy::{
+        managed_fields::{self, entries},
         ownership::{MARKS, is_of_a_design},
         proof::revert,
     },
@@ -159,8 +159,8 @@ pub(crate) fn replicas() -> Pointer {
 
 /// Reports whether a manifest lacks the number of replicas that one of these managers has set. Without an owner it goes back to 1.
 pub(crate) fn drops_replicas(declared: &Value, live: &Value, is_meant: impl Fn(&str) -> bool) -> bool {
-    let owns = |entry: &Value| is_meant(tree::manager(entry)) && !entry["fieldsV1"]["f:spec"]["f:replicas"].is_null();
-    declared["spec"]["replicas"].is_null() && tree::entries(live).iter().any(owns)
+    declared["spec"]["replicas"].is_null()
+        && entries(live).any(|entry| is_meant(entry.manager) && entry.has(&["spec", "replicas"]))
 }
 
 /// Reports whether the manifest cannot be applied as it is, because it drops a field that needs more than that.
@@ -181,7 +181,7 @@ pub(crate) fn content(object: &Value) -> u64 {
     }
     let mut hasher = DefaultHasher::new();
     add(object, &["apiVersion", "kind", "metadata", "status"], &mut hasher);
-    add(&object["metadata"], &["annotations", "generation", "managedFields", "resourceVersion"], &mut hasher);
+    add(&object["metadata"], &["annotations", "generation", managed_fields::KEY, "resourceVersion"], &mut hasher);
     add(&object["metadata"]["annotations"], &MARKS, &mut hasher);
     hasher.finish()
 }

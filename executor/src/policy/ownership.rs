@@ -73,7 +73,7 @@ impl Instance {
     /// Reports whether the managed fields show an apply for this instance, in any format version.
     pub(crate) fn has_applied(&self, metadata: &Metadata) -> bool {
         let former = self.former_id.as_deref().map(manager);
-        let mut appliers = metadata.managed_fields.iter().filter(|entry| entry.operation == "Apply");
+        let mut appliers = metadata.managed_fields.iter().filter(|entry| entry.is_apply());
         appliers
             .any(|it| it.manager == self.manager || it.manager == FIRST_MANAGER || Some(&it.manager) == former.as_ref())
     }

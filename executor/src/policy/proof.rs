@@ -14,20 +14,17 @@
 //! (<https://kubernetes.io/docs/reference/using-api/server-side-apply/>). The walk does not recurse, however deep an object
 //! is. If something cannot be determined, it is not proven, which costs one request and does no harm.
 
-mod items;
-mod member;
 pub mod revert;
 pub(crate) mod schemas;
 mod stamp;
 mod stored;
 mod walk;
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 
-pub use self::{
-    member::Item,
-    stamp::{Stamp, Stamped},
-};
+pub use self::stamp::{Stamp, Stamped};
+pub use super::managed_fields::member::Item;
+use super::managed_fields::{Fields, entries};
 
 /// Label with the id of the design that an object belongs to (D11).
 pub const DESIGN_LABEL: &str = "design.meshery.io/id";
@@ -107,33 +104,26 @@ pub fn prove(wanted: &Wanted<'_>, object: &Value) -> Result<(), Unproven> {
 
 /// Proves it without the digest. That is enough for a Namespace, whose schema is the same everywhere.
 pub(crate) fn prove_fields(wanted: &Wanted<'_>, object: &Value) -> Result<(), Unproven> {
-    let metadata = object["metadata"].as_object().ok_or(Unproven::Form)?;
-    let fields = entry(metadata, wanted)?;
-    let entries = metadata.get("managedFields").and_then(Value::as_array).into_iter().flatten();
+    object["metadata"].as_object().ok_or(Unproven::Form)?;
+    let fields = applied(object, wanted)?;
     let (mut others, mut rules) = (Vec::new(), stored::Rules::of(wanted.api_version));
-    for entry in entries.filter(|entry| entry["subresource"] != "status") {
-        others.extend(entry["fieldsV1"].as_object().filter(|theirs| !std::ptr::eq(*theirs, fields)));
+    for entry in entries(object).filter(|entry| !entry.is_of_status()) {
+        others.extend(entry.fields().filter(|theirs| !std::ptr::eq(*theirs, fields)));
         // In another version, the same field may have another path.
-        rules = rules.filter(|_| entry["apiVersion"] == wanted.api_version);
+        rules = rules.filter(|_| entry.api_version() == Some(wanted.api_version));
     }
     let manifest: Value = serde_json::from_slice(&wanted.stamped.manifest).map_err(|_| Unproven::Form)?;
     walk::walk(&manifest, fields, others, object, rules)
 }
 
 /// Returns the fields of the applier's entry, if there is exactly one.
-fn entry<'a>(metadata: &'a Map<String, Value>, wanted: &Wanted<'_>) -> Result<&'a Map<String, Value>, Unproven> {
-    let entries = metadata.get("managedFields").and_then(Value::as_array).ok_or(Unproven::NoEntry)?;
-    let has = |entry: &Value, key: &str, text: &str| entry.get(key).and_then(Value::as_str).unwrap_or_default() == text;
-    let is_ours = |entry: &&Value| {
-        has(entry, "manager", wanted.manager) && has(entry, "operation", "Apply") && has(entry, "subresource", "")
-    };
-    let mut ours = entries.iter().filter(is_ours);
+fn applied<'a>(object: &'a Value, wanted: &Wanted<'_>) -> Result<&'a Fields, Unproven> {
+    let mut ours = entries(object).filter(|entry| entry.is_applied_by(wanted.manager));
     let (Some(entry), None) = (ours.next(), ours.next()) else { return Err(Unproven::NoEntry) };
-    if !has(entry, "apiVersion", wanted.api_version) {
+    if entry.api_version().unwrap_or_default() != wanted.api_version {
         return Err(Unproven::OtherVersion);
     }
-    let fields = entry.get("fieldsV1").and_then(Value::as_object);
-    fields.filter(|_| has(entry, "fieldsType", "FieldsV1")).ok_or(Unproven::NoEntry)
+    entry.fields().filter(|_| entry.has_known_format()).ok_or(Unproven::NoEntry)
 }
 
 #[cfg(test)]

@@ -1,8 +1,10 @@
 //! The answer to a PATCH, borrowed where it is only compared. One is read for each write, so copies would show.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, ops::Deref};
 
 use serde::{Deserialize, de::IgnoredAny};
+
+use super::ManagedFields;
 
 /// An object of which the kind and the metadata are read.
 #[derive(Default, Deserialize)]
@@ -27,19 +29,32 @@ pub(crate) struct Metadata<'a> {
     pub(crate) creation_timestamp: Cow<'a, str>,
     pub(crate) deletion_timestamp: Option<IgnoredAny>,
     #[serde(borrow)]
-    pub(crate) managed_fields: Vec<ManagedFields<'a>>,
+    pub(crate) managed_fields: Vec<ManagedFields<Text<'a>>>,
 }
 
-/// Like [`ManagedFields`](super::ManagedFields).
+/// A string that is borrowed unless it has escapes. As a type parameter, a bare `Cow` would always be copied.
 #[derive(Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct ManagedFields<'a> {
-    #[serde(borrow)]
-    pub(crate) manager: Cow<'a, str>,
-    #[serde(borrow)]
-    pub(crate) operation: Cow<'a, str>,
-    #[serde(borrow)]
-    pub(crate) subresource: Cow<'a, str>,
-    #[serde(borrow)]
-    pub(crate) time: Cow<'a, str>,
+pub(crate) struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
+
+impl Deref for Text<'_> {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn managed_fields_are_borrowed_unless_they_have_escapes() {
+        let body =
+            br#"{"metadata": {"managedFields": [{"manager": "a\u0026b", "operation": "Apply", "fieldsV1": {}}]}}"#;
+        let object: Object<'_> = serde_json::from_slice(body).unwrap();
+        let entry = &object.metadata.managed_fields[0];
+        assert!(matches!(entry.operation.0, Cow::Borrowed("Apply")));
+        assert!(entry.is_applied_by("a&b"));
+    }
 }

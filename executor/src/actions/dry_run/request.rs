@@ -90,8 +90,6 @@ fn add_migration(task: &Task<'_>, result: &mut Rehearsed) {
 /// Returns the former managers that have applied the object. Their names go into a query, so those with other characters than
 /// ours are left out.
 fn former_appliers<'a>(object: &'a Value, manager: &'a str) -> impl Iterator<Item = &'a str> {
-    let names = managers::former(object, manager)
-        .filter(|it| it["operation"] == "Apply")
-        .filter_map(|it| it["manager"].as_str());
+    let names = managers::former(object, manager).filter(|it| it.is_apply()).map(|it| it.manager);
     names.filter(|name| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_.".contains(&byte)))
 }

@@ -19,6 +19,7 @@ use crate::{
     policy::{
         diff::changes,
         fields::{self, ignore},
+        managed_fields,
         ownership::{is_of_a_design, managers},
         proof::revert,
         responses::{
@@ -111,13 +112,10 @@ async fn try_restore(
 fn former_manifest(task: &Task<'_>, former: &Value, found: &Value) -> Value {
     let manager = &task.cx.manager;
     // If the run has migrated the object, the fields of its former managers have to come back too.
-    let mut ours = former.clone();
-    if let Some(merged) =
-        managers::merged(former, manager).filter(|_| managers::former(found, manager).next().is_none())
-    {
-        ours["metadata"]["managedFields"] = merged;
-    }
-    let mut manifest = revert::manifest_with(&ours, found, manager, &task.cx.plan.options.take_over_managers);
+    let merged = managers::merged(former, manager).filter(|_| managers::former(found, manager).next().is_none());
+    let migrated = merged.map(|merged| managed_fields::replaced(former, merged));
+    let taken_over = &task.cx.plan.options.take_over_managers;
+    let mut manifest = revert::manifest_with(migrated.as_ref().unwrap_or(former), found, manager, taken_over);
     // An address can only be chosen while the Service has none.
     if former["kind"] == "Service" && former["apiVersion"] == "v1" && found["spec"]["clusterIP"].is_null() {
         for key in ["clusterIP", "clusterIPs"].into_iter().filter(|key| !former["spec"][key].is_null()) {
@@ -136,10 +134,9 @@ async fn repair(
     mut now: Value,
 ) -> Result<(Value, bool), Verdict> {
     let records = Records { subject, ..task.records() };
-    let is_ours = |entry: &Value| entry["manager"].as_str().is_some_and(is_of_a_design);
     let mut is_repaired = false;
     for _ in 0..TRIES {
-        let target = revert::target(former, found, &now, &is_ours);
+        let target = revert::target(former, found, &now, &is_of_a_design);
         if target == now {
             return Ok((now, is_repaired));
         }

@@ -20,13 +20,11 @@ use crate::{
     kubernetes::client::{Reply, discovery::Resource, warnings},
     policy::{
         diff::changes::{self, FieldDiff},
+        managed_fields::{self, Entry},
         ownership::{is_of_a_design, without_marks},
         responses::classify::{self, Subject, Verdict},
     },
-    wire::{
-        List, Metadata,
-        borrowed::{ManagedFields, Object},
-    },
+    wire::{List, Metadata, borrowed::Object},
 };
 
 /// An object to apply.
@@ -131,17 +129,10 @@ pub(crate) async fn set_owners(
     resource_version: &str,
     deadline: Instant,
 ) -> bool {
-    // An API server ignores an empty list.
-    let none = serde_json::json!([{}]);
-    let owners = if owners.as_array().is_some_and(Vec::is_empty) { &none } else { owners };
     let patch = serde_json::json!([
-        {"op": "replace", "path": "/metadata/managedFields", "value": owners},
+        managed_fields::patch(owners),
         {"op": "replace", "path": "/metadata/resourceVersion", "value": resource_version},
     ]);
-    send_json_patch(cluster, what, &patch, deadline).await
-}
-
-async fn send_json_patch(cluster: &Cluster, what: &Patch<'_>, patch: &Value, deadline: Instant) -> bool {
     let path = format!("{}?fieldManager={}", object::path(&what.subject, what.resource), what.manager);
     let request = Request::patch(path).header(header::CONTENT_TYPE, "application/json-patch+json");
     let Ok(request) = request.body(Body::from(Bytes::from(patch.to_string()))) else { return false };
@@ -300,20 +291,15 @@ fn proof(cluster: &Cluster, what: &Patch<'_>, object: Object<'_>, answered: &Ans
     if metadata.deletion_timestamp.is_some() {
         return Err(classify::being_deleted(subject));
     }
-    let mut unsure = false;
+    let (entries, mut unsure) = (&metadata.managed_fields, false);
     let change = if answered.created {
         Change::Created
     } else {
-        let ours = metadata
-            .managed_fields
-            .iter()
-            .find(|entry| entry.manager == what.manager && entry.operation == "Apply" && entry.subresource.is_empty());
+        let ours = entries.iter().find(|entry| entry.is_applied_by(what.manager));
         let entry_time = ours.map(|entry| &*entry.time);
         // Writes by others in the same second or later, such as of the status, also change the resource version (case 315).
-        let is_later = |entry: &ManagedFields| entry_time.is_some_and(|ours| *entry.time >= *ours);
-        let of_others =
-            metadata.managed_fields.iter().filter(|entry| !ours.is_some_and(|ours| std::ptr::eq(*entry, ours)));
-        unsure = what.lost_since.is_none() && of_others.into_iter().any(is_later);
+        let mut of_others = entries.iter().filter(|entry| !ours.is_some_and(|ours| std::ptr::eq(*entry, ours)));
+        unsure = what.lost_since.is_none() && entry_time.is_some_and(|ours| of_others.any(|it| *it.time >= *ours));
         let is_known = what.known_version == Some(&*metadata.resource_version);
         let wrote = !is_known
             && (ours.is_none()
@@ -326,14 +312,10 @@ fn proof(cluster: &Cluster, what: &Patch<'_>, object: Object<'_>, answered: &Ans
             false => Change::Unchanged,
         }
     };
-    let is_own = |entry: &ManagedFields| entry.manager == what.manager && entry.operation == "Apply";
-    let has_other_designs =
-        metadata.managed_fields.iter().any(|entry| !is_own(entry) && is_of_a_design(&entry.manager));
-    let has_other_managers =
-        metadata.managed_fields.iter().any(|entry| entry.subresource.is_empty() && !is_of_a_design(&entry.manager));
+    let mut not_ours = entries.iter().filter(|entry| !(*entry.manager == *what.manager && entry.is_apply()));
     Ok(Applied {
-        has_other_designs,
-        has_other_managers,
+        has_other_designs: not_ours.any(|entry| is_of_a_design(&entry.manager)),
+        has_other_managers: entries.iter().any(|entry| entry.is_of_object() && !is_of_a_design(&entry.manager)),
         change,
         namespace: metadata.namespace,
         uid: metadata.uid,
@@ -349,16 +331,11 @@ fn proof(cluster: &Cluster, what: &Patch<'_>, object: Object<'_>, answered: &Ans
 async fn was_the_same(cluster: &Cluster, what: &Patch<'_>, applied: &Applied, deadline: Instant) -> bool {
     let before = revision_before::<Value>(cluster, &what.subject, what.resource, applied, "application/json", deadline);
     let (Some(items), Ok(after)) = (before.await, serde_json::from_slice::<Value>(&applied.body)) else { return false };
-    let ours = |object: &Value| {
-        let entries = object["metadata"]["managedFields"].as_array().map_or(&[][..], Vec::as_slice);
-        let is_ours = |entry: &&Value| {
-            entry["manager"] == what.manager && entry["operation"] == "Apply" && entry["subresource"].is_null()
-        };
-        entries.iter().find(is_ours).map(|entry| entry["fieldsV1"].clone())
-    };
+    let ours = managed_fields::applied_by(&after, what.manager).map(Entry::tree);
     let Ok(declared) = serde_json::from_slice::<Value>(&what.manifest) else { return false };
     items.into_iter().filter(|before| before["metadata"]["uid"] == applied.uid.as_str()).any(|before| {
-        ours(&before).is_some() && ours(&before) == ours(&after) && is_same_where_declared(&declared, &before, &after)
+        managed_fields::applied_by(&before, what.manager).is_some_and(|then| Some(then.tree()) == ours)
+            && is_same_where_declared(&declared, &before, &after)
     })
 }
 

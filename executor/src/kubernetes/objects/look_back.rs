@@ -119,8 +119,7 @@ fn with_date(reply: &Reply) -> Option<(Metadata, SystemTime)> {
 }
 
 fn entry_of<'a>(metadata: &'a Metadata, manager: &str) -> Option<&'a ManagedFields> {
-    let is_its = |it: &&ManagedFields| it.manager == manager && it.operation == "Apply" && it.subresource.is_empty();
-    metadata.managed_fields.iter().find(is_its)
+    metadata.managed_fields.iter().find(|entry| entry.is_applied_by(manager))
 }
 
 /// Checks whether a deletion was carried out.

@@ -17,6 +17,7 @@ use crate::{
     kubernetes::client::discovery::Resource,
     policy::{
         deletion::Exit,
+        managed_fields,
         ownership::{
             self, COMPONENT_ID, Instance, MARKS, Owner, managers,
             tracking::{User, user_key},
@@ -112,7 +113,8 @@ impl Records<'_> {
         let owner = |object: &Value| object["metadata"]["labels"][DESIGN_LABEL].clone();
         for _ in 0..TRIES {
             let Some(entries) = managers::merged(&object, manager) else { return Ok(()) };
-            let changes = json!({"managedFields": entries, "resourceVersion": object["metadata"]["resourceVersion"]});
+            let changes =
+                json!({managed_fields::KEY: entries, "resourceVersion": object["metadata"]["resourceVersion"]});
             if self.patch(manager, changes).await?.is_some() {
                 return Ok(());
             }

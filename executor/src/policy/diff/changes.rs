@@ -2,10 +2,13 @@
 
 use serde_json::Value;
 
-use super::owners::FieldOwner;
 use crate::{
     mask::Secrets,
-    policy::proof::{APPLIED, DEPENDS_ON, TRACKING},
+    policy::{
+        managed_fields,
+        proof::{APPLIED, DEPENDS_ON, TRACKING},
+    },
+    wire::ManagedFields,
 };
 
 /// Maximum number of fields that are listed. Nobody reads the rewrite of a whole object field by field.
@@ -16,7 +19,7 @@ const MAX_VALUE: usize = 1024;
 const MAX_IN_SENTENCE: usize = 120;
 /// Metadata that the API server writes. The annotations that our own applies add are left out too.
 const OF_THE_SERVER: [&str; 6] =
-    ["managedFields", "resourceVersion", "generation", "uid", "creationTimestamp", "selfLink"];
+    [managed_fields::KEY, "resourceVersion", "generation", "uid", "creationTimestamp", "selfLink"];
 
 /// A field that would change. Values are JSON, and empty if absent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,7 +28,7 @@ pub(crate) struct FieldDiff {
     pub(crate) before: Shown,
     pub(crate) after: Shown,
     /// Field manager that last wrote the field, where that was looked up.
-    pub(crate) changed_by: Option<Box<FieldOwner>>,
+    pub(crate) changed_by: Option<Box<ManagedFields>>,
 }
 
 /// A value for output.

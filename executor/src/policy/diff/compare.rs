@@ -27,7 +27,7 @@ const NOT_COMPARED: [&str; 10] = [
     "name",
     "namespace",
     "generateName",
-    "managedFields",
+    crate::policy::managed_fields::KEY,
     "resourceVersion",
     "generation",
     "uid",

@@ -8,7 +8,10 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use super::compare::{self, Difference};
-use crate::{mask::Secrets, policy::proof::DESIGN_LABEL};
+use crate::{
+    mask::Secrets,
+    policy::{managed_fields::entries, proof::DESIGN_LABEL},
+};
 
 /// Start of the digest's input, so that the format can change.
 const FORMAT: &[u8] = b"switchyard observed 1\n";
@@ -34,8 +37,7 @@ pub(crate) fn token(
         add(&metadata["uid"]);
         add(&metadata["deletionTimestamp"]);
         add(&metadata["labels"][DESIGN_LABEL]);
-        let entries = metadata["managedFields"].as_array().into_iter().flatten();
-        entries.filter(|entry| entry["manager"] == manager).for_each(|entry| add(&entry["fieldsV1"]));
+        entries(object).filter(|entry| entry.manager == manager).for_each(|entry| add(entry.tree()));
         let differences = compare::all_differences(declared, object);
         let secrets = if differences.is_empty() { Secrets::default() } else { secrets(object) };
         for Difference { path, found, .. } in differences {

@@ -1,68 +1,47 @@
 //! Finds the field manager that last wrote a field, from the object's managed fields (L5). Pure.
-//!
-//! `fieldsV1` is a tree of the fields that a manager owns
-//! (<https://kubernetes.io/docs/reference/using-api/server-side-apply/#field-management>): `f:` for the keys of a map, `k:` and
-//! `v:` for the items of a list by key and by value, `i:` by position. A node without children owns everything below it.
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::changes::{Segment, segments};
-use crate::policy::proof::Item;
+use crate::{
+    policy::managed_fields::{
+        Fields, entries,
+        member::{self, Item},
+    },
+    wire::ManagedFields,
+};
 
 /// A field manager's last write of an object.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct FieldOwner {
-    pub(crate) manager: String,
-    /// `Apply` or `Update`.
-    pub(crate) operation: String,
-    /// Empty for the object itself.
-    pub(crate) subresource: String,
-    /// In RFC 3339 format; empty if the object does not state it.
-    pub(crate) time: String,
-}
+pub(crate) type FieldOwner = ManagedFields;
 
 /// Returns who last wrote the field of `object` at `path`, in the form that [`super::changes`] uses. `None` if nobody owns it, as when
 /// the field was removed.
 pub(crate) fn owner(object: &Value, path: &str) -> Option<FieldOwner> {
     let path = segments(path)?;
-    let entries = object["metadata"]["managedFields"].as_array()?;
-    let owners = entries.iter().filter_map(|entry| Some((depth(&entry["fieldsV1"], object, &path)?, entry)));
-    let text = |entry: &Value, key: &str| entry[key].as_str().unwrap_or_default().to_owned();
+    let owners = entries(object).filter_map(|entry| Some((depth(entry.fields()?, object, &path)?, entry)));
     // RFC 3339 times in UTC sort like text.
-    let (_, entry) = owners.max_by_key(|(depth, entry)| (*depth, text(entry, "time")))?;
+    let (_, entry) = owners.max_by_key(|(depth, entry)| (*depth, entry.time))?;
     let [manager, operation, subresource, time] =
-        ["manager", "operation", "subresource", "time"].map(|key| text(entry, key));
+        [entry.manager, entry.operation, entry.subresource, entry.time].map(String::from);
     Some(FieldOwner { manager, operation, subresource, time })
 }
 
 /// Returns how many segments of the path a manager's tree follows until it owns the field; `None` if it does not.
-fn depth(fields: &Value, object: &Value, path: &[Segment]) -> Option<usize> {
-    let (mut fields, mut value) = (fields, object);
+fn depth<'a>(mut fields: &'a Fields, mut value: &'a Value, path: &[Segment]) -> Option<usize> {
     for (depth, segment) in path.iter().enumerate() {
-        let members = fields.as_object()?;
-        if members.is_empty() && depth > 0 {
+        if fields.is_empty() && depth > 0 {
             return Some(depth);
         }
         (fields, value) = match segment {
-            Segment::Key(key) => (members.get(&format!("f:{key}"))?, value.get(key).unwrap_or(&Value::Null)),
+            Segment::Key(key) => (member::get(fields, key)?, &value[key]),
             Segment::Item(ix) => {
                 let item = value.get(ix)?;
-                (member(members, item, *ix)?, item)
+                let is_meant = |member: &str| Item::read(member).is_some_and(|it| it.stands_for(item, *ix));
+                (fields.iter().find(|(member, _)| is_meant(member))?.1.as_object()?, item)
             }
         };
     }
     Some(path.len())
-}
-
-/// Returns the node that stands for an item of a list.
-fn member<'a>(members: &'a Map<String, Value>, item: &Value, ix: usize) -> Option<&'a Value> {
-    let is_meant = |name: &str| match Item::read(name) {
-        Some(Item::Key(key)) => key.iter().all(|(name, value)| item.get(name) == Some(value)),
-        Some(Item::Value(value)) => value == *item,
-        Some(Item::Position(position)) => position == ix,
-        None => false,
-    };
-    members.iter().find(|(name, _)| is_meant(name)).map(|(_, below)| below)
 }
 
 #[cfg(test)]

@@ -1,9 +1,14 @@
 //! Fields that the API server has filled in. Nobody owns them, so no apply removes them, even when they contradict the manifest.
 
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 
-use super::tree::{self, entries, node};
-use crate::{plan::kind::group, policy::ownership::is_of_a_design};
+use crate::{
+    plan::kind::group,
+    policy::{
+        managed_fields::{entries, path, set},
+        ownership::is_of_a_design,
+    },
+};
 
 /// Places of the pod spec in the workloads of Kubernetes.
 const POD_SPECS: [&[&str]; 2] = [&["spec", "template", "spec"], &["spec", "jobTemplate", "spec", "template", "spec"]];
@@ -21,7 +26,7 @@ impl Account {
     pub(crate) fn set(&self, manifest: &mut Value) {
         for field in ACCOUNT {
             let path: Vec<_> = self.spec.iter().chain([&field]).map(|key| (*key).to_owned()).collect();
-            tree::put(manifest, &path, Some(self.wanted.as_str().into()));
+            path::put(manifest, &path, Some(self.wanted.as_str().into()));
         }
     }
 }
@@ -42,22 +47,20 @@ pub(crate) fn stale_account(declared: &Value, live: &Value) -> Option<Account> {
         let [name, wanted] = ACCOUNT.map(|field| text(&declared[field]));
         let is_stale = declared.is_object() && name.is_empty() && text(&found[ACCOUNT[0]]) != wanted;
         let is_of_others = |field: &&str| {
-            let path: Vec<_> = spec.iter().chain([field]).map(|key| format!("f:{key}")).collect();
-            entries(live).iter().any(|entry| !is_of_a_design(tree::manager(entry)) && node(entry, &path).is_some())
+            let keys = [spec, &[*field]].concat();
+            entries(live).any(|entry| !is_of_a_design(entry.manager) && entry.has(&keys))
         };
         (is_stale && found.is_object() && !ACCOUNT.iter().any(is_of_others)).then_some(Account { spec, wanted })
     })
 }
 
-/// Returns the parameters of a rolling update, in the notation of `fieldsV1`, if the manifest has a strategy that forbids them.
+/// Returns the parameters of a rolling update, as a tree of managed fields, if the manifest has a strategy that forbids them.
 pub(crate) fn stale_strategy(declared: &Value, live: &Value) -> Option<Value> {
     declared["apiVersion"].as_str().filter(|version| group(version) == "apps")?;
     ["strategy", "updateStrategy"].into_iter().find_map(|field| {
         let strategy = &declared["spec"][field];
         strategy["type"].as_str().filter(|it| *it != "RollingUpdate" && strategy["rollingUpdate"].is_null())?;
-        let parameters = live["spec"][field]["rollingUpdate"].as_object()?.keys().map(|key| format!("f:{key}"));
-        let fields: Map<_, _> = parameters.chain([tree::ITSELF.into()]).map(|member| (member, json!({}))).collect();
-        Some(json!({"f:spec": {format!("f:{field}"): {"f:rollingUpdate": fields}}}))
+        Some(set::of_map(&["spec", field, "rollingUpdate"], live["spec"][field]["rollingUpdate"].as_object()?))
     })
 }
 

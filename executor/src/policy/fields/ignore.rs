@@ -5,11 +5,12 @@
 
 use serde_json::Value;
 
-use super::{
-    Pointer,
-    tree::{self, entries, is_applier, is_leaf, node},
+use super::Pointer;
+use crate::policy::managed_fields::{
+    self, entries,
+    member::{self, Item},
+    path, set,
 };
-use crate::policy::proof::{Item, revert};
 
 /// Adjusts a manifest so that applying it as `manager` changes none of the ignored fields. Reports whether the result holds values
 /// of `live`, which a forced apply would restore if somebody changes them in between.
@@ -17,17 +18,17 @@ pub(crate) fn adjust(manifest: &mut Value, live: &Value, ignored: &[Pointer], ma
     let mut holds_values = false;
     for (pointer, path) in places(manifest, live, ignored) {
         let of = |is_ours: bool| {
-            let entries = entries(live).iter().filter(|entry| is_applier(entry, manager) == is_ours);
-            entries.filter_map(|entry| node(entry, &path)?.as_object()).collect::<Vec<_>>()
+            let entries = entries(live).filter(|entry| entry.is_applied_by(manager) == is_ours);
+            entries.filter_map(|entry| entry.at(&path)).collect::<Vec<_>>()
         };
         let (ours, theirs, is_in_whole) = (of(true), of(false), whole(live, &path).is_some());
         let is_declared = pointer.iter().try_fold(&*manifest, step).is_some();
-        let value = tree::value(live, &path).and_then(|value| match ours.first() {
-            Some(ours) => revert::part(ours, &theirs, value),
+        let value = path::value(live, &path).and_then(|value| match ours.first() {
+            Some(ours) => set::part(ours, &theirs, value),
             None => (theirs.is_empty() && (is_in_whole || is_declared)).then(|| value.clone()),
         });
         holds_values |= value.is_some() || is_in_whole;
-        tree::put(manifest, pointer, value);
+        path::put(manifest, pointer, value);
     }
     holds_values
 }
@@ -35,7 +36,7 @@ pub(crate) fn adjust(manifest: &mut Value, live: &Value, ignored: &[Pointer], ma
 /// Gives the ignored fields of a manifest the values that they have, so that a comparison finds no difference in them.
 pub(crate) fn overlay(manifest: &mut Value, live: &Value, ignored: &[Pointer]) {
     for (pointer, path) in places(manifest, live, ignored) {
-        tree::put(manifest, pointer, tree::value(live, &path).cloned());
+        path::put(manifest, pointer, path::value(live, &path).cloned());
     }
 }
 
@@ -43,12 +44,7 @@ pub(crate) fn overlay(manifest: &mut Value, live: &Value, ignored: &[Pointer]) {
 pub(crate) fn without_owners(manifest: &Value, live: &Value, ignored: &[Pointer]) -> Value {
     let mut object = live.clone();
     for path in paths(manifest, live, ignored) {
-        let path = whole(live, &path).unwrap_or(&path);
-        for entry in object.pointer_mut("/metadata/managedFields").and_then(Value::as_array_mut).into_iter().flatten() {
-            if let Some(fields) = entry.get_mut("fieldsV1") {
-                tree::put(fields, path, None);
-            }
-        }
+        managed_fields::disown(&mut object, whole(live, &path).unwrap_or(&path));
     }
     object
 }
@@ -78,15 +74,15 @@ fn path(pointer: &[String], mut declared: &Value, live: &Value) -> Option<Vec<St
         {
             return None;
         }
-        let found = tree::value(live, &path).unwrap_or(&Value::Null);
+        let found = path::value(live, &path).unwrap_or(&Value::Null);
         if !declared.is_array() && !found.is_array() {
             declared = &declared[token];
-            path.push(format!("f:{token}"));
+            path.push(member::of_key(token));
             continue;
         }
         declared = step(declared, token)?;
-        let nodes = entries(live).iter().filter_map(|entry| node(entry, &path));
-        let members: Vec<_> = nodes.flat_map(tree::members).map(|(member, _)| member).collect();
+        let nodes = entries(live).filter_map(|entry| entry.at(&path));
+        let members: Vec<_> = nodes.flat_map(member::all).map(|(member, _)| member).collect();
         let stands_for_it = |member: &&&String| match Item::read(member) {
             // The API server fills in key fields such as the protocol of a port.
             Some(Item::Key(key)) => key.iter().all(|(name, value)| declared.get(name).is_none_or(|it| it == value)),
@@ -94,10 +90,10 @@ fn path(pointer: &[String], mut declared: &Value, live: &Value) -> Option<Vec<St
             Some(Item::Position(_)) | None => false,
         };
         let member = match members.is_empty() {
-            true => format!("i:{token}"),
+            true => member::of_position(token),
             false => members.iter().find(stands_for_it)?.to_string(),
         };
-        tree::child(found, &member)?;
+        path::child(found, &member)?;
         path.push(member);
     }
     Some(path)
@@ -113,7 +109,7 @@ fn step<'a>(value: &'a Value, token: &String) -> Option<&'a Value> {
 /// Returns the path of a list or map above the field that is owned as a whole.
 fn whole<'a>(live: &Value, path: &'a [String]) -> Option<&'a [String]> {
     (1..path.len()).map(|length| &path[..length]).find(|above| {
-        let mut nodes = entries(live).iter().filter_map(|entry| node(entry, above)).peekable();
-        nodes.peek().is_some() && nodes.all(is_leaf)
+        let mut nodes = entries(live).filter_map(|entry| entry.at(above)).peekable();
+        nodes.peek().is_some() && nodes.all(member::is_leaf)
     })
 }

@@ -5,22 +5,19 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::{
-    filled,
-    tree::{self, entries, is_applier, is_leaf, members, node},
-};
+use super::filled;
 use crate::{
     plan::Options,
     policy::{
+        managed_fields::{
+            BEFORE_FIRST_APPLY, CLIENT_SIDE, Entries, Entry, Fields, applied_by, entries, member, path, set,
+        },
         ownership::is_of_a_design,
-        proof::{Item, revert::unite},
     },
 };
 
-/// The field manager of client-side `kubectl apply`.
-const CLIENT_SIDE: &str = "kubectl-client-side-apply";
 /// Commands of kubectl whose fields are meant to be there beside a manifest.
 const BESIDE: [&str; 3] = ["kubectl-annotate", "kubectl-label", "kubectl-rollout"];
 /// Annotations that are not worth a word.
@@ -61,77 +58,60 @@ impl<'a> Taken<'a> {
             || (self.named.iter().any(|it| it == manager) && !is_of_a_design(manager))
     }
 
-    fn has_entry(self, entry: &Value) -> bool {
-        self.has(tree::manager(entry)) && entry["subresource"].is_null()
+    fn has_entry(self, entry: Entry<'_>) -> bool {
+        self.has(entry.manager) && entry.is_of_object()
     }
 
     /// Reports whether the object has fields to take over.
     pub(crate) fn is_in(self, object: &Value) -> bool {
-        entries(object).iter().any(|entry| self.has_entry(entry))
+        entries(object).any(|entry| self.has_entry(entry))
     }
 
     /// Reports whether a write takes fields from a manager that is neither one of these nor a design.
     pub(crate) fn is_exceeded(self, before: &Value, after: &Value) -> bool {
-        let is_spared = |entry: &&Value| !self.has(tree::manager(entry)) && !is_of_a_design(tree::manager(entry));
-        entries(before).iter().filter(is_spared).any(|entry| !entries(after).contains(entry))
+        let mut spared = entries(before).filter(|entry| !self.has(entry.manager) && !is_of_a_design(entry.manager));
+        spared.any(|entry| entries(after).all(|it| it != entry))
     }
 
     /// Returns the managed fields in which `manager` has the fields of these managers, and alone has the fields `more`.
     pub(crate) fn owners(self, object: &Value, manager: &str, more: Option<&Value>) -> Value {
-        let is_merged = |entry: &Value| self.has_entry(entry) || is_applier(entry, manager);
-        let (merged, mut rest): (Vec<_>, Vec<_>) = entries(object).iter().cloned().partition(is_merged);
-        let mut fields = serde_json::Map::new();
-        for more in merged.iter().map(|entry| &entry["fieldsV1"]).chain(more).filter_map(Value::as_object) {
-            unite(&mut fields, more);
+        let is_merged = |entry: Entry<'_>| self.has_entry(entry) || entry.is_applied_by(manager);
+        let (mut fields, more) = (Fields::new(), more.and_then(Value::as_object));
+        for more in entries(object).filter(|entry| is_merged(*entry)).filter_map(Entry::fields).chain(more) {
+            set::unite(&mut fields, more);
         }
+        let mut owners = Entries::of(object, |entry| !is_merged(entry));
         if let Some(more) = more {
-            rest.iter_mut().filter_map(|entry| entry.get_mut("fieldsV1")).for_each(|theirs| subtract(theirs, more));
+            owners.disown_map(more);
         }
-        let new = || json!({"manager": manager, "operation": "Apply", "apiVersion": object["apiVersion"], "fieldsType": "FieldsV1"});
-        let mut own = merged.into_iter().find(|entry| is_applier(entry, manager)).unwrap_or_else(new);
-        own["fieldsV1"] = fields.into();
-        rest.push(own);
-        rest.into()
+        owners.add_apply(manager, fields, applied_by(object, manager), object);
+        owners.into_json()
     }
 
     /// Returns the fields that `manager` has not applied to an object: those that go with a take-over, and those that stay although
     /// they come from an earlier way of deploying it. The fields at the paths `ignored` are meant to be there.
     pub(crate) fn undeclared(self, object: &Value, manager: &str, ignored: &[Vec<String>]) -> (Vec<Field>, Vec<Field>) {
-        let ours = entries(object).iter().find(|entry| is_applier(entry, manager)).map(|entry| &entry["fieldsV1"]);
+        let ours = applied_by(object, manager).and_then(Entry::fields);
         let (mut go, mut stay) = (Vec::new(), Vec::new());
-        for entry in entries(object).iter().filter(|entry| entry["subresource"].is_null()) {
-            let name = tree::manager(entry);
-            if is_of_a_design(name) {
-                continue;
-            }
+        for entry in entries(object).filter(|entry| entry.is_of_object() && !is_of_a_design(entry.manager)) {
+            let (name, Some(theirs)) = (entry.manager, entry.fields()) else { continue };
             let mut walk = Walk { ignored, path: Vec::new(), found: Vec::new(), shares: false };
-            walk.below(&entry["fieldsV1"], ours, object);
+            walk.below(theirs, ours, object);
             // Whoever shares a field with the design has written the same manifest, as a backup tool does.
             let has_deployed = walk.shares
-                || matches!(name, "helm" | "before-first-apply")
+                || matches!(name, "helm" | BEFORE_FIRST_APPLY)
                 || (name.starts_with("kubectl") && !BESIDE.contains(&name));
             for path in walk.found {
                 let field = Field { manager: name.to_owned(), path };
                 if !self.has_entry(entry) {
                     stay.extend(has_deployed.then_some(field));
-                } else if entries(object).iter().all(|it| self.has_entry(it) || node(it, &field.path).is_none()) {
+                } else if entries(object).all(|it| self.has_entry(it) || it.at(&field.path).is_none()) {
                     go.push(field);
                 }
             }
         }
         (go, stay)
     }
-}
-
-/// Removes from `fields` the node of `more` that owns itself, both in the notation of `fieldsV1`.
-fn subtract(fields: &mut Value, more: &Value) {
-    let mut path = Vec::new();
-    let mut below = more;
-    while let Some((member, next)) = members(below).next().filter(|_| below.get(tree::ITSELF).is_none()) {
-        path.push(member.clone());
-        below = next;
-    }
-    tree::put(fields, &path, None);
 }
 
 /// Collects the fields of another manager that are not ours. A list item counts as one field.
@@ -144,24 +124,24 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
-    fn below(&mut self, theirs: &Value, ours: Option<&Value>, parent: &Value) {
-        for (member, theirs) in members(theirs) {
-            let Some(value) = tree::child(parent, member) else { continue };
-            let ours = ours.and_then(|ours| ours.get(member));
+    fn below(&mut self, theirs: &Fields, ours: Option<&Fields>, parent: &Value) {
+        for (member, theirs) in member::all(theirs) {
+            let (Some(theirs), Some(value)) = (theirs.as_object(), path::child(parent, member)) else { continue };
+            let ours = ours.and_then(|ours| ours.get(member)?.as_object());
             self.path.push(member.clone());
-            match (member.strip_prefix("f:"), ours) {
-                _ if self.ignored.contains(&self.path) || self.path == ["f:status"] => {}
+            match (member::key(member), ours) {
+                _ if self.ignored.contains(&self.path) || path::is_in(&self.path, "status") => {}
                 (None, None) => self.found.push(self.path.clone()),
-                _ if !is_leaf(theirs) => self.below(theirs, ours, value),
+                _ if !member::is_leaf(theirs) => self.below(theirs, ours, value),
                 (Some(key), None) => {
                     let is_empty = value.is_null() || value.as_object().is_some_and(serde_json::Map::is_empty);
                     // Keys of a ConfigMap or Secret may have any name.
-                    let is_default = self.path[0] != "f:data" && filled::is_default(parent, key, value);
+                    let is_default = !path::is_in(&self.path, "data") && filled::is_default(parent, key, value);
                     if !is_empty && !is_default && !BOOKKEEPING.contains(&key) {
                         self.found.push(self.path.clone());
                     }
                 }
-                (_, Some(ours)) => self.shares |= is_leaf(ours),
+                (_, Some(ours)) => self.shares |= member::is_leaf(ours),
             }
             self.path.pop();
         }
@@ -171,26 +151,11 @@ impl Walk<'_> {
 impl Field {
     /// Reports whether the field has another value after a write, or none.
     pub(crate) fn has_changed(&self, before: &Value, after: &Value) -> bool {
-        tree::value(before, &self.path) != tree::value(after, &self.path)
+        path::value(before, &self.path) != path::value(after, &self.path)
     }
 
     pub(crate) fn remove_from(&self, object: &mut Value) {
-        tree::remove(object, &self.path);
-    }
-
-    /// Returns a name such as `spec.containers[name=app].env[name=DEBUG]`.
-    fn name(&self) -> String {
-        let plain = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        let parts = self.path.iter().map(|member| match Item::read(member) {
-            Some(Item::Key(key)) => {
-                let pairs: Vec<_> = key.iter().map(|(name, value)| format!("{name}={}", plain(value))).collect();
-                format!("[{}]", pairs.join(","))
-            }
-            Some(Item::Value(value)) => format!("[{}]", plain(&value)),
-            Some(Item::Position(ix)) => format!("[{ix}]"),
-            None => format!(".{}", member.strip_prefix("f:").unwrap_or(member)),
-        });
-        parts.collect::<String>().trim_start_matches('.').to_owned()
+        path::remove(object, &self.path);
     }
 }
 
@@ -202,8 +167,8 @@ pub(crate) fn warnings(fields: &[Field], fate: Fate) -> Vec<String> {
     }
     let warning = |(manager, mut fields): (&str, Vec<&Field>)| {
         // Labels and annotations matter least.
-        fields.sort_by_key(|field| field.path[0] == "f:metadata");
-        let mut names = fields.iter().take(NAMED).map(|field| field.name()).collect::<Vec<_>>().join(", ");
+        fields.sort_by_key(|field| path::is_in(&field.path, "metadata"));
+        let mut names = fields.iter().take(NAMED).map(|field| path::name(&field.path)).collect::<Vec<_>>().join(", ");
         if fields.len() > NAMED {
             names.push_str(&format!(" and {} more", fields.len() - NAMED));
         }

@@ -1,18 +1,14 @@
 //! Walks manifest, managed-fields entry and object in parallel.
 
+mod items;
+
 use serde_json::{Map, Value};
 
 use super::{
-    DESIGN_VERSION, Unproven, items,
+    DESIGN_VERSION, Unproven,
     stored::{Field, Rules},
 };
-
-/// The members that we own below some field, in the notation of `fieldsV1`: `f:name`, `k:{key}`, `v:value`, and `.` for
-/// the field itself.
-pub(super) type Fields = Map<String, Value>;
-
-/// Member that stands for the field itself.
-pub(super) const ITSELF: &str = ".";
+use crate::policy::managed_fields::{Fields, member, set::below};
 
 /// Fields that the API server leaves out of every entry, because they identify the object.
 const OF_NO_ENTRY: [&str; 2] = ["apiVersion", "kind"];
@@ -20,7 +16,7 @@ const OF_NO_ENTRY_IN_METADATA: [&str; 2] = ["name", "namespace"];
 
 /// Position of the walk, as far as it matters.
 #[derive(Clone, Copy)]
-pub(super) enum Place {
+enum Level {
     Root,
     Metadata,
     Annotations,
@@ -28,21 +24,14 @@ pub(super) enum Place {
 }
 
 /// Corresponding parts of manifest, entry and object.
-pub(super) struct Part<'a> {
-    pub(super) place: Place,
-    pub(super) field: Field<'a>,
-    pub(super) manifest: &'a Value,
-    pub(super) fields: &'a Fields,
+struct Part<'a> {
+    level: Level,
+    field: Field<'a>,
+    manifest: &'a Value,
+    fields: &'a Fields,
     /// The same part of other entries, for those that have it.
-    pub(super) others: Vec<&'a Fields>,
-    pub(super) object: &'a Value,
-}
-
-impl<'a> Part<'a> {
-    /// Returns what other entries have of a member.
-    pub(super) fn others_of(&self, member: &str) -> Vec<&'a Fields> {
-        self.others.iter().filter_map(|fields| fields.get(member)?.as_object()).collect()
-    }
+    others: Vec<&'a Fields>,
+    object: &'a Value,
 }
 
 pub(super) fn walk<'a>(
@@ -52,7 +41,7 @@ pub(super) fn walk<'a>(
     object: &'a Value,
     rules: Option<Rules>,
 ) -> Result<(), Unproven> {
-    let mut pending = vec![Part { place: Place::Root, field: Field::default(), manifest, fields, others, object }];
+    let mut pending = vec![Part { level: Level::Root, field: Field::default(), manifest, fields, others, object }];
     while let Some(part) = pending.pop() {
         if part.fields.is_empty() {
             // A leaf: the value is ours as a whole.
@@ -77,21 +66,20 @@ fn members<'a>(
     rules: Option<Rules>,
     pending: &mut Vec<Part<'a>>,
 ) -> Result<(), Unproven> {
-    let mut found = usize::from(map.fields.contains_key(ITSELF));
-    let mut member = String::new();
+    let mut found = usize::from(member::has_itself(map.fields));
+    let mut buffer = String::new();
     for (key, value) in manifest {
-        let place = match map.place {
-            Place::Root if OF_NO_ENTRY.contains(&key.as_str()) => continue,
-            Place::Metadata if OF_NO_ENTRY_IN_METADATA.contains(&key.as_str()) => continue,
-            Place::Root if key == "metadata" => Place::Metadata,
-            Place::Metadata if key == "annotations" => Place::Annotations,
-            _ => Place::Below,
+        let level = match map.level {
+            Level::Root if OF_NO_ENTRY.contains(&key.as_str()) => continue,
+            Level::Metadata if OF_NO_ENTRY_IN_METADATA.contains(&key.as_str()) => continue,
+            Level::Root if key == "metadata" => Level::Metadata,
+            Level::Metadata if key == "annotations" => Level::Annotations,
+            _ => Level::Below,
         };
-        member.clear();
-        member.extend(["f:", key.as_str()]);
-        let (field, others, held) = (map.field.below(key), map.others_of(&member), object.get(key));
+        let member = member::of_key_in(&mut buffer, key);
+        let (field, others, held) = (map.field.below(key), below(&map.others, member), object.get(key));
         let if_absent = rules.filter(|_| held.is_none() && others.is_empty());
-        let Some(fields) = map.fields.get(&member).and_then(Value::as_object) else {
+        let Some(fields) = map.fields.get(member).and_then(Value::as_object) else {
             // An empty list that is merged by item has no owner, and a custom resource keeps it. Had it been ours as a whole,
             // whoever took it from us would own it.
             let is_kept = value.as_array().is_some_and(Vec::is_empty) && held == Some(value) && others.is_empty();
@@ -105,14 +93,14 @@ fn members<'a>(
             continue;
         }
         let held = held.ok_or(Unproven::Value)?;
-        if matches!(map.place, Place::Annotations) && key == DESIGN_VERSION {
+        if matches!(map.level, Level::Annotations) && key == DESIGN_VERSION {
             // A new version of the design is no reason to write.
             match (value, held) {
                 (Value::String(_), Value::String(_)) if fields.is_empty() => continue,
                 _ => return Err(Unproven::Value),
             }
         }
-        pending.push(Part { place, field, manifest: value, fields, others, object: held });
+        pending.push(Part { level, field, manifest: value, fields, others, object: held });
     }
     // Otherwise we own members that the manifest lacks, and applying it would release them.
     if found == map.fields.len() { Ok(()) } else { Err(Unproven::Ownership) }

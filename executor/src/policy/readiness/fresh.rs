@@ -8,6 +8,7 @@ use super::{
     Judge, State,
     status::{self, conditions, describe, generation, list, observed},
 };
+use crate::policy::managed_fields::{Entry, entries};
 
 /// What is known of the write whose result is awaited.
 #[derive(Default)]
@@ -109,12 +110,11 @@ impl Written {
 
 /// Returns when the status and the spec were last written. Times are RFC 3339 in UTC, so they sort as text.
 fn times(object: &Value) -> (&str, &str) {
-    let entries = list(&object["metadata"]["managedFields"]);
-    let newest =
-        |wanted: fn(&Value) -> bool| entries.iter().filter(|it| wanted(it)).filter_map(|it| it["time"].as_str()).max();
-    let reported = newest(|it| it["subresource"] == "status" || it["fieldsV1"]["f:status"].is_object());
+    let newest = |wanted: fn(&Entry<'_>) -> bool| {
+        entries(object).filter(wanted).map(|it| it.time).filter(|time| !time.is_empty()).max()
+    };
+    let reported = newest(|it| it.is_of_status() || it.has(&["status"]));
     // Controllers update objects to add finalizers and annotations, so those who apply it are preferred.
-    let changed = newest(|it| it["operation"] == "Apply" && it["subresource"].is_null())
-        .or_else(|| newest(|it| it["subresource"].is_null()));
+    let changed = newest(|it| it.is_apply() && it.is_of_object()).or_else(|| newest(|it| it.is_of_object()));
     (reported.unwrap_or_default(), changed.unwrap_or_default())
 }

@@ -5,20 +5,22 @@
 
 use serde_json::{Map, Value};
 
-use super::{Fields, Members, below, entries, fields};
-use crate::policy::proof::walk::ITSELF;
+use crate::policy::managed_fields::{
+    self, Entry, Fields, entries, member,
+    set::{Members, below},
+};
 
 /// Fields that the API server sets by itself, without a manager, and that no request can set back.
 const OF_THE_SERVER: [&[&str]; 5] = [
     &["status"],
-    &["metadata", "managedFields"],
+    &["metadata", managed_fields::KEY],
     &["metadata", "resourceVersion"],
     &["metadata", "generation"],
     &["metadata", "annotations", "deprecated.daemonset.template.generation"],
 ];
 
-/// One place in the three states of an object, and who owns what there.
-struct Place<'a> {
+/// One field in the three states of an object, and who owns what there.
+struct States<'a> {
     before: Option<&'a Value>,
     /// As the rollback found it.
     found: Option<&'a Value>,
@@ -31,9 +33,10 @@ struct Place<'a> {
 
 /// Returns what `now` has to become. `found` is the object before the rollback wrote it. All three are in one version.
 /// `is_ours` tells the managers whose fields the run may have changed.
-pub(crate) fn target(before: &Value, found: &Value, now: &Value, is_ours: &dyn Fn(&Value) -> bool) -> Value {
-    let of = |object, ours: bool| entries(object).iter().filter(move |it| ours || !is_ours(it)).filter_map(fields);
-    let root = Place {
+pub(crate) fn target(before: &Value, found: &Value, now: &Value, is_ours: &dyn Fn(&str) -> bool) -> Value {
+    let of =
+        |object, ours: bool| entries(object).filter(move |it| ours || !is_ours(it.manager)).filter_map(Entry::fields);
+    let root = States {
         before: Some(before),
         found: Some(found),
         now: Some(now),
@@ -49,16 +52,16 @@ pub(crate) fn target(before: &Value, found: &Value, now: &Value, is_ours: &dyn F
     target
 }
 
-impl<'a> Place<'a> {
+impl<'a> States<'a> {
     fn below(&self, member: &str, [before, found, now]: [Option<&'a Value>; 3]) -> Self {
         let [others_before, others_now, all] =
             [&self.others_before, &self.others_now, &self.all].map(|fields| below(fields, member));
         Self { before, found, now, others_before, others_now, all }
     }
 
-    /// `has_parent` is whether the rollback found the map or list that this place is in.
+    /// `has_parent` is whether the rollback found the map or list that this field is in.
     fn value(&self, has_parent: bool, path: &mut Vec<&'a str>) -> Option<Value> {
-        let is_theirs_whole = self.others_now.iter().any(|it| it.keys().all(|member| member == ITSELF));
+        let is_theirs_whole = self.others_now.iter().any(|it| member::is_leaf(it));
         match (self.before, self.now) {
             _ if self.before == self.now || OF_THE_SERVER.contains(&&path[..]) => self.now.cloned(),
             // The run removes a field of others only together with what it is in.
@@ -79,8 +82,8 @@ impl<'a> Place<'a> {
         for key in keys {
             if !target.contains_key(key) {
                 path.push(key);
-                let place = self.below(&format!("f:{key}"), states.map(|it| it?.get(key)));
-                target.extend(place.value(self.found.is_some(), path).map(|value| (key.clone(), value)));
+                let field = self.below(&member::of_key(key), states.map(|it| it?.get(key)));
+                target.extend(field.value(self.found.is_some(), path).map(|value| (key.clone(), value)));
                 path.pop();
             }
         }
@@ -88,7 +91,7 @@ impl<'a> Place<'a> {
     }
 
     fn list(&self, before: &'a [Value], now: &'a [Value], path: &mut Vec<&'a str>) -> Value {
-        let lists: Vec<_> = self.all.iter().map(|it| Members::read(it)).filter(|it| !it.by_key.is_empty()).collect();
+        let lists: Vec<_> = self.all.iter().map(|it| Members::read(it)).filter(|it| !it.is_empty()).collect();
         let Some(any) = lists.first() else { return before.into() };
         let states = [self.before, self.found, self.now].map(|it| it.and_then(Value::as_array));
         let keyed = states.map(|items| items.into_iter().flatten().map(|it| (any.key_of(it), it)).collect::<Vec<_>>());
@@ -128,7 +131,7 @@ mod tests {
     }
 
     fn spec(before: &Value, found: &Value, now: &Value) -> Value {
-        target(before, found, now, &|entry| entry["manager"] == "us")["spec"].take()
+        target(before, found, now, &|manager| manager == "us")["spec"].take()
     }
 
     #[test]

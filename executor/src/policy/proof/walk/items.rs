@@ -4,10 +4,14 @@ use std::collections::HashMap;
 
 use serde_json::{Map, Value};
 
-use super::{
-    Unproven,
-    member::Item,
-    walk::{Fields, ITSELF, Part, Place},
+use super::{Level, Part};
+use crate::policy::{
+    managed_fields::{
+        Fields,
+        member::{self, Item},
+        set::below,
+    },
+    proof::Unproven,
 };
 
 /// Maximum number of combinations of key fields that the items of one list may leave out. No real list has more, and it
@@ -21,9 +25,9 @@ pub(super) fn items<'a>(
     object: &'a [Value],
     pending: &mut Vec<Part<'a>>,
 ) -> Result<(), Unproven> {
-    let members = || list.fields.iter().filter(|(member, _)| *member != ITSELF);
+    let members = || member::all(list.fields);
     let (member, _) = members().next().ok_or(Unproven::Ownership)?;
-    if member.starts_with("v:") {
+    if member::is_of_set(member) {
         let members = members().map(|(member, below)| Ok((set_member(member)?, below)));
         of_set(manifest, members.collect::<Result<_, _>>()?, object)
     } else {
@@ -98,14 +102,10 @@ impl<'a> Member<'a> {
         let Some(Item::Key(key)) = Item::read(member) else { return Err(Unproven::Form) };
         let fields = below.as_object().ok_or(Unproven::Form)?;
         // Otherwise others have recreated the item, and only some of its fields are ours.
-        if !fields.is_empty() && !fields.contains_key(ITSELF) {
+        if !fields.is_empty() && !member::has_itself(fields) {
             return Err(Unproven::Ownership);
         }
         Ok(Self { name: member, key, fields })
-    }
-
-    fn owns(&self, field: &str) -> bool {
-        self.fields.contains_key(&format!("f:{field}"))
     }
 }
 
@@ -158,7 +158,7 @@ fn of_keyed<'a>(
         };
         // The API server fills in a key field that the manifest leaves out, so we do not own that field.
         let left_out = || names.iter().zip(&key).filter(|(_, field)| field.is_none()).map(|(name, _)| name);
-        let is_meant = |ix: &&usize| !left_out().any(|name| members[**ix].owns(name));
+        let is_meant = |ix: &&usize| !left_out().any(|name| member::get(members[**ix].fields, name).is_some());
         let mut meant = by_key[at].1.get(&key).into_iter().flatten().filter(is_meant);
         let (Some(&ix), None) = (meant.next(), meant.next()) else { return Err(Unproven::Ownership) };
         if std::mem::replace(&mut taken[ix], true) {
@@ -166,9 +166,9 @@ fn of_keyed<'a>(
         }
         let position = positions.get(&keys[ix]).copied().flatten().ok_or(Unproven::Order)?;
         comes_after(&mut last, position)?;
-        let (fields, others) = (members[ix].fields, list.others_of(members[ix].name));
+        let (fields, others) = (members[ix].fields, below(&list.others, members[ix].name));
         let object = &object[position];
-        pending.push(Part { place: Place::Below, field: list.field, manifest: item, fields, others, object });
+        pending.push(Part { level: Level::Below, field: list.field, manifest: item, fields, others, object });
     }
     Ok(())
 }
