@@ -37,6 +37,8 @@ use tracing::{Instrument, field::Empty};
 use self::{allow::AddressPattern, dial::Line};
 use crate::{clients::addresses::Reach, mask::Unmasked};
 
+/// Time limit for connecting. An address whose packets are dropped never answers at all (case 124).
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause after a call that timed out, since adapters go on writing after their caller has left. It takes at most
 /// 1/`REST_SHARE` of the next call's time.
 const REST_AFTER_TIMEOUT: Duration = Duration::from_secs(30);

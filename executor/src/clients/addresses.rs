@@ -5,7 +5,7 @@
 //! connection is made, and only the checked addresses are dialled, so a name that changes its address in between gains nothing.
 
 use std::{
-    fmt, io,
+    io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     task::{Context, Poll},
 };
@@ -28,16 +28,9 @@ pub(crate) enum Reach {
 }
 
 /// Error for an address that is not permitted. It does not reveal whether anything listens there.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("this address is not allowed (--deny-private-addresses)")]
 pub(crate) struct Denied;
-
-impl fmt::Display for Denied {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("this address is not allowed (--deny-private-addresses)")
-    }
-}
-
-impl std::error::Error for Denied {}
 
 /// Error for a host name that cannot be resolved.
 #[derive(Debug, thiserror::Error)]

@@ -14,7 +14,10 @@ mod schemas;
 mod spread;
 mod transport;
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    sync::{Arc, OnceLock},
+    time::SystemTime,
+};
 
 use bytes::Bytes;
 use futures::TryFutureExt;
@@ -99,7 +102,7 @@ pub(crate) enum Error {
     #[error("the executor may not act as the caller there; grant its credentials the verb `impersonate` on {0}")]
     MayNotImpersonate(String),
     #[error("its API server answered {status} to {path}")]
-    Odd { status: StatusCode, path: &'static str },
+    UnexpectedStatus { status: StatusCode, path: &'static str },
     #[error("the server at {server} is not a Kubernetes API server")]
     NotKubernetes { server: String },
 }
@@ -119,7 +122,7 @@ pub(crate) struct Target<'a> {
 
 /// Whether a write needs proof that the run holds its lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fenced {
+enum Fenced {
     Yes,
     No,
 }
@@ -142,20 +145,14 @@ impl Reply {
         }
     }
 
+    /// Returns the time of the response by the server's clock.
+    pub(crate) fn date(&self) -> Option<SystemTime> {
+        httpdate::parse_http_date(self.headers.get(header::DATE)?.to_str().ok()?).ok()
+    }
+
     /// Reports whether a 404 names the missing object, as the API server does for paths that it serves.
     pub(crate) fn names_an_object(&self) -> bool {
         Status::subject_of(&self.body).is_some()
-    }
-}
-
-impl std::fmt::Display for Unanswered {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Fenced => f.write_str("nothing was sent: the run can no longer prove that it holds its lock there"),
-            Self::NotSent(_, why) => write!(f, "it cannot be reached: {why}"),
-            Self::Lost(_, why) => write!(f, "the connection broke: {why}"),
-            Self::Silent(limit) => write!(f, "no answer within {limit:.1?}"),
-        }
     }
 }
 
@@ -308,7 +305,7 @@ impl Connection {
                 Err(Error::MayNotImpersonate(caller.resources()))
             }
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(Error::Rejected(reply.status)),
-            status => Err(Error::Odd { status, path }),
+            status => Err(Error::UnexpectedStatus { status, path }),
         }
     }
 
@@ -380,10 +377,9 @@ impl Connection {
         request: Request<Body>,
         target: &Target<'_>,
         deadline: Instant,
-        fenced: Fenced,
         begun: impl FnOnce(&[u8]),
     ) -> Result<Reply, Unanswered> {
-        self.repeat(request, target, &mut Deadline::fixed(deadline), fenced, begun).await
+        self.repeat(request, target, &mut Deadline::fixed(deadline), Fenced::Yes, begun).await
     }
 
     /// Like [`Self::send`], for the lock itself, which is written without proof that the run holds it. It is sent as the
@@ -508,37 +504,6 @@ impl Connection {
             { attributes::FLOW_SCHEMA } = Empty,
             { attributes::PRIORITY_LEVEL } = Empty,
         )
-    }
-
-    /// Finds a kind. If it is unknown, asks the API server again, unless the cached answer is newer than `since`.
-    pub(crate) async fn find(
-        &self,
-        api_version: &str,
-        kind: &str,
-        since: Instant,
-        deadline: Instant,
-    ) -> Result<discovery::Resource, discovery::Error> {
-        self.discovery.find(self, api_version, kind, since, deadline).await
-    }
-
-    /// Checks whether any version of its group serves a kind that was not found.
-    pub(crate) async fn absence(
-        &self,
-        api_version: &str,
-        kind: &str,
-        deadline: Instant,
-    ) -> Result<discovery::Absence, String> {
-        self.discovery.absence(self, api_version, kind, deadline).await
-    }
-
-    /// Drops the cached discovery of a group whose kinds have changed.
-    pub(crate) fn forget_group(&self, group: &str) {
-        self.discovery.forget_group(group);
-    }
-
-    /// Returns another version of the group that serves the kind; `None` if there is none or it cannot be determined.
-    pub(crate) async fn other_version(&self, api_version: &str, kind: &str, deadline: Instant) -> Option<String> {
-        self.discovery.other_version(self, api_version, kind, deadline).await
     }
 
     /// Reports whether `resource_version` was written after the first connection; `None` if that is unknown.

@@ -1,12 +1,20 @@
 //! Errors and their sources.
 
-use std::{error::Error, iter};
+use std::{error::Error, io, iter};
 
 use crate::mask::Unmasked;
 
 /// Returns the error and its sources, the innermost last.
 pub(crate) fn sources<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
     iter::successors(Some(error), |&error| error.source())
+}
+
+/// Does the same, and includes the errors that an `io::Error` wraps, which its `source()` skips.
+pub(crate) fn with_wrapped<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+    iter::successors(Some(error), |&error| match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
+        Some(wrapped) => Some(wrapped as _),
+        None => error.source(),
+    })
 }
 
 /// Returns the innermost cause, which helps people most:

@@ -166,25 +166,25 @@ pub(crate) struct Kept {
 }
 
 /// What the instance is to an object.
-enum Claim {
+enum Relation {
     /// Without a record if an adapter or an earlier format version wrote the object.
     Owner(Option<Tracking>),
     User(User),
 }
 
 fn decide(object: Live<'_>, facts: &Facts<'_>) -> Decision {
-    let claim = match claim(object, facts) {
-        Ok(claim) => claim,
+    let relation = match relation(object, facts) {
+        Ok(relation) => relation,
         Err(kept) => return Decision::Keep(kept),
     };
-    if let Some(kept) = untouchable(object, &claim, facts) {
+    if let Some(kept) = untouchable(object, &relation, facts) {
         return Decision::Keep(kept);
     }
     let Metadata { uid, resource_version, .. } = object.metadata;
-    if object.is_terminating() && matches!(claim, Claim::Owner(_)) {
+    if object.is_terminating() && matches!(relation, Relation::Owner(_)) {
         return Decision::Delete(Permit { uid: uid.clone(), resource_version: None });
     }
-    let exit = exit(object, claim, facts.instance);
+    let exit = exit(object, relation, facts.instance);
     // What the instance still needs, it keeps using. A Namespace or CRD is safe anyway, as long as it holds something.
     let binds = |need: &&Need| exit.is_none() || (need.stay != Stay::Passed && !object.has_contents());
     if let Some(need) = facts.need.as_ref().filter(binds) {
@@ -208,17 +208,17 @@ fn decide(object: Live<'_>, facts: &Facts<'_>) -> Decision {
 }
 
 /// Returns the evidence that the instance applied or shares this very object.
-fn claim(object: Live<'_>, Facts { instance, role, .. }: &Facts<'_>) -> Result<Claim, Kept> {
+fn relation(object: Live<'_>, Facts { instance, role, .. }: &Facts<'_>) -> Result<Relation, Kept> {
     let (metadata, address) = (object.metadata, object.address());
     let is_planned = matches!(role, Role::Planned { .. });
     let owner = if is_planned { instance.owner_of_planned(metadata) } else { owner(metadata, &instance.id) };
     if owner != Owner::Ours
         && let Some(user) = User::all(metadata, &address).find(|user| user.tracking.id == instance.id)
     {
-        return Ok(Claim::User(user));
+        return Ok(Relation::User(user));
     }
     if object.is_protected() {
-        return if owner == Owner::Ours { Ok(Claim::Owner(None)) } else { Err(protected()) };
+        return if owner == Owner::Ours { Ok(Relation::Owner(None)) } else { Err(protected()) };
     }
     let not_ours =
         |reason, text: String| Err(Kept { failure: is_planned.then_some(Reason::NotOurs), ..Kept::new(reason, text) });
@@ -228,12 +228,12 @@ fn claim(object: Live<'_>, Facts { instance, role, .. }: &Facts<'_>) -> Result<C
         }
         (Owner::Design(other), _) => not_ours(KeepReason::NotOurs, format!("it carries the mark of design {other}, not of {}", instance.id)),
         (Owner::Nobody, _) => not_ours(KeepReason::NotOurs, "it carries no design's mark, so it was not deployed by this engine".into()),
-        (Owner::Ours, Some(tracking)) if tracking.names(&instance.id, &address) => Ok(Claim::Owner(Some(tracking))),
+        (Owner::Ours, Some(tracking)) if tracking.names(&instance.id, &address) => Ok(Relation::Owner(Some(tracking))),
         (Owner::Ours, Some(_)) => not_ours(
             KeepReason::Copy,
             "its tracking annotation names another object or design, so it is a copy; delete it by hand if it is not needed".into(),
         ),
-        (Owner::Ours, None) if matches!(role, Role::Planned { by_adapter: true, .. }) => Ok(Claim::Owner(None)),
+        (Owner::Ours, None) if matches!(role, Role::Planned { by_adapter: true, .. }) => Ok(Relation::Owner(None)),
         (Owner::Ours, None) if !instance.has_applied(metadata) => not_ours(
             KeepReason::NotOurs,
             "it has the design's label, but an adapter or somebody else created it; delete it by hand if it is not needed".into(),
@@ -243,13 +243,13 @@ fn claim(object: Live<'_>, Facts { instance, role, .. }: &Facts<'_>) -> Result<C
             "it has no tracking annotation and may be a copy of what the plan has in another namespace; delete it by hand if it is \
              not needed".into(),
         ),
-        (Owner::Ours, None) => Ok(Claim::Owner(None)),
+        (Owner::Ours, None) => Ok(Relation::Owner(None)),
     }
 }
 
 /// Returns why the run may neither delete nor leave an object of the design.
-fn untouchable(object: Live<'_>, claim: &Claim, facts: &Facts<'_>) -> Option<Kept> {
-    let tracking = claim.tracking();
+fn untouchable(object: Live<'_>, relation: &Relation, facts: &Facts<'_>) -> Option<Kept> {
+    let tracking = relation.tracking();
     if let Some(tracking) = tracking.filter(|it| !it.default_namespaces.contains(&facts.instance.default_namespace)) {
         let text = format!(
             "it was deployed with default namespace {}; run with that `default_namespace` to remove it, and give each copy of \
@@ -259,11 +259,14 @@ fn untouchable(object: Live<'_>, claim: &Claim, facts: &Facts<'_>) -> Option<Kep
         return Some(Kept::new(KeepReason::OtherInstance, text));
     }
     // The record of a user is no part of the object as its owner has paused it.
-    if object.is_paused() && !object.is_terminating() && (matches!(claim, Claim::Owner(_)) || object.is_protected()) {
+    if object.is_paused()
+        && !object.is_terminating()
+        && (matches!(relation, Relation::Owner(_)) || object.is_protected())
+    {
         let text = "it has `switchyard.dev/apply: paused`; remove that to have it deleted";
         return Some(Kept::new(KeepReason::Paused, text));
     }
-    if matches!(claim, Claim::Owner(_)) && !object.is_protected() && !object.is_terminating() {
+    if matches!(relation, Relation::Owner(_)) && !object.is_protected() && !object.is_terminating() {
         let declared = if let Role::Planned { keep, .. } = &facts.role { keep.clone() } else { None };
         if let Some(keep) = declared.or_else(|| object.keep(facts.occasion)) {
             return Some(Kept::new(
@@ -290,27 +293,27 @@ fn untouchable(object: Live<'_>, claim: &Claim, facts: &Facts<'_>) -> Option<Kep
 }
 
 /// Returns how the instance leaves an object that others use; `None` if it is the last user.
-fn exit(object: Live<'_>, claim: Claim, instance: &Instance) -> Option<(Exit, Kept)> {
-    if let Some(mut tracking) = claim.tracking().filter(|it| it.default_namespaces.len() > 1).cloned() {
+fn exit(object: Live<'_>, relation: Relation, instance: &Instance) -> Option<(Exit, Kept)> {
+    if let Some(mut tracking) = relation.tracking().filter(|it| it.default_namespaces.len() > 1).cloned() {
         tracking.default_namespaces.remove(&instance.default_namespace);
         let text = format!("the deployment with default namespace {} uses it too", tracking.namespaces());
-        let exit = match claim {
-            Claim::Owner(_) => Exit::Owner(tracking),
-            Claim::User(user) => Exit::User(Some(User { tracking, ..user })),
+        let exit = match relation {
+            Relation::Owner(_) => Exit::Owner(tracking),
+            Relation::User(user) => Exit::User(Some(User { tracking, ..user })),
         };
         return Some((exit, Kept::new(KeepReason::Shared, text)));
     }
     if object.is_protected() {
         return Some((Exit::RemoveFields, protected()));
     }
-    match (claim, owner(object.metadata, &instance.id)) {
-        (Claim::User(_), Owner::Design(other)) => {
+    match (relation, owner(object.metadata, &instance.id)) {
+        (Relation::User(_), Owner::Design(other)) => {
             Some((Exit::User(None), shared(other, format!("it belongs to design {other}"))))
         }
-        (Claim::User(_), _) => {
+        (Relation::User(_), _) => {
             Some((Exit::User(None), Kept::new(KeepReason::NotOurs, "its ownership label was removed")))
         }
-        (Claim::Owner(_), _) => {
+        (Relation::Owner(_), _) => {
             let heir = User::all(object.metadata, &object.address()).find(|user| user.tracking.id != instance.id)?;
             let kept =
                 shared(&heir.tracking.id, format!("design {} uses it too, and becomes its owner", heir.tracking.id));
@@ -421,7 +424,7 @@ impl Kept {
     }
 }
 
-impl Claim {
+impl Relation {
     fn tracking(&self) -> Option<&Tracking> {
         match self {
             Self::Owner(tracking) => tracking.as_ref(),

@@ -7,6 +7,11 @@ use serde::Deserialize;
 use super::null_as_default;
 use crate::mask::Unmasked;
 
+/// Value of `freshness` for a version whose own server does not answer.
+pub(crate) const STALE: &str = "Stale";
+/// Value of `scope` for namespaced kinds.
+pub(crate) const NAMESPACED: &str = "Namespaced";
+
 /// Answer of `/version`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]

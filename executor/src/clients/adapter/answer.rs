@@ -4,7 +4,7 @@ use std::{error::Error as StdError, io};
 
 use tonic::{Code, Status};
 
-use super::{Adapter, Call, Error, dial::CONNECT_TIMEOUT};
+use super::{Adapter, CONNECT_TIMEOUT, Call, Error};
 use crate::mask::{
     Secrets, Unmasked,
     sources::{innermost, sources},

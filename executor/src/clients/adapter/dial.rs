@@ -8,13 +8,11 @@ use tower::ServiceExt;
 use tracing::{Instrument, field::Empty};
 
 use super::{
-    Adapter, Call, Error, answer,
+    Adapter, CONNECT_TIMEOUT, Call, Error, answer,
     greeting::{Greeting, Peer},
 };
 use crate::{clients::user_agent, mask::Unmasked};
 
-/// Time limit for connecting. An address whose packets are dropped never answers at all (case 124).
-pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for which the same run does not dial an unreachable address again (case 123).
 const REST: Duration = Duration::from_secs(5);
 

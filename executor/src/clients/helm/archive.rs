@@ -14,6 +14,8 @@ use flate2::read::MultiGzDecoder;
 use serde::Deserialize;
 use tar::{Archive, Entry, EntryType};
 
+use crate::mask::sources::with_wrapped;
+
 /// Largest archive, in bytes. The largest published ones have about 1 MiB, and a release's record must fit into an
 /// object.
 const MAX_ARCHIVE: u64 = 20 * 1024 * 1024;
@@ -92,24 +94,9 @@ pub(crate) fn check(path: &Path) -> Result<About, Error> {
     }
     let bounded = Bounded { inner: MultiGzDecoder::new(BufReader::new(file)), left: MAX_UNPACKED };
     read(bounded).map_err(|error| match error {
-        Error::Unreadable(error) if is_bound(&error) => Error::Bomb,
+        Error::Unreadable(error) if with_wrapped(&error).any(|error| error.is::<BoundReached>()) => Error::Bomb,
         error => error,
     })
-}
-
-fn is_bound(error: &io::Error) -> bool {
-    let mut source: Option<&(dyn std::error::Error + 'static)> = error.get_ref().map(|error| error as _);
-    while let Some(error) = source {
-        if error.is::<BoundReached>() {
-            return true;
-        }
-        // An `io::Error` hides what it wraps from `source`.
-        source = match error.downcast_ref::<io::Error>() {
-            Some(error) => error.get_ref().map(|error| error as _),
-            None => error.source(),
-        };
-    }
-    false
 }
 
 fn read(unpacked: impl Read) -> Result<About, Error> {

@@ -36,6 +36,9 @@ use super::{
 };
 use crate::{clients::addresses::Reach, mask::Secrets};
 
+/// Maximum size of a kubeconfig in a request, in bytes.
+const MAX_KUBECONFIG: usize = 1024 * 1024;
+
 /// Source of the access to a cluster of the plan.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum Source {

@@ -10,22 +10,22 @@ mod groups;
 mod plain;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::{
         Arc, Mutex,
         atomic::{AtomicUsize, Ordering},
     },
 };
 
-use http::{Request, StatusCode};
+use http::{Request, header};
 use kube::client::Body;
 use tokio::{
     sync::OnceCell,
     time::{Duration, Instant, timeout_at},
 };
 
-use super::{Connection, Target};
-use crate::wire::discovery::{ResourceEntry, ResourceList};
+use super::{Connection, Reply, Target};
+use crate::plan::kind::group;
 
 /// A kind that a cluster serves.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -112,21 +112,20 @@ impl Known {
     }
 }
 
-impl Discovery {
+impl Connection {
     /// Finds `kind` of `api_version`. If the cached answer lacks the kind and is older than `since`, reads it again: the kind may
     /// be new (case 25).
     pub(crate) async fn find(
         &self,
-        cluster: &Connection,
         api_version: &str,
         kind: &str,
         since: Instant,
         deadline: Instant,
     ) -> Result<Resource, Error> {
-        let mut known = self.group_version(cluster, api_version, deadline).await?;
+        let mut known = self.discovery.group_version(self, api_version, deadline).await?;
         if !known.kinds.contains_key(kind) && known.asked < since {
-            self.forget_stale(api_version, &known);
-            known = self.group_version(cluster, api_version, deadline).await?;
+            self.discovery.forget_stale(api_version, &known);
+            known = self.discovery.group_version(self, api_version, deadline).await?;
         }
         known.kinds.get(kind).cloned().ok_or_else(|| {
             let near = known.kinds.keys().map(|known| (strsim::damerau_levenshtein(known, kind), known)).min();
@@ -140,20 +139,14 @@ impl Discovery {
     /// # Errors
     ///
     /// Returns a message if it cannot be determined.
-    pub(crate) async fn absence(
-        &self,
-        cluster: &Connection,
-        api_version: &str,
-        kind: &str,
-        deadline: Instant,
-    ) -> Result<Absence, String> {
-        for version in groups::versions(cluster, group(api_version), deadline).await? {
-            match self.find(cluster, &version, kind, Instant::now(), deadline).await {
+    pub(crate) async fn absence(&self, api_version: &str, kind: &str, deadline: Instant) -> Result<Absence, String> {
+        for version in groups::versions(self, group(api_version), deadline).await? {
+            match self.find(&version, kind, Instant::now(), deadline).await {
                 Ok(resource) => return Ok(Absence::Elsewhere(version, resource)),
                 Err(Error::Failed(why)) => return Err(why),
                 Err(Error::Unknown { .. } | Error::NoVersion) => {}
             }
-            let known = self.group_version(cluster, &version, deadline).await;
+            let known = self.discovery.group_version(self, &version, deadline).await;
             if !known.is_ok_and(|known| known.is_served) {
                 return Err(format!("it lists {version} among its API groups but answers 404 for it"));
             }
@@ -163,22 +156,26 @@ impl Discovery {
 
     /// Returns another version of the group that serves the kind; `None` if there is none or it cannot be determined. Reads only
     /// this group.
-    pub(crate) async fn other_version(
-        &self,
-        cluster: &Connection,
-        api_version: &str,
-        kind: &str,
-        deadline: Instant,
-    ) -> Option<String> {
-        let versions = groups::versions_of(cluster, group(api_version), deadline).await?;
+    pub(crate) async fn other_version(&self, api_version: &str, kind: &str, deadline: Instant) -> Option<String> {
+        let versions = groups::versions_of(self, group(api_version), deadline).await?;
         for version in versions.into_iter().filter(|version| version != api_version) {
-            if self.find(cluster, &version, kind, Instant::now(), deadline).await.is_ok() {
+            if self.find(&version, kind, Instant::now(), deadline).await.is_ok() {
                 return Some(version);
             }
         }
         None
     }
 
+    /// Drops the cached kinds of all versions of a named group.
+    pub(crate) fn forget_group(&self, name: &str) {
+        let mut known = self.discovery.known();
+        for (_, cell) in known.iter_mut().filter(|(api_version, _)| group(api_version) == name) {
+            *cell = Cell::default();
+        }
+    }
+}
+
+impl Discovery {
     async fn group_version(
         &self,
         cluster: &Connection,
@@ -231,14 +228,6 @@ impl Discovery {
         }
     }
 
-    /// Drops the cached kinds of all versions of a group.
-    pub(super) fn forget_group(&self, group: &str) {
-        let mut known = self.known();
-        for (_, cell) in known.iter_mut().filter(|(api_version, _)| in_group(api_version, group)) {
-            *cell = Cell::default();
-        }
-    }
-
     fn forget_stale(&self, api_version: &str, stale: &Arc<GroupVersion>) {
         let mut known = self.known();
         if known.get(api_version).is_some_and(|cell| cell.get().is_some_and(|it| Arc::ptr_eq(it, stale))) {
@@ -249,15 +238,6 @@ impl Discovery {
     fn known(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Cell>> {
         self.known.lock().expect("nothing panics while it holds the lock")
     }
-}
-
-fn in_group(api_version: &str, group: &str) -> bool {
-    api_version.split_once('/').is_some_and(|(its, _)| its == group)
-}
-
-/// Returns the group of an apiVersion; empty for the core group.
-pub(crate) fn group(api_version: &str) -> &str {
-    api_version.split_once('/').map_or("", |(group, _)| group)
 }
 
 /// Returns the path of a group version.
@@ -277,35 +257,27 @@ fn is_api_version(text: &str) -> bool {
     }
 }
 
+/// Requests a discovery document. `api_version` is empty unless the document is about one group version.
+async fn get(
+    cluster: &Connection,
+    path: &str,
+    accept: Option<&str>,
+    api_version: &str,
+    deadline: Instant,
+) -> Result<Reply, String> {
+    let request = accept.into_iter().fold(Request::get(path), |request, it| request.header(header::ACCEPT, it));
+    let request = request.body(Body::empty()).map_err(|error| error.to_string())?;
+    let target = Target { method: "GET", resource: "discovery", api_version, ..Target::default() };
+    cluster.send(request, &target, deadline).await.map_err(|why| why.to_string())
+}
+
 async fn ask(cluster: &Connection, api_version: &str, deadline: Instant) -> Result<Arc<GroupVersion>, Error> {
     if !is_api_version(api_version) {
         return Err(Error::NoVersion);
     }
     let asked = Instant::now();
-    let deadline = deadline.min(asked + ONE);
-    let request =
-        Request::get(root(api_version)).body(Body::empty()).map_err(|error| Error::Failed(error.to_string()))?;
-    let target = Target { method: "GET", resource: "discovery", api_version, ..Target::default() };
-    let reply = cluster.send(request, &target, deadline).await.map_err(|why| Error::Failed(why.to_string()))?;
-    let is_served = reply.status == StatusCode::OK;
-    let kinds = match reply.status {
-        StatusCode::OK => {
-            let list: ResourceList = serde_json::from_slice(&reply.body)
-                .map_err(|_| Error::Failed("its answer is not a discovery document".into()))?;
-            if list.kind != "APIResourceList" {
-                return Err(Error::Failed("its answer is not an APIResourceList".into()));
-            }
-            let (kinds, parts): (Vec<_>, Vec<_>) =
-                list.resources.into_iter().partition(|entry| !entry.name.contains('/'));
-            let reported: BTreeSet<_> = parts.iter().filter_map(|part| part.name.strip_suffix("/status")).collect();
-            let resource = |ResourceEntry { name: plural, kind, namespaced, .. }| {
-                let has_status = reported.contains(plural.as_str());
-                (kind, Resource { plural, namespaced, has_status })
-            };
-            kinds.into_iter().map(resource).collect()
-        }
-        StatusCode::NOT_FOUND => BTreeMap::new(),
-        status => return Err(Error::Failed(format!("it answered {status}"))),
-    };
+    let served = plain::kinds(cluster, api_version, deadline.min(asked + ONE)).await.map_err(Error::Failed)?;
+    let is_served = served.is_some();
+    let kinds = served.into_iter().flatten().map(aggregated::Kind::from).map(|it| (it.kind, it.resource)).collect();
     Ok(Arc::new(GroupVersion { asked, is_served, kinds }))
 }

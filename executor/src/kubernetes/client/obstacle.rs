@@ -1,27 +1,25 @@
 //! Determines why a request got no answer, from the types in an error's chain of sources. The texts of errors are not used: they
 //! differ between systems and versions, and may quote what a peer sent.
 
-use std::{error::Error, io, iter};
+use std::{error::Error, io, time::Duration};
 
 use rustls::AlertDescription;
 
-use super::{breaker::Open, transport::TooLate};
+use super::breaker::Open;
 use crate::{
     clients::addresses::{Denied, NotResolved},
+    mask::sources::with_wrapped,
     policy::responses::classify::Obstacle,
 };
 
+/// Error for a connection that took longer than this.
+#[derive(Debug, thiserror::Error)]
+#[error("no connection within {} s", .0.as_secs())]
+pub(super) struct TooLate(pub(super) Duration);
+
 /// Returns the innermost obstacle among an error and its sources.
 pub(super) fn of(error: &(dyn Error + 'static)) -> Obstacle {
-    iter::successors(Some(error), |&error| source(error)).filter_map(named).last().unwrap_or_default()
-}
-
-/// Returns the source of an error. `source()` of an `io::Error` that wraps another error would skip the wrapped one.
-fn source<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a (dyn Error + 'static)> {
-    match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
-        Some(inner) => Some(inner),
-        None => error.source(),
-    }
+    with_wrapped(error).filter_map(named).last().unwrap_or_default()
 }
 
 /// Returns the obstacle of this error, without its sources.
@@ -120,7 +118,7 @@ mod tests {
             (wrapped(io::Error::other(NotResolved::from(no_such_name))), Obstacle::NotResolved),
             (wrapped(io::Error::new(io::ErrorKind::InvalidData, issuer)), Obstacle::Certificate),
             (wrapped(expired), Obstacle::Certificate),
-            (wrapped(TooLate), Obstacle::Timeout),
+            (wrapped(TooLate(Duration::ZERO)), Obstacle::Timeout),
             (wrapped(io(io::ErrorKind::TimedOut)), Obstacle::Timeout),
             (wrapped(io(io::ErrorKind::ConnectionReset)), Obstacle::Reset),
             (wrapped(h2::Error::from(h2::Reason::INTERNAL_ERROR)), Obstacle::Other),

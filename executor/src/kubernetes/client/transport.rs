@@ -143,11 +143,6 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for OneTask {
     }
 }
 
-/// Error for a connection that took longer than [`CONNECT_TIMEOUT`].
-#[derive(Debug, thiserror::Error)]
-#[error("no connection within {} s", CONNECT_TIMEOUT.as_secs())]
-pub(super) struct TooLate;
-
 /// Connector with a circuit breaker (case 90): does not dial while the breaker is open, and reports each result to it.
 #[derive(Clone)]
 struct Dial {
@@ -177,7 +172,7 @@ impl Service<Uri> for Dial {
         Box::pin(async move {
             let outcome = match tokio::time::timeout(CONNECT_TIMEOUT, dialling).await {
                 Ok(outcome) => outcome,
-                Err(_) => Err(TooLate.into()),
+                Err(_) => Err(obstacle::TooLate(CONNECT_TIMEOUT).into()),
             };
             match &outcome {
                 Ok(_) => breaker.closed(),
@@ -197,8 +192,7 @@ pub(crate) fn innermost(error: &(dyn std::error::Error + 'static)) -> Unmasked {
 /// Reports whether the server cannot have processed the request: there was no connection, or the server has stated that it did
 /// not process it (RFC 9113 sections 6.8 and 8.7), as it does when it shuts down or rebalances clients.
 pub(crate) fn was_not_sent(error: &(dyn std::error::Error + 'static)) -> bool {
-    let mut source = Some(error);
-    while let Some(error) = source {
+    for error in sources::sources(error) {
         // Without credentials no request is sent.
         if error.is::<plugin::Error>() {
             return true;
@@ -213,7 +207,6 @@ pub(crate) fn was_not_sent(error: &(dyn std::error::Error + 'static)) -> bool {
             let goes_away = error.is_go_away() && error.reason() == Some(h2::Reason::NO_ERROR);
             return error.is_remote() && (refused || goes_away);
         }
-        source = error.source();
     }
     false
 }

@@ -101,11 +101,9 @@ pub(crate) async fn apply(cluster: &Cluster, what: &Patch<'_>, deadline: Instant
         Ok(reply) => reply,
         Err(verdict) => return Outcome { result: Err(verdict), warnings: Vec::new() },
     };
-    let date = reply.headers.get(header::DATE).and_then(|date| date.to_str().ok());
-    let date = date.and_then(|date| httpdate::parse_http_date(date).ok());
     // A write by an earlier attempt whose answer was lost counts as a write by this step.
     let took = what.lost_since.unwrap_or(sent).elapsed();
-    let answered = Answered { created: reply.status == StatusCode::CREATED, date, took };
+    let answered = Answered { created: reply.status == StatusCode::CREATED, date: reply.date(), took };
     let warnings = masked_warnings(cluster, &reply, what);
     let result = serde_json::from_slice(&reply.body)
         .map_err(|_| classify::unexpected_answer(&what.subject, "it is not an object"))
@@ -329,14 +327,13 @@ fn proof(cluster: &Cluster, what: &Patch<'_>, object: Object<'_>, answered: &Ans
 /// Reports whether the fields in the design had the same values before the last write. If so, somebody else made that write,
 /// such as a controller (case 315).
 async fn was_the_same(cluster: &Cluster, what: &Patch<'_>, applied: &Applied, deadline: Instant) -> bool {
-    let before = revision_before::<Value>(cluster, &what.subject, what.resource, applied, "application/json", deadline);
-    let (Some(items), Ok(after)) = (before.await, serde_json::from_slice::<Value>(&applied.body)) else { return false };
-    let ours = managed_fields::applied_by(&after, what.manager).map(Entry::tree);
-    let Ok(declared) = serde_json::from_slice::<Value>(&what.manifest) else { return false };
-    items.into_iter().filter(|before| before["metadata"]["uid"] == applied.uid.as_str()).any(|before| {
-        managed_fields::applied_by(&before, what.manager).is_some_and(|then| Some(then.tree()) == ours)
-            && is_same_where_declared(&declared, &before, &after)
-    })
+    let Some(before) = whole_before(cluster, what, applied, deadline).await else { return false };
+    let [Ok(declared), Ok(after)] = [&what.manifest, &applied.body].map(|it| serde_json::from_slice::<Value>(it))
+    else {
+        return false;
+    };
+    let [then, now] = [&before, &after].map(|it| managed_fields::applied_by(it, what.manager).map(Entry::tree));
+    then.is_some() && then == now && is_same_where_declared(&declared, &before, &after)
 }
 
 /// Reports whether all declared fields are equal before and after. Lists are compared as a whole.

@@ -15,7 +15,7 @@ use tokio::time::{Duration, Instant, sleep_until};
 use self::weigh::{Holder, Item, Standing};
 use super::{
     Cluster,
-    listing::{self, Kind, Listed, Unlisted},
+    listing::{self, Items, Kind, Unlisted},
     object::{self, Found},
 };
 use crate::{
@@ -66,9 +66,9 @@ pub(crate) struct Foreign {
 }
 
 impl Own<'_> {
-    fn tolerate(&self, listed: Result<Listed<Item>, Unlisted>) -> Result<Listed<Item>, String> {
+    fn tolerate(&self, listed: Result<Items<Item>, Unlisted>) -> Result<Items<Item>, String> {
         match listed {
-            Err(Unlisted::Forbidden(_)) if self.deletes_foreign => Ok(Listed { items: Vec::new(), more: false }),
+            Err(Unlisted::Forbidden(_)) if self.deletes_foreign => Ok(Items { items: Vec::new(), more: false }),
             listed => Ok(listed?),
         }
     }
@@ -149,7 +149,7 @@ pub(crate) async fn of_namespace(
     everywhere: &Everywhere,
     deadline: Instant,
 ) -> Result<Foreign, String> {
-    settled(cluster, &Holds::Namespace { name: namespace, everywhere }, own, deadline).await
+    settled(|| look_into_namespace(cluster, namespace, own, everywhere, deadline), deadline).await
 }
 
 /// Returns the objects of the kinds of these definitions, in all namespaces, that do not belong to the caller. Objects with an
@@ -165,27 +165,16 @@ pub(crate) async fn of_definitions(
     own: &Own<'_>,
     deadline: Instant,
 ) -> Result<Foreign, String> {
-    settled(cluster, &Holds::Definitions { names }, own, deadline).await
-}
-
-/// Containers whose objects are listed.
-enum Holds<'a> {
-    Namespace { name: &'a str, everywhere: &'a Everywhere },
-    Definitions { names: &'a [&'a str] },
+    settled(|| look_into_definitions(cluster, names, own, deadline), deadline).await
 }
 
 /// Lists the objects again after a failure, and as long as the garbage collector is about to remove all that were found.
-async fn settled(cluster: &Cluster, what: &Holds<'_>, own: &Own<'_>, deadline: Instant) -> Result<Foreign, String> {
+async fn settled<F: Future<Output = Result<Foreign, String>>>(look: impl Fn() -> F, deadline: Instant) -> F::Output {
     let collected = deadline.min(Instant::now() + COLLECTION);
     let (mut pause, mut failed) = (FIRST_PAUSE, 0);
     let mut uncollected = None;
     loop {
-        let seen = match what {
-            Holds::Namespace { name, everywhere } => {
-                look_into_namespace(cluster, name, own, everywhere, deadline).await
-            }
-            Holds::Definitions { names } => look_into_definitions(cluster, names, own, deadline).await,
-        };
+        let seen = look().await;
         if seen.is_err()
             && Instant::now() >= deadline
             && let Some(foreign) = uncollected
@@ -284,21 +273,12 @@ async fn of_definition(cluster: &Cluster, name: &str, own: &Own<'_>, deadline: I
 }
 
 async fn definition(cluster: &Cluster, name: &str, deadline: Instant) -> Result<Option<Definition>, String> {
-    let unreadable = || format!("definition {name} cannot be read");
-    let subject = Subject {
-        cluster: &cluster.name,
-        api_version: "apiextensions.k8s.io/v1",
-        kind: "CustomResourceDefinition",
-        namespace: "",
-        name,
-        kind_in_design: false,
-        namespace_in_design: false,
-    };
+    let subject = Subject::new(&cluster.name, "apiextensions.k8s.io/v1", "CustomResourceDefinition", "", name);
     let resource = Resource { plural: "customresourcedefinitions".into(), namespaced: false, has_status: true };
     match object::read(cluster, &subject, &resource, "application/json", deadline).await {
         Ok(Found::There(definition)) => Ok(Some(definition)),
         Ok(Found::NotThere) => Ok(None),
-        Err(_) => Err(unreadable()),
+        Err(_) => Err(format!("definition {name} cannot be read")),
     }
 }
 
@@ -318,15 +298,8 @@ async fn all_orphaned(cluster: &Cluster, held: &[Item], deadline: Instant) -> bo
 async fn is_gone(cluster: &Cluster, holder: &Holder, namespace: &str, deadline: Instant) -> bool {
     let Holder::Owner(OwnerReference { uid, api_version, kind, name }) = holder else { return false };
     let Ok(resource) = cluster.find(api_version, kind, Instant::now(), deadline).await else { return false };
-    let subject = Subject {
-        cluster: &cluster.name,
-        api_version,
-        kind,
-        namespace: if resource.namespaced { namespace } else { "" },
-        name,
-        kind_in_design: false,
-        namespace_in_design: false,
-    };
+    let subject =
+        Subject::new(&cluster.name, api_version, kind, if resource.namespaced { namespace } else { "" }, name);
     match object::read::<object::Bare>(cluster, &subject, &resource, object::METADATA_ONLY, deadline).await {
         Ok(Found::NotThere) => true,
         Ok(Found::There(object::Bare { metadata })) => metadata.uid != *uid,

@@ -390,9 +390,7 @@ impl Claim {
         }
         let lease: Lease =
             serde_json::from_slice(&reply.body).map_err(|_| Error::Failed("the answer is not a Lease".into()))?;
-        let date = reply.headers.get(header::DATE).and_then(|date| date.to_str().ok());
-        let date = date.and_then(|date| httpdate::parse_http_date(date).ok());
-        let left = left(&lease, date);
+        let left = left(&lease, reply.date());
         Ok(Some((lease, left)))
     }
 
@@ -404,15 +402,7 @@ impl Claim {
     }
 
     fn subject<'a>(&'a self, cluster: &'a Cluster) -> Subject<'a> {
-        Subject {
-            cluster: &cluster.name,
-            api_version: API_VERSION,
-            kind: "Lease",
-            namespace: &self.namespace,
-            name: &self.name,
-            kind_in_design: false,
-            namespace_in_design: false,
-        }
+        Subject::new(&cluster.name, API_VERSION, "Lease", &self.namespace, &self.name)
     }
 
     async fn send(

@@ -14,8 +14,9 @@ use super::{Cluster, object};
 use crate::{
     kubernetes::client::{
         Reply, Target,
-        discovery::{self, Resource, aggregated},
+        discovery::{Resource, aggregated},
     },
+    plan::kind,
     wire::{List, Metadata},
 };
 
@@ -41,13 +42,13 @@ pub(crate) struct Kind {
 
 impl Kind {
     pub(super) fn group(&self) -> &str {
-        discovery::group(&self.api_version)
+        kind::group(&self.api_version)
     }
 }
 
 /// Result of a list.
 #[derive(Debug)]
-pub(super) struct Listed<T> {
+pub(super) struct Items<T> {
     pub(super) items: Vec<T>,
     /// Whether there are more objects, because the caller had enough.
     pub(super) more: bool,
@@ -100,8 +101,8 @@ pub(super) async fn list<T>(
     deadline: Instant,
     mut keep: impl FnMut(Metadata) -> T,
     enough: impl Fn(&[T]) -> bool,
-) -> Result<Listed<T>, Unlisted> {
-    let mut listed = Listed { items: Vec::new(), more: false };
+) -> Result<Items<T>, Unlisted> {
+    let mut listed = Items { items: Vec::new(), more: false };
     let ask = Ask { accept: METADATA_LIST, label: None, whole: false };
     pages(cluster, kind, namespace, ask, deadline, |piece| {
         let Piece::Page(reply) = piece else {
@@ -149,8 +150,7 @@ pub(super) async fn pages(
             let request = request.body(Body::empty()).map_err(|error| Unlisted::Failed(error.to_string()))?;
             // Telling fails only if nobody asks for the next page yet.
             let begun = |beginning: &[u8]| drop(next_of(beginning).map(|next| tell.send(next)));
-            let reply =
-                cluster.exchange(request, &target, deadline, crate::kubernetes::client::Fenced::Yes, begun).await;
+            let reply = cluster.exchange(request, &target, deadline, begun).await;
             reply.map_err(|why| Unlisted::Failed(format!("listing {} failed: {why}", kind.resource.plural)))
         };
         (reply, next)

@@ -115,7 +115,7 @@ async fn get(cluster: &Cluster, subject: &Subject<'_>, resource: &Resource) -> O
 /// Returns the metadata in a response, and the time of the response.
 fn with_date(reply: &Reply) -> Option<(Metadata, SystemTime)> {
     let object = serde_json::from_slice::<object::Bare>(&reply.body).ok().filter(|_| reply.status == StatusCode::OK)?;
-    Some((object.metadata, httpdate::parse_http_date(reply.headers.get(header::DATE)?.to_str().ok()?).ok()?))
+    Some((object.metadata, reply.date()?))
 }
 
 fn entry_of<'a>(metadata: &'a Metadata, manager: &str) -> Option<&'a ManagedFields> {

@@ -14,7 +14,7 @@ use super::{
     object::{self, DESIGN_LABEL, Found},
 };
 use crate::{
-    kubernetes::client::discovery::Resource,
+    kubernetes::client::{Reply, discovery::Resource},
     policy::{
         deletion::Exit,
         managed_fields,
@@ -131,16 +131,21 @@ impl Records<'_> {
         self.patch(manager, changes).await?.ok_or_else(|| classify::changed_meanwhile(self.subject))
     }
 
-    /// Returns the patched object; `None` if it has changed or is gone.
-    async fn patch(&self, manager: &str, metadata: Value) -> Result<Option<Value>, Verdict> {
+    /// Sends a JSON merge patch (RFC 7386).
+    pub(super) async fn merge(&self, manager: &str, patch: &Value) -> Result<Reply, Verdict> {
         let Self { cluster, subject, resource, deadline, .. } = *self;
         let request = Request::patch(format!("{}?fieldManager={manager}", object::path(subject, resource)))
             .header(header::CONTENT_TYPE, "application/merge-patch+json")
-            .body(Body::from(json!({"metadata": metadata}).to_string().into_bytes()))
+            .body(Body::from(patch.to_string().into_bytes()))
             .map_err(|error| classify::no_path(&error))?;
         let target = object::target("PATCH", subject, resource, 1);
-        let reply =
-            cluster.send(request, &target, deadline).await.map_err(|why| classify::unanswered(subject, &why))?;
+        cluster.send(request, &target, deadline).await.map_err(|why| classify::unanswered(subject, &why))
+    }
+
+    /// Returns the patched object; `None` if it has changed or is gone.
+    async fn patch(&self, manager: &str, metadata: Value) -> Result<Option<Value>, Verdict> {
+        let Self { cluster, subject, .. } = *self;
+        let reply = self.merge(manager, &json!({"metadata": metadata})).await?;
         match reply.status {
             StatusCode::OK => match serde_json::from_slice::<Value>(&reply.body) {
                 Ok(object) if object["metadata"]["name"] == subject.name => Ok(Some(object)),

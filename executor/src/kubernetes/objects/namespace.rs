@@ -18,15 +18,7 @@ use crate::{
 /// Reports whether to try to create the namespace. Not if it exists, or if it cannot be read and the credentials may create none:
 /// the API server would refuse that even if it exists.
 pub(crate) async fn is_to_be_created(cluster: &Cluster, name: &str, deadline: Instant) -> bool {
-    let subject = Subject {
-        cluster: &cluster.name,
-        api_version: "v1",
-        kind: "Namespace",
-        namespace: "",
-        name,
-        kind_in_design: false,
-        namespace_in_design: false,
-    };
+    let subject = Subject::new(&cluster.name, "v1", "Namespace", "", name);
     let resource = Resource { plural: "namespaces".into(), namespaced: false, has_status: false };
     match object::read::<IgnoredAny>(cluster, &subject, &resource, object::METADATA_ONLY, deadline).await {
         Ok(Found::There(_)) => false,

@@ -1,25 +1,19 @@
 //! Gives an object other values as a whole, whoever manages its fields.
 
-use http::{Request, StatusCode, header};
-use kube::client::Body;
+use http::StatusCode;
 use serde_json::{Map, Value, json};
 
-use super::{metadata::Records, object};
+use super::metadata::Records;
 use crate::policy::responses::classify::{self, Verdict};
 
 impl Records<'_> {
     /// Turns the object `now` into `target`, and returns the result; `None` if the object is no longer `now`. This is a patch,
     /// since credentials that may apply need not have the right to update.
     pub(crate) async fn replace(&self, now: &Value, target: &Value) -> Result<Option<Value>, Verdict> {
-        let Self { cluster, subject, resource, instance, deadline } = *self;
+        let Self { cluster, subject, instance, .. } = *self;
         let mut patch = merge_patch(now, target);
         patch["metadata"]["resourceVersion"] = now["metadata"]["resourceVersion"].clone();
-        let request = Request::patch(format!("{}?fieldManager={}", object::path(subject, resource), instance.manager))
-            .header(header::CONTENT_TYPE, "application/merge-patch+json")
-            .body(Body::from(patch.to_string().into_bytes()))
-            .map_err(|error| classify::no_path(&error))?;
-        let sent = cluster.send(request, &object::target("PATCH", subject, resource, 1), deadline).await;
-        let reply = sent.map_err(|why| classify::unanswered(subject, &why))?;
+        let reply = self.merge(&instance.manager, &patch).await?;
         match reply.status {
             StatusCode::OK => serde_json::from_slice(&reply.body)
                 .map_err(|_| classify::unexpected_answer(subject, "it is not an object")),

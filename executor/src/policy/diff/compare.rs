@@ -135,13 +135,13 @@ fn first_differences<'a>(declared: &'a Value, object: &'a Value, most: usize) ->
     let mut walk = Walk { found: Vec::new(), most };
     let is_secret = declared["kind"] == "Secret";
     for (key, field) in declared.as_object().into_iter().flatten() {
-        let place = Place::root(key);
+        let at = Position::root(key);
         match key.as_str() {
             "status" | "apiVersion" | "kind" => {}
-            "metadata" => walk.metadata(&place, field, &object["metadata"]),
-            "stringData" if is_secret => walk.string_data(&place, field, &object["data"]),
-            "data" if is_secret => walk.data(&place, field, &object["data"], &declared["stringData"]),
-            _ => walk.value(&place, field, object.get(key)),
+            "metadata" => walk.metadata(&at, field, &object["metadata"]),
+            "stringData" if is_secret => walk.string_data(&at, field, &object["data"]),
+            "data" if is_secret => walk.data(&at, field, &object["data"], &declared["stringData"]),
+            _ => walk.value(&at, field, object.get(key)),
         }
     }
     walk.found
@@ -161,8 +161,8 @@ pub(crate) fn to_diffs(differences: &[Difference<'_>], mask: impl Fn(&str) -> St
 }
 
 /// Position of the walk.
-struct Place<'p> {
-    parent: Option<&'p Place<'p>>,
+struct Position<'p> {
+    parent: Option<&'p Position<'p>>,
     step: Step<'p>,
     /// The nearest key, which determines how the items of a list are compared.
     field: &'p str,
@@ -175,7 +175,7 @@ enum Step<'p> {
     Item(usize),
 }
 
-impl<'p> Place<'p> {
+impl<'p> Position<'p> {
     fn root(key: &'p str) -> Self {
         Self { parent: None, step: Step::Key(key), field: key, text: TEXT.contains(&key) }
     }
@@ -189,7 +189,7 @@ impl<'p> Place<'p> {
     }
 
     fn path(&self) -> String {
-        let parent = self.parent.map(Place::path).unwrap_or_default();
+        let parent = self.parent.map(Position::path).unwrap_or_default();
         match self.step {
             Step::Key(key) => changes::join(&parent, key),
             Step::Item(ix) => format!("{parent}[{ix}]"),
@@ -204,50 +204,50 @@ struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    fn add(&mut self, place: &Place<'_>, declared: &'a Value, found: Option<&'a Value>) {
+    fn add(&mut self, at: &Position<'_>, declared: &'a Value, found: Option<&'a Value>) {
         if self.found.len() < self.most {
-            self.found.push(Difference { path: place.path(), declared, found });
+            self.found.push(Difference { path: at.path(), declared, found });
         }
     }
 
-    fn metadata(&mut self, place: &Place<'_>, declared: &'a Value, object: &'a Value) {
+    fn metadata(&mut self, at: &Position<'_>, declared: &'a Value, object: &'a Value) {
         for (key, field) in declared.as_object().into_iter().flatten() {
-            let place = place.key(key);
+            let at = at.key(key);
             match (key.as_str(), field) {
                 (key, _) if NOT_COMPARED.contains(&key) => {}
                 ("annotations", Value::Object(annotations)) => {
                     for (key, value) in annotations.iter().filter(|(key, _)| !BOOKKEEPING.contains(&key.as_str())) {
-                        self.value(&place.key(key), value, object["annotations"].get(key));
+                        self.value(&at.key(key), value, object["annotations"].get(key));
                     }
                 }
-                _ => self.value(&place, field, object.get(key)),
+                _ => self.value(&at, field, object.get(key)),
             }
         }
     }
 
     /// `stringData` is write-only: an API server stores it in `data`.
-    fn string_data(&mut self, place: &Place<'_>, declared: &'a Value, data: &'a Value) {
+    fn string_data(&mut self, at: &Position<'_>, declared: &'a Value, data: &'a Value) {
         for (key, value) in declared.as_object().into_iter().flatten() {
             let found = data.get(key);
             let stored = value.as_str().map(|text| BASE64_STANDARD.encode(text));
             if !value.is_null() && (stored.is_none() || stored.as_deref() != found.and_then(Value::as_str)) {
-                self.add(&place.key(key), value, found);
+                self.add(&at.key(key), value, found);
             }
         }
     }
 
-    fn data(&mut self, place: &Place<'_>, declared: &'a Value, data: &'a Value, overruled_by: &Value) {
+    fn data(&mut self, at: &Position<'_>, declared: &'a Value, data: &'a Value, overruled_by: &Value) {
         for (key, value) in declared.as_object().into_iter().flatten() {
             if overruled_by.get(key).is_none_or(Value::is_null) {
-                self.value(&place.key(key), value, data.get(key));
+                self.value(&at.key(key), value, data.get(key));
             }
         }
     }
 
-    fn value(&mut self, place: &Place<'_>, declared: &'a Value, found: Option<&'a Value>) {
+    fn value(&mut self, at: &Position<'_>, declared: &'a Value, found: Option<&'a Value>) {
         let Some(found) = found.filter(|found| !found.is_null()) else {
-            if !is_nothing(place.field, declared) {
-                self.add(place, declared, found);
+            if !is_nothing(at.field, declared) {
+                self.add(at, declared, found);
             }
             return;
         };
@@ -256,41 +256,41 @@ impl<'a> Walk<'a> {
             (Value::Null, _) => {}
             (Value::Object(declared), Value::Object(found)) => {
                 for (key, value) in declared {
-                    self.value(&place.key(key), value, found.get(key));
+                    self.value(&at.key(key), value, found.get(key));
                 }
             }
-            (Value::Array(items), Value::Array(others)) => self.list(place, (declared, items), (found, others)),
-            _ if is_same(declared, found, place.text) => {}
-            _ => self.add(place, declared, Some(found)),
+            (Value::Array(items), Value::Array(others)) => self.list(at, (declared, items), (found, others)),
+            _ if is_same(declared, found, at.text) => {}
+            _ => self.add(at, declared, Some(found)),
         }
     }
 
     fn list(
         &mut self,
-        place: &Place<'_>,
+        at: &Position<'_>,
         (declared, items): (&'a Value, &'a [Value]),
         (found, others): (&'a Value, &'a [Value]),
     ) {
-        if let Some(pairs) = by_key(place.field, items, others) {
+        if let Some(pairs) = by_key(at.field, items, others) {
             let mut last = None;
             for (ix, (item, other)) in items.iter().zip(pairs).enumerate() {
-                self.value(&place.item(ix), item, other.map(|other| &others[other]));
+                self.value(&at.item(ix), item, other.map(|other| &others[other]));
                 if other.is_some() && other < last {
                     // Containers are started, and variables resolved, in the order of their lists.
-                    return self.add(place, declared, Some(found));
+                    return self.add(at, declared, Some(found));
                 }
                 last = other.or(last);
             }
-        } else if ADDED_TO.contains(&place.field) && items.len().saturating_mul(others.len()) <= MAX_PAIRS {
+        } else if ADDED_TO.contains(&at.field) && items.len().saturating_mul(others.len()) <= MAX_PAIRS {
             for (ix, item) in items.iter().enumerate().filter(|(_, item)| !others.iter().any(|it| holds(item, it))) {
-                self.add(&place.item(ix), item, None);
+                self.add(&at.item(ix), item, None);
             }
         } else if items.len() == others.len() {
             for (ix, (item, other)) in items.iter().zip(others).enumerate() {
-                self.value(&place.item(ix), item, Some(other));
+                self.value(&at.item(ix), item, Some(other));
             }
         } else {
-            self.add(place, declared, Some(found));
+            self.add(at, declared, Some(found));
         }
     }
 }
@@ -298,7 +298,7 @@ impl<'a> Walk<'a> {
 /// Reports whether an item of a list holds everything that the declared item has.
 fn holds(declared: &Value, item: &Value) -> bool {
     let mut walk = Walk { found: Vec::new(), most: 1 };
-    walk.value(&Place::root(""), declared, Some(item));
+    walk.value(&Position::root(""), declared, Some(item));
     walk.found.is_empty()
 }
 

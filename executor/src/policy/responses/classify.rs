@@ -74,6 +74,19 @@ pub(crate) struct Subject<'a> {
     pub(crate) namespace_in_design: bool,
 }
 
+impl<'a> Subject<'a> {
+    /// Returns an object that is no component, so that the design provides neither its kind nor its namespace.
+    pub(crate) fn new(
+        cluster: &'a str,
+        api_version: &'a str,
+        kind: &'a str,
+        namespace: &'a str,
+        name: &'a str,
+    ) -> Self {
+        Self { cluster, api_version, kind, namespace, name, kind_in_design: false, namespace_in_design: false }
+    }
+}
+
 const fn patience(seconds: u64, tries: u32) -> Patience {
     Patience { budget: Duration::from_secs(seconds), tries }
 }
@@ -95,7 +108,7 @@ const MISSING_REFERENCE: Patience = patience(10, 100);
 /// Work that a controller of the cluster does within seconds.
 const CONTROLLER: Patience = patience(10, 100);
 /// Errors that do not show how long they last.
-const ODD: Patience = patience(10, 3);
+const UNKNOWN_DURATION: Patience = patience(10, 3);
 
 /// Returns the verdict on a 2xx response without the object (202, 204). A retry shows whether it was applied.
 pub(crate) fn unproven(subject: &Subject<'_>, status: StatusCode) -> Verdict {
@@ -143,7 +156,7 @@ pub(crate) fn name(subject: &Subject<'_>) -> String {
 
 /// Returns the verdict on a conflict over an object that no longer exists.
 pub(crate) fn gone_meanwhile(conflict: Failure) -> Verdict {
-    Verdict::Again { failure: conflict, after: Some(Duration::ZERO), patience: ODD, lost: false }
+    Verdict::Again { failure: conflict, after: Some(Duration::ZERO), patience: UNKNOWN_DURATION, lost: false }
 }
 
 /// Returns the verdict on a conditional write to an object that somebody else has written since it was read.
@@ -200,7 +213,7 @@ fn no_namespace(Subject { cluster, namespace, .. }: &Subject<'_>) -> String {
 
 /// Returns the verdict on an object whose missing namespace has been created in the meantime.
 pub(crate) fn namespace_created(missing: Failure) -> Verdict {
-    Verdict::Again { failure: missing, after: Some(Duration::ZERO), patience: ODD, lost: false }
+    Verdict::Again { failure: missing, after: Some(Duration::ZERO), patience: UNKNOWN_DURATION, lost: false }
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use kube::config::KubeconfigError;
 
-use super::{impersonate, request::MAX_KUBECONFIG};
+use super::{MAX_KUBECONFIG, impersonate};
 use crate::kubernetes::client::plugin;
 
 /// Reason why there is no configuration. The text never quotes secret values of a kubeconfig.

@@ -5,10 +5,8 @@ use kube::config::Kubeconfig;
 use serde_json::Value;
 use switchyard_service::cluster::kubeconfig::unparsed;
 
-use super::Error;
+use super::{Error, MAX_KUBECONFIG};
 
-/// Maximum size of a kubeconfig, in bytes.
-pub(super) const MAX_KUBECONFIG: usize = 1024 * 1024;
 /// Maximum number of YAML events that aliases may add to a kubeconfig. Normal files have no aliases; a YAML bomb of 880 bytes
 /// would take 86 MB.
 const MAX_REPLAYED: usize = 10_000;

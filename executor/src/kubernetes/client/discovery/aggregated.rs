@@ -3,15 +3,16 @@
 //!
 //! Aggregated discovery has the format `apidiscovery.k8s.io/v2` since Kubernetes 1.30 and `v2beta1` before. Both are parsed alike.
 
-use http::{Request, StatusCode, header};
-use kube::client::Body;
+use http::StatusCode;
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::{Resource, plain};
+use super::{Resource, get, plain};
 use crate::{
-    kubernetes::client::{Connection, Target},
-    wire::discovery::{CoreVersions, Form, GroupList, GroupMetadata, Groups, NamedGroup, Served, Version},
+    kubernetes::client::Connection,
+    wire::discovery::{
+        CoreVersions, Form, GroupList, GroupMetadata, Groups, NAMESPACED, NamedGroup, STALE, Served, Version,
+    },
 };
 
 pub(crate) use crate::wire::discovery::Group;
@@ -48,11 +49,6 @@ enum Answer {
     /// Plain discovery: the groups and their versions. The kinds need further requests.
     Names(Vec<NamedGroup>),
 }
-
-/// Value of `freshness` for a version whose own server does not answer.
-pub(super) const STALE: &str = "Stale";
-/// Value of `scope` for namespaced kinds.
-pub(super) const NAMESPACED: &str = "Namespaced";
 
 impl Group {
     /// Returns the name, which is empty for the core group.
@@ -101,10 +97,7 @@ pub(super) async fn at_once(cluster: &Connection, deadline: Instant) -> Vec<Grou
 }
 
 async fn ask(cluster: &Connection, path: &'static str, deadline: Instant) -> Result<Answer, String> {
-    let request = Request::get(path).header(header::ACCEPT, ACCEPT).body(Body::empty());
-    let request = request.expect("both are constants");
-    let target = Target { method: "GET", resource: "discovery", ..Target::default() };
-    let reply = cluster.send(request, &target, deadline).await.map_err(|why| why.to_string())?;
+    let reply = get(cluster, path, Some(ACCEPT), "", deadline).await?;
     if reply.status != StatusCode::OK {
         return Err(format!("discovery failed with {}", reply.status));
     }
@@ -122,7 +115,7 @@ fn answer(body: &[u8]) -> Result<Answer, String> {
     }
 }
 
-pub(super) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, String> {
+fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, String> {
     serde_json::from_slice(body).map_err(|error| error.to_string())
 }
 

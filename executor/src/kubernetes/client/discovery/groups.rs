@@ -1,11 +1,11 @@
 //! Reads the versions of a group from plain discovery, which every API server supports.
 
-use http::{Request, StatusCode, header};
-use kube::client::Body;
+use http::StatusCode;
 use tokio::time::Instant;
 
+use super::get;
 use crate::{
-    kubernetes::client::{Connection, Target},
+    kubernetes::client::Connection,
     wire::discovery::{CoreVersions, GroupList, NamedGroup},
 };
 
@@ -16,10 +16,7 @@ use crate::{
 /// Returns a message if the response is anything but 200 with the list.
 pub(super) async fn versions(cluster: &Connection, group: &str, deadline: Instant) -> Result<Vec<String>, String> {
     let path = if group.is_empty() { "/api" } else { "/apis" };
-    let request = Request::get(path).header(header::ACCEPT, "application/json").body(Body::empty());
-    let request = request.expect("both are constants");
-    let target = Target { method: "GET", resource: "discovery", ..Target::default() };
-    let reply = cluster.send(request, &target, deadline).await.map_err(|why| why.to_string())?;
+    let reply = get(cluster, path, Some("application/json"), "", deadline).await?;
     if reply.status != StatusCode::OK {
         return Err(format!("listing its API groups failed with {}", reply.status));
     }
@@ -33,9 +30,7 @@ pub(super) async fn versions_of(cluster: &Connection, group: &str, deadline: Ins
     if group.is_empty() {
         return None;
     }
-    let request = Request::get(format!("/apis/{group}")).header(header::ACCEPT, "application/json");
-    let target = Target { method: "GET", resource: "discovery", ..Target::default() };
-    let reply = cluster.send(request.body(Body::empty()).ok()?, &target, deadline).await.ok()?;
+    let reply = get(cluster, &format!("/apis/{group}"), Some("application/json"), "", deadline).await.ok()?;
     let group: NamedGroup = serde_json::from_slice(&reply.body).ok().filter(|_| reply.status == StatusCode::OK)?;
     Some(group.versions.into_iter().map(|version| version.group_version).collect())
 }

@@ -1,16 +1,15 @@
 //! Plain discovery, one group version at a time, which every API server supports.
 
 use futures::{StreamExt, future::join_all, stream};
-use http::{Request, StatusCode};
-use kube::client::Body;
+use http::StatusCode;
 use tokio::time::Instant;
 
-use super::{aggregated, root};
+use super::{get, root};
 use crate::{
-    kubernetes::client::{Connection, Target},
+    kubernetes::client::Connection,
     wire::discovery::{
-        CoreVersions, Group, GroupMetadata, GroupVersion, NamedGroup, ResourceEntry, ResourceList, ResponseKind,
-        Served, Subresource, Version,
+        CoreVersions, Group, GroupMetadata, GroupVersion, NAMESPACED, NamedGroup, ResourceEntry, ResourceList,
+        ResponseKind, STALE, Served, Subresource, Version,
     },
 };
 
@@ -33,25 +32,31 @@ async fn fill_one(cluster: &Connection, NamedGroup { name, versions }: NamedGrou
     let filled = versions.into_iter().map(|known| async move {
         let version = known.version().to_owned();
         match kinds(cluster, &known.group_version, deadline).await {
-            Some(resources) => Version { version, freshness: String::new(), resources },
+            Ok(Some(resources)) => Version { version, freshness: String::new(), resources },
             // The version is just being added or removed, or its own server does not answer.
-            None => Version { version, freshness: aggregated::STALE.to_owned(), resources: Vec::new() },
+            Ok(None) | Err(_) => Version { version, freshness: STALE.to_owned(), resources: Vec::new() },
         }
     });
     let versions = join_all(filled).await;
     Group { metadata: GroupMetadata { name }, versions }
 }
 
-/// Returns the kinds of one group version; `None` if they cannot be read.
-async fn kinds(cluster: &Connection, api_version: &str, deadline: Instant) -> Option<Vec<Served>> {
-    let request = Request::get(root(api_version)).body(Body::empty()).ok()?;
-    let target = Target { method: "GET", resource: "discovery", api_version, ..Target::default() };
-    let reply = cluster.send(request, &target, deadline).await.ok()?;
-    if reply.status != StatusCode::OK {
-        return None;
+/// Returns the kinds of one group version; `None` after a 404.
+pub(super) async fn kinds(
+    cluster: &Connection,
+    api_version: &str,
+    deadline: Instant,
+) -> Result<Option<Vec<Served>>, String> {
+    let reply = get(cluster, &root(api_version), None, api_version, deadline).await?;
+    match reply.status {
+        StatusCode::OK => match serde_json::from_slice::<ResourceList>(&reply.body) {
+            Ok(list) if list.kind == "APIResourceList" => Ok(Some(served(list.resources))),
+            Ok(_) => Err("its answer is not an APIResourceList".into()),
+            Err(_) => Err("its answer is not a discovery document".into()),
+        },
+        StatusCode::NOT_FOUND => Ok(None),
+        status => Err(format!("it answered {status}")),
     }
-    let list: ResourceList = aggregated::parse(&reply.body).ok()?;
-    (list.kind == "APIResourceList").then(|| served(list.resources))
 }
 
 fn served(resources: Vec<ResourceEntry>) -> Vec<Served> {
@@ -59,7 +64,7 @@ fn served(resources: Vec<ResourceEntry>) -> Vec<Served> {
     let one = |ResourceEntry { name: resource, kind, namespaced, verbs }| {
         let own = parts.iter().filter_map(|part| part.name.strip_prefix(&resource)?.strip_prefix('/'));
         let subresources = own.map(|name| Subresource { subresource: name.to_owned() }).collect();
-        let scope = if namespaced { aggregated::NAMESPACED } else { "Cluster" }.to_owned();
+        let scope = if namespaced { NAMESPACED } else { "Cluster" }.to_owned();
         Served { resource, response_kind: ResponseKind { kind }, scope, verbs, subresources }
     };
     kinds.into_iter().map(one).collect()

@@ -4,10 +4,8 @@ use std::collections::HashSet;
 
 use super::{Everywhere, Foreign, Own};
 use crate::{
-    kubernetes::{
-        client::discovery,
-        objects::listing::{Kind, Listed},
-    },
+    kubernetes::objects::listing::{Items, Kind},
+    plan::kind::group,
     policy::deletion::{Content, Live},
     wire::{Metadata, OwnerReference},
 };
@@ -139,7 +137,7 @@ fn holders(plural: &str, group: &str, metadata: &Metadata) -> Vec<Holder> {
 }
 
 /// Returns the foreign objects among all that were listed in one namespace. `kinds` are the kinds that were listed.
-pub(super) fn namespace(kinds: &[Kind], lists: Vec<Listed<Item>>) -> Foreign {
+pub(super) fn namespace(kinds: &[Kind], lists: Vec<Items<Item>>) -> Foreign {
     let mut foreign = Foreign { more: lists.iter().any(|list| list.more), ..Foreign::default() };
     let items: Vec<_> = lists.into_iter().flat_map(|list| list.items).collect();
     let (held, free): (Vec<_>, Vec<_>) = items.into_iter().partition(|item| matches!(item.standing, Standing::Held(_)));
@@ -164,7 +162,7 @@ pub(super) fn namespace(kinds: &[Kind], lists: Vec<Listed<Item>>) -> Foreign {
     // The owner of a namespaced kind must be in this namespace. If it was not listed it is gone, and the garbage collector is
     // about to remove what it owned.
     let is_gone = |holder: &Holder| match holder {
-        Holder::Owner(owner) => kinds.contains(&(discovery::group(&owner.api_version), owner.kind.as_str())),
+        Holder::Owner(owner) => kinds.contains(&(group(&owner.api_version), owner.kind.as_str())),
         Holder::Named(..) => true,
     };
     let orphaned = |item: &&Item| item.holders().iter().all(|holder| seen.has(holder) || is_gone(holder));
@@ -239,7 +237,7 @@ mod tests {
         let everywhere = ["configmaps/kube-root-ca.crt", "serviceaccounts/default"];
         let everywhere = everywhere.map(|place| place.parse().unwrap()).into_iter().collect();
         let items = objects.into_iter().map(|(kind, object)| in_namespace(kind, object, &OWN, &everywhere)).collect();
-        namespace(&kinds, vec![Listed { items, more: false }])
+        namespace(&kinds, vec![Items { items, more: false }])
     }
 
     #[test]

@@ -5,8 +5,8 @@ use std::time::Duration;
 use http::StatusCode;
 
 use super::{
-    CONTROLLER, LOST, MISSING_REFERENCE, NEVER, ODD, OVERLOAD, Subject, Verdict, discovery::kind_patience, fields,
-    name, no_namespace,
+    CONTROLLER, LOST, MISSING_REFERENCE, NEVER, OVERLOAD, Subject, UNKNOWN_DURATION, Verdict, discovery::kind_patience,
+    fields, name, no_namespace,
 };
 use crate::{
     mask::{Secrets, Unmasked},
@@ -113,7 +113,7 @@ impl Class {
             403 if message.contains("status unknown for quota") => Self::again(Reason::ApiUnavailable, CONTROLLER),
             403 => Self::refused(Reason::Forbidden),
             404 if details.kind == "namespaces" && subject.namespace_in_design => {
-                Self::again(Reason::NamespaceNotFound, ODD)
+                Self::again(Reason::NamespaceNotFound, UNKNOWN_DURATION)
             }
             404 if details.kind == "namespaces" => Self::refused(Reason::NamespaceNotFound),
             // If the API server knows the path, it names the missing object: one that this object refers to, such as
@@ -122,7 +122,7 @@ impl Class {
             404 => Self::again(Reason::KindUnknown, kind_patience(subject)),
             409 if has_cause("FieldManagerConflict") => Self::refused(Reason::Conflict),
             409 if is_about_another_uid(message) => Self::refused(Reason::Stale),
-            409 => Self::again(Reason::Conflict, ODD),
+            409 => Self::again(Reason::Conflict, UNKNOWN_DURATION),
             413 => Self::refused(Reason::TooLarge),
             405 | 415 => Self::refused(Reason::ApplyUnsupported),
             429 => Self::again(Reason::Throttled, OVERLOAD),
@@ -136,10 +136,10 @@ impl Class {
             500 if message.contains(fields::UNKNOWN) => Self::refused(Reason::Invalid),
             500 if message.contains("request is too large") => Self::refused(Reason::TooLarge),
             500 if reason.is("Timeout") || message.contains("request timed out") => Self::lost(Reason::Timeout),
-            500 => Self::again(Reason::ServerError, ODD),
+            500 => Self::again(Reason::ServerError, UNKNOWN_DURATION),
             502 | 504 => Self::lost(Reason::Timeout),
             503 => Self::again(Reason::ApiUnavailable, OVERLOAD),
-            505..=599 => Self::again(Reason::ServerError, ODD),
+            505..=599 => Self::again(Reason::ServerError, UNKNOWN_DURATION),
             400..=499 => Self::refused(Reason::Invalid),
             _ => Self::refused(Reason::UnexpectedAnswer),
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{LOST, ODD, Subject, UNREACHABLE, Verdict, name};
+use super::{LOST, Subject, UNKNOWN_DURATION, UNREACHABLE, Verdict, name};
 use crate::policy::responses::failure::{Failure, Reason};
 
 /// Cause of a missing answer, taken from the types of the errors. Their texts are for people only.
@@ -44,15 +44,19 @@ impl Obstacle {
 }
 
 /// A request without an answer.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Unanswered {
     /// Nothing was sent, because the run cannot prove that it still holds its lock on the cluster.
+    #[error("nothing was sent: the run can no longer prove that it holds its lock there")]
     Fenced,
     /// No connection was made, so nothing was sent.
+    #[error("it cannot be reached: {1}")]
     NotSent(Obstacle, String),
     /// The connection broke after the request may have been sent.
+    #[error("the connection broke: {1}")]
     Lost(Obstacle, String),
     /// No complete answer within this time.
+    #[error("no answer within {0:.1?}")]
     Silent(Duration),
 }
 
@@ -61,16 +65,13 @@ pub(crate) fn unanswered(subject: &Subject<'_>, what: &Unanswered) -> Verdict {
     let Subject { cluster, .. } = subject;
     let (reason, message, patience, lost) = match what {
         Unanswered::Fenced => return Verdict::Refused(Failure::new(Reason::Cancelled, lock_lost(cluster))),
-        Unanswered::NotSent(obstacle, why) if obstacle.is_final() => {
+        Unanswered::NotSent(obstacle, why) => {
             let text = format!("cluster {cluster} cannot be reached: {why}; nothing was sent");
-            return Verdict::Refused(Failure::new(Reason::Unreachable, text));
+            if obstacle.is_final() {
+                return Verdict::Refused(Failure::new(Reason::Unreachable, text));
+            }
+            (Reason::Unreachable, text, UNREACHABLE, false)
         }
-        Unanswered::NotSent(_, why) => (
-            Reason::Unreachable,
-            format!("cluster {cluster} cannot be reached: {why}; nothing was sent"),
-            UNREACHABLE,
-            false,
-        ),
         Unanswered::Lost(_, why) => (
             Reason::AnswerLost,
             format!("the answer of cluster {cluster} was lost ({why}); the object may have been applied"),
@@ -96,7 +97,7 @@ pub(crate) fn lock_lost(cluster: &str) -> String {
 pub(crate) fn unread(subject: &Subject<'_>, why: &Unanswered) -> Verdict {
     let (reason, patience) = match why {
         Unanswered::Fenced | Unanswered::NotSent(..) => (Reason::Unreachable, UNREACHABLE),
-        Unanswered::Lost(..) | Unanswered::Silent(_) => (Reason::Timeout, ODD),
+        Unanswered::Lost(..) | Unanswered::Silent(_) => (Reason::Timeout, UNKNOWN_DURATION),
     };
     let text = format!("cannot read {}: {why}", name(subject));
     Verdict::Again { failure: Failure::new(reason, text), after: None, patience, lost: false }
