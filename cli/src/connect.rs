@@ -8,22 +8,21 @@ use std::{
     time::Duration,
 };
 
-use switchyard_executor::embedded::{Embedded, Settings};
+use switchyard_executor::embedded::{Embedded, Settings, StartError};
 use switchyard_planner::registry::watch::chain;
 use switchyard_proto::v1::{
     executor_service_client::ExecutorServiceClient, planner_service_client::PlannerServiceClient,
 };
-use switchyard_service::{program, telemetry};
+use switchyard_service::{program, status::ExtendedReason, telemetry};
 use tonic::{
     body::Body,
     transport::{Certificate, ClientTlsConfig, Endpoint, Identity},
 };
-use tonic_types::StatusExt as _;
 use tower::{BoxError, Service, ServiceExt as _, util::BoxCloneSyncService};
 
 use crate::{
     args,
-    error::Error,
+    error::{Error, reason},
     input::MAX_BYTES,
     render::Screen,
     store::{self, Need},
@@ -106,9 +105,9 @@ impl Executor {
     }
 
     async fn embed(settings: Settings) -> Result<Self, Error> {
-        let embedded = Embedded::start(settings).await.map_err(|error| match chain(&error) {
-            text if text.starts_with("--store") => Error::Store(text),
-            text => Error::Usage(text),
+        let embedded = Embedded::try_start(settings).await.map_err(|error| match error {
+            StartError::Store(error) => Error::Store(chain(&error)),
+            other => not_started(other.into()),
         })?;
         Ok(Self::new(transport(embedded.routes()), Some(embedded)))
     }
@@ -164,8 +163,9 @@ impl Executor {
     pub(crate) async fn finish<T>(self, ended: Result<T, Error>) -> Result<T, Error> {
         let Some(embedded) = self.embedded else { return ended };
         embedded.finish().await;
-        let is_of_store =
-            |status: &tonic::Status| status.get_details_error_info().is_some_and(|it| it.reason.starts_with("STORE_"));
+        let is_of_store = |status: &tonic::Status| {
+            matches!(reason(status), Some(ExtendedReason::StoreUnavailable | ExtendedReason::StoreUnreadable))
+        };
         ended.map_err(|error| match error {
             Error::Refused(status) if is_of_store(&status) => Error::Store(status.message().to_owned()),
             other => other,
@@ -286,6 +286,15 @@ fn url(address: &str, has_tls_flags: bool) -> Result<http::Uri, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn only_a_store_that_cannot_be_opened_is_reported_as_one() {
+        let mut settings = Settings::default();
+        settings.store = Some("ftp://store".into());
+        assert!(matches!(Executor::embed(settings.clone()).await, Err(Error::Store(_))));
+        settings.retention = Duration::ZERO;
+        assert!(matches!(Executor::embed(settings).await, Err(Error::Usage(_))));
+    }
 
     #[test]
     fn token_travels_over_tls_or_to_a_loopback_address() {

@@ -2,6 +2,7 @@
 
 use std::{io, path::PathBuf};
 
+use switchyard_service::status::ExtendedReason;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
@@ -54,24 +55,26 @@ pub(crate) enum Error {
     System(io::Error),
 }
 
-pub(crate) fn is_auth_unavailable(status: &Status) -> bool {
-    status.get_details_error_info().is_some_and(|it| it.reason == "AUTH_UNAVAILABLE")
+/// Returns the reason of a refusal, if it is about the store or the caller.
+pub(crate) fn reason(status: &Status) -> Option<ExtendedReason> {
+    let name = status.get_details_error_info()?.reason;
+    ExtendedReason::all().find(|reason| reason.as_str() == name)
 }
 
 impl Error {
     /// Returns what to do about a service that does not let the caller in.
     pub(crate) fn hint(&self) -> Option<&'static str> {
         let (Self::Refused(status) | Self::Lost { status, .. }) = self else { return None };
-        match status.get_details_error_info()?.reason.as_str() {
-            "UNAUTHENTICATED" => Some(
+        match reason(status)? {
+            ExtendedReason::Unauthenticated => Some(
                 "pass a current token for the service's audience with --token-file, or a client certificate with \
                  --tls-cert; `kubectl create token SERVICEACCOUNT --audience AUDIENCE` prints a token",
             ),
-            "PERMISSION_DENIED" => Some(
+            ExtendedReason::PermissionDenied => Some(
                 "an administrator of the auth cluster can grant permissions with a ClusterRole for the API group \
                  switchyard.dev",
             ),
-            "AUTH_UNAVAILABLE" => Some("the service cannot check callers at the moment; try again later"),
+            ExtendedReason::AuthUnavailable => Some("the service cannot check callers at the moment; try again later"),
             _ => None,
         }
     }

@@ -7,6 +7,7 @@ use switchyard_proto::v1::{
     self, CancelRunRequest, EncodedPart, ExecuteRequest, ExecuteResponse, Expectation, WatchRunRequest,
     execute_request::Part, execute_response::Event,
 };
+use switchyard_service::status::ExtendedReason;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
@@ -14,7 +15,7 @@ use tonic_types::StatusExt as _;
 
 use crate::{
     connect::Executor,
-    error::{Error, is_auth_unavailable},
+    error::{Error, reason},
     render::{self, Screen},
 };
 
@@ -75,7 +76,7 @@ pub(crate) async fn follow(
         }
         let is_first = follower.sequence == 0 && lost_since.is_none();
         // Waiting for the auth cluster is only worth it for a run that may have started.
-        let waits = is_passing(&status) && !(is_first && is_auth_unavailable(&status));
+        let waits = is_passing(&status) && !(is_first && reason(&status) == Some(ExtendedReason::AuthUnavailable));
         // The watch of another caller's run ends with its token, and the file may have a new one by now.
         let has_expired =
             status.code() == Code::Unauthenticated && follower.call.is_none() && follower.opened.is_some();

@@ -37,6 +37,26 @@ pub enum RunLock {
     Process,
 }
 
+/// Reason why an executor did not start.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StartError {
+    /// A setting is invalid, or names a file that cannot be used.
+    #[error(transparent)]
+    Setting(#[from] program::Error),
+    /// The store cannot be opened. Without one, the executor may start.
+    #[error(transparent)]
+    Store(program::Error),
+}
+
+impl From<StartError> for program::Error {
+    fn from(error: StartError) -> Self {
+        match error {
+            StartError::Setting(error) | StartError::Store(error) => error,
+        }
+    }
+}
+
 /// Parses the name of a namespace: an RFC 1123 label (section 2.1), as Kubernetes requires.
 pub(crate) fn namespace(text: &str) -> Result<String, &'static str> {
     let is_inside = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
@@ -76,15 +96,19 @@ pub(crate) async fn history(
     key_file: Option<&Path>,
     retention: Duration,
     role: Role,
-) -> Result<Option<History>, program::Error> {
+) -> Result<Option<History>, StartError> {
     let Some(url) = url.filter(|url| *url != "none") else { return Ok(None) };
     if retention.is_zero() {
-        return Err(program::Error::usage("--retention 0: runs would be deleted as they end; use a time such as 30d"));
+        return Err(
+            program::Error::usage("--retention 0: runs would be deleted as they end; use a time such as 30d").into()
+        );
     }
     match Store::open(url, key_file).await {
         Ok(store) => Ok(Some(History::new(store, retention, role))),
-        Err(store::Error::Unavailable(why)) => Err(program::Error::failed(format!("--store: {why}"))),
-        Err(error) => Err(program::Error::usage(format!("--store: {error}"))),
+        Err(store::Error::Unavailable(why)) => {
+            Err(StartError::Store(program::Error::failed(format!("--store: {why}"))))
+        }
+        Err(error) => Err(StartError::Store(program::Error::usage(format!("--store: {error}")))),
     }
 }
 

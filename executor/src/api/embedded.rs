@@ -14,6 +14,7 @@ use switchyard_service::{
 use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 
+pub use crate::api::config::StartError;
 use crate::{
     api::{
         config::{self, RunLock},
@@ -91,6 +92,15 @@ impl Embedded {
     ///
     /// Returns [`program::Error::Usage`] if a setting is invalid or names a file that cannot be used.
     pub async fn start(settings: Settings) -> Result<Self, program::Error> {
+        Ok(Self::try_start(settings).await?)
+    }
+
+    /// Does the same as [`start`](Self::start).
+    ///
+    /// # Errors
+    ///
+    /// The same, and tells those of the store from the others.
+    pub async fn try_start(settings: Settings) -> Result<Self, StartError> {
         let Settings {
             kubeconfig,
             lock_namespace,
