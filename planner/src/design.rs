@@ -52,13 +52,13 @@ pub struct Ignored {
 /// The components of a design in document order. Each is read only when it is requested, so that its unused parts are freed
 /// before the next one is read.
 pub struct Components<'t> {
-    listed: Listed<'t>,
+    listed: Unread<'t>,
     context: fields::Context<'t>,
     /// The typos in the component that was read last; before the first, those at the top of the design.
     typos: Vec<Typo>,
 }
 
-enum Listed<'t> {
+enum Unread<'t> {
     Current(Enumerate<vec::IntoIter<Node<'t>>>),
     Legacy(vec::IntoIter<Entry<'t>>),
     Manifests(vec::IntoIter<Component<'t>>),
@@ -149,7 +149,7 @@ pub struct Layout {
 }
 
 impl<'t> Components<'t> {
-    fn new(listed: Listed<'t>, context: fields::Context<'t>) -> Self {
+    fn new(listed: Unread<'t>, context: fields::Context<'t>) -> Self {
         Self { listed, context, typos: Vec::new() }
     }
 
@@ -165,24 +165,24 @@ impl<'t> Components<'t> {
             *typos = map.map(|map| typos::of_component(map, format, context.source)).unwrap_or_default();
         };
         match listed {
-            Listed::Current(nodes) => nodes.find_map(|(index, node)| {
+            Unread::Current(nodes) => nodes.find_map(|(index, node)| {
                 check(node.as_map(), Format::Current);
                 current::component(node, index, context, problems)
             }),
-            Listed::Legacy(services) => services.find_map(|service| {
+            Unread::Legacy(services) => services.find_map(|service| {
                 check(service.node.as_map(), Format::Legacy);
                 legacy::component(service, context, problems)
             }),
-            Listed::Manifests(objects) => objects.next().inspect(|it| check(Some(&it.configuration), Format::Manifest)),
+            Unread::Manifests(objects) => objects.next().inspect(|it| check(Some(&it.configuration), Format::Manifest)),
         }
     }
 
     /// Returns the number of entries left.
     pub fn left(&self) -> usize {
         match &self.listed {
-            Listed::Current(nodes) => nodes.len(),
-            Listed::Legacy(services) => services.len(),
-            Listed::Manifests(objects) => objects.len(),
+            Unread::Current(nodes) => nodes.len(),
+            Unread::Legacy(services) => services.len(),
+            Unread::Manifests(objects) => objects.len(),
         }
     }
 }

@@ -80,7 +80,9 @@ pub fn read_within<'t>(
     }
     match json::read(text, limits, budget) {
         (None, problems)
-            if problems.iter().all(|problem| problem.kind == Kind::Syntax && !json::is_comment(problem)) =>
+            if problems
+                .iter()
+                .all(|problem| problem.kind == Kind::Syntax && !json::is_comment(text.as_str(), problem.at)) =>
         {
             budget.back_to(taken);
             match yaml::read(text, limits, budget) {

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::budget::{Budget, Spent};
-use crate::problem::{Earlier, Kind, NEEDS_A_NAME, Problem, Problems, shortened};
+use crate::problem::{Earlier, Kind, Problem, Problems, shortened};
 use crate::text::{At, Place};
 use crate::{archive, encoding};
 
@@ -104,8 +104,7 @@ impl Origins {
 
     /// Converts the lines of a problem to those in their files. A problem of the request is in no file.
     pub(crate) fn localize(&self, problem: &mut Problem) {
-        let is_of_request = problem.kind == Kind::SelectionInvalid || problem.message == NEEDS_A_NAME;
-        let place = problem.place.filter(|_| self.0.is_empty() || !is_of_request);
+        let place = problem.place.filter(|_| self.0.is_empty() || !problem.is_of_request());
         problem.place = place.map(|place| self.within_file(problem.at, place));
         if let Some(Earlier { at, place: Some(place) }) = &mut problem.earlier {
             *place = self.within_file(*at, *place);

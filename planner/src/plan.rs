@@ -21,7 +21,7 @@ use crate::design::{self, Design, manifests};
 use crate::document::{At, Doubt, Limits, Node, Path, Place, Value};
 use crate::files::{Joined, Origins};
 use crate::manifest::Marks;
-use crate::problem::{self, Kind, Problem, Problems};
+use crate::problem::{self, Kind, Problem, Problems, Subcode};
 use crate::registry::{Chart, Layers};
 use crate::route::{Route, Unusable};
 
@@ -514,15 +514,19 @@ impl Warning {
     pub(crate) fn code_in_plan(&self) -> &'static str {
         match self.code {
             _ if self.field == INNER_ID && self.at == At::START => "OUTER_ID",
-            Code::ValueSuspicious if self.message.starts_with(problem::UNKNOWN_KEY) => "UNKNOWN_KEY",
+            Code::ValueSuspicious if self.is_of_unknown_key() => "UNKNOWN_KEY",
             Code::ComponentsIgnored if self.field == Path::root().keys(manifests::HOOK).to_string() => "HOOK_LEFT_OUT",
             code => code.as_str(),
         }
     }
 
+    fn is_of_unknown_key(&self) -> bool {
+        Subcode::of(&self.message) == Some(Subcode::UnknownKey)
+    }
+
     /// Reports whether it is about a place in the document. The first manifest and the first key start where the document does.
     fn has_position(&self) -> bool {
-        self.at != At::START || !self.component.is_empty() || self.message.starts_with(problem::UNKNOWN_KEY)
+        self.at != At::START || !self.component.is_empty() || self.is_of_unknown_key()
     }
 
     fn of_design(field: &str, code: Code, message: String) -> Self {

@@ -215,35 +215,67 @@ pub struct Problem {
     pub message: String,
 }
 
-/// Start of every message about a misspelled or misplaced key.
-pub(crate) const UNKNOWN_KEY: &str = "unknown key ";
-/// Start of every message about a wrong value of one of Switchyard's annotations.
-pub(crate) const INVALID_ANNOTATION: &str = "invalid annotation ";
-/// Message for manifests in a request without a name.
-pub(crate) const NEEDS_A_NAME: &str = "Kubernetes manifests need a name, by which their objects are found again; set \
-                                       `name` in the request (`--name` on the command line)";
+/// A code of responses that is more precise than a [`Kind`] or a warning's code.
+///
+/// Released programs match those enums exhaustively and build problems and warnings by literals, so none of them can get a variant
+/// or a field. A subcode therefore travels as the fixed opening of the message, which only this type writes and reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Subcode {
+    /// A key is misspelled or misplaced.
+    UnknownKey,
+    /// One of Switchyard's annotations has a wrong value.
+    InvalidAnnotation,
+    /// The request has manifests and no name.
+    NameMissing,
+}
+
+impl Subcode {
+    fn opening(self) -> &'static str {
+        match self {
+            Self::UnknownKey => "unknown key ",
+            Self::InvalidAnnotation => "invalid annotation ",
+            Self::NameMissing => "Kubernetes manifests need a name, by which their objects are found again; ",
+        }
+    }
+
+    pub(crate) fn message(self, rest: impl fmt::Display) -> String {
+        format!("{}{rest}", self.opening())
+    }
+
+    pub(crate) fn of(message: &str) -> Option<Self> {
+        [Self::UnknownKey, Self::InvalidAnnotation, Self::NameMissing]
+            .into_iter()
+            .find(|it| message.starts_with(it.opening()))
+    }
+}
 
 impl Problem {
-    /// Returns the code and the hint as they appear in responses. Some codes are no variants of [`Kind`], because callers may
-    /// match that exhaustively.
+    fn subcode(&self) -> Option<Subcode> {
+        Subcode::of(&self.message)
+    }
+
+    /// Reports whether the problem is one of the request, and so lies in none of its files.
+    pub(crate) fn is_of_request(&self) -> bool {
+        self.kind == Kind::SelectionInvalid || self.subcode() == Some(Subcode::NameMissing)
+    }
+
+    /// Returns the code and the hint as they appear in responses.
     pub(crate) fn code_and_hint(&self) -> (&'static str, &'static str) {
-        match self.kind {
-            Kind::NotADesign if self.message.starts_with(UNKNOWN_KEY) => {
-                ("UNKNOWN_KEY", "Correct, move or remove the key.")
-            }
-            Kind::NotADesign if self.message == NEEDS_A_NAME => {
+        match (self.kind, self.subcode()) {
+            (Kind::NotADesign, Some(Subcode::UnknownKey)) => ("UNKNOWN_KEY", "Correct, move or remove the key."),
+            (Kind::NotADesign, Some(Subcode::NameMissing)) => {
                 ("DESIGN_NAME_MISSING", "Choose a name, and use the same one for every later deploy and undeploy.")
             }
-            Kind::WrongType if self.message.starts_with(INVALID_ANNOTATION) => {
+            (Kind::WrongType, Some(Subcode::InvalidAnnotation)) => {
                 ("ANNOTATION_INVALID", "Correct or remove the annotation.")
             }
             // The usual hint is about `dependsOn`, and the message has the one for manifests.
-            kind @ (Kind::UnknownDependency | Kind::InvalidDependency)
+            (kind @ (Kind::UnknownDependency | Kind::InvalidDependency), _)
                 if self.field.contains("kubernetes.io/depends-on") =>
             {
                 (kind.as_str(), "Each entry of the annotation names one object among the manifests.")
             }
-            kind => (kind.as_str(), kind.hint()),
+            (kind, _) => (kind.as_str(), kind.hint()),
         }
     }
 

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use super::fields::{Context, Reader, find, scalar};
 use super::reference::References;
-use super::{Component, Components, Design, Ignored, Layout, Listed, Position, is_group, is_no_id};
+use super::{Component, Components, Design, Ignored, Layout, Position, Unread, is_group, is_no_id};
 use crate::document::{Map, Node, Text, Value};
 use crate::problem::{Kind, Problem, Problems};
 
@@ -52,7 +52,7 @@ pub(super) fn read<'t>(
     };
     let design = if id.is_empty() { name.clone() } else { id.clone() };
     let context = Context { design, references, source };
-    let components = Components::new(Listed::Current(list.into_iter().enumerate()), context);
+    let components = Components::new(Unread::Current(list.into_iter().enumerate()), context);
     Design { id, name, version, components, ignored }
 }
 

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 
 use super::fields::{Context, Field, Reader, find, scalar};
 use super::reference::References;
-use super::{Component, Components, Design, Ignored, Layout, Listed, Position, derived_id, is_group, is_no_id};
+use super::{Component, Components, Design, Ignored, Layout, Position, Unread, derived_id, is_group, is_no_id};
 use crate::document::{At, Entry, Map, Node, Text, Value};
 use crate::problem::{Kind, Problem, Problems, Subject};
 
@@ -44,7 +44,7 @@ pub(super) fn read<'t>(
     };
     let design = if id.is_empty() { name.clone() } else { id.clone() };
     let context = Context { design, references, source };
-    let components = Components::new(Listed::Legacy(services.into_iter()), context);
+    let components = Components::new(Unread::Legacy(services.into_iter()), context);
     Design { id, name, version, components, ignored }
 }
 

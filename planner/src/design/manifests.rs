@@ -7,7 +7,7 @@ use super::fields::{Context, Field, Location};
 use super::identity::{self, Identity};
 use super::kinds;
 use super::{
-    Component, Components, Dependency, Design, Keys, Layout, Listed, MOST_ID, Position, Renamed, derived_id, foreign,
+    Component, Components, Dependency, Design, Keys, Layout, MOST_ID, Position, Renamed, Unread, derived_id, foreign,
 };
 use crate::budget::{Budget, Spent};
 use crate::document::{At, Map, Node, Path, Text, Value};
@@ -53,7 +53,7 @@ impl<'t> Reader<'_, 't> {
             object.depends_on = self.dependencies(object, &ids)?;
         }
         let context = Context { design: Cow::Borrowed(""), references: Default::default(), source: self.source };
-        let components = Components::new(Listed::Manifests(objects.into_iter()), context);
+        let components = Components::new(Unread::Manifests(objects.into_iter()), context);
         let none = || Cow::Borrowed("");
         Ok((Design { id: none(), name: none(), version: none(), components, ignored: None }, hooks))
     }

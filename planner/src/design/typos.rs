@@ -7,7 +7,7 @@ use super::Keys;
 use super::fields::find;
 use super::manifests::DEPENDS_ON;
 use crate::document::{At, Entry, Map, Node, Path, Text, Value, false_space, is_false_space};
-use crate::problem::{UNKNOWN_KEY, quoted};
+use crate::problem::{Subcode, quoted};
 
 /// A key that is most likely a mistake.
 pub(crate) struct Typo {
@@ -325,7 +325,7 @@ fn typo(within: Keys, Entry { key, node }: &Entry<'_>, advice: &str, harm: Harm,
     let before = source.and_then(|source| source.as_str().as_bytes().get(end.saturating_sub(key.len() + 500)..end));
     let back = before.and_then(|before| before.windows(key.len().max(1)).rev().position(|it| it == key.as_bytes()));
     let at = back.map_or(node.at, |back| At::new(end - back - key.len()));
-    let message = format!("{UNKNOWN_KEY}{}; {advice}", quoted(key));
+    let message = Subcode::UnknownKey.message(format_args!("{}; {advice}", quoted(key)));
     Typo { field: Path::root().keys(within).key(key), at, message, harm }
 }
 

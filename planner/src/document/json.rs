@@ -27,12 +27,10 @@ fn is_plain(byte: u8) -> bool {
     PLAIN[usize::from(byte)]
 }
 
-const COMMENT: &str = "not valid JSON: comments are not allowed; remove this one";
-
-/// Reports whether a problem is a comment. Such a text must not be read as YAML, where the comment would become a part of the
-/// next key or value.
-pub(super) fn is_comment(problem: &Problem) -> bool {
-    problem.message == COMMENT
+/// Reports whether a comment begins at a position. A text that fails there must not be read as YAML, where the comment would
+/// become a part of the next key or value.
+pub(super) fn is_comment(text: &str, at: At) -> bool {
+    matches!(text.as_bytes().get(at.offset()..), Some([b'/', b'/' | b'*', ..]))
 }
 
 /// Reads one JSON document.
@@ -301,11 +299,9 @@ impl<'t> Reader<'t, '_> {
     }
 
     fn wrong(&self, what: &str) -> Box<Problem> {
-        let message = match self.bytes.get(self.pos..) {
-            Some([b'/', b'/' | b'*', ..]) => COMMENT.into(),
-            _ => format!("not valid JSON: {what}"),
-        };
-        Box::new(Problem::new(Kind::Syntax, self.builder.path(), At::new(self.pos), message))
+        let at = At::new(self.pos);
+        let what = if is_comment(self.text, at) { "comments are not allowed; remove this one" } else { what };
+        Box::new(Problem::new(Kind::Syntax, self.builder.path(), at, format!("not valid JSON: {what}")))
     }
 }
 

@@ -10,7 +10,7 @@ use crate::budget::{Budget, Spent};
 use crate::design::{Component, Components, Harm, Location, Position, Renamed, Typo};
 use crate::document::{At, Map, Node, Path, Value};
 use crate::manifest::{self, Chosen, Identity, Rule};
-use crate::problem::{INVALID_ANNOTATION, Kind, Problem, Problems, quoted, shortened};
+use crate::problem::{Kind, Problem, Problems, Subcode, quoted, shortened};
 use crate::registry::{Chart, Found, Layers, NearMisses, Protocol, Registrant};
 use crate::route::{self, Route, Unusable};
 
@@ -516,7 +516,7 @@ impl<'t> Check<'t, '_, '_> {
         for (key, at, why) in manifest::annotations::wrong(&self.component.configuration) {
             let path = position.field(position.layout().annotations).key(key);
             let at = if at == At::START { self.component.at } else { at };
-            let message = format!("{INVALID_ANNOTATION}`{key}`: {why}");
+            let message = Subcode::InvalidAnnotation.message(format_args!("`{key}`: {why}"));
             self.problems.push(Problem::new(Kind::WrongType, path, at, message).of(self.component.subject()));
         }
     }

@@ -5,7 +5,7 @@ use crate::budget::{Budget, Spent};
 use crate::design::{self, Design, foreign, manifests};
 use crate::document::{self, At, Doubt, Limits, Node, Stream, Text};
 use crate::files::{Joined, Origins};
-use crate::problem::{Kind, NEEDS_A_NAME, Problem, Problems, quoted, shortened};
+use crate::problem::{Kind, Problem, Problems, Subcode, quoted, shortened};
 
 /// The documents of a request as they were read.
 pub(super) struct Read<'t> {
@@ -132,7 +132,8 @@ pub(super) fn of_manifests<'t>(
     let (design, hooks) = reader.read(documents)?;
     let has_objects = design.components.left() > 0;
     if has_objects && wishes.name.is_empty() {
-        reader.problems.push(Problem::new(Kind::NotADesign, "", At::START, NEEDS_A_NAME));
+        let message = Subcode::NameMissing.message("set `name` in the request (`--name` on the command line)");
+        reader.problems.push(Problem::new(Kind::NotADesign, "", At::START, message));
         return Ok(None);
     }
     if !has_objects && !wishes.is_name_alone && reader.problems.is_empty() {

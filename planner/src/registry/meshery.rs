@@ -16,7 +16,7 @@ use crate::problem::quoted;
 #[derive(Default)]
 pub struct Gathering {
     connections: HashMap<String, Registrant>,
-    models: Vec<Listed>,
+    models: Vec<ExportedModel>,
     /// Number of entries read, including disabled ones.
     understood: usize,
 }
@@ -38,7 +38,7 @@ pub struct Conflict {
     pub second: String,
 }
 
-struct Listed {
+struct ExportedModel {
     name: String,
     version: String,
     registrant: Option<Registrant>,
@@ -130,7 +130,7 @@ impl Gathering {
         let updated = ["updated_at", "updatedAt"].iter().map(|key| embedded.map_or(String::new(), |e| text(e, &[key])));
         let carries_chart = registrant.as_ref().is_some_and(|registrant| registrant.kind == "artifacthub");
         let chart_url = if carries_chart { text(map, &["metadata", "source_uri"]) } else { String::new() };
-        self.models.push(Listed {
+        self.models.push(ExportedModel {
             name,
             version,
             registrant,
@@ -150,7 +150,8 @@ impl Gathering {
         let given: std::collections::HashSet<String> = registry.models.keys().cloned().collect();
         let mut updated: HashMap<(String, String), String> = HashMap::new();
         for listed in models {
-            let Listed { name, version, registrant, registrant_id, updated: time, chart_url, is_annotation } = listed;
+            let ExportedModel { name, version, registrant, registrant_id, updated: time, chart_url, is_annotation } =
+                listed;
             if given.contains(&name) {
                 continue;
             }
