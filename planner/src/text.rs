@@ -105,6 +105,21 @@ impl Places<'_> {
     }
 }
 
+/// Returns a table of the bytes from the space upwards, without these.
+pub(crate) const fn printable_except(mut others: &[u8]) -> [bool; 256] {
+    let mut table = [true; 256];
+    let mut byte = 0;
+    while byte < 0x20 {
+        table[byte] = false;
+        byte += 1;
+    }
+    while let [other, rest @ ..] = others {
+        table[*other as usize] = false;
+        others = rest;
+    }
+    table
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

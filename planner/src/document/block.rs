@@ -12,7 +12,7 @@ use super::scalar;
 use super::tree::{Node, Value};
 use crate::budget::Budget;
 use crate::problem::Problem;
-use crate::text::{At, Text};
+use crate::text::{At, Text, printable_except};
 
 /// Reads a document in plain block style. Returns `None` if it contains anything else.
 pub(super) fn read<'t>(text: Text<'t>, limits: &Limits, budget: &Budget) -> Option<Node<'t>> {
@@ -469,18 +469,7 @@ fn is_blank(byte: Option<u8>) -> bool {
 
 /// Bytes of a line that need no special handling. Excluded are tabs, and first bytes of characters that are special in YAML:
 /// control characters beyond ASCII and the byte-order mark.
-const TEXT: [bool; 256] = {
-    let mut text = [true; 256];
-    let mut byte = 0;
-    while byte < 0x20 {
-        text[byte] = false;
-        byte += 1;
-    }
-    text[0x7f] = false;
-    text[0xc2] = false;
-    text[0xef] = false;
-    text
-};
+const TEXT: [bool; 256] = printable_except(&[0x7f, 0xc2, 0xef]);
 
 /// Bytes of a line that do not end a plain scalar.
 const PLAIN: [bool; 256] = {

@@ -9,21 +9,11 @@ use super::limits::Limits;
 use super::tree::{Node, Value};
 use crate::budget::Budget;
 use crate::problem::{Kind, Problem};
-use crate::text::{At, Text};
+use crate::text::{At, Text, printable_except};
 
 /// Reports whether a byte needs no special handling in a string.
 fn is_plain(byte: u8) -> bool {
-    const PLAIN: [bool; 256] = {
-        let mut plain = [true; 256];
-        let mut byte = 0;
-        while byte < 0x20 {
-            plain[byte] = false;
-            byte += 1;
-        }
-        plain[b'"' as usize] = false;
-        plain[b'\\' as usize] = false;
-        plain
-    };
+    const PLAIN: [bool; 256] = printable_except(b"\"\\");
     PLAIN[usize::from(byte)]
 }
 

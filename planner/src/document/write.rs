@@ -4,6 +4,7 @@ use std::cell::RefCell;
 
 use super::tree::{Entry, Map, Node, Value};
 use crate::budget::{Budget, Spent};
+use crate::text::printable_except;
 
 /// Writes the tree as compact JSON. Numbers and the order of keys stay as they were read.
 pub fn to_json(node: &Node<'_>) -> String {
@@ -136,22 +137,8 @@ fn write_entries<'n, 't: 'n>(out: &mut impl Sink, entries: impl Iterator<Item = 
 }
 
 /// Bytes that never need escaping and do not start a character that may need it.
-const PLAIN: [bool; 256] = {
-    let mut plain = [true; 256];
-    let mut byte = 0;
-    while byte < 0x20 {
-        plain[byte] = false;
-        byte += 1;
-    }
-    // Quote, backslash, DEL, and the first bytes of U+0080–00BF, U+2000–2FFF and U+F000–FFFF.
-    let others = [b'"', b'\\', 0x7f, 0xc2, 0xe2, 0xef];
-    let mut index = 0;
-    while index < others.len() {
-        plain[others[index] as usize] = false;
-        index += 1;
-    }
-    plain
-};
+/// The others are quote, backslash, DEL, and the first bytes of U+0080–00BF, U+2000–2FFF and U+F000–FFFF.
+const PLAIN: [bool; 256] = printable_except(&[b'"', b'\\', 0x7f, 0xc2, 0xe2, 0xef]);
 
 /// Writes a string in quotes, escaped so that JSON and YAML readers read the same.
 ///
