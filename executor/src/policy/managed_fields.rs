@@ -201,3 +201,50 @@ impl Entries {
         self.0.into()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn object(entries: Value) -> Value {
+        json!({"apiVersion": "v1", "metadata": {"managedFields": entries}})
+    }
+
+    #[test]
+    fn only_an_apply_of_the_object_itself_is_a_managers_apply() {
+        let object = object(json!([
+            {"manager": "a", "operation": "Update", "time": "1"},
+            {"manager": "a", "operation": "Apply", "subresource": "status", "time": "2"},
+            {"manager": "b", "operation": "Apply", "time": "3"},
+            {"manager": "a", "operation": "Apply", "time": "4"},
+        ]));
+        assert_eq!(
+            ["a", "b", "c"].map(|it| applied_by(&object, it).map(|entry| entry.time)),
+            [Some("4"), Some("3"), None]
+        );
+    }
+
+    #[test]
+    fn map_passes_from_its_owners_to_a_new_apply() {
+        let map = set::of_map(&["spec", "limits"], json!({"cpu": 1}).as_object().unwrap());
+        assert_eq!(map, json!({"f:spec": {"f:limits": {"f:cpu": {}, ".": {}}}}));
+        let object =
+            object(json!([{"manager": "b", "fieldsV1": {"f:spec": {"f:limits": {"f:cpu": {}}, "f:other": {}}}}]));
+
+        let mut entries = Entries::of(&object, |_| true);
+        assert!(entries.are_those_of(&object));
+        entries.disown_map(map.as_object().unwrap());
+        entries.add_apply("a", map.as_object().unwrap().clone(), None, &object);
+
+        let expected = json!([
+            {"manager": "b", "fieldsV1": {"f:spec": {"f:other": {}}}},
+            {"manager": "a", "operation": "Apply", "apiVersion": "v1", "fieldsType": "FieldsV1", "fieldsV1": map},
+        ]);
+        assert_eq!(entries.into_json(), expected);
+    }
+
+    #[test]
+    fn no_entries_are_sent_as_one_empty_entry() {
+        assert_eq!(patch(&json!([])), json!({"op": "replace", "path": "/metadata/managedFields", "value": [{}]}));
+    }
+}

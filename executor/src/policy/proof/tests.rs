@@ -1,6 +1,6 @@
 use bytes::Bytes;
 use proptest::prelude::*;
-use serde_json::json;
+use serde_json::{Map, json};
 
 use super::*;
 
@@ -30,7 +30,7 @@ fn owned(field: &str, value: &Value) -> Value {
                 let of = |name: &&&str| item.get(**name).cloned().or(default.map(Value::from)).unwrap();
                 let key: Value = names.iter().map(|name| (name.to_string(), of(&name))).collect();
                 let mut below = owned("", item);
-                below[walk::ITSELF] = json!({});
+                below["."] = json!({});
                 (format!("k:{key}"), below)
             };
             items.iter().map(item).collect()
@@ -178,7 +178,7 @@ fn a_field_that_was_edited_and_restored_is_not_proven_since_it_is_ours_no_more()
     let item = deployed().edit_fields(|it| _ = fields_of(it, "").shift_remove("k:{\"name\":\"side\"}"));
     assert_eq!(item.verdict(), Err(Unproven::Ownership));
     // Recreated by another manager, who left the image to us.
-    let anew = deployed().edit_fields(|it| _ = fields_of(it, "/k:{\"name\":\"side\"}").shift_remove(walk::ITSELF));
+    let anew = deployed().edit_fields(|it| _ = fields_of(it, "/k:{\"name\":\"side\"}").shift_remove("."));
     assert_eq!(anew.verdict(), Err(Unproven::Ownership));
     let set = deployed().edit_fields(|it| {
         it["f:metadata"]["f:finalizers"].as_object_mut().unwrap().shift_remove("v:\"a/b\"");

@@ -72,7 +72,7 @@ fn served(resources: Vec<ResourceEntry>) -> Vec<Served> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{super::aggregated, *};
 
     #[test]
     fn plain_discovery_finds_the_same_kinds_as_aggregated_discovery() {
@@ -80,7 +80,7 @@ mod tests {
             {"name":"deployments","kind":"Deployment","namespaced":true,"verbs":["list","delete"]},
             {"name":"deployments/status","kind":"Deployment","namespaced":true},
             {"name":"nodes","kind":"Node","namespaced":false,"verbs":["list"]}]}"#;
-        let ResourceList { resources, .. } = aggregated::parse(list.as_bytes()).unwrap();
+        let ResourceList { resources, .. } = serde_json::from_str(list).unwrap();
         let kinds: Vec<_> = served(resources).into_iter().map(aggregated::Kind::from).collect();
         let seen: Vec<_> = kinds
             .iter()
