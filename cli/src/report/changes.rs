@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use similar::{ChangeTag, DiffTag, TextDiff};
 use switchyard_proto::v1::{Change, FieldDiff, Outcome, Standing, TargetResult};
 
-use super::run::{Component, Run, State, Tone, target};
+use super::run::{Component, Run, State, Tone};
+use crate::events::target_name;
 
 pub(super) struct Changed {
     pub(super) component: usize,
@@ -66,7 +67,7 @@ fn diff(run: &Run, preview: &Run, component: &Component, on: &str, previewed: Op
     let (change, fate, source) = match own {
         Some(own) if run.started.comparison => (standing(own)?, None, own),
         Some(own) if own.outcome() == Outcome::Succeeded || own.change() != Change::Unspecified => {
-            let reverted = component.result.and_then(|it| it.rolled_back.iter().find(|it| target(it) == on));
+            let reverted = component.result.and_then(|it| it.rolled_back.iter().find(|it| target_name(it) == on));
             let is_reverted = reverted.is_some_and(|it| it.outcome() == Outcome::Succeeded && it.kept.is_none());
             let outcome = if is_reverted { Outcome::RolledBack } else { own.outcome() };
             // The preview's fields describe another change if the object came or went in between.

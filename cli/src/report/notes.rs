@@ -6,10 +6,10 @@ use switchyard_proto::v1::{Change, Failure, KeptObject, Outcome};
 
 use super::{
     changes::change,
-    run::{Run, State, Tone, explained, label, target},
+    run::{Run, State, Tone, explained, label},
     timeline::time,
 };
-use crate::picture::Label;
+use crate::{events::target_name, picture::Label};
 
 pub(super) struct Table {
     pub(super) id: &'static str,
@@ -70,7 +70,7 @@ pub(super) fn of(run: &Run) -> Vec<Table> {
                 (Outcome::Succeeded, Change::Configured) => State::new("restored", Tone::Info),
                 (outcome, change) => ended(run, outcome, change),
             };
-            rollback.push((note(state, why(it.error.as_ref(), it.kept.as_ref(), &it.warnings)), target(it)));
+            rollback.push((note(state, why(it.error.as_ref(), it.kept.as_ref(), &it.warnings)), target_name(it)));
         }
         for it in component.result.iter().flat_map(|it| &it.prerequisites) {
             let namespace = it.chart.as_ref().map_or("", |chart| &chart.namespace);

@@ -7,10 +7,10 @@ use std::{
 
 use switchyard_proto::v1::{
     ExecuteResponse, Failure, LeftOver, ObjectRef, Outcome, PlanStep, Readiness, RunStarted, RunSummary, Standing,
-    StepResult, TargetResult, execute_response::Event, target_result::Target,
+    StepResult, TargetResult, execute_response::Event,
 };
 
-use crate::picture::Label;
+use crate::{events::target_name, picture::Label};
 
 /// The colour of a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -153,7 +153,7 @@ impl<'a> Run<'a> {
             }
             Event::StepProgress(_) => {}
             Event::TargetResult(result) => {
-                self.component(&result.step_id, "").units.insert(target(result), Unit { result, ended: at });
+                self.component(&result.step_id, "").units.insert(target_name(result), Unit { result, ended: at });
             }
             Event::StepResult(result) => {
                 let component = self.component(&result.step_id, "");
@@ -161,7 +161,7 @@ impl<'a> Run<'a> {
                 component.state = State::of(result.outcome());
                 // The events of the targets are complete, and these copies may not be.
                 for result in &result.targets {
-                    component.units.entry(target(result)).or_insert(Unit { result, ended: None });
+                    component.units.entry(target_name(result)).or_insert(Unit { result, ended: None });
                 }
             }
             Event::LeftOver(left_over) => self.left_overs.push(left_over),
@@ -245,13 +245,6 @@ impl Component<'_> {
 fn time(event: &ExecuteResponse) -> Option<Duration> {
     let time = event.time?;
     Duration::try_from(prost_types::Duration { seconds: time.seconds, nanos: time.nanos }).ok()
-}
-
-pub(super) fn target(result: &TargetResult) -> &str {
-    match &result.target {
-        Some(Target::Cluster(name) | Target::AdapterAddress(name)) => name,
-        None => "",
-    }
 }
 
 pub(super) fn label(object: &ObjectRef) -> Label {

@@ -6,6 +6,7 @@ use super::{
     State, pods,
     status::{condition, describe, is_behind, list, text},
 };
+use crate::plan::kind::group;
 
 /// API groups of Kubernetes itself that have a dot in their names. Kinds of all other groups with a dot are custom resources,
 /// whose controller may not have seen the object yet.
@@ -30,10 +31,6 @@ const OWN: [&str; 18] = [
     "storagemigration.k8s.io",
 ];
 
-fn group(api_version: &str) -> &str {
-    api_version.split_once('/').map_or("", |(group, _)| group)
-}
-
 /// Reports whether the kinds of an API version are custom resources, whose controllers may follow any convention.
 pub(crate) fn is_custom(api_version: &str) -> bool {
     group(api_version).contains('.') && !OWN.contains(&group(api_version))
@@ -41,10 +38,10 @@ pub(crate) fn is_custom(api_version: &str) -> bool {
 
 pub(super) fn judge(object: &Value, generation: i64) -> State {
     match (group(text(&object["apiVersion"])), text(&object["kind"])) {
-        ("apps", "Deployment") => deployment(object),
-        ("apps", "StatefulSet") => stateful_set(object),
-        ("apps", "DaemonSet") => daemon_set(object),
-        ("apps", "ReplicaSet") | ("", "ReplicationController") => replicas(object),
+        ("apps", "Deployment") => once_observed(object, deployment),
+        ("apps", "StatefulSet") => once_observed(object, stateful_set),
+        ("apps", "DaemonSet") => once_observed(object, daemon_set),
+        ("apps", "ReplicaSet") | ("", "ReplicationController") => once_observed(object, replicas),
         ("batch", "Job") => job(object),
         ("", "Pod") => pod(object),
         ("", "PersistentVolumeClaim") => phase(object, &["Bound"], &["Lost"]),
@@ -69,9 +66,6 @@ fn by_condition(object: &Value, kind: &str, generation: i64) -> Option<State> {
 }
 
 fn deployment(object: &Value) -> State {
-    if let Some(waiting) = unobserved(object) {
-        return waiting;
-    }
     let wanted = count(object, "spec", "replicas", 1);
     let [updated, all, available] =
         ["updatedReplicas", "replicas", "availableReplicas"].map(|field| count(object, "status", field, 0));
@@ -100,9 +94,6 @@ fn with_replica_failure(object: &Value, text: String) -> String {
 }
 
 fn stateful_set(object: &Value) -> State {
-    if let Some(waiting) = unobserved(object) {
-        return waiting;
-    }
     let wanted = count(object, "spec", "replicas", 1);
     let ready = count(object, "status", "readyReplicas", 0);
     if ready < wanted {
@@ -124,9 +115,6 @@ fn stateful_set(object: &Value) -> State {
 }
 
 fn daemon_set(object: &Value) -> State {
-    if let Some(waiting) = unobserved(object) {
-        return waiting;
-    }
     let wanted = count(object, "status", "desiredNumberScheduled", 0);
     let updated = count(object, "status", "updatedNumberScheduled", 0);
     let available = count(object, "status", "numberAvailable", 0);
@@ -140,9 +128,6 @@ fn daemon_set(object: &Value) -> State {
 }
 
 fn replicas(object: &Value) -> State {
-    if let Some(waiting) = unobserved(object) {
-        return waiting;
-    }
     let wanted = count(object, "spec", "replicas", 1);
     let available = count(object, "status", "availableReplicas", 0);
     match available < wanted {
@@ -215,11 +200,12 @@ fn phase(object: &Value, ready: &[&str], lost: &[&str]) -> State {
     }
 }
 
-/// Returns the state of a workload whose controller has not observed it yet. These controllers always set
-/// `observedGeneration`.
-fn unobserved(object: &Value) -> Option<State> {
-    let observed = object["status"]["observedGeneration"].is_i64();
-    (!observed).then(|| State::Progressing("its controller has not observed it yet".into()))
+/// Judges a workload once its controller has observed it. These controllers always set `observedGeneration`.
+fn once_observed(object: &Value, judge: fn(&Value) -> State) -> State {
+    match object["status"]["observedGeneration"].is_i64() {
+        true => judge(object),
+        false => State::Progressing("its controller has not observed it yet".into()),
+    }
 }
 
 fn count(object: &Value, part: &str, field: &str, default: i64) -> i64 {

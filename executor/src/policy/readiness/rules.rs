@@ -11,6 +11,7 @@ use serde_json::Value;
 use wildmatch::WildMatch;
 
 use super::{State, is_custom, status};
+use crate::plan::kind::group;
 
 /// Fields of an object that an expression can name.
 const VARIABLES: [&str; 6] = ["apiVersion", "kind", "metadata", "spec", "status", "data"];
@@ -99,10 +100,6 @@ fn best<'a>(rules: &'a [Rule], api_version: &str, kind: &str) -> Option<&'a Rule
         rules.find(|rule| WildMatch::new(group(&rule.api_version)).matches(group(api_version)))
     };
     of(Some(kind)).or_else(|| of(None))
-}
-
-fn group(api_version: &str) -> &str {
-    api_version.split_once('/').map_or("", |(group, _)| group)
 }
 
 /// Reads a list of rules, which may be the value of `healthCheckExprs`.
