@@ -35,6 +35,13 @@ impl Seen {
         self.method != Method::GET
     }
 
+    /// Reports whether it reads or writes the Lease with which an executor locks a design.
+    pub fn is_about_a_lock(&self) -> bool {
+        let Some((_, rest)) = self.path.split_once("/leases") else { return false };
+        let is_named_so = || String::from_utf8_lossy(&self.body).contains(r#""name":"switchyard-"#);
+        rest.starts_with("/switchyard-") || self.method == Method::POST && is_named_so()
+    }
+
     /// Reports whether it is a watch.
     pub fn is_watch(&self) -> bool {
         self.query.split('&').any(|part| part == "watch=1")

@@ -50,6 +50,8 @@ pub(super) struct Shared {
 pub(super) struct State {
     pub(super) rules: Vec<Rule>,
     pub(super) seen: Vec<Seen>,
+    /// Requests about locks, if they are recorded apart from `seen`.
+    pub(super) about_locks: Option<Vec<Seen>>,
     pub(super) dials: usize,
     pub(super) abandoned: usize,
     pub(super) in_flight: usize,
@@ -109,6 +111,19 @@ impl Proxy {
         let end = CancellationToken::new();
         tokio::spawn(end.clone().run_until_cancelled_owned(server::accept(shared.clone(), listener)));
         Ok(Self { shared, authority, cluster: cluster.name().to_owned(), _end: end.drop_guard() })
+    }
+
+    /// Records the requests [about locks](Seen::is_about_a_lock) apart, so that all others that are seen and counted belong to the
+    /// plan. Rules and cuts still hit them.
+    #[must_use]
+    pub fn with_locks_apart(self) -> Self {
+        self.shared.change(|state| state.about_locks = Some(Vec::new()));
+        self
+    }
+
+    /// Returns the requests that were [recorded apart](Self::with_locks_apart).
+    pub fn about_locks(&self) -> Vec<Seen> {
+        self.shared.state().about_locks.clone().unwrap_or_default()
     }
 
     /// Returns its URL.
@@ -171,6 +186,7 @@ impl Proxy {
     pub fn forget(&self) {
         self.shared.change(|state| {
             state.seen.clear();
+            state.about_locks.iter_mut().for_each(Vec::clear);
             state.dials = 0;
             state.abandoned = 0;
             state.peak = state.in_flight;

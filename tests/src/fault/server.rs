@@ -132,7 +132,8 @@ async fn answer(
         at: Instant::now(),
     };
     let (fault, in_flight) = shared.change(|state| {
-        state.seen.push(seen.clone());
+        let apart = state.about_locks.as_mut().filter(|_| seen.is_about_a_lock());
+        apart.unwrap_or(&mut state.seen).push(seen.clone());
         state.in_flight += 1;
         state.peak = state.peak.max(state.in_flight);
         let rule = state.rules.iter_mut().position(|rule| rule.takes(&seen));

@@ -277,7 +277,7 @@ async fn scope_comes_from_discovery_and_never_from_the_document() {
 /// Case 29, D12: one PATCH per object and one request per group version, whatever the number of objects.
 #[tokio::test(flavor = "multi_thread")]
 async fn two_hundred_objects_of_five_kinds_take_five_questions_and_two_hundred_writes() {
-    let stage = Stage::set_with("counted", &["--max-in-flight", "32", "--run-lock", "process"]).await;
+    let stage = Stage::set_with("counted", &["--max-in-flight", "32"]).await.with_locks_apart();
     let namespace = &stage.namespace;
     let kinds = [
         ("v1", "ConfigMap", json!({})),
@@ -299,7 +299,7 @@ async fn two_hundred_objects_of_five_kinds_take_five_questions_and_two_hundred_w
 
     // Writes are held until eight are in flight, so that the peak does not depend on who is faster.
     let gate = Gate::shut();
-    stage.east.add(Rule::patch("", Fault::Hold(gate.clone())));
+    stage.east.add(Rule::patch("/object-", Fault::Hold(gate.clone())));
     let (outcome, ()) = tokio::join!(stage.run(&draft), async {
         stage.east.wait_for(8, Seen::is_write).await.unwrap();
         gate.open();

@@ -21,7 +21,7 @@ async fn a_slow_reader_holds_up_nothing_and_misses_nothing() {
     let _cores = heavy().await;
     const STEPS: usize = 1_500;
     let stage = Stage::set("slow-reader").await;
-    let mut program = Program::Executor.prepare().arg("--run-lock").arg("process").start().await.unwrap();
+    let mut program = Program::Executor.prepare().start().await.unwrap();
     let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
     let direct = vec![client::kubeconfig("east", stage.world.east().kubeconfig_admin().to_string())];
     let draft = (0..STEPS).fold(Draft::on(&["east"]), |draft, number| {
@@ -59,8 +59,7 @@ fn resident(program: &mut Running) -> u64 {
 #[tokio::test]
 async fn a_drain_lets_writes_end_and_tells_the_client() {
     let stage = Stage::set("drain").await;
-    let mut program =
-        Program::Executor.prepare().arg("--run-lock").arg("process").arg("--grace-period=1h").start().await.unwrap();
+    let mut program = Program::Executor.prepare().arg("--grace-period=1h").start().await.unwrap();
     let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
     let idle = tokio::net::TcpStream::connect(program.address()).await.unwrap();
     let gate = Gate::shut();
@@ -92,6 +91,7 @@ async fn a_drain_lets_writes_end_and_tells_the_client() {
     // Case 368: the next executor may run the same plan.
     assert!(outcome.result("map-4").unwrap().error.as_ref().unwrap().retryable);
     assert_eq!(stage.east.count(Seen::is_write), 2);
+    assert!(stage.east.about_locks().iter().any(Seen::is_write), "the run has taken a Lease");
     let status = program.process().wait(LIMIT).await;
     assert_eq!(status.and_then(|status| status.code()), Some(0), "{}", program.log());
     drop(idle);
@@ -103,15 +103,7 @@ async fn a_drain_lets_writes_end_and_tells_the_client() {
 async fn a_drain_ends_with_the_grace_period_or_a_second_signal() {
     let stage = Stage::set("drain-hangs").await;
     for (grace, signals) in [("1s", 1), ("10m", 2)] {
-        let mut program = Program::Executor
-            .prepare()
-            .arg("--run-lock")
-            .arg("process")
-            .arg("--grace-period")
-            .arg(grace)
-            .start()
-            .await
-            .unwrap();
+        let mut program = Program::Executor.prepare().arg("--grace-period").arg(grace).start().await.unwrap();
         let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
         stage.east.forget();
         stage.east.add(Rule::patch("/configmaps/", Fault::Ignore));
@@ -134,7 +126,7 @@ async fn a_drain_ends_with_the_grace_period_or_a_second_signal() {
 /// second signal.
 #[tokio::test]
 async fn a_drain_that_runs_out_of_time_gives_every_run_its_account() {
-    let stage = Stage::set("drain-account").await;
+    let stage = Stage::set_with("drain-account", &[]).await;
     for (grace, signals) in [("12s", 1), ("10m", 2)] {
         let mut program = Program::Executor.prepare().arg("--grace-period").arg(grace).start().await.unwrap();
         let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();

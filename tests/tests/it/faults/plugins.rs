@@ -41,7 +41,7 @@ async fn executor(stage: &Stage, folder: &Folder, contexts: &[(&str, &str)]) -> 
     });
     let own = folder.write("own-kubeconfig", &text).unwrap();
     let program = Program::Executor.prepare().arg("--kubeconfig").arg(own).arg("--log").arg("trace");
-    program.arg("--run-lock").arg("process").start().await.unwrap()
+    program.start().await.unwrap()
 }
 
 /// Returns a line of shell that prints a new token each time, and records it.

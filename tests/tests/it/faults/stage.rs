@@ -28,12 +28,17 @@ pub(super) struct Stage {
 }
 
 impl Stage {
+    /// Creates a stage on which every write that a proxy counts belongs to the plan. The executor takes Leases, as by default.
     pub(super) async fn set(test: &str) -> Self {
-        // Without Leases, every write that a proxy counts belongs to the plan; Leases have tests of their own.
-        Self::set_with(test, &["--run-lock", "process"]).await
+        Self::set_with(test, &[]).await.with_locks_apart()
     }
 
-    /// Creates a stage with an executor that has these flags.
+    /// Makes the proxies record the requests about Leases apart from the others.
+    pub(super) fn with_locks_apart(self) -> Self {
+        Self { east: self.east.with_locks_apart(), west: self.west.with_locks_apart(), ..self }
+    }
+
+    /// Creates a stage with an executor that has these flags. The proxies count the requests about Leases like all others.
     pub(super) async fn set_with(test: &str, flags: &[&str]) -> Self {
         let world = Sandbox::shared().await.unwrap();
         let executor = Executor::start(flags).await.unwrap();

@@ -175,7 +175,7 @@ async fn access_that_arrives_last_is_the_one_that_counts() {
     // Without the access that is sent, this name means another cluster.
     let folder = Folder::new("access-last").unwrap();
     let own = folder.write("kubeconfig", &stage.world.east().kubeconfig_admin().to_string()).unwrap();
-    let executor = Executor::start(&["--run-lock", "process", "--kubeconfig", own.to_str().unwrap()]).await.unwrap();
+    let executor = Executor::start(&["--kubeconfig", own.to_str().unwrap()]).await.unwrap();
     let draft = chain(&stage, &["east"], 2);
     let mut parts = parts(&draft, vec![]);
     parts.insert(3, Part::Cluster(client::kubeconfig("east", stage.west.kubeconfig().to_string())));

@@ -140,10 +140,9 @@ impl Trial {
         let mut proxies = Vec::new();
         for cluster in clusters.clusters() {
             ask(cluster, "POST", "/api/v1/namespaces", "application/json", &object).await.unwrap();
-            proxies.push(Proxy::before(cluster).await.unwrap());
+            proxies.push(Proxy::before(cluster).await.unwrap().with_locks_apart());
         }
-        // Leases have tests of their own, and would add three writes here.
-        let executor = Executor::start(&["--run-lock", "process"]).await.unwrap();
+        let executor = Executor::start(&[]).await.unwrap();
         let client = Client::connect(&Pair::shared().await.planner.url(), executor.url()).await.unwrap();
         let drawn = draw(dice, &namespace);
         let there = vec![[Some(false); 3]; drawn.components.len()];
