@@ -55,7 +55,7 @@ pub fn executor(url: &str, key: &KeyFile) -> Preparation {
 }
 
 /// Shortens an executor's claims and Leases: it relies on them for `seconds`, and they expire a second later. Leases are
-/// renewed every second, which leaves a busy API server most of that time.
+/// renewed every second, which leaves a busy API server most of that time. A release build of the executor keeps its own times.
 pub fn with_term(executor: Preparation, seconds: u64) -> Preparation {
     executor.env("SWITCHYARD_TEST_LEASE_HELD_FOR", seconds.to_string()).env("SWITCHYARD_TEST_LEASE_RENEWAL", "1")
 }

@@ -1,13 +1,18 @@
 //! The API server's audit log.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    io::{Read as _, Seek as _, SeekFrom},
+    path::{Path, PathBuf},
+};
 
 use anyhow::Context as _;
 use serde::Deserialize;
 
-/// Audit policy: one line for each request after its answer, without bodies.
-pub(crate) const POLICY: &str =
-    "apiVersion: audit.k8s.io/v1\nkind: Policy\nomitStages: [RequestReceived]\nrules:\n- level: Metadata\n";
+/// Audit policy: one line for each request after its answer, without bodies. The API server's requests to itself are left out.
+pub(crate) const POLICY: &str = "apiVersion: audit.k8s.io/v1\nkind: Policy\nomitStages: [RequestReceived]\n\
+    rules:\n- {level: None, users: ['system:apiserver']}\n- level: Metadata\n";
 
 /// One request in the audit log.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -99,11 +104,36 @@ pub struct Response {
     pub reason: String,
 }
 
-/// Parses an audit log. An incomplete last line is left out, since it is still being written.
-pub(crate) fn parse(log: &str) -> anyhow::Result<Vec<Event>> {
-    let whole = log.rfind('\n').map_or("", |end| &log[..end]);
-    whole
-        .lines()
-        .map(|line| serde_json::from_str(line).with_context(|| format!("not an audit event: {line}")))
-        .collect()
+/// An audit log, as far as it has been read. That of a shared cluster grows too long to be parsed anew for each question.
+#[derive(Debug)]
+pub(crate) struct Log {
+    path: PathBuf,
+    offset: u64,
+    events: Vec<Event>,
+}
+
+impl Log {
+    pub(crate) fn at(path: PathBuf) -> Self {
+        Self { path, offset: 0, events: Vec::new() }
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns all events so far.
+    pub(crate) fn read(&mut self) -> anyhow::Result<&[Event]> {
+        // The file is created with the first event.
+        let Ok(mut file) = File::open(&self.path) else { return Ok(&self.events) };
+        let mut added = Vec::new();
+        file.seek(SeekFrom::Start(self.offset))?;
+        file.read_to_end(&mut added)?;
+        // The last line may not have been written whole yet.
+        let whole = added.iter().rposition(|&byte| byte == b'\n').map_or(0, |end| end + 1);
+        for line in str::from_utf8(&added[..whole])?.split_inclusive('\n') {
+            self.events.push(serde_json::from_str(line).with_context(|| format!("not an audit event: {line}"))?);
+            self.offset += line.len() as u64;
+        }
+        Ok(&self.events)
+    }
 }

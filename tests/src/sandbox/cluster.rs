@@ -15,6 +15,7 @@ use super::{
     folder::Folder,
     ports::{self, ATTEMPTS, is_clash},
     process::{POLL, Process, START},
+    tools::are_pinned,
 };
 
 mod access;
@@ -54,7 +55,7 @@ pub struct Cluster {
     command: Vec<String>,
     program: PathBuf,
     port: u16,
-    audit_log: Option<PathBuf>,
+    audit_log: Option<Mutex<audit::Log>>,
 }
 
 impl Cluster {
@@ -83,7 +84,7 @@ impl Cluster {
             command: Vec::new(),
             program: program.to_owned(),
             port,
-            audit_log: settings.audit.then(|| folder.path().join("audit.log")),
+            audit_log: settings.audit.then(|| Mutex::new(audit::Log::at(folder.path().join("audit.log")))),
             folder,
         };
         cluster.command = cluster.arguments(etcd, settings)?;
@@ -137,7 +138,9 @@ impl Cluster {
         }
         if let Some(log) = &self.audit_log {
             arguments.push(format!("--audit-policy-file={}", file("audit.yaml", audit::POLICY)?));
-            arguments.push(format!("--audit-log-path={}", log.display()));
+            arguments.push(format!("--audit-log-path={}", lock(log).path().display()));
+            // Otherwise the file is rotated at 100 MB.
+            arguments.push("--audit-log-maxsize=100000".to_owned());
         }
         arguments.extend(flags.iter().cloned());
         Ok(arguments)
@@ -147,6 +150,10 @@ impl Cluster {
     pub async fn start_api_server(&self) -> anyhow::Result<()> {
         let mut command = Command::new(&self.program);
         command.args(&self.command);
+        if !are_pinned() {
+            // Fewer garbage collections leave more of the processor to the tests. Measurements use Go's default.
+            command.env("GOGC", "200");
+        }
         let log = self.folder.path().join("kube-apiserver.log");
         let process = Process::start(&format!("kube-apiserver of {}", self.name), &command, &log)?;
         *lock(&self.process) = Some(process);

@@ -40,7 +40,11 @@ use switchyard_tests::{
 use tokio::sync::OnceCell;
 use uuid::Uuid;
 
-use crate::{design::Design, pair::Pair, world::LIMIT};
+use crate::{
+    design::Design,
+    pair::{Pair, WITHOUT_FRAMES},
+    world::LIMIT,
+};
 
 const BOTH: [&str; 2] = ["east", "west"];
 
@@ -58,20 +62,20 @@ static STAND: LazyLock<OnceCell<Stand>> = LazyLock::new(OnceCell::new);
 
 impl Stand {
     async fn shared() -> &'static Self {
-        STAND.get_or_init(|| async { Self::start(None).await.expect("the stand is set up") }).await
+        STAND.get_or_init(|| async { Self::start(None, WITHOUT_FRAMES).await.expect("the stand is set up") }).await
     }
 
-    /// Starts an executor for one test, with these settings for helm.
+    /// Starts an executor for one test, with these settings for helm. It logs everything, so that tests can search for secrets.
     async fn with_helm(helm: &str) -> Self {
-        Self::start(Some(helm)).await.expect("the stand is set up")
+        Self::start(Some(helm), "trace").await.expect("the stand is set up")
     }
 
     /// Starts an executor for one test, with one of the sandbox's versions of helm.
     async fn with_tool(tool: Tool) -> Self {
-        Self::with_helm(&helm_of(tool).await.to_string_lossy()).await
+        Self::start(Some(&helm_of(tool).await.to_string_lossy()), WITHOUT_FRAMES).await.expect("the stand is set up")
     }
 
-    async fn start(helm: Option<&str>) -> anyhow::Result<Self> {
+    async fn start(helm: Option<&str>, log: &str) -> anyhow::Result<Self> {
         let pair = Pair::shared().await;
         let folder = Folder::new("charts")?;
         let authority = Authority::new("charts-ca")?;
@@ -79,7 +83,14 @@ impl Stand {
             Some(helm) => PathBuf::from(helm),
             None => real_helm().await,
         };
-        let executor = Self::executor(pair, &folder, &authority).await?.arg("--helm").arg(helm).start().await?;
+        let executor = Self::executor(pair, &folder, &authority)
+            .await?
+            .arg("--log")
+            .arg(log)
+            .arg("--helm")
+            .arg(helm)
+            .start()
+            .await?;
         let registry = Registry::start(&authority, None).await?;
         Ok(Self { pair, executor, authority, registry, folder })
     }
@@ -94,7 +105,7 @@ impl Stand {
         let kubeconfig = folder.write("kubeconfig.yaml", &pair.world.control_plane().kubeconfig().to_string())?;
         let scratch = folder.path().join("scratch");
         std::fs::create_dir_all(&scratch)?;
-        let prepared = Program::Executor.prepare().arg("--kubeconfig").arg(kubeconfig).arg("--log").arg("trace");
+        let prepared = Program::Executor.prepare().arg("--kubeconfig").arg(kubeconfig);
         let prepared = prepared.arg("--adapter-allow=127.0.0.1:*");
         Ok(prepared.env("SSL_CERT_FILE", trusted).env("TMPDIR", scratch).traced(&pair.world.collector().otlp_url()))
     }

@@ -19,6 +19,9 @@ pub(crate) struct Pair {
     _folder: Folder,
 }
 
+/// A log filter for everything but the frames of HTTP/2, which would cost an executor most of its time.
+pub(crate) const WITHOUT_FRAMES: &str = "trace,h2=info";
+
 static PAIR: LazyLock<OnceCell<Pair>> = LazyLock::new(OnceCell::new);
 
 impl Pair {
@@ -37,10 +40,15 @@ impl Pair {
 
     /// Returns the pair, which is started on first use and ends with the process.
     pub(crate) async fn shared() -> &'static Self {
-        PAIR.get_or_init(|| async { Self::start().await.expect("the pair starts") }).await
+        PAIR.get_or_init(|| async { Self::start(WITHOUT_FRAMES).await.expect("the pair starts") }).await
     }
 
-    async fn start() -> anyhow::Result<Self> {
+    /// Starts a pair whose executor logs everything, for a test that searches the log for secrets.
+    pub(crate) async fn logging_everything() -> Self {
+        Self::start("trace").await.expect("the pair starts")
+    }
+
+    async fn start(log: &str) -> anyhow::Result<Self> {
         let world = Sandbox::shared().await?;
         let folder = Folder::new("pair")?;
         let kubeconfig = folder.write("kubeconfig.yaml", &world.control_plane().kubeconfig().to_string())?;
@@ -53,7 +61,7 @@ impl Pair {
             // Any adapter of the tests, including a host name that does not exist.
             .arg("--adapter-allow=127.0.0.1:*,[::1]:*,*.invalid:*")
             .arg("--log")
-            .arg("trace")
+            .arg(log)
             .traced(&otlp)
             .start()
             .await?;

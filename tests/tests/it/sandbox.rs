@@ -21,6 +21,8 @@ use kube::{
 use serde_json::json;
 use switchyard_tests::sandbox::{ControlPlane, Folder, Sandbox, is_alive, suite};
 
+use crate::world::World;
+
 /// Generous limit for a busy machine.
 const SOON: Duration = Duration::from_secs(300);
 
@@ -134,8 +136,7 @@ async fn an_api_server_comes_back_with_its_objects() {
 
 #[tokio::test]
 async fn a_cluster_with_controllers_runs_pods_and_removes_namespaces() {
-    let control_plane = ControlPlane::builder().controller_manager().scheduler().kwok().start().await.unwrap();
-    let cluster = control_plane.first();
+    let cluster = World::shared().await.cluster();
     let namespace = cluster.namespace_for("a_cluster_with_controllers").await.unwrap();
     let client = cluster.client().await.unwrap();
     let labels = json!({"app": "pretended"});

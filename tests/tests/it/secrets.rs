@@ -18,7 +18,7 @@ const MARKED: [&str; 6] = [
 
 #[tokio::test]
 async fn marked_values_are_in_no_result_span_log_line_or_status() {
-    let pair = Pair::shared().await;
+    let pair = Pair::logging_everything().await;
     let [string_data, data, environment, token, registrant, url] = MARKED;
     let encoded = BASE64_STANDARD.encode(data);
     let design = Design::new()

@@ -19,11 +19,11 @@ pub(crate) const RUNS_OUT: i64 = 10;
 /// The same in milliseconds.
 pub(crate) const RUNS_OUT_MS: u64 = RUNS_OUT.unsigned_abs() * 1_000;
 
-/// Waits for the turn of a test that starts API servers or keeps the processor busy. One runs for every two cores, so
+/// Waits for the turn of a test that starts API servers or keeps the processor busy. One runs for each core, so
 /// that the servers which all tests share still get their time. A test that asks twice may wait for ever.
 pub(crate) async fn heavy() -> SemaphorePermit<'static> {
     static TURNS: LazyLock<Semaphore> =
-        LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, |cores| cores.get().div_ceil(2))));
+        LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, usize::from)));
     TURNS.acquire().await.expect("it is never closed")
 }
 

@@ -38,7 +38,7 @@ const DESIGNS: usize = 4;
 const COMPONENTS: usize = 20;
 /// Pause between two runs of a design.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Seconds for which claims and Leases are relied on: less than the default, so that more runs fit in.
+/// Seconds for which claims and Leases are relied on: less than the default, so that more runs fit in. Only debug builds obey.
 const TERM: u64 = 6;
 /// Limit for the start of a run, which may have to wait for the Lease of a killed executor.
 const START: Duration = Duration::from_secs(300);

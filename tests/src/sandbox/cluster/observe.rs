@@ -1,9 +1,6 @@
 //! Observation of an API server: its log, metrics and audit log.
 
-use std::{
-    fs,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
 
@@ -35,9 +32,12 @@ impl Cluster {
 
     /// Reads the audit log: all requests answered so far, oldest first.
     pub fn audit(&self) -> anyhow::Result<Vec<audit::Event>> {
-        let path = self.audit_log.as_ref().context("this control plane was started without an audit log")?;
-        // The file is created with the first event.
-        audit::parse(&fs::read_to_string(path).unwrap_or_default())
+        self.with_audit(<[_]>::to_vec)
+    }
+
+    fn with_audit<T>(&self, read: impl FnOnce(&[audit::Event]) -> T) -> anyhow::Result<T> {
+        let log = self.audit_log.as_ref().context("this control plane was started without an audit log")?;
+        lock(log).read().map(read)
     }
 
     /// Waits for an event in the audit log. The API server writes it shortly after the answer.
@@ -48,7 +48,7 @@ impl Cluster {
     ) -> anyhow::Result<audit::Event> {
         let deadline = Instant::now() + limit;
         loop {
-            if let Some(event) = self.audit()?.into_iter().find(&wanted) {
+            if let Some(event) = self.with_audit(|events| events.iter().find(|event| wanted(event)).cloned())? {
                 return Ok(event);
             }
             if Instant::now() >= deadline {

@@ -175,7 +175,7 @@ async fn adapter_without_room_is_asked_again() {
 /// D25: credentials that an adapter quotes are not passed on.
 #[tokio::test]
 async fn credentials_that_an_adapter_quotes_are_in_no_result_span_or_log_line() {
-    let pair = Pair::shared().await;
+    let pair = Pair::logging_everything().await;
     let namespace = namespace("quoted").await;
     let adapter = super::adapter(&["--quote-kubeconfig"]).await;
     let value = "canary-value-8d7f1";

@@ -1,7 +1,7 @@
 //! Random designs with random faults on three clusters, deployed and undeployed. The results are compared with the
 //! [model](super::model) of the rules and with the objects on the clusters.
 
-use std::{collections::BTreeMap, sync::LazyLock};
+use std::collections::BTreeMap;
 
 use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
@@ -12,7 +12,6 @@ use switchyard_tests::{
     fault::{Canned, Fault, Loss, Proxy, Rule},
     sandbox::{Cluster, ControlPlane},
 };
-use tokio::sync::OnceCell;
 
 use super::model::{self, Ending, Fate};
 use crate::{
@@ -27,13 +26,6 @@ const CLUSTERS: [&str; 3] = ["east", "west", "north"];
 const SEEDS: u64 = 36;
 /// Number of concurrent designs.
 const AT_ONCE: usize = 3;
-
-/// Returns three clusters for this test alone.
-async fn clusters() -> &'static ControlPlane {
-    static CLUSTERS_OF_TEST: LazyLock<OnceCell<ControlPlane>> = LazyLock::new(OnceCell::new);
-    let start = || async { CLUSTERS.iter().fold(ControlPlane::builder(), |it, name| it.cluster(name)).start().await };
-    CLUSTERS_OF_TEST.get_or_init(|| async { start().await.expect("the clusters start") }).await
-}
 
 /// A kind, and the path of its objects.
 const KINDS: [(&str, &str, &str); 4] = [
@@ -122,7 +114,8 @@ fn trouble_down(dice: &mut Dice, path: &str) -> (Vec<Rule>, Fate) {
 }
 
 /// One design, and access to its clusters.
-struct Trial {
+struct Trial<'a> {
+    clusters: &'a ControlPlane,
     seed: u64,
     drawn: Drawn,
     proxies: Vec<Proxy>,
@@ -132,9 +125,8 @@ struct Trial {
     _executor: Executor,
 }
 
-impl Trial {
-    async fn new(seed: u64, dice: &mut Dice) -> Self {
-        let clusters = clusters().await;
+impl<'a> Trial<'a> {
+    async fn new(clusters: &'a ControlPlane, seed: u64, dice: &mut Dice) -> Self {
         let namespace = format!("random-{seed}-{}", &uuid::Uuid::new_v4().simple().to_string()[..8]);
         let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
         let mut proxies = Vec::new();
@@ -146,7 +138,7 @@ impl Trial {
         let client = Client::connect(&Pair::shared().await.planner.url(), executor.url()).await.unwrap();
         let drawn = draw(dice, &namespace);
         let there = vec![[Some(false); 3]; drawn.components.len()];
-        Self { seed, drawn, proxies, client, there, _executor: executor }
+        Self { clusters, seed, drawn, proxies, client, there, _executor: executor }
     }
 
     async fn run(&self, operation: Operation) -> client::Outcome {
@@ -297,7 +289,7 @@ impl Trial {
     /// Checks the objects on the clusters.
     async fn look(&mut self) {
         for (index, component) in self.drawn.components.iter().enumerate() {
-            for (place, cluster) in clusters().await.clusters().iter().enumerate() {
+            for (place, cluster) in self.clusters.clusters().iter().enumerate() {
                 let found = ask(cluster, "GET", &component.path, "application/json", &Value::Null).await.is_some();
                 let wanted = self.there[index][place].get_or_insert(found);
                 assert_eq!(*wanted, found, "seed {}: {} on {}", self.seed, component.name, cluster.name());
@@ -316,7 +308,7 @@ impl Trial {
     async fn make_strangers(&self, dice: &mut Dice) -> Vec<(usize, usize)> {
         let mut strangers = Vec::new();
         for (index, component) in self.drawn.components.iter().enumerate() {
-            for (place, cluster) in clusters().await.clusters().iter().enumerate() {
+            for (place, cluster) in self.clusters.clusters().iter().enumerate() {
                 if self.there[index][place] == Some(true) && dice.percent(2) {
                     let label = json!({"metadata": {"labels": {"design.meshery.io/id": "another"}}});
                     let answer = ask(cluster, "PATCH", &component.path, "application/merge-patch+json", &label).await;
@@ -340,9 +332,9 @@ async fn ask(cluster: &Cluster, method: &str, path: &str, content_type: &str, bo
     }
 }
 
-async fn try_one(seed: u64) {
+async fn try_one(clusters: &ControlPlane, seed: u64) {
     let mut dice = Dice(seed);
-    let mut trial = Trial::new(seed, &mut dice).await;
+    let mut trial = Trial::new(clusters, seed, &mut dice).await;
     trial.up(|path| trouble_up(&mut dice, path)).await;
     // Again without faults: withheld components are applied, and existing objects stay.
     trial.up(|_| (Vec::new(), Fate::Done)).await;
@@ -359,5 +351,6 @@ async fn designs_and_faults_at_random_come_out_as_the_rules_say() {
         Ok(seed) => vec![seed.parse().expect("SWITCHYARD_SEED is a number")],
         Err(_) => (1..=SEEDS).collect::<Vec<_>>(),
     };
-    stream::iter(seeds).for_each_concurrent(AT_ONCE, try_one).await;
+    let clusters = CLUSTERS.iter().fold(ControlPlane::builder(), |it, name| it.cluster(name)).start().await.unwrap();
+    stream::iter(seeds).for_each_concurrent(AT_ONCE, |seed| try_one(&clusters, seed)).await;
 }

@@ -169,9 +169,7 @@ async fn rights_of_the_overlay_for_one_namespace_end_with_it() {
 /// whole cluster are.
 #[tokio::test]
 async fn user_of_one_namespace_deploys_into_it_and_nowhere_else() {
-    let _cores = heavy().await;
-    let control_plane = ControlPlane::builder().start().await.unwrap();
-    let cluster = control_plane.first();
+    let cluster = Pair::shared().await.world.west();
     let namespace = cluster.namespace_for("tenant").await.unwrap();
     cluster.grant_in(&namespace, "tenant", &["*"], "*", &["*"]).await.unwrap();
     let who = cluster.kubeconfig_for("tenant", &[]).unwrap();
