@@ -15,31 +15,32 @@ use switchyard_tests::{
 use super::stage::{Stage, assert_failed, check, config_map, eventually, within};
 use crate::world::RUNS_OUT_MS;
 
-const DESIGN: &str = "a-design-with-contents";
-
-fn marked(mut object: Value) -> Value {
-    object["metadata"]["labels"] = json!({"design.meshery.io/id": DESIGN});
+fn marked(stage: &Stage, mut object: Value) -> Value {
+    object["metadata"]["labels"] = json!({"design.meshery.io/id": stage.design_id()});
     object
 }
 
-fn namespace(name: &str) -> Value {
-    marked(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}))
+fn namespace(stage: &Stage, name: &str) -> Value {
+    marked(stage, json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}))
 }
 
-fn definition(group: &str, plural: &str, version: &Value) -> Value {
+fn definition(stage: &Stage, group: &str, plural: &str, version: &Value) -> Value {
     let kind = format!("{}{}", plural[..1].to_uppercase(), &plural[1..plural.len() - 1]);
     let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
     let mut version = version.clone();
     version["schema"] = schema;
     version["storage"] = json!(true);
-    marked(json!({
-        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
-        "metadata": {"name": format!("{plural}.{group}")},
-        "spec": {
-            "group": group, "scope": "Namespaced", "versions": [version],
-            "names": {"plural": plural, "singular": kind.to_lowercase(), "kind": kind},
-        },
-    }))
+    marked(
+        stage,
+        json!({
+            "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+            "metadata": {"name": format!("{plural}.{group}")},
+            "spec": {
+                "group": group, "scope": "Namespaced", "versions": [version],
+                "names": {"plural": plural, "singular": kind.to_lowercase(), "kind": kind},
+            },
+        }),
+    )
 }
 
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
@@ -47,8 +48,9 @@ const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitio
 /// Returns a new namespace with the design's mark, and the plan that undeploys it.
 async fn with_namespace(stage: &Stage) -> (String, Draft) {
     let name = format!("{}-own", stage.namespace);
-    stage.deployed("/api/v1/namespaces", &namespace(&name)).await;
-    let down = Draft::on(&["east"]).design(DESIGN).undeploy().apply("namespace", &[], &namespace(&name));
+    stage.deployed("/api/v1/namespaces", &namespace(stage, &name)).await;
+    let down =
+        Draft::on(&["east"]).design(&stage.design_id()).undeploy().apply("namespace", &[], &namespace(stage, &name));
     (name, down.step_timeout(20_000))
 }
 
@@ -87,7 +89,7 @@ async fn a_foreign_object_behind_the_first_page_keeps_a_namespace() {
     let stage = Stage::set("pages").await;
     let (name, down) = with_namespace(&stage).await;
     stream::iter(0..505)
-        .map(|ix| marked(config_map(&name, &format!("own-{ix}"))))
+        .map(|ix| marked(&stage, config_map(&name, &format!("own-{ix}"))))
         .for_each_concurrent(16, |object| {
             let (stage, name) = (&stage, &name);
             async move {
@@ -116,7 +118,7 @@ async fn a_kind_outside_its_groups_preferred_version_keeps_a_namespace() {
     let group = format!("{}.example.com", stage.namespace);
     let east = stage.world.east();
     for (plural, version) in [("moderns", "v1"), ("legacies", "v1alpha1")] {
-        let object = definition(&group, plural, &json!({"name": version, "served": true}));
+        let object = definition(&stage, &group, plural, &json!({"name": version, "served": true}));
         stage.deployed(DEFINITIONS, &object).await;
         served(&stage, &group, plural).await;
     }
@@ -139,7 +141,7 @@ async fn owned_objects_keep_a_definition() {
     let stage = Stage::set("owned-kind").await;
     let east = stage.world.east();
     let group = format!("{}.example.com", stage.namespace);
-    let widgets = definition(&group, "widgets", &json!({"name": "v1", "served": true}));
+    let widgets = definition(&stage, &group, "widgets", &json!({"name": "v1", "served": true}));
     stage.deployed(DEFINITIONS, &widgets).await;
     served(&stage, &group, "widgets").await;
     let mut owner = create_config_map(&stage, &stage.namespace, &stage.config_map("theirs")).await;
@@ -147,7 +149,7 @@ async fn owned_objects_keep_a_definition() {
     let widget = json!({"apiVersion": format!("{group}/v1"), "kind": "Widget", "metadata": {"name": "certificate"}});
     let path = format!("/apis/{group}/v1/namespaces/{}/widgets", stage.namespace);
     stage.create(east, &path, &owned_by(widget, &owner)).await;
-    let down = Draft::on(&["east"]).design(DESIGN).undeploy().apply("definition", &[], &widgets);
+    let down = Draft::on(&["east"]).design(&stage.design_id()).undeploy().apply("definition", &[], &widgets);
     assert_kept(&stage, &stage.run(&down).await, "definition", &["1 object", "widgets", "/certificate"]);
 }
 
@@ -220,13 +222,16 @@ async fn what_cannot_be_listed_is_not_taken_for_empty() {
 async fn a_definition_that_serves_no_version_is_kept() {
     let stage = Stage::set("unserved").await;
     let group = format!("{}.example.com", stage.namespace);
-    let mut object = definition(&group, "widgets", &json!({"name": "v1", "served": true}));
+    let mut object = definition(&stage, &group, "widgets", &json!({"name": "v1", "served": true}));
     stage.deployed(DEFINITIONS, &object).await;
     served(&stage, &group, "widgets").await;
     object["spec"]["versions"][0]["served"] = json!(false);
     stage.seize_as("somebody", &format!("{DEFINITIONS}/widgets.{group}"), &object).await;
-    let down =
-        Draft::on(&["east"]).design(DESIGN).undeploy().step_timeout(RUNS_OUT_MS).apply("definition", &[], &object);
+    let down = Draft::on(&["east"]).design(&stage.design_id()).undeploy().step_timeout(RUNS_OUT_MS).apply(
+        "definition",
+        &[],
+        &object,
+    );
     let outcome = stage.run(&down).await;
     assert_failed(&outcome, "definition", "API_UNAVAILABLE", &["is kept", "serves no version"]);
     assert_eq!(deletes(&stage), 0);

@@ -460,7 +460,12 @@ fn many_groups(stage: &Stage) -> Draft {
 /// D12: one request answers discovery for all groups of a plan, and later runs need none.
 #[tokio::test]
 async fn many_groups_take_one_question_and_the_next_run_none() {
-    let stage = Stage::set("many-groups").await;
+    // With Leases all groups are read ahead at once. The core group then comes last, and aggregated discovery does not have it.
+    asks_for_many_groups(Stage::set("many-groups").await, 5).await;
+    asks_for_many_groups(Stage::set_with("many-groups", &["--run-lock", "process"]).await, 4).await;
+}
+
+async fn asks_for_many_groups(stage: Stage, single_requests: usize) {
     let draft = many_groups(&stage);
     let questions =
         || stage.east.seen().into_iter().filter(Seen::is_discovery).map(|seen| seen.path).collect::<Vec<_>>();
@@ -469,7 +474,7 @@ async fn many_groups_take_one_question_and_the_next_run_none() {
     assert_eq!(outcome.summary.counts["succeeded"] as usize, draft.steps(), "{:?}", outcome.summary);
     let asked = questions();
     assert_eq!(asked.iter().filter(|path| *path == "/apis").count(), 1, "{asked:?}");
-    assert!(asked.iter().filter(|path| path.matches('/').count() > 1).count() <= 4, "{asked:?}");
+    assert!(asked.iter().filter(|path| path.matches('/').count() > 1).count() <= single_requests, "{asked:?}");
 
     stage.east.forget();
     stage.run(&draft).await;

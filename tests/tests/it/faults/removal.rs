@@ -11,22 +11,20 @@ use switchyard_tests::{
 use super::stage::{Stage, assert_failed, check, eventually, failure, within};
 use crate::world::RUNS_OUT_MS;
 
-const DESIGN: &str = "a-design-that-goes";
-
 fn marked(stage: &Stage, name: &str) -> Value {
     let mut object = stage.config_map(name);
-    object["metadata"]["labels"] = json!({"design.meshery.io/id": DESIGN});
+    object["metadata"]["labels"] = json!({"design.meshery.io/id": stage.design_id()});
     object
 }
 
 /// Creates a chain of ConfigMaps on the clusters, each needed by the next, and returns the plan that undeploys it.
 async fn up(stage: &Stage, clusters: &[&str], names: &[&str]) -> Draft {
-    let deploy = names
-        .iter()
-        .fold(Draft::on(clusters).design(DESIGN), |draft, name| draft.apply(name, &[], &marked(stage, name)));
+    let deploy = names.iter().fold(Draft::on(clusters).design(&stage.design_id()), |draft, name| {
+        draft.apply(name, &[], &marked(stage, name))
+    });
     assert_eq!(stage.run(&deploy).await.verdict(), Verdict::Succeeded);
     let mut dependent: Option<&str> = None;
-    names.iter().rev().fold(Draft::on(clusters).design(DESIGN).undeploy(), |draft, name| {
+    names.iter().rev().fold(Draft::on(clusters).design(&stage.design_id()).undeploy(), |draft, name| {
         let first: Vec<_> = dependent.replace(name).into_iter().collect();
         draft.apply(name, &first, &marked(stage, name))
     })
@@ -101,7 +99,7 @@ async fn refusal_after_a_lost_delete_is_decided_by_a_read_or_by_nobody() {
     assert_eq!(outcome.outcomes()["unseen"], Outcome::Indeterminate, "{:?}", outcome.results);
     assert_eq!(outcome.outcomes()["seen"], Outcome::Withheld);
 
-    let alone = Draft::on(&["east"]).design(DESIGN).undeploy().apply("seen", &[], &marked(&stage, "seen"));
+    let alone = Draft::on(&["east"]).design(&stage.design_id()).undeploy().apply("seen", &[], &marked(&stage, "seen"));
     let outcome = stage.run(&alone).await;
     let target = outcome.target("seen", "east").unwrap();
     assert_eq!((target.outcome(), target.change()), (Outcome::Succeeded, Change::Removed), "{target:?}");
@@ -153,12 +151,12 @@ async fn kind_that_is_gone_differs_from_one_that_is_unknown() {
     let custom = |group: &str| {
         json!({
             "apiVersion": format!("{group}/v1"), "kind": "Widget",
-            "metadata": {"name": "w", "namespace": stage.namespace, "labels": {"design.meshery.io/id": DESIGN}},
+            "metadata": {"name": "w", "namespace": stage.namespace, "labels": {"design.meshery.io/id": stage.design_id()}},
         })
     };
     stage.east.add(Rule::get("/apis/broken.example/v1", Fault::Answer(Canned::status(503))));
     let down = Draft::on(&["east"])
-        .design(DESIGN)
+        .design(&stage.design_id())
         .undeploy()
         .step_timeout(RUNS_OUT_MS)
         .apply("gone", &[], &custom("gone.example"))
@@ -228,7 +226,7 @@ async fn custom_object(stage: &Stage, versions: &[(&str, bool)]) -> (String, Val
     eventually("the kind to be served", async || stage.read(east, &kind).await.is_some()).await;
     let object = json!({
         "apiVersion": format!("{group}/{version}"), "kind": "Widget",
-        "metadata": {"name": "w", "namespace": stage.namespace, "labels": {"design.meshery.io/id": DESIGN}},
+        "metadata": {"name": "w", "namespace": stage.namespace, "labels": {"design.meshery.io/id": stage.design_id()}},
     });
     stage.deployed(&kind, &object).await;
     (group, object)
@@ -266,7 +264,7 @@ async fn a_page_in_place_of_a_group_is_no_proof_that_its_objects_are_gone() {
         .create(stage.world.east(), stage.path("v1/configmaps", "").trim_end_matches('/'), &marked(&stage, "map"))
         .await;
     let down = Draft::on(&["east"])
-        .design(DESIGN)
+        .design(&stage.design_id())
         .undeploy()
         .step_timeout(RUNS_OUT_MS)
         .apply("cr", &[], &object)
@@ -301,7 +299,7 @@ async fn an_object_is_removed_in_the_version_that_is_served() {
     let path = |version: &str| format!("/apis/{group}/{version}/namespaces/{}/widgets/w", stage.namespace);
     eventually("v1 to be served no longer", async || stage.read(east, &path("v1")).await.is_none()).await;
     assert!(stage.read(east, &path("v2")).await.is_some());
-    let down = Draft::on(&["east"]).design(DESIGN).undeploy().apply("cr", &[], &object);
+    let down = Draft::on(&["east"]).design(&stage.design_id()).undeploy().apply("cr", &[], &object);
     let outcome = stage.run(&down).await;
     assert_eq!(outcome.target("cr", "east").unwrap().change(), Change::Removed, "{:?}", outcome.results);
     assert!(stage.read(east, &path("v2")).await.is_none());
@@ -359,13 +357,13 @@ async fn secret_values_in_what_denies_a_removal_are_masked() {
     let secret = |value: &str| {
         json!({
             "apiVersion": "v1", "kind": "Secret",
-            "metadata": {"name": "secret", "namespace": stage.namespace, "labels": {"design.meshery.io/id": DESIGN}},
+            "metadata": {"name": "secret", "namespace": stage.namespace, "labels": {"design.meshery.io/id": stage.design_id()}},
             "stringData": {"password": value},
         })
     };
     let (old, new) = ("old-canary&<7f1", "new-canary&<7f1");
     assert_eq!(
-        stage.run(&Draft::on(&["east"]).design(DESIGN).apply("secret", &[], &secret(old))).await.verdict(),
+        stage.run(&Draft::on(&["east"]).design(&stage.design_id()).apply("secret", &[], &secret(old))).await.verdict(),
         Verdict::Succeeded
     );
     let quoted = format!("{old} {new} old-canary\\u0026\\u003c7f1");
@@ -373,7 +371,8 @@ async fn secret_values_in_what_denies_a_removal_are_masked() {
     let denied = Canned::refusal(400, "", &denied, Value::Null).header("warning", &format!("299 - \"it is {quoted}\""));
     stage.east.add(Rule::delete("/secrets/secret", Fault::Answer(denied)));
 
-    let outcome = stage.run(&Draft::on(&["east"]).design(DESIGN).undeploy().apply("secret", &[], &secret(new))).await;
+    let outcome =
+        stage.run(&Draft::on(&["east"]).design(&stage.design_id()).undeploy().apply("secret", &[], &secret(new))).await;
 
     assert_failed(&outcome, "secret", "WEBHOOK_DENIED", &["denied the request: [redacted] [redacted] [redacted]"]);
     let target = outcome.target("secret", "east").unwrap();

@@ -287,7 +287,8 @@ async fn rights_on_what_is_applied_are_enough_and_missing_ones_are_named() {
 #[tokio::test]
 async fn the_callers_own_token_is_what_the_api_server_sees() {
     let stage = Stage::set("token").await;
-    let proxy = switchyard_tests::fault::Proxy::with_callers_token(stage.world.east()).await.unwrap();
+    let proxy =
+        switchyard_tests::fault::Proxy::with_callers_token(stage.world.east()).await.unwrap().with_locks_apart();
     let draft = Draft::on(&["east"]).apply("map", &[], &stage.config_map("map"));
     let run = async |token: &str| {
         let access = vec![client::kubeconfig("east", proxy.kubeconfig_with_token(token).to_string())];
@@ -297,6 +298,7 @@ async fn the_callers_own_token_is_what_the_api_server_sees() {
     let refused = run("nobody-knows-this-token").await.unwrap_err();
     assert!(unusable(&refused)["east"].contains("does not accept the credentials"), "{refused:?}");
     assert_eq!(proxy.count(Seen::is_write), 0);
+    assert!(!proxy.about_locks().iter().any(Seen::is_write));
 
     // The user is authenticated but has no rights: the cluster is usable, and the component is forbidden.
     let outcome = run(switchyard_tests::sandbox::Sandbox::OPERATOR_TOKEN).await.unwrap();
