@@ -52,7 +52,11 @@ fn write(into: &mut dyn fmt::Write, before: &str, fields: impl RecordFields) -> 
     text.extend_from_slice(before.as_bytes());
     let mut members = Members { text, first: true, result: Ok(()) };
     fields.record(&mut members);
-    let Members { mut text, result, .. } = members;
+    let Members { mut text, first, result } = members;
+    // An `Option` that is `None` is recorded as no field at all.
+    if first && before == "," {
+        text.clear();
+    }
     text.push(b'}');
     let written = str::from_utf8(&text).map_err(|_| fmt::Error).and_then(|text| into.write_str(text));
     SCRATCH.set(text);
@@ -167,6 +171,16 @@ mod tests {
             "shown": "a \"quoted\" \\ line\nand \u{1} \u{e9}", "debugged": "Some(\"x\")",
         });
         assert_eq!(serde_json::from_str::<Value>(&fields).unwrap(), expected, "{fields}");
+    }
+
+    #[test]
+    fn recording_nothing_leaves_the_fields_as_they_are() {
+        let fields = fields_of(|| {
+            let span = tracing::info_span!("span", first = 1, later = tracing::field::Empty);
+            span.record("later", None::<&str>);
+            span
+        });
+        assert_eq!(fields, r#"{"first":1}"#);
     }
 
     #[test]
