@@ -291,7 +291,7 @@ async fn plan_that_is_run_again_after_a_crash_ends_as_if_there_had_been_none() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "150 crashes take minutes; the test above has 18 of them"]
+#[ignore = "150 crashes take minutes; .ci/release runs them, and the test above has 18"]
 async fn plan_that_is_run_again_after_any_crash_ends_as_if_there_had_been_none() {
     try_seeds(50).await;
 }

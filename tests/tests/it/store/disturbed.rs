@@ -56,6 +56,7 @@ fn trials(by_default: &[(Disturbance, u64)]) -> Vec<(Disturbance, u64)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "a long randomised test; .ci/run runs it"]
 async fn deployment_ends_as_if_it_had_not_been_disturbed() {
     let _cores = heavy().await;
     let Some(mut stage) = Stage::set(Store::Postgres, 3, Some(TERM)).await else { return };
@@ -88,6 +89,7 @@ async fn deployment_ends_as_if_it_had_not_been_disturbed() {
 
 /// With an even seed the disturbance comes before the failure, so that the successor reverts what its predecessor has written.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "a long randomised test; .ci/run runs it"]
 async fn rollback_ends_as_if_it_had_not_been_disturbed() {
     let _cores = heavy().await;
     let Some(mut stage) = Stage::set(Store::Postgres, 3, Some(TERM)).await else { return };
