@@ -49,7 +49,11 @@ async fn chart_is_installed_once_a_cluster_however_many_need_it() {
         let records = events.iter().filter(|event| event.verb == "create" && event.is_about("secrets", &namespace));
         assert_eq!(records.count(), 2, "one install a chart");
         let first = |wanted: &str| events.iter().position(|event| event.is_write() && event.uri.contains(wanted));
-        let definition = first(&format!("/customresourcedefinitions/widgets.{group}"));
+        // Helm 4.2 creates a definition with a POST, whose path lacks the name.
+        let definition = events.iter().position(|event| {
+            let names_it = event.object.as_ref().is_some_and(|object| object.name == format!("widgets.{group}"));
+            event.is_write() && event.is_about("customresourcedefinitions", "") && names_it
+        });
         assert!(definition.is_some() && definition < first(&format!("/{namespace}/widgets/")), "{definition:?}");
     }
     assert_eq!(host.asked(&format!("{other}-1.0.0.tgz")), 1, "one fetch a run");
