@@ -74,7 +74,7 @@ impl ByAdapter<'_> {
         let note = turn.note.take();
         // During our turn no other call of this executor comes between the check and the call.
         let before = self.look_before(task, &work.clusters, deadline.min(Instant::now() + LONGEST_LOOK)).await;
-        if let Some(judged) = before::without_call(task, &before) {
+        if let Some(judged) = judge::without_call(task, &before) {
             let checked = before.iter().map(|(at, before)| before.account(*at, removes)).collect();
             let mut attempt = self.attempt(task, judged, 0, checked);
             if let Ok(done) = &mut attempt.result {

@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, Span, field::Empty};
 
 use self::{fetch::Fetched, identity::Identity, values::Values};
-use super::{Need, NeedDone, NeedFailed, Needs, Progress, Site};
+use super::{Need, NeedDone, NeedFailed, Needs, Progress, Site, context::Context, direct::Direct};
 use crate::{
     clients::helm::{Bounds, Helm, Places},
     kubernetes::{
@@ -191,23 +191,16 @@ impl Key {
 }
 
 impl Charts {
-    /// Returns the charts of a plan and its clusters. Does no work yet.
-    pub(crate) fn new(
-        plan: Arc<Plan>,
-        sites: Arc<Clusters<Site>>,
-        (helm, caller): (Arc<Helm>, &str),
-        secrets: Arc<OfDesign>,
-        everywhere: Arc<Everywhere>,
-        locking: Option<Locking>,
-        state: Arc<State>,
-    ) -> Self {
+    /// Returns the charts of a run, with the results that its earlier owners have recorded. Does no work yet.
+    pub(crate) fn new(direct: &Direct, (helm, caller): (Arc<Helm>, &str), locking: Option<Locking>) -> Self {
+        let Context { plan, sites, secrets, everywhere, state, earlier, .. } = &direct.cx;
         let mut left = BTreeMap::<_, BTreeSet<_>>::new();
         let mut namespaces = BTreeMap::<_, BTreeSet<_>>::new();
         let mut values = BTreeMap::<_, Vec<StepIx>>::new();
         let values_of = |step: StepIx| plan.steps[step].chart.as_ref().map(|chart| &chart.values);
         for (ix, step) in plan.steps.iter_enumerated() {
             for target in plan.targets(step) {
-                for key in keys(&plan, ix, target) {
+                for key in keys(plan, ix, target) {
                     let chart = (key.cluster, key.identity());
                     let known = values.entry((key.cluster, key.identity(), key.namespace.clone())).or_default();
                     if known.iter().all(|&other| values_of(other) != values_of(ix)) {
@@ -218,7 +211,7 @@ impl Charts {
                 }
             }
         }
-        Self {
+        let charts = Self {
             places: helm.places(caller, sites.len()),
             manner: match plan.mode() {
                 Mode::CarryOut => &CARRY_OUT,
@@ -229,18 +222,20 @@ impl Charts {
             left: Mutex::new(left),
             fetched: Mutex::default(),
             results: Mutex::default(),
-            plan,
-            sites,
+            plan: plan.clone(),
+            sites: sites.clone(),
+            secrets: secrets.clone(),
+            everywhere: everywhere.clone(),
+            state: state.clone(),
             helm,
-            secrets,
-            everywhere,
             locking,
-            state,
-        }
+        };
+        charts.resume(earlier);
+        charts
     }
 
     /// Takes over the results that earlier owners of the run have recorded, so that their work is not repeated.
-    pub(crate) fn resume(&self, earlier: &Earlier) {
+    fn resume(&self, earlier: &Earlier) {
         for (&(step, target), results) in &earlier.charts {
             let needs = results.iter().filter_map(|it| Need::recorded(&self.plan, it));
             for (key, need) in keys(&self.plan, step, target).iter().zip(needs) {

@@ -28,7 +28,6 @@ use crate::{
         target::{ClusterIx, Clusters, StepIx},
     },
     policy::{
-        deletion::State,
         fields::Policy,
         responses::classify::{self, Subject, Verdict},
         resume::{Earlier, Recorder},
@@ -69,11 +68,6 @@ impl Direct {
         self.cx.state.resume(&earlier, recorder.clone());
         self.expected.resume(&earlier, &recorder);
         (self.cx.earlier, self.cx.recorder) = (earlier, recorder);
-    }
-
-    /// Returns what decisions about deletions are based on, which the charts of the run share.
-    pub(crate) fn state(&self) -> Arc<State> {
-        self.cx.state.clone()
     }
 
     /// Returns the left-overs on a cluster, which are searched for once.

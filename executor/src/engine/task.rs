@@ -55,22 +55,13 @@ pub(super) struct Task {
 
 impl Task {
     /// Starts the run, with the actions that its mode allows.
-    pub(super) fn spawn(self, Checked { sites, secrets, not_allowed }: Checked, mut direct: Direct) {
+    pub(super) fn spawn(self, Checked { sites, not_allowed, .. }: Checked, mut direct: Direct) {
         let (engine, plan, recorder) = (&self.engine, self.plan.clone(), self.run.journal.recorder());
         if let Some(claim) = &self.claim {
             sites.iter().for_each(|site| site.cluster.guard_with_claim(claim.fence.clone()));
         }
         direct.resume(self.earlier.clone(), recorder);
-        let charts = Charts::new(
-            plan.clone(),
-            sites.clone(),
-            (engine.helm.clone(), &self.run.origin.caller),
-            secrets,
-            engine.everywhere.clone(),
-            engine.locking.clone(),
-            direct.state(),
-        );
-        charts.resume(&self.earlier);
+        let charts = Charts::new(&direct, (engine.helm.clone(), &self.run.origin.caller), engine.locking.clone());
         match plan.mode() {
             Mode::Rehearse if plan.compares => self.spawn_with(&sites, Compare::new(direct)),
             Mode::Rehearse => self.spawn_with(&sites, DryRun::new(direct, charts, not_allowed)),

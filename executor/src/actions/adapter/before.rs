@@ -7,7 +7,7 @@ use futures::future::join_all;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::{ByAdapter, Task, judge::Judged};
+use super::{ByAdapter, Task};
 use crate::{
     actions::{Checked, share::record_use},
     kubernetes::{
@@ -118,25 +118,6 @@ impl Before {
         let Metadata { uid, resource_version, .. } = metadata;
         Self::There { uid, resource_version, taken }
     }
-}
-
-/// Returns the result of the step if the adapter is not called at all.
-pub(super) fn without_call(task: Task<'_>, before: &[(ClusterIx, Before)]) -> Option<Judged> {
-    let barred = before.iter().filter_map(|(_, before)| match before {
-        Before::Barred(verdict) => Some(verdict),
-        Before::Kept(_, verdict) => verdict.as_ref(),
-        Before::NoObject | Before::Absent | Before::There { .. } | Before::Shared(_) => None,
-    });
-    let is_final = |verdict: &&Verdict| matches!(verdict, Verdict::Refused(_));
-    let Some(lead) = barred.clone().find(is_final).or_else(|| barred.clone().next()) else {
-        let nothing_to_do = before.iter().all(|(_, before)| before.is_idle(task.removes));
-        let stays = before.iter().any(|(_, before)| before.is_idle(false));
-        let change = if stays { Change::Unchanged } else { Change::Absent };
-        return nothing_to_do.then(|| Judged::done(change.into()));
-    };
-    let why: Vec<_> = barred.map(|verdict| verdict.failure().message.as_str()).collect();
-    let message = format!("the adapter at {} was not called: {}", task.address, why.join("; "));
-    Some(Judged::not(lead.clone().with_message(message)))
 }
 
 impl ByAdapter<'_> {

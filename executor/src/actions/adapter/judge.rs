@@ -2,11 +2,12 @@
 
 use switchyard_proto::v1;
 
-use super::{Task, look::Look};
+use super::{Task, before::Before, look::Look};
 use crate::{
     clients::adapter::Error,
     kubernetes::objects::Change,
     mask::Unmasked,
+    plan::target::ClusterIx,
     policy::responses::{
         classify::{self, Verdict},
         failure::{Failure, Reason},
@@ -40,6 +41,25 @@ impl Judged {
     fn with_warning(self, warning: String) -> Self {
         Self { warnings: vec![warning], ..self }
     }
+}
+
+/// Returns the result of the step if the adapter is not called at all.
+pub(super) fn without_call(task: Task<'_>, before: &[(ClusterIx, Before)]) -> Option<Judged> {
+    let barred = before.iter().filter_map(|(_, before)| match before {
+        Before::Barred(verdict) => Some(verdict),
+        Before::Kept(_, verdict) => verdict.as_ref(),
+        Before::NoObject | Before::Absent | Before::There { .. } | Before::Shared(_) => None,
+    });
+    let is_final = |verdict: &&Verdict| matches!(verdict, Verdict::Refused(_));
+    let Some(lead) = barred.clone().find(is_final).or_else(|| barred.clone().next()) else {
+        let nothing_to_do = before.iter().all(|(_, before)| before.is_idle(task.removes));
+        let stays = before.iter().any(|(_, before)| before.is_idle(false));
+        let change = if stays { Change::Unchanged } else { Change::Absent };
+        return nothing_to_do.then(|| Judged::done(change.into()));
+    };
+    let why: Vec<_> = barred.map(|verdict| verdict.failure().message.as_str()).collect();
+    let message = format!("the adapter at {} was not called: {}", task.address, why.join("; "));
+    Some(Judged::not(lead.clone().with_message(message)))
 }
 
 /// Returns the verdict on a call that was not made, or that the adapter did not act on.

@@ -6,7 +6,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use percent_encoding::percent_decode_str;
 use tokio::time::{Duration, Instant, sleep};
 
-use super::{Key, release::version};
+use super::{Key, identity::version};
 use crate::{
     clients::helm::{self, Bounds, Call, Folder, Helm, archive},
     mask::Secrets,

@@ -70,6 +70,14 @@ pub(super) fn names_a_file(url: &str) -> bool {
     !matches!(last, "" | "." | "..")
 }
 
+/// Reads a chart's version as helm does: a `v` may come before it, and minor and patch may be left out.
+pub(super) fn version(text: &str) -> Option<semver::Version> {
+    let text = text.strip_prefix('v').unwrap_or(text);
+    let (core, rest) = text.split_at(text.find(['-', '+']).unwrap_or(text.len()));
+    let missing = 2_usize.checked_sub(core.matches('.').count())?;
+    semver::Version::parse(&format!("{core}{}{rest}", ".0".repeat(missing))).ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

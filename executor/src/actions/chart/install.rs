@@ -10,7 +10,8 @@ use switchyard_proto::v1::Change;
 use super::{
     Charts, Done, Failed, Task,
     fetch::Fetched,
-    release::{Listed, Put, Whose, version},
+    identity::version,
+    release::{Listed, Put, Whose},
     values::Values,
 };
 use crate::policy::responses::failure::{Failure, Reason};

@@ -1,11 +1,15 @@
 //! Helm commands for one release on one cluster.
 
-use semver::Version;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use switchyard_proto::v1::Change;
 
-use super::{Charts, Done, Failed, Task, Work, fetch::Fetched, identity, values};
+use super::{
+    Charts, Done, Failed, Task, Work,
+    fetch::Fetched,
+    identity,
+    values::{self, Values},
+};
 use crate::{
     clients::helm::{self, Action, Call},
     kubernetes::objects::namespace,
@@ -66,16 +70,8 @@ impl Listed {
     /// Returns the chart's version, if the release is of the chart with this name.
     pub(super) fn version_of(&self, chart: &str) -> Option<&str> {
         let version = self.chart.strip_prefix(chart)?.strip_prefix('-')?;
-        self::version(version).map(|_| version)
+        identity::version(version).map(|_| version)
     }
-}
-
-/// Reads a chart's version as helm does: a `v` may come before it, and minor and patch may be left out.
-pub(super) fn version(text: &str) -> Option<Version> {
-    let text = text.strip_prefix('v').unwrap_or(text);
-    let (core, rest) = text.split_at(text.find(['-', '+']).unwrap_or(text.len()));
-    let missing = 2_usize.checked_sub(core.matches('.').count())?;
-    Version::parse(&format!("{core}{}{rest}", ".0".repeat(missing))).ok()
 }
 
 /// Output of `helm upgrade`.
@@ -220,6 +216,22 @@ impl Charts {
         Ok(Value::Object(values.unwrap_or_default()))
     }
 
+    /// Reports whether the plan has values, and a release has others.
+    pub(super) async fn has_other_values(&self, task: &Task<'_>, release: &Listed) -> Result<bool, Failed> {
+        let Some(values) = task.values else { return Ok(false) };
+        Ok(!values.are(&self.recorded(task, release).await?))
+    }
+
+    /// Reports whether a release has values from a registry that no longer has any.
+    pub(super) async fn has_lost_its_values(&self, task: &Task<'_>, release: &Listed) -> Result<bool, Failed> {
+        // After a failed upgrade, helm would use the values of an earlier revision again.
+        let has_none = release.is_deployed() && task.recorded.is_some_and(|recorded| Values::defaults().are(recorded));
+        if task.values.is_some() || has_none {
+            return Ok(false);
+        }
+        self.is_among(task, Whose::WithValues, release).await
+    }
+
     /// Returns the manifest that helm recorded for a release.
     pub(super) async fn manifest(&self, task: &Task<'_>, release: &Listed) -> Result<String, Failed> {
         let arguments = vec!["manifest".into(), release.name.clone()];
@@ -318,7 +330,7 @@ mod tests {
 
     #[test]
     fn versions_are_read_as_helm_reads_them() {
-        let of = |text| version(text).map(|version| version.to_string());
+        let of = |text| identity::version(text).map(|version| version.to_string());
         assert_eq!(of("v1.2.3-rc.1").as_deref(), Some("1.2.3-rc.1"));
         assert_eq!(of("1").as_deref(), Some("1.0.0"));
         assert_eq!(of("1.2+b").as_deref(), Some("1.2.0+b"));

@@ -2,10 +2,7 @@
 
 use serde_json::{Map, Value};
 
-use super::{
-    Charts, Failed, Key, Task,
-    release::{Listed, Whose},
-};
+use super::{Charts, Key, Task};
 use crate::{
     mask::Secrets,
     plan::target::StepIx,
@@ -83,22 +80,6 @@ impl Charts {
     pub(super) fn secret_values(&self, task: &Task<'_>) -> Secrets {
         let given: Vec<Value> = self.given(task.key).filter_map(|(_, text)| serde_json::from_str(text).ok()).collect();
         Secrets::of_everything(given.iter().chain(task.recorded))
-    }
-
-    /// Reports whether the plan has values, and a release has others.
-    pub(super) async fn has_other_values(&self, task: &Task<'_>, release: &Listed) -> Result<bool, Failed> {
-        let Some(values) = task.values else { return Ok(false) };
-        Ok(!values.are(&self.recorded(task, release).await?))
-    }
-
-    /// Reports whether a release has values from a registry that no longer has any.
-    pub(super) async fn has_lost_its_values(&self, task: &Task<'_>, release: &Listed) -> Result<bool, Failed> {
-        // After a failed upgrade, helm would use the values of an earlier revision again.
-        let has_none = release.is_deployed() && task.recorded.is_some_and(|recorded| Values::defaults().are(recorded));
-        if task.values.is_some() || has_none {
-            return Ok(false);
-        }
-        self.is_among(task, Whose::WithValues, release).await
     }
 }
 
