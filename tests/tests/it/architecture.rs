@@ -1,9 +1,9 @@
-//! Checks the imports between modules: no cycles, and none that would make a pure decision depend on I/O.
+//! Checks the imports between modules: no cycles at any depth, and none that would make a pure decision depend on I/O.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
-    path::{Path, PathBuf},
+    path::Path,
 };
 
 use syn::{
@@ -11,155 +11,13 @@ use syn::{
     visit::{self, Visit},
 };
 
-const CRATES: [&str; 3] = ["planner", "executor", "service"];
-
-/// For each module (`planner::plan`), the modules of the same crate that it uses.
-type Known = BTreeMap<String, BTreeSet<String>>;
-
-/// A reference in a module's file to another module of its crate, outside of tests.
-struct Names<'a> {
-    /// The modules of a crate.
-    modules: &'a BTreeSet<String>,
-    found: BTreeSet<String>,
-}
-
-impl Names<'_> {
-    fn note(&mut self, name: &syn::Ident) {
-        let name = name.to_string();
-        if self.modules.contains(&name) {
-            self.found.insert(name);
-        }
-    }
-
-    fn tree(&mut self, tree: &syn::UseTree) {
-        match tree {
-            syn::UseTree::Path(path) => self.note(&path.ident),
-            syn::UseTree::Name(name) => self.note(&name.ident),
-            syn::UseTree::Rename(rename) => self.note(&rename.ident),
-            syn::UseTree::Group(group) => group.items.iter().for_each(|tree| self.tree(tree)),
-            syn::UseTree::Glob(_) => panic!("a module does not take everything of its crate"),
-        }
-    }
-}
+/// For each module, by its path in the crate such as `policy::proof`, the modules that its own file uses.
+type Uses = BTreeMap<String, BTreeSet<String>>;
 
 fn is_for_tests(attributes: &[syn::Attribute]) -> bool {
     attributes.iter().any(|attribute| {
         attribute.path().is_ident("cfg") && attribute.parse_args::<syn::Ident>().is_ok_and(|what| what == "test")
     })
-}
-
-impl<'ast> Visit<'ast> for Names<'_> {
-    fn visit_item_mod(&mut self, module: &'ast syn::ItemMod) {
-        if !is_for_tests(&module.attrs) {
-            visit::visit_item_mod(self, module);
-        }
-    }
-
-    fn visit_item_use(&mut self, item: &'ast syn::ItemUse) {
-        if let syn::UseTree::Path(path) = &item.tree
-            && path.ident == "crate"
-            && !is_for_tests(&item.attrs)
-        {
-            self.tree(&path.tree);
-        }
-    }
-
-    fn visit_path(&mut self, path: &'ast syn::Path) {
-        let mut segments = path.segments.iter();
-        if segments.next().is_some_and(|first| first.ident == "crate")
-            && let Some(second) = segments.next()
-        {
-            self.note(&second.ident);
-        }
-        visit::visit_path(self, path);
-    }
-}
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
-}
-
-/// Returns the source files below a folder, except those with only tests.
-fn sources(folder: &Path) -> Vec<PathBuf> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        let stem = path.file_stem().unwrap().to_owned();
-        if stem == "tests" || stem == "load" {
-            continue;
-        }
-        if path.is_dir() {
-            files.extend(sources(&path));
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            files.push(path);
-        }
-    }
-    files
-}
-
-/// Returns the modules that each module of a crate uses.
-fn known(krate: &str) -> Known {
-    let folder = root().join(krate).join("src");
-    let module = |file: &Path| {
-        let first = file.strip_prefix(&folder).unwrap().components().next().unwrap();
-        Path::new(first.as_os_str()).file_stem().unwrap().to_str().unwrap().to_owned()
-    };
-    let files: Vec<_> = sources(&folder).into_iter().map(|file| (module(&file), file)).collect();
-    let modules: BTreeSet<String> =
-        files.iter().map(|(module, _)| module.clone()).filter(|module| module != "lib" && module != "main").collect();
-    let mut known: Known = modules.iter().map(|module| (format!("{krate}::{module}"), BTreeSet::new())).collect();
-    for (module, file) in files.iter().filter(|(module, _)| modules.contains(module)) {
-        let mut names = Names { modules: &modules, found: BTreeSet::new() };
-        names.visit_file(&syn::parse_file(&fs::read_to_string(file).unwrap()).unwrap());
-        names.found.remove(module);
-        known.get_mut(&format!("{krate}::{module}")).unwrap().extend(names.found);
-    }
-    known
-}
-
-/// For each crate: modules, and what they must not use, directly or through others.
-const FORBIDDEN: &[(&str, &[&str], &[&str])] = &[
-    // Planning needs no gRPC.
-    ("planner", &["plan", "registry"], &["service", "convert"]),
-    // Decisions are pure.
-    (
-        "executor",
-        &["core", "proof", "mask", "wire", "readiness"],
-        &["cluster", "adapter", "helm", "journal", "metrics"],
-    ),
-    ("executor", &["answers", "present", "deletion", "ownership", "fields", "resume"], &["cluster"]),
-    // The clients of the outside know nothing of runs.
-    (
-        "executor",
-        &["cluster", "objects", "adapter", "helm", "record"],
-        &["fulfil", "run", "report", "journal", "engine", "grpc"],
-    ),
-    // A connection knows nothing of what is done to objects.
-    ("executor", &["cluster"], &["objects", "readiness", "deletion", "ownership"]),
-    // A run needs no call.
-    ("executor", &["engine"], &["grpc"]),
-    ("executor", &["run", "fulfil", "report", "journal"], &["engine", "grpc"]),
-    // Only the report makes events.
-    ("executor", &["fulfil"], &["journal"]),
-];
-
-#[test]
-fn no_module_uses_what_it_must_not() {
-    let mut crates = BTreeMap::new();
-    for (krate, modules, forbidden) in FORBIDDEN {
-        let known: &Known = crates.entry(krate).or_insert_with(|| known(krate));
-        let uses = |module: &str| known.get(&format!("{krate}::{module}")).unwrap_or_else(|| panic!("no {module}"));
-        for module in *modules {
-            let (mut reached, mut open) = (BTreeSet::new(), vec![*module]);
-            while let Some(next) = open.pop() {
-                open.extend(uses(next).iter().map(String::as_str).filter(|used| reached.insert(*used)));
-            }
-            for other in *forbidden {
-                assert!(known.contains_key(&format!("{krate}::{other}")), "there is no module {other}");
-                assert!(!reached.contains(other), "{krate}::{module} uses {other}");
-            }
-        }
-    }
 }
 
 /// The paths that a file imports or spells out, such as `tonic::Status`, outside of tests.
@@ -174,6 +32,19 @@ impl<'ast> Visit<'ast> for Paths {
         if !is_for_tests(&module.attrs) {
             visit::visit_item_mod(self, module);
         }
+    }
+
+    fn visit_item_use(&mut self, item: &'ast syn::ItemUse) {
+        if !is_for_tests(&item.attrs) {
+            visit::visit_item_use(self, item);
+        }
+    }
+
+    /// `pub(in crate::a)` uses nothing of `a`.
+    fn visit_visibility(&mut self, _: &'ast syn::Visibility) {}
+
+    fn visit_use_glob(&mut self, _: &'ast syn::UseGlob) {
+        assert!(!["crate::", "super::"].contains(&&*self.prefix), "a module does not import everything of another");
     }
 
     fn visit_attribute(&mut self, attribute: &'ast syn::Attribute) {
@@ -200,41 +71,187 @@ impl<'ast> Visit<'ast> for Paths {
     }
 }
 
-#[test]
-fn only_the_edge_of_the_executor_knows_calls_and_flags() {
-    let folder = root().join("executor/src");
-    let mut users: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
-    for file in sources(&folder) {
-        let mut paths = Paths::default();
-        paths.visit_file(&syn::parse_file(&fs::read_to_string(&file).unwrap()).unwrap());
-        let module = Path::new(file.strip_prefix(&folder).unwrap().iter().next().unwrap()).file_stem().unwrap();
-        for item in ["clap::", "tonic::Status", "tonic::Streaming"] {
-            if paths.found.iter().any(|path| path.starts_with(item)) {
-                users.entry(item).or_default().insert(module.to_str().unwrap().to_owned());
+/// Returns the paths in each module of a crate, except in modules that only tests have. The root is left out: it connects them.
+fn modules(krate: &str) -> BTreeMap<String, BTreeSet<String>> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(krate).join("src");
+    let (mut modules, mut open) = (BTreeMap::new(), vec![(String::new(), folder.join("lib.rs"))]);
+    while let Some((module, file)) = open.pop() {
+        let file = syn::parse_file(&fs::read_to_string(&file).unwrap()).unwrap();
+        for item in &file.items {
+            if let syn::Item::Mod(child) = item
+                && child.content.is_none()
+                && !is_for_tests(&child.attrs)
+            {
+                let child = format!("{module}::{}", child.ident).trim_start_matches("::").to_owned();
+                let path = folder.join(child.replace("::", "/"));
+                let file = [path.with_extension("rs"), path.join("mod.rs")].into_iter().find(|it| it.is_file());
+                open.push((child.clone(), file.unwrap_or_else(|| panic!("{krate}::{child} has no file"))));
             }
         }
+        let mut paths = Paths::default();
+        paths.visit_file(&file);
+        modules.insert(module, paths.found);
     }
-    let users: Vec<_> = users.into_iter().map(|(item, modules)| (item, Vec::from_iter(modules).join(" "))).collect();
-    // `adapter` is a client: it reads the statuses that adapters return. `config` has a type that a flag takes.
-    let allowed = [("clap::", "config lib"), ("tonic::Status", "adapter grpc"), ("tonic::Streaming", "grpc")];
-    assert_eq!(users, allowed.map(|(item, modules)| (item, modules.to_owned())));
+    modules.remove("");
+    modules
+}
+
+fn parent(module: &str) -> &str {
+    module.rsplit_once("::").map_or("", |(parent, _)| parent)
+}
+
+fn is_within(module: &str, outer: &str) -> bool {
+    outer.is_empty() || module.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+}
+
+/// Returns the modules that each module uses. A path belongs to the innermost module that it names.
+fn uses(modules: &BTreeMap<String, BTreeSet<String>>) -> Uses {
+    let resolve = |from: &str, path: &str| {
+        let mut module = from.to_owned();
+        for segment in path.split("::") {
+            let next = match segment {
+                "crate" => String::new(),
+                "self" => continue,
+                "super" => parent(&module).to_owned(),
+                name => format!("{module}::{name}").trim_start_matches("::").to_owned(),
+            };
+            if !next.is_empty() && !modules.contains_key(&next) {
+                break;
+            }
+            module = next;
+        }
+        Some(module).filter(|module| !module.is_empty() && module != from)
+    };
+    let of = |from: &str, paths: &BTreeSet<String>| {
+        paths.iter().filter(|path| path.contains("::")).filter_map(|path| resolve(from, path)).collect()
+    };
+    modules.iter().map(|(module, paths)| (module.clone(), of(module, paths))).collect()
+}
+
+/// Returns the modules that `outer` or a module within it uses, directly or through others. Using a module counts as using all
+/// within it, since these may add methods to its types.
+fn reached<'a>(uses: &'a Uses, outer: &'a str) -> BTreeSet<&'a str> {
+    let (mut reached, mut open) = (BTreeSet::new(), vec![outer]);
+    while let Some(next) = open.pop() {
+        let used = uses.iter().filter(|(module, _)| is_within(module, next)).flat_map(|(_, used)| used);
+        open.extend(used.map(String::as_str).filter(|used| reached.insert(*used)));
+    }
+    reached
+}
+
+/// Returns the modules that are in a cycle with siblings, each with those of them that it uses.
+fn cycles(uses: &Uses) -> Uses {
+    let mut siblings = Uses::new();
+    for (from, to) in uses.iter().flat_map(|(from, used)| used.iter().map(move |to| (from, to))) {
+        // The outermost module around one that is not around the other; none if one is within the other.
+        let side = |one: &str, other: &str| uses.keys().find(|it| is_within(one, it) && !is_within(other, it)).cloned();
+        if let (Some(from), Some(to)) = (side(from, to), side(to, from)) {
+            siblings.entry(from).or_default().insert(to);
+        }
+    }
+    // What remains if modules that use no remaining one, or that none uses, are removed again and again.
+    loop {
+        let before = siblings.clone();
+        siblings.values_mut().for_each(|used| used.retain(|it| before.contains_key(it)));
+        siblings.retain(|module, used| !used.is_empty() && before.values().any(|it| it.contains(module)));
+        if siblings == before {
+            return siblings;
+        }
+    }
+}
+
+/// For each crate: modules, and what they must not use, directly or through others.
+const FORBIDDEN: &[(&str, &[&str], &[&str])] = &[
+    // Planning needs no gRPC.
+    ("planner", &["plan", "registry"], &["service", "convert"]),
+    // Decisions are pure. `policy::responses` classifies the errors of adapters and helm, so it may name their types.
+    (
+        "executor",
+        &["plan", "run::schedule", "run::limit", "policy::proof", "policy::readiness", "mask", "wire"],
+        &["kubernetes", "clients", "run::journal", "telemetry::metrics"],
+    ),
+    ("executor", &["policy"], &["kubernetes", "store", "actions", "run"]),
+    // The clients of the outside know nothing of runs.
+    ("executor", &["kubernetes", "clients", "store"], &["actions", "run", "engine", "api"]),
+    // A connection knows nothing of what is done to objects.
+    (
+        "executor",
+        &["kubernetes::client"],
+        &["kubernetes::objects", "policy::readiness", "policy::deletion", "policy::ownership"],
+    ),
+    // A run needs no call.
+    ("executor", &["engine"], &["api"]),
+    ("executor", &["run"], &["engine", "api"]),
+    // Only the report makes events.
+    ("executor", &["actions"], &["run", "engine", "api"]),
+    // Listing needs nothing of a run.
+    ("executor", &["actions::inventory::list"], &["actions::context", "actions::task"]),
+];
+
+#[test]
+fn no_module_uses_what_it_must_not() {
+    let crates = BTreeMap::from(["planner", "executor"].map(|krate| (krate, uses(&modules(krate)))));
+    for (krate, modules, forbidden) in FORBIDDEN {
+        let uses = &crates[krate];
+        for module in modules.iter().chain(*forbidden) {
+            assert!(uses.contains_key(*module), "there is no module {krate}::{module}");
+        }
+        for module in *modules {
+            let mut used = reached(uses, module);
+            used.retain(|used| forbidden.iter().any(|other| is_within(used, other)));
+            assert!(used.is_empty(), "{krate}::{module} uses {used:?}");
+        }
+    }
+}
+
+#[test]
+fn only_the_edge_of_the_executor_knows_calls_and_flags() {
+    let modules = modules("executor");
+    for (item, allowed) in [
+        // `config` has a type that a flag takes.
+        ("clap::", &["api::config", "api::flags"][..]),
+        // `adapter` is a client: it reads the statuses that adapters return.
+        ("tonic::Status", &["api::grpc", "clients::adapter"]),
+        ("tonic::Streaming", &["api::grpc"]),
+    ] {
+        let users = modules.iter().filter(|(_, paths)| paths.iter().any(|path| path.starts_with(item)));
+        let outer =
+            |user: &'_ str| allowed.iter().find(|it| is_within(user, it)).map_or(user.to_owned(), |it| it.to_string());
+        let users: BTreeSet<_> = users.map(|(user, _)| outer(user)).collect();
+        assert_eq!(Vec::from_iter(users), allowed, "{item}");
+    }
 }
 
 #[test]
 fn no_two_modules_know_each_other() {
-    for krate in CRATES {
-        let known = known(krate);
-        // Repeatedly removes the modules that use no remaining one.
-        let mut left = known.clone();
-        loop {
-            let names: BTreeSet<String> =
-                left.keys().map(|module| module.rsplit("::").next().unwrap().to_owned()).collect();
-            let before = left.len();
-            left.retain(|_, knows| knows.iter().any(|other| names.contains(other)));
-            if left.len() == before {
-                break;
-            }
-        }
-        assert!(left.is_empty(), "these modules of {krate} stand in a cycle, or on one: {left:#?}");
+    for krate in ["planner", "executor", "service"] {
+        let cycles = cycles(&uses(&modules(krate)));
+        assert!(cycles.is_empty(), "these modules of {krate} are in a cycle: {cycles:#?}");
     }
+}
+
+/// Elsewhere a module may use the types that its parent defines. `Engine` holds everything, so a file that took it would hide
+/// what it needs.
+#[test]
+fn phases_of_a_run_do_not_use_the_engine() {
+    let uses = uses(&modules("executor"));
+    let users = uses.iter().filter(|(module, used)| is_within(module, "engine") && used.contains("engine"));
+    assert_eq!(users.map(|(module, _)| module).collect::<Vec<_>>(), [""; 0]);
+}
+
+#[test]
+fn cycle_between_nested_modules_is_found() {
+    let of = |paths: &[&str]| paths.iter().map(|it| it.to_string()).collect::<BTreeSet<_>>();
+    let modules = BTreeMap::from(
+        [
+            ("a", of(&["self::b::B"])),
+            ("a::b", of(&["super::A"])),
+            ("a::b::deep", of(&["super::super::c::C"])),
+            ("a::c", of(&["crate::a::b::B", "crate::d::D"])),
+            ("d", of(&["std::fmt"])),
+        ]
+        .map(|(module, paths)| (module.to_owned(), paths)),
+    );
+    let expected = Uses::from([("a::b".to_owned(), of(&["a::c"])), ("a::c".to_owned(), of(&["a::b"]))]);
+    assert_eq!(cycles(&uses(&modules)), expected);
 }
