@@ -1,4 +1,4 @@
-//! What is done for one step on one target. The driver asks for it through the trait [`Fulfil`], and knows no kind of work.
+//! What is done for one step on one target. The driver asks for it through the trait [`Actions`], and knows no kind of work.
 //!
 //! The trait has three implementations: [`Execute`], [`DryRun`] and [`Compare`]. What a write would do is decided for all of them
 //! in [`apply`].
@@ -363,7 +363,7 @@ impl Need {
 pub(crate) type Needs = Vec<Need>;
 
 /// Carries out attempts, and prepares what they need.
-pub(crate) trait Fulfil: Send + Sync + 'static {
+pub(crate) trait Actions: Send + Sync + 'static {
     /// Prepares what a unit needs before its first attempt. If `stop` is cancelled it ends early, but cleanly.
     fn prepare(
         self: Arc<Self>,

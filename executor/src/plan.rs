@@ -42,9 +42,9 @@ pub(crate) struct Plan {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
     /// Steps that depend on an unsuccessful one are withheld.
-    CarryOut,
+    Execute,
     /// Nothing is withheld (D20).
-    Rehearse,
+    DryRun,
 }
 
 /// One step of a plan, reduced to what determines the order.
@@ -284,7 +284,7 @@ impl Plan {
     /// Returns the targets of a step. A dry run calls no adapter and asks the clusters instead.
     pub(crate) fn targets(&self, step: &Step) -> Vec<Target> {
         match &step.work {
-            Work::Adapter(adapter) if self.mode() == Mode::CarryOut => vec![Target::Adapter(adapter.address)],
+            Work::Adapter(adapter) if self.mode() == Mode::Execute => vec![Target::Adapter(adapter.address)],
             Work::Direct(Direct { clusters, .. }) | Work::Adapter(Adapter { clusters, .. }) => {
                 clusters.iter().copied().map(Target::Cluster).collect()
             }
@@ -320,7 +320,7 @@ impl Plan {
     }
 
     pub(crate) fn mode(&self) -> Mode {
-        if self.dry_run { Mode::Rehearse } else { Mode::CarryOut }
+        if self.dry_run { Mode::DryRun } else { Mode::Execute }
     }
 
     /// Returns the clusters that a unit acts on: its own, or those of its adapter.
@@ -342,12 +342,12 @@ impl Plan {
     /// Reports whether the run stops once a component has failed (L9). Undeploys cannot be rolled back, so that option has
     /// no effect on them.
     pub(crate) fn stops_on_failure(&self) -> bool {
-        self.mode() == Mode::CarryOut && (self.options.on_failure == v1::OnFailure::Stop || self.rolls_back())
+        self.mode() == Mode::Execute && (self.options.on_failure == v1::OnFailure::Stop || self.rolls_back())
     }
 
     /// Reports whether the run reverts what it has changed once a component has failed (L9).
     pub(crate) fn rolls_back(&self) -> bool {
-        let deploys = self.operation != v1::Operation::Undeploy && self.mode() == Mode::CarryOut;
+        let deploys = self.operation != v1::Operation::Undeploy && self.mode() == Mode::Execute;
         deploys && self.options.on_failure == v1::OnFailure::RollBack
     }
 

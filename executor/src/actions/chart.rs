@@ -214,8 +214,8 @@ impl Charts {
         let charts = Self {
             places: helm.places(caller, sites.len()),
             manner: match plan.mode() {
-                Mode::CarryOut => &CARRY_OUT,
-                Mode::Rehearse => &REHEARSE,
+                Mode::Execute => &CARRY_OUT,
+                Mode::DryRun => &REHEARSE,
             },
             namespaces,
             values,

@@ -10,7 +10,7 @@ use switchyard_proto::v1::{self, Evidence, Standing};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Attempt, Done, Fulfil, Needs, Observed, Order, Progress, Search,
+    Actions, Attempt, Done, Needs, Observed, Order, Progress, Search,
     apply::{
         conflict::{self, Shared},
         hold::{self, Left},
@@ -58,7 +58,7 @@ struct Differences {
     warnings: Vec<String>,
 }
 
-impl Fulfil for Compare {
+impl Actions for Compare {
     /// Charts are not compared.
     async fn prepare(self: Arc<Self>, _: StepIx, _: Target, _: CancellationToken) -> Needs {
         Needs::new()

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::schema::Schemas;
 use super::{
-    Attempt, Fulfil, Needs, Order, Progress, Search, chart::Charts, delete, direct::Direct, handover::NotAllowed,
+    Actions, Attempt, Needs, Order, Progress, Search, chart::Charts, delete, direct::Direct, handover::NotAllowed,
     prune::Prune, task::Task,
 };
 use crate::{
@@ -80,7 +80,7 @@ impl DryRun {
     }
 }
 
-impl Fulfil for DryRun {
+impl Actions for DryRun {
     async fn prepare(self: Arc<Self>, step: StepIx, target: Target, stop: CancellationToken) -> Needs {
         self.charts.prepare(step, target, &stop).await
     }

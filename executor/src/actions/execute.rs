@@ -7,7 +7,7 @@ use switchyard_proto::v1;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Attempt, Fulfil, Needs, Order, Progress, Search, adapter::ByAdapter, chart::Charts, delete::Deletions,
+    Actions, Attempt, Needs, Order, Progress, Search, adapter::ByAdapter, chart::Charts, delete::Deletions,
     deploy::Deploy, direct::Direct, prune::Prune, resumed, task::Task,
 };
 use crate::{
@@ -83,7 +83,7 @@ impl Execute {
     }
 }
 
-impl Fulfil for Execute {
+impl Actions for Execute {
     async fn prepare(self: Arc<Self>, step: StepIx, target: Target, stop: CancellationToken) -> Needs {
         self.charts.prepare(step, target, &stop).await
     }

@@ -3,7 +3,7 @@
 //! This module knows nothing of plans and runs. Two adapters in the field crash on two concurrent calls, go on writing
 //! after their caller has left, answer OK for work not done, and fail without a message. So calls to one address wait
 //! in line, and the answer is only half of the verdict. The other half is a check of the clusters, in
-//! `fulfil::adapter`.
+//! `actions::adapter`.
 
 pub(crate) mod allow;
 mod answer;

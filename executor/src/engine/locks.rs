@@ -28,7 +28,7 @@ pub(super) async fn lock(
     let clusters: Clusters<_> = sites.iter().map(|site| site.cluster.clone()).collect();
     let design = plan.design_key();
     let kinds = plan.clusters.keys().map(|cluster| plan.kinds_on(cluster).collect()).collect();
-    if plan.mode() == Mode::Rehearse {
+    if plan.mode() == Mode::DryRun {
         return Ok(Locks::none(engine.tasks.clone(), locking.past(design, &clusters.raw, kinds).await));
     }
     read_ahead(engine, plan, &clusters);

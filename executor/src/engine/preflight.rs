@@ -192,7 +192,7 @@ impl Preflight {
     pub(super) async fn finish(&mut self, Accepted { plan, access, .. }: &Accepted) -> Result<Checked, Error> {
         let (engine, begun) = (&self.engine, std::mem::take(&mut self.begun));
         let not_allowed = handover::not_allowed(plan, access, &engine.adapter_allow, engine.callers.impersonates);
-        if plan.mode() == Mode::CarryOut && !not_allowed.is_empty() {
+        if plan.mode() == Mode::Execute && !not_allowed.is_empty() {
             return Err(Error::AdaptersNotAllowed(not_allowed));
         }
         let secrets = Arc::new(OfDesign::new(plan.secrets()));
@@ -266,7 +266,7 @@ impl Preflight {
 
 /// Adds to each cluster the kubeconfig that adapters receive; an empty one if no adapter is called.
 async fn sites(plan: &Plan, clusters: Clusters<Arc<Cluster>>) -> Result<Clusters<Site>, Error> {
-    let calls_adapters = !plan.adapters.is_empty() && plan.mode() == Mode::CarryOut;
+    let calls_adapters = !plan.adapters.is_empty() && plan.mode() == Mode::Execute;
     let (mut sites, mut unusable) = (Clusters::with_capacity(clusters.len()), Vec::new());
     for (name, cluster) in plan.clusters.iter().zip(clusters) {
         let kubeconfig =

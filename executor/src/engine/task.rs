@@ -20,7 +20,7 @@ use super::{
     state::Engine,
 };
 use crate::{
-    actions::{Compare, Direct, DryRun, Execute, Fulfil, Site, chart::Charts},
+    actions::{Actions, Compare, Direct, DryRun, Execute, Site, chart::Charts},
     kubernetes::{locks::Locks, objects::lease::Leave},
     plan::{Mode, Plan, target::Clusters},
     policy::resume::Earlier,
@@ -63,9 +63,9 @@ impl Task {
         direct.resume(self.earlier.clone(), recorder);
         let charts = Charts::new(&direct, (engine.helm.clone(), &self.run.origin.caller), engine.locking.clone());
         match plan.mode() {
-            Mode::Rehearse if plan.compares => self.spawn_with(&sites, Compare::new(direct)),
-            Mode::Rehearse => self.spawn_with(&sites, DryRun::new(direct, charts, not_allowed)),
-            Mode::CarryOut => {
+            Mode::DryRun if plan.compares => self.spawn_with(&sites, Compare::new(direct)),
+            Mode::DryRun => self.spawn_with(&sites, DryRun::new(direct, charts, not_allowed)),
+            Mode::Execute => {
                 let (adapters, run_id) = (engine.adapters.clone(), self.run.id.clone());
                 let actions = Execute::new(direct, adapters, run_id, charts, self.locks.is_first_run());
                 self.spawn_with(&sites, actions);
@@ -73,8 +73,8 @@ impl Task {
         }
     }
 
-    /// Writes the first event and starts the task. `fulfil` carries out the steps.
-    fn spawn_with(self, sites: &Clusters<Site>, fulfil: impl Fulfil) {
+    /// Writes the first event and starts the task. `actions` carries out the steps.
+    fn spawn_with(self, sites: &Clusters<Site>, actions: impl Actions) {
         let Self { engine, run, plan, options, controls, locks, share, claim, earlier, span } = self;
         let epoch = claim.as_ref().map_or(0, |claim| claim.stored.epoch);
         let logged = Logged::begin(&run, &plan, epoch, &span);
@@ -129,7 +129,7 @@ impl Task {
                     if awaits_start {
                         journal.flush().await;
                     }
-                    driver::run(Account::new(plan, ids, journal, earlier), Arc::new(fulfil), limits, controls, release)
+                    driver::run(Account::new(plan, ids, journal, earlier), Arc::new(actions), limits, controls, release)
                         .await
                 };
                 let finished = tokio::select! {

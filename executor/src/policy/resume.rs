@@ -165,7 +165,7 @@ impl<'a> Names<'a> {
 
     fn target(&self, step: StepIx, cluster: Option<ClusterIx>) -> Result<Target, Error> {
         match (&self.plan.steps[step].work, cluster) {
-            (Work::Adapter(adapter), _) if self.plan.mode() == Mode::CarryOut => Ok(Target::Adapter(adapter.address)),
+            (Work::Adapter(adapter), _) if self.plan.mode() == Mode::Execute => Ok(Target::Adapter(adapter.address)),
             (_, Some(cluster)) if self.plan.steps[step].clusters().contains(&cluster) => Ok(Target::Cluster(cluster)),
             _ => Err(Error::NotInPlan("target")),
         }

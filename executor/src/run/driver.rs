@@ -34,7 +34,7 @@ use self::{
     progress::{Phase, Wait},
 };
 use crate::{
-    actions::{Attempt, Fulfil, Need, Needs, Order, Progress, Search, Update},
+    actions::{Actions, Attempt, Need, Needs, Order, Progress, Search, Update},
     kubernetes::objects::lease::Inventory,
     plan::{
         Plan,
@@ -84,19 +84,19 @@ pub(crate) struct RunEnding {
 /// Takes the run of `account` to its end, from where earlier owners have left it, and reports every event, the summary last.
 /// `before_summary` is called with the result when all work is done, and completes before the summary is written, so clients that
 /// have read the summary can rely on it.
-pub(crate) async fn run<F: Fulfil>(
+pub(crate) async fn run<F: Actions>(
     account: Account,
-    fulfil: Arc<F>,
+    actions: Arc<F>,
     limits: Clusters<Limit>,
     mut controls: mpsc::Receiver<Control>,
     before_summary: impl AsyncFnOnce(RunEnding),
 ) -> Finished {
     let journal = &*account.journal.clone();
     let (updates, mut updated) = mpsc::channel(UPDATES);
-    if fulfil.is_first_run() && !account.earlier.is_resumed {
+    if actions.is_first_run() && !account.earlier.is_resumed {
         account.recorder.note(|| Checkpoint::FirstRun(()));
     }
-    let mut driver = Driver::new(fulfil, limits, account, updates);
+    let mut driver = Driver::new(actions, limits, account, updates);
     // A cancel that came while the run had no owner comes before any write.
     while driver.account.earlier.is_resumed
         && let Ok(control) = controls.try_recv()
@@ -104,7 +104,7 @@ pub(crate) async fn run<F: Fulfil>(
         driver.control(control);
     }
     if driver.plan.undeploys() && driver.plan.prunes() {
-        driver.search(driver.fulfil.clone().before_steps(driver.stop.clone()), &mut controls, journal).await;
+        driver.search(driver.actions.clone().before_steps(driver.stop.clone()), &mut controls, journal).await;
     }
     if driver.is_cancelled {
         driver.feed(Event::Cancel);
@@ -125,7 +125,7 @@ pub(crate) async fn run<F: Fulfil>(
         // After a rollback the plan says nothing about what is left over, so there is no search.
         driver.account.pruned_earlier(false);
     } else {
-        let search = driver.fulfil.clone().left_overs(verdict::decide(driver.account.facts()), driver.stop.clone());
+        let search = driver.actions.clone().left_overs(verdict::decide(driver.account.facts()), driver.stop.clone());
         driver.search(search, &mut controls, journal).await;
         driver.account.search_ended();
     }
@@ -137,11 +137,11 @@ pub(crate) async fn run<F: Fulfil>(
         inventories: left_overs.inventories.clone(),
     })
     .await;
-    driver.account.run_ended(verdict, driver.fulfil.is_first_run())
+    driver.account.run_ended(verdict, driver.actions.is_first_run())
 }
 
 /// Executes the schedule's commands until it is finished.
-async fn drive<F: Fulfil>(
+async fn drive<F: Actions>(
     driver: &mut Driver<F>,
     updated: &mut mpsc::Receiver<Update>,
     controls: &mut mpsc::Receiver<Control>,
@@ -244,7 +244,7 @@ enum Stage {
 
 struct Driver<F> {
     plan: Arc<Plan>,
-    fulfil: Arc<F>,
+    actions: Arc<F>,
     account: Account,
     /// Sender for the progress of work in flight.
     updates: mpsc::Sender<Update>,
@@ -271,8 +271,8 @@ struct Driver<F> {
     finished: bool,
 }
 
-impl<F: Fulfil> Driver<F> {
-    fn new(fulfil: Arc<F>, limits: Clusters<Limit>, mut account: Account, updates: mpsc::Sender<Update>) -> Self {
+impl<F: Actions> Driver<F> {
+    fn new(actions: Arc<F>, limits: Clusters<Limit>, mut account: Account, updates: mpsc::Sender<Update>) -> Self {
         let (plan, earlier) = (account.plan.clone(), account.earlier.clone());
         // One call at a time per adapter (D27).
         let limits = Targets { clusters: limits, adapters: plan.adapters.iter().map(|_| Limit::Fixed(1)).collect() };
@@ -296,7 +296,7 @@ impl<F: Fulfil> Driver<F> {
             reverted: HashMap::new(),
             finished: false,
             plan,
-            fulfil,
+            actions,
             account,
             updates,
         }
@@ -410,7 +410,7 @@ impl<F: Fulfil> Driver<F> {
             let done = Worked { attempt: None, began, needs: Vec::new() };
             return self.work(step, target, Work::Preparation, std::future::ready(done));
         }
-        let preparation = self.fulfil.clone().prepare(step, target, self.stop.clone());
+        let preparation = self.actions.clone().prepare(step, target, self.stop.clone());
         let cut_short = self.cut_short(step, target);
         let work = async move {
             let needs = tokio::select! {
@@ -438,16 +438,16 @@ impl<F: Fulfil> Driver<F> {
         let stop = self.stop.clone();
         let ended = progress.clone();
         let order = Order { step, target, attempt, lost_since, answer_deadline, deadline, without, progress, stop };
-        let fulfil = self.fulfil.clone();
+        let actions = self.actions.clone();
         let cut_short = self.cut_short(step, target);
         let stage = self.stage;
         let clears_up = stage == Stage::Forward && !self.account.earlier.charts.contains_key(&(step, target));
         let work = async move {
             let attempt = async {
                 match stage {
-                    Stage::Forward => fulfil.clone().attempt(order).await,
-                    Stage::Reverting => fulfil.clone().roll_back(order).await,
-                    Stage::AwaitingRestored => fulfil.clone().await_restored(order).await,
+                    Stage::Forward => actions.clone().attempt(order).await,
+                    Stage::Reverting => actions.clone().roll_back(order).await,
+                    Stage::AwaitingRestored => actions.clone().await_restored(order).await,
                 }
             };
             let attempt = tokio::select! {
@@ -458,7 +458,7 @@ impl<F: Fulfil> Driver<F> {
             let needs = match attempt.result {
                 Ok(_) if clears_up => tokio::select! {
                     biased;
-                    needs = fulfil.clear_up(ended) => needs,
+                    needs = actions.clear_up(ended) => needs,
                     unknown = cut_short.needs() => unknown,
                 },
                 _ => Vec::new(),

@@ -34,7 +34,7 @@ pub(crate) fn load(plan: &Plan, events: &[Kept<v1::ExecuteResponse>], checkpoint
     let mut earlier = Earlier::read(plan, events, checkpoints)?;
     let (mut schedule, now) = (schedule(plan, &earlier, &unused_lanes(plan), &[]), Instant::now().into_std());
     for position in 0..=earlier.units.len() {
-        if position == earlier.of_first_owner && plan.mode() == Mode::CarryOut {
+        if position == earlier.of_first_owner && plan.mode() == Mode::Execute {
             find_doubts(plan, &schedule, &mut earlier);
         }
         if earlier.cancel_before(position).is_some() {

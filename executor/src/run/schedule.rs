@@ -244,7 +244,7 @@ impl Schedule {
                 inverse[usize::from(earlier)].runs_after.push(ix.into());
             }
         }
-        Self::with(Mode::CarryOut, &inverse, lanes, 0..nodes.len())
+        Self::with(Mode::Execute, &inverse, lanes, 0..nodes.len())
     }
 
     /// Makes the run stop at the first step that holds others back, if `stops` is true.
@@ -304,8 +304,8 @@ impl Schedule {
             }
             let range = first..units.len() as u32;
             let (waits, rehearsed) = match mode {
-                Mode::CarryOut => (node.depends_on.len(), &[][..]),
-                Mode::Rehearse => (0, &node.depends_on[..]),
+                Mode::Execute => (node.depends_on.len(), &[][..]),
+                Mode::DryRun => (0, &node.depends_on[..]),
             };
             steps.push(Step {
                 open: range.len() as u32,
@@ -324,7 +324,7 @@ impl Schedule {
         for (ix, node) in nodes.iter().enumerate() {
             let ix = StepIx::from(ix);
             let later = steps[ix].units.clone();
-            let rehearsed = if mode == Mode::Rehearse { &node.depends_on[..] } else { &[] };
+            let rehearsed = if mode == Mode::DryRun { &node.depends_on[..] } else { &[] };
             for &earlier in rehearsed.iter().chain(&node.runs_after) {
                 Self::follow(&mut units, steps[earlier].units.clone(), later.clone());
             }
@@ -638,7 +638,7 @@ impl Schedule {
             self.stop(ix, commands);
         }
         self.release(unit, commands);
-        if self.mode == Mode::Rehearse {
+        if self.mode == Mode::DryRun {
             return;
         }
         if first_failure && outcome != UnitOutcome::Cancelled {
@@ -659,7 +659,7 @@ impl Schedule {
     }
 
     fn settle(&mut self, ix: StepIx, ending: Ending, commands: &mut Vec<Command>) {
-        if self.mode == Mode::Rehearse {
+        if self.mode == Mode::DryRun {
             return self.settle_rehearsed(ix, ending, commands);
         }
         self.steps[ix].ending = Some(ending);
@@ -731,7 +731,7 @@ impl Schedule {
 
     /// Stops the run because of a step that did not succeed, if it is to stop then. Its dependents are withheld as ever.
     fn stop(&mut self, failed: StepIx, commands: &mut Vec<Command>) {
-        if !self.stops_on_failure || self.mode == Mode::Rehearse {
+        if !self.stops_on_failure || self.mode == Mode::DryRun {
             return;
         }
         self.cancelled = true;

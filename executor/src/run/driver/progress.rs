@@ -5,7 +5,7 @@ use tokio::time::{Duration, Instant, Interval, MissedTickBehavior, interval_at};
 
 use super::{Driver, Unit};
 use crate::{
-    actions::{Fulfil, Ready},
+    actions::{Actions, Ready},
     plan::{
         Plan, Work,
         target::{StepIx, Target},
@@ -63,7 +63,7 @@ impl Wait {
 /// A wait to report, sorted by the time of its last report.
 type At = (Instant, StepIx, Target);
 
-impl<F: Fulfil> Driver<F> {
+impl<F: Actions> Driver<F> {
     /// Sets the phase of a unit, unless it has ended.
     pub(super) fn enter(&mut self, step: StepIx, target: Target, phase: Phase) {
         if let Some(unit) = self.units.get_mut(&(step, target)) {

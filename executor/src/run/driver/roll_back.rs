@@ -6,7 +6,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Driver, Stage, Unit, Work, Worked, lanes};
 use crate::{
-    actions::{Attempt, Fulfil},
+    actions::{Actions, Attempt},
     plan::{
         Node,
         target::{StepIx, Target},
@@ -15,7 +15,7 @@ use crate::{
     run::schedule::{Ending, Event, Schedule},
 };
 
-impl<F: Fulfil> Driver<F> {
+impl<F: Actions> Driver<F> {
     /// Returns the step that has failed, if the plan asks for a rollback then.
     pub(super) fn cause_of_rollback(&self) -> Option<StepIx> {
         let failed = self.schedule.failed().filter(|failed| !self.account.was_cut_short(*failed));

@@ -25,7 +25,7 @@ struct Scripted {
     started: Mutex<Vec<(String, u16)>>,
 }
 
-impl Fulfil for Scripted {
+impl Actions for Scripted {
     async fn attempt(self: Arc<Self>, order: Order) -> Attempt {
         let name = self.plan.steps[order.step].component.name.clone();
         let Target::Cluster(ClusterIx(cluster)) = order.target else { panic!("there are no adapters here") };
@@ -203,7 +203,7 @@ async fn carry_out_within(
     script: impl Fn(&str, u16, u32) -> (Duration, Result<(), Verdict>) + Send + Sync + 'static,
     cancel_after: Option<Duration>,
 ) -> (Seen, Vec<(String, u16)>) {
-    let fulfil = Arc::new(Scripted { plan: plan.clone(), script: Box::new(script), started: Mutex::default() });
+    let actions = Arc::new(Scripted { plan: plan.clone(), script: Box::new(script), started: Mutex::default() });
     let journal = Journal::new(Budget::new(0).share(0));
     let ids = RunIds { run_id: "run".into(), trace_id: String::new() };
     let (control, controls) = mpsc::channel(1024);
@@ -215,9 +215,10 @@ async fn carry_out_within(
         });
     }
     let limits = plan.clusters.iter().map(|_| Limit::Fixed(bound)).collect();
-    run(Account::new(plan, ids, journal.clone(), Arc::default()), fulfil.clone(), limits, controls, async |_| {}).await;
+    run(Account::new(plan, ids, journal.clone(), Arc::default()), actions.clone(), limits, controls, async |_| {})
+        .await;
     journal.close();
-    let started = fulfil.started.lock().unwrap().clone();
+    let started = actions.started.lock().unwrap().clone();
     (read(journal.read_all()).await, started)
 }
 

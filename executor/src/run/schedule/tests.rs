@@ -30,11 +30,11 @@ fn both<T: Clone>(value: T) -> Targets<T> {
 }
 
 fn schedule(nodes: &[Node], limit: usize) -> Schedule {
-    Schedule::new(Mode::CarryOut, nodes, &both((limit, TIMEOUT)))
+    Schedule::new(Mode::Execute, nodes, &both((limit, TIMEOUT)))
 }
 
 fn rehearsal(nodes: &[Node], limit: usize) -> Schedule {
-    Schedule::new(Mode::Rehearse, nodes, &both((limit, TIMEOUT)))
+    Schedule::new(Mode::DryRun, nodes, &both((limit, TIMEOUT)))
 }
 
 /// Returns the number of a cluster.
@@ -584,16 +584,16 @@ impl World {
     /// Steps that must succeed before this one.
     fn dependencies(&self, step: StepIx) -> &[StepIx] {
         match self.mode {
-            Mode::CarryOut => &self.nodes[step.0 as usize].depends_on,
-            Mode::Rehearse => &[],
+            Mode::Execute => &self.nodes[step.0 as usize].depends_on,
+            Mode::DryRun => &[],
         }
     }
 
     /// Steps that would have to succeed first if this were no rehearsal.
     fn rehearsed(&self, step: StepIx) -> &[StepIx] {
         match self.mode {
-            Mode::CarryOut => &[],
-            Mode::Rehearse => &self.nodes[step.0 as usize].depends_on,
+            Mode::Execute => &[],
+            Mode::DryRun => &self.nodes[step.0 as usize].depends_on,
         }
     }
 
@@ -635,12 +635,12 @@ fn world() -> impl Strategy<Value = World> {
                 .collect::<Vec<_>>()
         })
     });
-    let mode = prop_oneof![Just(Some(Mode::CarryOut)), Just(Some(Mode::Rehearse)), Just(None)];
+    let mode = prop_oneof![Just(Some(Mode::Execute)), Just(Some(Mode::DryRun)), Just(None)];
     let fate = prop::collection::vec(any::<u8>(), 1..64);
     (mode, nodes, 1usize..4, fate, prop::option::of(0usize..40), any::<bool>()).prop_map(
         |(mode, nodes, limit, fate, cancel_at, stops)| {
             let (nodes, of_inverse) = if mode.is_some() { (nodes, None) } else { (inverted(&nodes), Some(nodes)) };
-            World { mode: mode.unwrap_or(Mode::CarryOut), nodes, limit, fate, cancel_at, stops, of_inverse }
+            World { mode: mode.unwrap_or(Mode::Execute), nodes, limit, fate, cancel_at, stops, of_inverse }
         },
     )
 }
@@ -719,7 +719,7 @@ proptest! {
                         let is_refused = matches!(event, Event::Ended { end: End::Failed, .. });
                         if outcome.holds_back() && (!is_cancelled || is_refused) && first_failed.is_none() {
                             first_failed = Some(step);
-                            must_stop = world.stops && world.mode == Mode::CarryOut && !is_cancelled;
+                            must_stop = world.stops && world.mode == Mode::Execute && !is_cancelled;
                         }
                     }
                     Command::Stop { failed } => {
@@ -740,7 +740,7 @@ proptest! {
                         }
                         match ending {
                             Ending::Withheld(Hold { by, root }) => {
-                                prop_assert_eq!(world.mode, Mode::CarryOut);
+                                prop_assert_eq!(world.mode, Mode::Execute);
                                 prop_assert!(!attempted.contains(&step));
                                 prop_assert!(world.nodes[step.0 as usize].depends_on.contains(&by));
                                 let failed =

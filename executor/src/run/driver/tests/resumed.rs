@@ -61,7 +61,7 @@ impl Logged {
     }
 }
 
-impl Fulfil for Logged {
+impl Actions for Logged {
     async fn prepare(self: Arc<Self>, step: StepIx, target: Target, stop: CancellationToken) -> Needs {
         self.log.push(Act::Install(self.object(step, target)));
         self.scripted.clone().prepare(step, target, stop).await
@@ -197,8 +197,8 @@ async fn own(case: &Case, owner: Owner, past: &[Act]) -> Vec<Act> {
         let mut account = Account::new(plan.clone(), ids, journal.clone(), Arc::new(earlier));
         account.recorder = Recorder(Some(log.clone()));
         let limits = plan.clusters.iter().map(|_| Limit::Fixed(case.bound)).collect();
-        let fulfil = Arc::new(Logged { scripted, log: log.clone() });
-        run(account, fulfil, limits, controls, async |_| {}).await;
+        let actions = Arc::new(Logged { scripted, log: log.clone() });
+        run(account, actions, limits, controls, async |_| {}).await;
     }
     journal.close();
     let (mut acts, mut reader) = (Vec::new(), journal.read_all());
