@@ -11,7 +11,6 @@
 mod context;
 mod exporter;
 mod fields;
-mod http;
 mod line;
 pub(crate) mod lines;
 pub(crate) mod lost;

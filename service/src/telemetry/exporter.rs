@@ -4,6 +4,8 @@
 //! `OTEL_TRACES_SAMPLER[_ARG]`, `OTEL_BSP_*`, `OTEL_SPAN_*_LIMIT`, `OTEL_RESOURCE_ATTRIBUTES`, `OTEL_SERVICE_NAME`.
 //! This module handles the rest: whether to export at all, the endpoint, the protocol, and certificates.
 
+mod http;
+
 use std::{env, fs, path::PathBuf};
 
 use opentelemetry_otlp::{Protocol, SpanExporter, WithExportConfig, WithTonicConfig};
@@ -69,7 +71,7 @@ pub(super) fn from_environment() -> Result<Option<SpanExporter>, Trouble> {
         return Err(Trouble::Scheme { variable });
     }
     if is_http {
-        return super::http::exporter(variable, &endpoint).map(Some);
+        return self::http::exporter(variable, &endpoint).map(Some);
     }
     let mut builder = SpanExporter::builder().with_tonic().with_protocol(Protocol::Grpc).with_endpoint(&endpoint);
     if endpoint.starts_with("https:") {

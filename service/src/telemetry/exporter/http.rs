@@ -13,7 +13,7 @@ use opentelemetry_otlp::{
 use rustls::{ClientConfig, RootCertStore};
 use tokio::runtime::Handle;
 
-use super::exporter::{AUTHORITY, CLIENT_CERTIFICATE, CLIENT_KEY, ENDPOINT, TIMEOUT, Trouble, first_of, read};
+use super::{AUTHORITY, CLIENT_CERTIFICATE, CLIENT_KEY, ENDPOINT, TIMEOUT, Trouble, first_of, read};
 use crate::{status::chain, tls};
 
 /// Creates the exporter for `endpoint`, the value of `variable`. Its requests are sent by the current tokio runtime.
