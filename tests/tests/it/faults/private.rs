@@ -31,7 +31,8 @@ async fn kubeconfig_of_a_request_leads_to_no_private_address() {
         unusable(&status).remove("east").unwrap()
     };
 
-    for host in ["127.0.0.1", "localhost", "[::1]", "[::ffff:127.0.0.1]", "0.0.0.0", "169.254.169.254", "10.0.0.1"] {
+    // Loopback only, so that a fault cannot reach another host. The unit tests of `addresses` have the other ranges.
+    for host in ["127.0.0.1", "localhost", "[::1]", "[::ffff:127.0.0.1]", "0.0.0.0", "127.0.0.2"] {
         for port in [port, 1] {
             let reported = refused(&format!("https://{host}:{port}")).await;
             assert!(reported.ends_with(DENIED), "{host}: {reported}");
