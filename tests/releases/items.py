@@ -262,7 +262,7 @@ class Crate:
                 raise NotImplementedError(kind)
 
 
-DEFINED = {}
+DEFINED: dict = {}
 crates = [Crate(file) for file in sys.argv[1:]]
 print("// Written by items.py. Never edit it: a line that no longer compiles is a program that no longer does.")
 print("const fn any<T>() -> T { unreachable!() }")
