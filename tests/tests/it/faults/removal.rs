@@ -30,10 +30,15 @@ async fn up(stage: &Stage, clusters: &[&str], names: &[&str]) -> Draft {
     })
 }
 
+/// Returns a stage for faults in the read of a single object before its DELETE. With Leases, one list replaces these reads.
+async fn reading_each_object(test: &str) -> Stage {
+    Stage::set_with(test, &["--run-lock", "process"]).await
+}
+
 /// Case 74: an unreachable object is not gone, and its dependencies stay on every cluster.
 #[tokio::test]
 async fn cluster_that_is_lost_is_not_taken_for_gone() {
-    let stage = Stage::set("lost-cluster").await;
+    let stage = reading_each_object("lost-cluster").await;
     let down = up(&stage, &["east", "west"], &["a", "b"]).await.step_timeout(RUNS_OUT_MS);
     let gate = Gate::shut();
     stage.east.add(Rule::get("/configmaps/b", Fault::Hold(gate.clone())));
@@ -64,7 +69,7 @@ async fn cluster_that_is_lost_is_not_taken_for_gone() {
 /// Case 74: a page forged by something between is not the API server's answer.
 #[tokio::test]
 async fn not_found_of_somebody_else_is_no_proof() {
-    let stage = Stage::set("made-up").await;
+    let stage = reading_each_object("made-up").await;
     let down = up(&stage, &["east"], &["page", "empty"]).await.step_timeout(RUNS_OUT_MS);
     let page = Canned::status(404).text("<html>not found</html>").header("content-type", "text/html");
     stage.east.add(Rule::get("/configmaps/page", Fault::Answer(page)));
@@ -85,7 +90,7 @@ async fn not_found_of_somebody_else_is_no_proof() {
 /// Case 264, D8: a refusal proves nothing about an earlier DELETE whose answer was lost.
 #[tokio::test]
 async fn refusal_after_a_lost_delete_is_decided_by_a_read_or_by_nobody() {
-    let stage = Stage::set("lost-delete").await;
+    let stage = reading_each_object("lost-delete").await;
     let down = up(&stage, &["east"], &["seen", "unseen"]).await;
     let later = || Fault::Answer(Canned::refusal(429, "TooManyRequests", "later", Value::Null).retry_after(600));
     for name in ["seen", "unseen"] {
@@ -308,7 +313,7 @@ async fn an_object_is_removed_in_the_version_that_is_served() {
 /// Case 209: an object that is created again during its removal is a new one and stays, whatever its mark.
 #[tokio::test]
 async fn what_is_made_anew_meanwhile_is_left_in_place() {
-    let stage = Stage::set("anew").await;
+    let stage = reading_each_object("anew").await;
     let down = up(&stage, &["east"], &["held", "lost"]).await;
     let path = |name: &str| stage.path("v1/configmaps", name);
     let anew = async |name: &str, is_there: bool| {
