@@ -36,7 +36,9 @@ pub(super) fn span(run_id: &str, caller: &str, Accepted { plan, start, .. }: &Ac
         { attributes::LABELS } = Empty,
         { attributes::OUTCOME } = Empty,
     );
-    span.record(attributes::LABELS, attributes::non_empty(&as_text(&start.labels)));
+    if !start.labels.is_empty() {
+        span.record(attributes::LABELS, as_text(&start.labels));
+    }
     span
 }
 

@@ -39,9 +39,9 @@ struct Start {
     preflight: Preflight,
     /// One of the caller's slots, if they are limited.
     slot: Option<OwnedSemaphorePermit>,
-    /// None until the clusters are checked: the run begins after that.
+    /// Disabled until the clusters are checked: the run begins after that.
     span: Span,
-    /// None until the clusters are locked.
+    /// Empty until the clusters are locked.
     locks: Locks,
     /// Held from the beginning, so that a drain either waits for this run or prevents it.
     _awaited: TaskTrackerToken,
