@@ -22,7 +22,11 @@ async fn host_that_does_not_deliver_is_reported_within_the_time() {
         ("loop", host.answer("loop.tgz", Serving::Loop), "stopped after 10 redirects"),
         ("missing", host.url("missing.tgz"), "404 Not Found"),
         // Case 349. A name that never resolves (RFC 6761), because Go uses no proxy for loopback.
-        ("plain", host.answer("plain.tgz", Serving::To("http://charts.invalid/x.tgz".into())), "it redirects to http://"),
+        (
+            "plain",
+            host.answer("plain.tgz", Serving::To("http://charts.invalid/x.tgz".into())),
+            "it redirects to http://",
+        ),
     ];
     let models: Vec<_> = cases.iter().map(|(name, url, _)| (*name, url.as_str(), "")).collect();
     let design = models.iter().fold(Design::new(), |design, (name, ..)| {

@@ -142,6 +142,7 @@ async fn squash_colour(cluster: &Cluster, namespace: &str) {
 
 /// Case 219: changes by admission are reported.
 #[tokio::test]
+#[ignore = "Kubernetes 1.34 does not serve MutatingAdmissionPolicy v1; .ci/release runs it"]
 async fn fields_that_a_policy_rewrites_are_reported() {
     let pair = Pair::shared().await;
     let cluster = pair.world.east();

@@ -132,9 +132,10 @@ impl<'a> Trial<'a> {
         let mut proxies = Vec::new();
         for cluster in clusters.clusters() {
             ask(cluster, "POST", "/api/v1/namespaces", "application/json", &object).await.unwrap();
-            proxies.push(Proxy::before(cluster).await.unwrap().with_locks_apart());
+            proxies.push(Proxy::before(cluster).await.unwrap());
         }
-        let executor = Executor::start(&[]).await.unwrap();
+        // With Leases an undeploy lists its objects, and would not meet the faults in the reads of single ones.
+        let executor = Executor::start(&["--run-lock", "process"]).await.unwrap();
         let client = Client::connect(&Pair::shared().await.planner.url(), executor.url()).await.unwrap();
         let drawn = draw(dice, &namespace);
         let there = vec![[Some(false); 3]; drawn.components.len()];
