@@ -101,11 +101,18 @@ fn trouble_up(dice: &mut Dice, path: &str) -> (Vec<Rule>, Fate) {
     }
 }
 
+/// Reports whether a design's executor takes Leases. Most do, as by default.
+fn has_leases(seed: u64) -> bool {
+    !seed.is_multiple_of(4)
+}
+
 /// Draws the same for an existing object in an undeploy.
-fn trouble_down(dice: &mut Dice, path: &str) -> (Vec<Rule>, Fate) {
+fn trouble_down(dice: &mut Dice, path: &str, has_leases: bool) -> (Vec<Rule>, Fate) {
     let answer = |code, reason: &str| Fault::Answer(Canned::refusal(code, reason, "not today", json!({})));
     match dice.below(100) {
         0..6 => (vec![Rule::delete(path, answer(403, "Forbidden")).whole()], Fate::Refused),
+        // With Leases an undeploy lists its objects, and does not read each one.
+        6..10 if has_leases => (vec![Rule::get(path, answer(403, "Forbidden")).whole()], Fate::Done),
         6..10 => (vec![Rule::get(path, answer(403, "Forbidden")).whole()], Fate::Refused),
         10..15 => (vec![Rule::delete(path, answer(503, "ServiceUnavailable")).whole().times(1)], Fate::Done),
         15..20 => (vec![Rule::delete(path, Fault::Lose(Loss::BeforeHeaders)).whole().times(1)], Fate::Done),
@@ -132,10 +139,10 @@ impl<'a> Trial<'a> {
         let mut proxies = Vec::new();
         for cluster in clusters.clusters() {
             ask(cluster, "POST", "/api/v1/namespaces", "application/json", &object).await.unwrap();
-            proxies.push(Proxy::before(cluster).await.unwrap());
+            proxies.push(Proxy::before(cluster).await.unwrap().with_locks_apart());
         }
-        // With Leases an undeploy lists its objects, and would not meet the faults in the reads of single ones.
-        let executor = Executor::start(&["--run-lock", "process"]).await.unwrap();
+        let lock = if has_leases(seed) { "lease" } else { "process" };
+        let executor = Executor::start(&["--run-lock", lock]).await.unwrap();
         let client = Client::connect(&Pair::shared().await.planner.url(), executor.url()).await.unwrap();
         let drawn = draw(dice, &namespace);
         let there = vec![[Some(false); 3]; drawn.components.len()];
@@ -340,7 +347,7 @@ async fn try_one(clusters: &ControlPlane, seed: u64) {
     // Again without faults: withheld components are applied, and existing objects stay.
     trial.up(|_| (Vec::new(), Fate::Done)).await;
     let strangers = trial.make_strangers(&mut dice).await;
-    trial.down(&strangers, |path| trouble_down(&mut dice, path)).await;
+    trial.down(&strangers, |path| trouble_down(&mut dice, path, has_leases(seed))).await;
     trial.down(&strangers, |_| (Vec::new(), Fate::Done)).await;
 }
 
