@@ -66,11 +66,11 @@ pub(super) async fn start(
     let mut start = Start::new(accepted, preflight);
     let started = start.new_run(is_gone).await;
     if let Err(error) = &started {
-        start.unlock().await;
         // The caller goes on to join the run that has taken its request id.
         if !matches!(error, Error::RequestTaken) {
             start.span.in_scope(|| error.record(start.caller(), &start.span));
         }
+        start.unlock().await;
     }
     started
 }

@@ -108,9 +108,13 @@ impl Task {
         // Otherwise a failure of the store would look like a refusal to the caller, although objects were written.
         let awaits_start = claim.is_some() && !has_begun && !plan.dry_run;
         locks.begun();
-        let committing = claim.clone().map(|claim| {
+        // This task alone holds the claim, so that its renewal ends if the task panics.
+        let committing = claim.map(|claim| {
             let journal = journal.clone();
-            engine.tasks.spawn(async move { claim.commit(&journal).await })
+            engine.tasks.spawn(async move {
+                claim.commit(&journal).await;
+                claim
+            })
         });
         engine.tasks.clone().spawn(
             async move {
@@ -140,17 +144,20 @@ impl Task {
                     never = stop_on_lost_lock(&run, &locks) => match never {},
                 };
                 let finished = finished.ok();
-                let Some((committing, claim)) = committing.zip(claim) else {
+                let Some(committing) = committing else {
                     logged.end(&of_run, finished.as_ref());
                     return run.end(finished);
                 };
                 run.end(finished);
-                committing.await.ok();
+                let claim = committing.await;
                 engine.runs.forget(&run);
                 let Some(why) = run.journal.lost() else { return logged.end(&of_run, finished.as_ref()) };
                 logged.left(&why);
                 // Otherwise the claim expires, so that a run that cannot be stored counts its takeovers.
-                if has_successors && shutdown.is_draining() {
+                if has_successors
+                    && shutdown.is_draining()
+                    && let Ok(claim) = claim
+                {
                     claim.release().await;
                 }
             }
