@@ -35,6 +35,9 @@ pub(super) trait Writer {
     /// Applies the object.
     async fn send(&mut self, task: &Task<'_>, force: bool) -> Outcome<Self::Applied>;
 
+    /// Moves the fields of former managers to the design's own, if they may be why an apply was `refused`. Reports whether it has.
+    async fn migrate(&mut self, task: &Task<'_>, refused: &Verdict) -> Result<bool, Verdict>;
+
     /// Records that the design uses an object of another design.
     async fn share(&mut self, task: &Task<'_>, shared: Shared) -> Result<Self::Applied, Verdict>;
 
@@ -54,8 +57,16 @@ pub(super) struct Sent<T> {
     pub(super) has_conflicted: bool,
 }
 
-/// Applies the object, and gets past a refusal where the run may. The error is an object that turned out to be paused.
-pub(super) async fn apply<W: Writer>(task: &Task<'_>, writer: &mut W) -> Result<Sent<W::Applied>, Box<Left>> {
+/// Why no remedy is tried for a refused apply.
+pub(super) enum Stop {
+    /// The object has turned out to be paused.
+    Paused(Box<Left>),
+    /// Its fields could not be migrated. That refusal is not about the manifest, so it is no reason to remove or recreate anything.
+    NotMigrated(Box<Verdict>),
+}
+
+/// Applies the object, and gets past a refusal where the run may.
+pub(super) async fn apply<W: Writer>(task: &Task<'_>, writer: &mut W) -> Result<Sent<W::Applied>, Stop> {
     let sent = Sent { outcome: writer.send(task, false).await, shared_with: None, has_conflicted: false };
     match sent.outcome.result {
         Err(Verdict::Refused(_)) => Box::pin(get_past(task, writer, sent)).await,
@@ -63,16 +74,22 @@ pub(super) async fn apply<W: Writer>(task: &Task<'_>, writer: &mut W) -> Result<
     }
 }
 
-/// Tries the remedy for each kind of refusal, in the order in which an API server checks: conflicts, validity, immutable fields.
+/// Tries a migration, and then the remedy for each kind of refusal in the order in which an API server checks: conflicts, validity,
+/// immutable fields.
 async fn get_past<W: Writer>(
     task: &Task<'_>,
     writer: &mut W,
     Sent { mut outcome, mut shared_with, mut has_conflicted }: Sent<W::Applied>,
-) -> Result<Sent<W::Applied>, Box<Left>> {
+) -> Result<Sent<W::Applied>, Stop> {
+    if let Err(refused) = &outcome.result
+        && writer.migrate(task, refused).await.map_err(|verdict| Stop::NotMigrated(verdict.into()))?
+    {
+        outcome = writer.send(task, false).await;
+    }
     let mut force = false;
     if let Some(failure) = refusal::of(&outcome, Reason::Conflict) {
         if let Some(paused) = hold::in_conflict(task).await {
-            return Err(paused);
+            return Err(Stop::Paused(paused));
         }
         has_conflicted = Conflict::of(&failure.causes).is_some_and(|it| it.others);
         match conflict::settle(task, failure).await {

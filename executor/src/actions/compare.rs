@@ -136,10 +136,11 @@ fn would_fail(cx: &Context, head: &plan::Head, Observed { standing, diff, .. }: 
 /// Compares the object. This asks what a deployment asks, in the same order: whether the object is proven to be as planned,
 /// whether it is held back, whether it is another design's, and what the apply would change.
 async fn compare(mut task: Task<'_>) -> Result<Attempt, Verdict> {
-    let (cx, name, seen) = (task.cx, classify::name(&task.subject), task.listed().await);
+    let seen = task.listed().await;
     if let Some(seen) = seen.filter(|seen| seen.is_proven && !seen.signs.is_paused) {
         return Ok(Left::listed(seen).into_attempt(&task));
     }
+    let (cx, name) = (task.cx, classify::name(&task.subject));
     let live = match seen.and_then(Seen::object) {
         Some(listed) => Some(listed),
         None => task.read().await?,

@@ -17,7 +17,7 @@ use self::{namespace::Namespaces, unit::Unit, writer::Writes};
 use super::{
     Attempt, Done,
     apply::{
-        self, Sent, conflict,
+        self, Sent, Stop, conflict,
         hold::{self, Left},
     },
     context::Context,
@@ -106,7 +106,8 @@ impl Deploy {
         let mut writes = Writes::new(unit.clone());
         let Sent { mut outcome, shared_with, has_conflicted } = match apply::apply(task, &mut writes).await {
             Ok(sent) => sent,
-            Err(paused) => return leave(task, *paused).await,
+            Err(Stop::Paused(left)) => return leave(task, *left).await,
+            Err(Stop::NotMigrated(verdict)) => return Attempt::new(Err(*verdict), writes.sent, Vec::new()),
         };
         if shared_with.is_some() || outcome.result.is_ok() {
             self.formers.set_shared(task, shared_with.is_some());

@@ -129,9 +129,6 @@ impl Inventory {
 
     /// Returns the origin for tracking annotations on a cluster. `unlisted` is the annotation of an object whose list has failed.
     pub(super) fn origin<'a>(&'a self, cx: &Context, at: ClusterIx, unlisted: Option<&'a Tracking>) -> &'a str {
-        if !cx.state.instance.is_derived {
-            return "";
-        }
         let inherited = self.by_cluster[at].get().and_then(|lists| lists.origins.last());
         let new = || {
             let heads = cx.plan.steps.iter().filter_map(plan::Step::object).map(|it| &it.head);

@@ -113,8 +113,11 @@ impl<'a> Task<'a> {
         self.inventory.has_failed(self.at, self.subject.api_version, self.subject.kind)
     }
 
-    /// Returns the origin for the object's tracking annotation.
+    /// Returns the origin for the object's tracking annotation. Only a design whose id is derived from its name has one.
     pub(super) fn origin(&self) -> &str {
+        if !self.cx.state.instance.is_derived {
+            return "";
+        }
         self.inventory.origin(self.cx, self.at, self.tracking.as_ref().filter(|_| self.is_unlisted()))
     }
 

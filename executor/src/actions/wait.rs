@@ -40,8 +40,9 @@ pub(super) async fn conclude(
 
 async fn until_served(task: &Task<'_>, evidence: Evidence) -> Result<(), Verdict> {
     let Task { cluster, object, order, subject, .. } = task;
-    // The list has shown the conditions of an unchanged CRD, and reading it again would take as long as the list.
-    let listed = task.seen.filter(|seen| seen.is_proven && evidence == Evidence::Listed);
+    // The list has shown the conditions of an unchanged CRD, and reading it again would take as long as the list. One
+    // that is create-only is left without checking that the list is still current.
+    let listed = task.seen.filter(|seen| seen.is_proven && evidence == Evidence::Listed && !task.policy.is_create_only);
     if let Some(crd) = listed.and_then(|seen| seen.crd.as_ref())
         && definition::is_served(cluster, crd, order.answer_deadline).await
     {

@@ -50,8 +50,12 @@ impl Left {
 
     /// Returns an object as a read has shown it.
     pub(in crate::actions) fn read(task: &Task<'_>, live: &Value, warnings: Vec<String>) -> Self {
-        let applied = Applied { body: live.to_string().into(), ..unchanged(Metadata::of(live)) };
-        let token = if task.cx.plan.dry_run { task.cx.token(task.object, Some(live)) } else { String::new() };
+        let (mut applied, mut token) = (unchanged(Metadata::of(live)), String::new());
+        // Only a run waits for the object, and only the others return a token.
+        match task.cx.plan.dry_run {
+            true => token = task.cx.token(task.object, Some(live)),
+            false => applied.body = live.to_string().into(),
+        }
         Self { applied, evidence: Evidence::Read, warnings, token }
     }
 

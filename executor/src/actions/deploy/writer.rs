@@ -43,16 +43,6 @@ impl Writes {
     pub(super) fn new(unit: Arc<Unit>) -> Self {
         Self { unit, sent: 0, took: None }
     }
-
-    /// Moves the fields of former managers to the design's own and applies again, if these managers may be why the apply was refused.
-    async fn migrate(&mut self, task: &Task<'_>, refused: &Verdict) -> Option<Outcome<Applied>> {
-        let object = refusal::to_migrate(task, refused).await?;
-        if let Err(verdict) = task.records().migrate(object, &task.cx.manager).await {
-            return Some(failed(verdict));
-        }
-        self.sent += 1;
-        Some(send(task, &task.patch(false).await).await)
-    }
 }
 
 impl Writer for Writes {
@@ -64,11 +54,12 @@ impl Writer for Writes {
         let outcome = send(task, &patch).await;
         self.took.get_or_insert_with(|| sent.elapsed());
         self.sent += 1;
-        match &outcome.result {
-            // A forced apply follows one without force, which has migrated the object.
-            Err(verdict) if !force => Box::pin(self.migrate(task, verdict)).await.unwrap_or(outcome),
-            Ok(_) | Err(_) => outcome,
-        }
+        outcome
+    }
+
+    async fn migrate(&mut self, task: &Task<'_>, refused: &Verdict) -> Result<bool, Verdict> {
+        let Some(object) = refusal::to_migrate(task, refused).await else { return Ok(false) };
+        task.records().migrate(object, &task.cx.manager).await.map(|()| true)
     }
 
     async fn share(&mut self, task: &Task<'_>, Shared { applied, metadata, .. }: Shared) -> Result<Applied, Verdict> {

@@ -12,7 +12,7 @@ use crate::{
     actions::{
         Attempt, Done, Observed,
         apply::{
-            Sent, Writer, apply,
+            Sent, Stop, Writer, apply,
             conflict::{self, ADOPTED, Shared},
             failed,
             hold::{self, Left},
@@ -53,6 +53,11 @@ impl Writer for NoWrites {
         request::send(task, force, task.seen.and_then(Seen::object)).await
     }
 
+    /// The dry run was already sent as if the object had been migrated.
+    async fn migrate(&mut self, _: &Task<'_>, _: &Verdict) -> Result<bool, Verdict> {
+        Ok(false)
+    }
+
     async fn share(&mut self, _: &Task<'_>, Shared { applied, .. }: Shared) -> Result<Rehearsed, Verdict> {
         Ok(Rehearsed { applied, ..Rehearsed::default() })
     }
@@ -82,7 +87,8 @@ pub(super) async fn deploy(mut task: Task<'_>) -> Result<Attempt, Verdict> {
     conflict::refuse_unlabelled(task).await?;
     let Sent { outcome: Outcome { result, mut warnings }, shared_with, .. } = match apply(task, &mut writes).await {
         Ok(sent) => sent,
-        Err(paused) => return Ok(paused.into_attempt(task)),
+        Err(Stop::Paused(left)) => return Ok(left.into_attempt(task)),
+        Err(Stop::NotMigrated(verdict)) => return Err(*verdict),
     };
     if result.as_ref().is_ok_and(|result| result.adopts) && !task.is_protected() {
         warnings.push(ADOPTED.into());

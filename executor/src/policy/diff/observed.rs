@@ -37,7 +37,8 @@ pub(crate) fn token(
         add(&metadata["uid"]);
         add(&metadata["deletionTimestamp"]);
         add(&metadata["labels"][DESIGN_LABEL]);
-        entries(object).filter(|entry| entry.manager == manager).for_each(|entry| add(entry.tree()));
+        let own = entries(object).filter(|entry| !manager.is_empty() && entry.manager == manager);
+        own.for_each(|entry| add(entry.tree()));
         let differences = compare::all_differences(declared, object);
         let secrets = if differences.is_empty() { Secrets::default() } else { secrets(object) };
         for Difference { path, found, .. } in differences {

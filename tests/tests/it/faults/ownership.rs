@@ -3,7 +3,10 @@
 use http::Method;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Existing, Outcome};
-use switchyard_tests::plan::Draft;
+use switchyard_tests::{
+    fault::{Canned, Fault, Rule},
+    plan::Draft,
+};
 
 use super::stage::{Stage, assert_applied, assert_failed};
 
@@ -195,4 +198,24 @@ async fn an_unmarked_object_is_adopted_with_a_warning_or_refused() {
     assert!(warned(&adopted), "{:?}", adopted.results);
     assert!(!warned(&stage.run(&with(plan("newer"), Existing::RefuseUnmarked)).await));
     assert_applied(&stage.run(&plan("newer").undeploy()).await, "it", Change::Removed);
+}
+
+/// The refusal of a migration says nothing about the manifest, whatever its reason.
+#[tokio::test]
+async fn object_whose_migration_is_refused_is_not_recreated() {
+    let two = Two::designs("unmigrated").await;
+    let Two { stage, a, .. } = &two;
+    let mut old = two.map("old");
+    old["metadata"]["labels"]["design.meshery.io/id"] = json!(a);
+    old["metadata"]["annotations"] = json!({"component.meshery.io/id": format!("component of {a}")});
+    // The field manager of format version 1, with which the first PATCH conflicts. The second one migrates its fields.
+    let before = stage.apply_as("switchyard", &stage.path("v1/configmaps", "map"), &old).await;
+    let immutable = Canned::refusal(422, "Invalid", "data: Forbidden: field is immutable", json!({}));
+    stage.east.add(Rule::patch("/configmaps/map", Fault::Answer(immutable)).after(1).times(1));
+
+    let outcome = stage.run(&two.plan(a, &two.map("new")).options(|options| options.recreate_immutable = true)).await;
+
+    assert_failed(&outcome, "it", "IMMUTABLE", &[]);
+    let after = stage.object("v1/configmaps", "map").await.unwrap();
+    assert_eq!((&after["metadata"]["uid"], &after["data"]), (&before["metadata"]["uid"], &before["data"]));
 }
