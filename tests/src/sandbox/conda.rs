@@ -1,6 +1,11 @@
 //! Installs fixed builds of programs from conda-forge.
 
-use std::{env, path::PathBuf, process::Command};
+use std::{
+    env,
+    path::PathBuf,
+    process::Command,
+    sync::{Mutex, PoisonError},
+};
 
 use anyhow::{Context as _, ensure};
 
@@ -11,8 +16,10 @@ type Package = (&'static str, &'static str);
 
 const POSTGRES: Package = ("postgresql=18.6", "hcb5e64f_3");
 
-/// Installs a tool unless it is cached, and returns its path. Returns `None` if conda-forge has no suitable package.
+/// Installs a tool unless it is cached, and returns its path. Returns `None` if conda-forge has no suitable package, or there
+/// is no installer, or installing the package has already failed.
 pub(crate) fn install(tool: Tool) -> Option<anyhow::Result<PathBuf>> {
+    static FAILED: Mutex<Vec<Package>> = Mutex::new(Vec::new());
     let servers = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
     let program = if tool == Tool::Helm3 { "helm" } else { tool.name() };
     let package = match tool {
@@ -28,7 +35,18 @@ pub(crate) fn install(tool: Tool) -> Option<anyhow::Result<PathBuf>> {
         _ => return None,
     };
     let programs = if servers.contains(&program) { &servers[..] } else { &[program] };
-    Some(environment(package, programs, false).map(|bin| bin.join(program)))
+    let mut failed = FAILED.lock().unwrap_or_else(PoisonError::into_inner);
+    if failed.contains(&package) {
+        return None;
+    }
+    let installed = environment(package, programs, false).inspect_err(|_| failed.push(package));
+    (installed.is_ok() || installer().is_some()).then(|| Ok(installed?.join(program)))
+}
+
+fn installer() -> Option<&'static str> {
+    let path = env::var_os("PATH").unwrap_or_default();
+    let is_installed = |name: &&str| env::split_paths(&path).any(|folder| folder.join(name).is_file());
+    ["micromamba", "mamba", "conda"].into_iter().find(is_installed)
 }
 
 /// Installs PostgreSQL unless it is cached, and returns the folder with its programs.
@@ -46,10 +64,7 @@ fn environment((package, build): Package, programs: &[&str], for_all_users: bool
     let entry = if for_all_users { entry.for_all_users() } else { entry };
     let bin = entry.path().join("bin");
     entry.fill(|prefix| {
-        let path = env::var_os("PATH").unwrap_or_default();
-        let is_installed = |name: &&str| env::split_paths(&path).any(|folder| folder.join(name).is_file());
-        let installer = ["micromamba", "mamba", "conda"].into_iter().find(is_installed);
-        let installer = installer.context("none of micromamba, mamba and conda is on PATH")?;
+        let installer = installer().context("none of micromamba, mamba and conda is on PATH")?;
         let mut command = Command::new(installer);
         command.args(["create", "--yes", "--override-channels", "--channel", "conda-forge", "--prefix"]);
         command.arg(prefix).arg(&spec);

@@ -313,7 +313,8 @@ fn packaged(tool: Tool) -> Option<PathBuf> {
     if are_pinned() {
         return None;
     }
-    let fall_back = |error: &anyhow::Error| report(&format!("sandbox: taking {tool} from its Go module: {error:#}"));
+    let fall_back =
+        |error: &anyhow::Error| report(&format!("sandbox: falling back to a build with Go, because {error:#}"));
     conda::install(tool)?.inspect_err(fall_back).ok()
 }
 

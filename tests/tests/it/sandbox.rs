@@ -279,12 +279,13 @@ fn an_interrupted_installation_falls_back_to_go_and_is_repeated_once() {
     let error = machine.tools(&["demo"], &[]).unwrap_err();
     assert!(error.contains("falling back to a build with Go, because mamba failed"), "{error}");
     assert!(error.contains("cannot build etcd"), "{error}");
+    assert_eq!(error.matches("mamba failed").count(), 2, "each package is tried once: {error}");
 
-    machine.install("mamba", &format!(r#"{create}; echo installed >> "$HOME/log""#));
+    machine.install("mamba", &format!(r#"{create}; echo "${{3%%=*}}" >> "$HOME/log""#));
     let [first, second] = std::thread::scope(|scope| {
         [(); 2].map(|()| scope.spawn(|| machine.tools(&["demo"], &[]).unwrap())).map(|run| run.join().unwrap())
     });
     assert_eq!(first, second);
     assert!(first.starts_with(&format!("etcd={}/.cache/switchyard/conda-", machine.0.path().display())), "{first}");
-    assert_eq!(std::fs::read_to_string(machine.0.path().join("log")).unwrap(), "installed\n");
+    assert_eq!(std::fs::read_to_string(machine.0.path().join("log")).unwrap(), "etcd\nkubernetes-server\n");
 }
