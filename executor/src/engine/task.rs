@@ -101,7 +101,6 @@ impl Task {
         let ids = RunIds { run_id: run.id.clone(), trace_id: run.at_start.trace_id.clone() };
         let journal = run.journal.clone();
         let shutdown = engine.shutdown.clone();
-        let of_run = span.clone();
         let removes_all = plan.operation == v1::Operation::Undeploy && !plan.partial;
         let has_successors = claim.as_ref().is_some_and(|claim| claim.history.role == Role::Server);
         let handover = Handover::of(&plan, has_successors);
@@ -116,10 +115,10 @@ impl Task {
                 claim
             })
         });
-        engine.tasks.clone().spawn(
-            async move {
-                let _active = ActiveRun::begin();
-                let _held = share;
+        engine.tasks.clone().spawn(async move {
+            let _active = ActiveRun::begin();
+            let _held = share;
+            let driving = async {
                 // Released before the summary, so that a client can deploy again as soon as it has read that.
                 let release = async |ending: RunEnding| {
                     let within = shutdown.time_left().map_or(Duration::MAX, |left| left / 2);
@@ -136,33 +135,33 @@ impl Task {
                     driver::run(Account::new(plan, ids, journal, earlier), Arc::new(actions), limits, controls, release)
                         .await
                 };
-                let finished = tokio::select! {
+                tokio::select! {
                     // A panic must not look like a normal end: without a verdict, readers get an error.
-                    finished = AssertUnwindSafe(driver).catch_unwind() => finished,
+                    finished = AssertUnwindSafe(driver).catch_unwind() => finished.ok(),
                     never = stop_on_shutdown(&run, &shutdown, handover) => match never {},
                     never = stop_on_lost_claim(&run) => match never {},
                     never = stop_on_lost_lock(&run, &locks) => match never {},
-                };
-                let finished = finished.ok();
-                let Some(committing) = committing else {
-                    logged.end(&of_run, finished.as_ref());
-                    return run.end(finished);
-                };
-                run.end(finished);
-                let claim = committing.await;
-                engine.runs.forget(&run);
-                let Some(why) = run.journal.lost() else { return logged.end(&of_run, finished.as_ref()) };
-                logged.left(&why);
-                // Otherwise the claim expires, so that a run that cannot be stored counts its takeovers.
-                if has_successors
-                    && shutdown.is_draining()
-                    && let Ok(claim) = claim
-                {
-                    claim.release().await;
                 }
+            };
+            // A span ends when it is last left. That has to be before the journal is closed, which ends the caller's span.
+            let finished = driving.instrument(span.clone()).await;
+            let Some(committing) = committing else {
+                span.in_scope(|| logged.end(&span, finished.as_ref()));
+                return run.end(finished);
+            };
+            run.end(finished);
+            let claim = committing.await;
+            engine.runs.forget(&run);
+            let Some(why) = run.journal.lost() else { return span.in_scope(|| logged.end(&span, finished.as_ref())) };
+            span.in_scope(|| logged.left(&why));
+            // Otherwise the claim expires, so that a run that cannot be stored counts its takeovers.
+            if has_successors
+                && shutdown.is_draining()
+                && let Ok(claim) = claim
+            {
+                claim.release().instrument(span).await;
             }
-            .instrument(span),
-        );
+        });
     }
 }
 
