@@ -111,9 +111,8 @@ fn trouble_down(dice: &mut Dice, path: &str, has_leases: bool) -> (Vec<Rule>, Fa
     let answer = |code, reason: &str| Fault::Answer(Canned::refusal(code, reason, "not today", json!({})));
     match dice.below(100) {
         0..6 => (vec![Rule::delete(path, answer(403, "Forbidden")).whole()], Fate::Refused),
-        // With Leases an undeploy lists its objects, and does not read each one.
-        6..10 if has_leases => (vec![Rule::get(path, answer(403, "Forbidden")).whole()], Fate::Done),
-        6..10 => (vec![Rule::get(path, answer(403, "Forbidden")).whole()], Fate::Refused),
+        // With Leases an undeploy reads an object only after a lost response, so whether this hits would be chance.
+        6..10 if !has_leases => (vec![Rule::get(path, answer(403, "Forbidden")).whole()], Fate::Refused),
         10..15 => (vec![Rule::delete(path, answer(503, "ServiceUnavailable")).whole().times(1)], Fate::Done),
         15..20 => (vec![Rule::delete(path, Fault::Lose(Loss::BeforeHeaders)).whole().times(1)], Fate::Done),
         _ => (Vec::new(), Fate::Done),
