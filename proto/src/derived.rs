@@ -23,6 +23,21 @@ pub fn instance_id(design: &str, instance: &str) -> String {
     format!("{:.50}-{}", format!("{design:.36}.{instance}"), &digest[24..])
 }
 
+/// Returns the id of a manifest's step, such as `Deployment.apps/shop/web` or `Namespace/shop`. Clusters store it, so it can never
+/// change. An id that would be too long or ambiguous ends with a digest.
+#[doc(hidden)]
+pub fn manifest_id(group: &str, kind: &str, namespace: &str, name: &str) -> String {
+    const LONGEST: usize = 253;
+    let (dot, slash) = (if group.is_empty() { "" } else { "." }, if namespace.is_empty() { "" } else { "/" });
+    let text = format!("{kind}{dot}{group}/{namespace}{slash}{name}");
+    let is_ambiguous = kind.contains('.') || [group, kind, namespace, name].iter().any(|part| part.contains('/'));
+    if text.len() <= LONGEST && !is_ambiguous {
+        return text;
+    }
+    let digest = id(&text, &format!("{} {} {}", kind.len(), group.len(), namespace.len()));
+    format!("{}-{digest}", &text[..text.floor_char_boundary(LONGEST - digest.len() - 1)])
+}
+
 /// Fills in the defaults of the options that the first release does not have. Later options must have zero as their default, so
 /// that dropping them changes nothing.
 pub fn fill_defaults(options: &mut RunOptions) {

@@ -8,6 +8,8 @@ pub mod derived;
 pub mod digest;
 mod kept;
 mod redact;
+#[doc(hidden)]
+pub mod references;
 mod unknown;
 
 pub use kept::{Kept, KeptWatchRunResponse};

@@ -1,0 +1,395 @@
+//! What a Kubernetes object uses. The planner orders steps by it, and the executor decides by it what is withheld, deleted and
+//! rolled back. It reads manifests and live objects alike. Pure, and linear in the size of the object.
+//!
+//! An object also uses its Namespace, its CRD and its owners. Those follow from its identity and metadata, and are not listed here.
+
+use serde_json::Value;
+
+/// A JSON value, in the form in which its reader has it.
+pub trait Tree {
+    /// Returns a member of a map.
+    fn member(&self, key: &str) -> Option<&Self>;
+    /// Returns the items of a list, or the members of a map.
+    fn children(&self) -> impl Iterator<Item = &Self>;
+    /// Reports whether it is a list.
+    fn is_list(&self) -> bool;
+    /// Returns the string, if it is one.
+    fn text(&self) -> Option<&str>;
+    /// Reports whether it is `true`.
+    fn is_true(&self) -> bool;
+}
+
+/// A kind whose objects are referred to by name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[allow(missing_docs, reason = "each is named like its kind")]
+#[non_exhaustive]
+pub enum Kind {
+    ServiceAccount,
+    ConfigMap,
+    Secret,
+    PersistentVolumeClaim,
+    PersistentVolume,
+    StorageClass,
+    PriorityClass,
+    RuntimeClass,
+    Role,
+    ClusterRole,
+}
+
+/// An object that another one uses. If its kind is namespaced, it is in the namespace of its user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct Reference<'a> {
+    /// Its kind.
+    pub kind: Kind,
+    /// Its name.
+    pub name: &'a str,
+    /// Whether pods start without it.
+    pub is_optional: bool,
+}
+
+/// All that an object uses.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Uses<'a> {
+    /// Sorted, with one entry for each object.
+    pub references: Vec<Reference<'a>>,
+    /// Whether it is a Pod, or has a pod template.
+    pub has_pods: bool,
+}
+
+/// Who a binding gives rights to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Subject<'a> {
+    /// A ServiceAccount, by namespace and name.
+    Account(&'a str, &'a str),
+    /// A user.
+    User(&'a str),
+    /// A group.
+    Group(&'a str),
+}
+
+/// The API group of roles and bindings.
+pub const RBAC: &str = "rbac.authorization.k8s.io";
+
+/// Each kind with its group and name, and whether it is namespaced.
+const KINDS: [(Kind, &str, &str, bool); 10] = [
+    (Kind::ServiceAccount, "", "ServiceAccount", true),
+    (Kind::ConfigMap, "", "ConfigMap", true),
+    (Kind::Secret, "", "Secret", true),
+    (Kind::PersistentVolumeClaim, "", "PersistentVolumeClaim", true),
+    (Kind::PersistentVolume, "", "PersistentVolume", false),
+    (Kind::StorageClass, "storage.k8s.io", "StorageClass", false),
+    (Kind::PriorityClass, "scheduling.k8s.io", "PriorityClass", false),
+    (Kind::RuntimeClass, "node.k8s.io", "RuntimeClass", false),
+    (Kind::Role, RBAC, "Role", true),
+    (Kind::ClusterRole, RBAC, "ClusterRole", false),
+];
+
+// In the paths below, spaces separate the keys, and `*` stands for every item or member.
+
+/// Where the kinds of Kubernetes have the spec of their pods.
+const POD_SPECS: [(&str, &str, &str); 9] = [
+    ("", "Pod", "spec"),
+    ("", "PodTemplate", "template spec"),
+    ("", "ReplicationController", "spec template spec"),
+    ("apps", "DaemonSet", "spec template spec"),
+    ("apps", "Deployment", "spec template spec"),
+    ("apps", "ReplicaSet", "spec template spec"),
+    ("apps", "StatefulSet", "spec template spec"),
+    ("batch", "Job", "spec template spec"),
+    ("batch", "CronJob", "spec jobTemplate spec template spec"),
+];
+
+/// Names in the spec of a pod, besides that of its account.
+const IN_POD: [(&str, Kind); 10] = [
+    ("priorityClassName", Kind::PriorityClass),
+    ("runtimeClassName", Kind::RuntimeClass),
+    ("imagePullSecrets * name", Kind::Secret),
+    ("volumes * configMap name", Kind::ConfigMap),
+    ("volumes * projected sources * configMap name", Kind::ConfigMap),
+    ("volumes * projected sources * secret name", Kind::Secret),
+    ("volumes * csi nodePublishSecretRef name", Kind::Secret),
+    // Secret volumes, and the credentials of a dozen other types of volume.
+    ("volumes * * secretName", Kind::Secret),
+    ("volumes * * secretRef name", Kind::Secret),
+    ("volumes * ephemeral volumeClaimTemplate spec storageClassName", Kind::StorageClass),
+];
+/// The name of a claim in a volume. Custom resources have volumes outside of pod templates too.
+const CLAIM: &str = "persistentVolumeClaim claimName";
+
+const CONTAINERS: [&str; 3] = ["containers", "initContainers", "ephemeralContainers"];
+const IN_CONTAINER: [(&str, Kind); 4] = [
+    ("env * valueFrom configMapKeyRef name", Kind::ConfigMap),
+    ("env * valueFrom secretKeyRef name", Kind::Secret),
+    ("envFrom * configMapRef name", Kind::ConfigMap),
+    ("envFrom * secretRef name", Kind::Secret),
+];
+
+/// The annotation in which a token Secret names its ServiceAccount.
+pub const TOKEN_ACCOUNT: &str = "kubernetes.io/service-account.name";
+
+/// Names in other places, by group and kind of the object.
+const IN_OBJECT: [(&str, &str, &str, Kind); 5] = [
+    ("apps", "StatefulSet", "spec volumeClaimTemplates * spec storageClassName", Kind::StorageClass),
+    ("", "PersistentVolumeClaim", "spec volumeName", Kind::PersistentVolume),
+    ("", "PersistentVolumeClaim", "spec storageClassName", Kind::StorageClass),
+    ("", "Secret", "metadata annotations kubernetes.io/service-account.name", Kind::ServiceAccount),
+    ("", "ServiceAccount", "imagePullSecrets * name", Kind::Secret),
+];
+
+/// API groups of Kubernetes itself that have a dot in their names.
+const BUILT_IN: [&str; 18] = [
+    "admissionregistration.k8s.io",
+    "apiextensions.k8s.io",
+    "apiregistration.k8s.io",
+    "authentication.k8s.io",
+    "authorization.k8s.io",
+    "certificates.k8s.io",
+    "coordination.k8s.io",
+    "discovery.k8s.io",
+    "events.k8s.io",
+    "flowcontrol.apiserver.k8s.io",
+    "internal.apiserver.k8s.io",
+    "networking.k8s.io",
+    "node.k8s.io",
+    RBAC,
+    "resource.k8s.io",
+    "scheduling.k8s.io",
+    "storage.k8s.io",
+    "storagemigration.k8s.io",
+];
+
+impl Kind {
+    /// Returns the kind with this group and name, if its objects are referred to.
+    pub fn of(group: &str, kind: &str) -> Option<Self> {
+        KINDS.iter().find(|it| (it.2, it.1) == (kind, group)).map(|it| it.0)
+    }
+
+    /// Returns the kind with this [name](Self::name).
+    pub fn named(kind: &str) -> Option<Self> {
+        KINDS.iter().find(|it| it.2 == kind).map(|it| it.0)
+    }
+
+    /// Returns its name, such as `ConfigMap`.
+    pub fn name(self) -> &'static str {
+        KINDS[self as usize].2
+    }
+
+    /// Returns the namespace of such an object, given that of its user: the same, or none if the kind is cluster-scoped.
+    pub fn namespace(self, of_user: &str) -> &str {
+        if KINDS[self as usize].3 { of_user } else { "" }
+    }
+}
+
+/// Reports whether the kinds of an API group are not those of Kubernetes itself.
+pub fn is_custom(group: &str) -> bool {
+    group.contains('.') && !BUILT_IN.contains(&group)
+}
+
+/// Reports whether it is a kind of Kubernetes that is a Pod or has a pod template.
+pub fn is_workload(group: &str, kind: &str) -> bool {
+    POD_SPECS.iter().any(|it| (it.1, it.0) == (kind, group))
+}
+
+/// Reports whether the kind is RoleBinding or ClusterRoleBinding.
+pub fn is_binding(group: &str, kind: &str) -> bool {
+    group == RBAC && kind.ends_with("RoleBinding")
+}
+
+/// Reports whether objects of a kind can use others, so that it is worth reading them.
+pub fn may_use(group: &str, kind: &str) -> bool {
+    is_workload(group, kind)
+        || is_binding(group, kind)
+        || is_custom(group)
+        || IN_OBJECT.iter().any(|it| (it.1, it.0) == (kind, group))
+}
+
+/// Returns what an object uses. `top` returns a member of the object, such as `spec`.
+pub fn of<'a, T: Tree + 'a>(group: &str, kind: &str, top: impl Fn(&str) -> Option<&'a T>) -> Uses<'a> {
+    let mut uses = Uses::default();
+    let first = |path: &'static str| path.split_once(' ').unwrap_or((path, ""));
+    for (key, rest) in POD_SPECS.iter().filter(|it| (it.1, it.0) == (kind, group)).map(|it| first(it.2)) {
+        let spec = rest.split_terminator(' ').fold(top(key), |node, key| node?.member(key));
+        spec.into_iter().for_each(|spec| uses.add_pod(spec));
+    }
+    for (_, _, path, used) in IN_OBJECT.iter().filter(|it| (it.1, it.0) == (kind, group)) {
+        let (key, rest) = first(path);
+        top(key).into_iter().for_each(|node| uses.add(node, rest, *used));
+    }
+    if is_binding(group, kind)
+        && let Some(role) = top("roleRef")
+        && let Some(used) = role.member("kind").and_then(|kind| Kind::of(RBAC, kind.text()?))
+    {
+        uses.add(role, "name", used);
+    }
+    // Only its CRD knows where a custom resource has pod templates, so they are recognised by their containers.
+    let mut pending = Vec::from_iter(top("spec").filter(|_| is_custom(group)));
+    while let Some(node) = pending.pop() {
+        if ["containers", "volumes"].iter().any(|key| node.member(key).is_some_and(T::is_list)) {
+            uses.add_pod(node);
+        }
+        uses.add(node, CLAIM, Kind::PersistentVolumeClaim);
+        pending.extend(node.children());
+    }
+    // Of several references to one object, a required one sorts first and stays.
+    uses.references.sort_unstable();
+    uses.references.dedup_by_key(|it| (it.kind, it.name));
+    uses
+}
+
+/// Returns the `subjects` of a binding in `namespace`.
+pub fn subjects<'a, T: Tree>(subjects: &'a T, namespace: &'a str) -> impl Iterator<Item = Subject<'a>> {
+    subjects.children().filter_map(move |subject| {
+        let text = |key| subject.member(key).and_then(T::text).filter(|text| !text.is_empty());
+        match text("kind")? {
+            "ServiceAccount" => Some(Subject::Account(text("namespace").unwrap_or(namespace), text("name")?)),
+            "User" => text("name").map(Subject::User),
+            "Group" => text("name").map(Subject::Group),
+            _ => None,
+        }
+    })
+}
+
+impl<'a> Uses<'a> {
+    fn add_pod<T: Tree>(&mut self, spec: &'a T) {
+        let has_containers = spec.member("containers").is_some();
+        self.has_pods |= has_containers;
+        let account = |key| spec.member(key).and_then(T::text).filter(|name| !name.is_empty());
+        let account = account("serviceAccountName").or(account("serviceAccount"));
+        let account = account.or(has_containers.then_some("default"));
+        self.references.extend(account.map(|name| Reference { kind: Kind::ServiceAccount, name, is_optional: false }));
+        IN_POD.iter().for_each(|(path, kind)| self.add(spec, path, *kind));
+        let items = |key| spec.member(key).into_iter().flat_map(T::children);
+        items("volumes").for_each(|volume| self.add(volume, CLAIM, Kind::PersistentVolumeClaim));
+        for container in CONTAINERS.into_iter().flat_map(items) {
+            IN_CONTAINER.iter().for_each(|(path, kind)| self.add(container, path, *kind));
+        }
+    }
+
+    /// Adds the names at a path below `node`.
+    fn add<T: Tree>(&mut self, node: &'a T, path: &str, kind: Kind) {
+        match path.split_once(' ') {
+            Some(("*", rest)) => node.children().for_each(|child| self.add(child, rest, kind)),
+            Some((key, rest)) => node.member(key).into_iter().for_each(|child| self.add(child, rest, kind)),
+            None => {
+                let Some(name) = node.member(path).and_then(T::text).filter(|name| !name.is_empty()) else { return };
+                let is_optional = node.member("optional").is_some_and(T::is_true);
+                self.references.push(Reference { kind, name, is_optional });
+            }
+        }
+    }
+}
+
+impl Tree for Value {
+    fn member(&self, key: &str) -> Option<&Self> {
+        self.get(key)
+    }
+
+    fn children(&self) -> impl Iterator<Item = &Self> {
+        self.as_array().into_iter().flatten().chain(self.as_object().into_iter().flat_map(|map| map.values()))
+    }
+
+    fn is_list(&self) -> bool {
+        self.is_array()
+    }
+
+    fn text(&self) -> Option<&str> {
+        self.as_str()
+    }
+
+    fn is_true(&self) -> bool {
+        *self == true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Returns the references as text, with `?` after optional ones.
+    fn used(group: &str, kind: &str, object: &Value) -> String {
+        let text =
+            |it: &Reference<'_>| format!("{}/{}{}", it.kind.name(), it.name, if it.is_optional { "?" } else { "" });
+        of(group, kind, |key| object.get(key)).references.iter().map(text).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn table_of_kinds_is_in_the_order_of_the_enum() {
+        for (kind, group, name, _) in KINDS {
+            assert_eq!((Kind::of(group, name), Kind::named(name), kind.name()), (Some(kind), Some(kind), name));
+        }
+        assert_eq!(Kind::of("iam.example.com", "Role"), None);
+    }
+
+    #[test]
+    fn every_kind_with_pods_uses_all_that_they_name() {
+        let spec = json!({
+            "serviceAccountName": "robot", "priorityClassName": "high", "runtimeClassName": "vm",
+            "imagePullSecrets": [{"name": "pull"}],
+            "initContainers": [{"envFrom": [{"configMapRef": {"name": "c1"}}, {"secretRef": {"name": "s1", "optional": true}}]}],
+            "containers": [{"env": [
+                {"name": "A", "value": "a"},
+                {"valueFrom": {"configMapKeyRef": {"name": "c1", "optional": true}}},
+                {"valueFrom": {"secretKeyRef": {"name": "s2"}}},
+            ]}],
+            "volumes": [
+                {"configMap": {"name": "c2", "optional": true}},
+                {"secret": {"secretName": "s3"}},
+                {"projected": {"sources": [{"configMap": {"name": "c3"}}, {"secret": {"name": "s4"}}]}},
+                {"csi": {"nodePublishSecretRef": {"name": "s5"}}},
+                {"rbd": {"secretRef": {"name": "s6"}}},
+                {"persistentVolumeClaim": {"claimName": "data"}},
+                {"ephemeral": {"volumeClaimTemplate": {"spec": {"storageClassName": "fast"}}}},
+            ],
+        });
+        let wanted = "ServiceAccount/robot ConfigMap/c1 ConfigMap/c2? ConfigMap/c3 Secret/pull Secret/s1? Secret/s2 Secret/s3 \
+                      Secret/s4 Secret/s5 Secret/s6 PersistentVolumeClaim/data StorageClass/fast PriorityClass/high RuntimeClass/vm";
+        for (group, kind, path) in POD_SPECS.into_iter().chain([("a.example", "Database", "spec nodes pod spec")]) {
+            let object = path.rsplit(' ').fold(spec.clone(), |inner, key| json!({key: inner}));
+            assert_eq!(used(group, kind, &object), wanted, "{kind}");
+            assert!(may_use(group, kind) && of(group, kind, |key| object.get(key)).has_pods, "{kind}");
+        }
+    }
+
+    #[test]
+    fn other_kinds_use_what_they_name() {
+        let templates = json!({"volumeClaimTemplates": [{"spec": {"storageClassName": "fast"}}]});
+        for (group, kind, object, wanted) in [
+            ("", "Pod", json!({"spec": {"containers": []}}), "ServiceAccount/default"),
+            (
+                "",
+                "PersistentVolumeClaim",
+                json!({"spec": {"volumeName": "v", "storageClassName": ""}}),
+                "PersistentVolume/v",
+            ),
+            ("apps", "StatefulSet", json!({"spec": templates}), "StorageClass/fast"),
+            ("", "Secret", json!({"metadata": {"annotations": {TOKEN_ACCOUNT: "robot"}}}), "ServiceAccount/robot"),
+            (RBAC, "RoleBinding", json!({"roleRef": {"kind": "ClusterRole", "name": "view"}}), "ClusterRole/view"),
+            (
+                "a.example",
+                "Machine",
+                json!({"spec": {"disk": {"persistentVolumeClaim": {"claimName": "d"}}}}),
+                "PersistentVolumeClaim/d",
+            ),
+            ("", "ConfigMap", json!({"spec": {"containers": []}}), ""),
+            (
+                "apps",
+                "Deployment",
+                json!({"spec": {"template": {"spec": {"volumes": 7, "imagePullSecrets": [null]}}}}),
+                "",
+            ),
+        ] {
+            assert_eq!(used(group, kind, &object), wanted, "{object}");
+        }
+    }
+
+    #[test]
+    fn account_without_a_namespace_is_in_that_of_its_binding() {
+        let listed = json!([{"kind": "ServiceAccount", "name": "a"}, {"kind": "Group", "name": "g"}, {"kind": "User"}]);
+        assert_eq!(subjects(&listed, "shop").collect::<Vec<_>>(), [Subject::Account("shop", "a"), Subject::Group("g")]);
+    }
+}
