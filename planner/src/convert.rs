@@ -248,6 +248,7 @@ impl Intake {
         let v1::RunOptions { upgrade_dependencies, remove_dependencies, .. } = self.options;
         let deploys_without = self.operation == Operation::Deploy && !self.include_dependencies;
         let rolls_back = self.operation == Operation::Undeploy && self.options.on_failure() == v1::OnFailure::RollBack;
+        let on_cancel = self.options.roll_back_on_cancel && self.options.on_failure() != v1::OnFailure::RollBack;
         let of_charts = "has no effect unless include_dependencies is set";
         let prunes = partial && self.options.prune() == v1::Prune::Delete;
         let Selection { only, with_dependencies, with_dependents, .. } = &self.selection;
@@ -258,6 +259,7 @@ impl Intake {
             ("options.upgrade_dependencies", upgrade_dependencies && deploys_without, of_charts),
             ("options.remove_dependencies", remove_dependencies && deploys_without, of_charts),
             ("options.on_failure", rolls_back, "has no effect: undeploying cannot be rolled back"),
+            ("options.roll_back_on_cancel", on_cancel, "has no effect unless on_failure is ON_FAILURE_ROLL_BACK"),
             ("options.prune", prunes, "has no effect: a plan for a part of a design removes nothing else"),
         ];
         set.into_iter().filter(|(_, is_idle, _)| *is_idle).map(|(field, _, why)| v1::Warning {

@@ -8,6 +8,7 @@ mod order;
 mod part;
 mod phases;
 mod steps;
+mod uses;
 mod warnings;
 
 use std::fmt;
@@ -445,7 +446,8 @@ fn planned(
     if !addresses.is_empty() && !wishes.dry_run {
         return Err(Refusal::Addresses(addresses));
     }
-    // After the selection, because this order does not mean that one component needs the other.
+    // After the selection, so that this order adds no component to it.
+    uses::add(&drafts.semantic, &mut edges);
     if are_manifests {
         phases::add(&drafts.semantic, &mut edges);
     }

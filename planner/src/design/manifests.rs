@@ -6,9 +6,7 @@ use std::collections::HashSet;
 use super::fields::{Context, Field, Location};
 use super::identity::{self, Identity};
 use super::kinds;
-use super::{
-    Component, Components, Dependency, Design, Keys, Layout, MOST_ID, Position, Renamed, Unread, derived_id, foreign,
-};
+use super::{Component, Components, Dependency, Design, Keys, Layout, MOST_ID, Position, Renamed, Unread, foreign};
 use crate::budget::{Budget, Spent};
 use crate::document::{At, Map, Node, Path, Text, Value};
 use crate::files::Origins;
@@ -217,15 +215,7 @@ fn is_hook_to_leave_out(object: &Map<'_>) -> bool {
     super::fields::find(object, HOOK).and_then(Node::as_str).is_some_and(|events| events.split(',').all(is_listed))
 }
 
-/// Returns the id of an object's component, such as `Deployment.apps/shop/web` or `Namespace/shop`. Clusters store it, so it can
-/// never change. An id that would be too long or ambiguous ends with a digest.
+/// Returns the id of an object's component.
 fn id(Identity { group, kind, namespace, name }: Identity<'_>) -> String {
-    let (dot, slash) = (if group.is_empty() { "" } else { "." }, if namespace.is_empty() { "" } else { "/" });
-    let mut id = format!("{kind}{dot}{group}/{namespace}{slash}{name}");
-    if id.len() > MOST_ID || kind.contains('.') || [group, kind, namespace, name].iter().any(|part| part.contains('/'))
-    {
-        let digest = derived_id(&id, &format!("{} {} {}", kind.len(), group.len(), namespace.len()));
-        id = format!("{}-{digest}", crate::problem::cut(&id, MOST_ID - digest.len() - 1));
-    }
-    id
+    switchyard_proto::derived::manifest_id(group, kind, namespace, name)
 }

@@ -15,7 +15,7 @@ use crate::problem::{Kind, Problem, Problems, quoted, shortened};
 pub(super) struct Edges {
     /// Declared dependencies. A step is withheld if one of them did not succeed.
     pub(super) declared: Graph,
-    /// Undeclared order, without the edges that are declared as well. It never withholds a step.
+    /// Undeclared order, without the edges that are declared as well.
     pub(super) implicit: Graph,
 }
 

@@ -1,0 +1,105 @@
+//! Orders components by what their objects use: a ConfigMap comes before the workload that mounts it.
+//!
+//! This order never causes a problem or a warning. An edge that contradicts the existing order is dropped.
+
+use std::collections::{BTreeMap, HashMap};
+
+use switchyard_proto::references::{self, Kind, Subject, Tree};
+
+use super::draft::Draft;
+use super::order::Edges;
+use crate::document::{Node, Value};
+use crate::graph::{self, Candidate, Graph};
+use crate::manifest;
+
+/// Up to this number of components on one of two sides, each pair gets an edge.
+const FEW: usize = 4;
+
+/// Objects that apply to pods without being named by them, and the workloads that they apply to.
+#[derive(Default)]
+struct Group {
+    rules: Vec<u32>,
+    workloads: Vec<u32>,
+}
+
+/// Adds the undeclared edges from each object to those that use it.
+pub(super) fn add(semantic: &[Draft<'_, '_>], edges: &mut Edges) {
+    let mut candidates = candidates(semantic);
+    candidates.retain(|it| it.before != it.after && edges.declared.before(it.after).binary_search(&it.before).is_err());
+    if candidates.is_empty() {
+        return;
+    }
+    let all = Graph::new(semantic.len(), edges.declared.edges().chain(edges.implicit.edges()));
+    let kept = candidates.iter().zip(graph::accept(&all, &candidates)).filter(|(_, is_kept)| *is_kept);
+    edges.implicit =
+        Graph::new(semantic.len(), edges.implicit.edges().chain(kept.map(|(it, _)| (it.before, it.after))));
+}
+
+fn candidates(semantic: &[Draft<'_, '_>]) -> Vec<Candidate> {
+    let mut named = HashMap::new();
+    let mut used = Vec::new();
+    // By namespace, and by the account if they are bindings.
+    let mut groups = BTreeMap::<(&str, Option<&str>), Group>::new();
+    for (draft, number) in semantic.iter().zip(0..) {
+        let (group, kind) = (manifest::group(&draft.component.api_version), &*draft.component.kind);
+        let (object, namespace) = (&draft.component.configuration, draft.namespace.as_deref().unwrap_or_default());
+        if let Some(kind) = Kind::of(group, kind) {
+            named.entry((kind, kind.namespace(namespace), &*draft.name)).or_insert(number);
+        }
+        if matches!((group, kind), ("", "LimitRange" | "ResourceQuota") | ("networking.k8s.io", "NetworkPolicy")) {
+            groups.entry((namespace, None)).or_default().rules.push(number);
+        }
+        let subjects = object.get("subjects").filter(|_| references::is_binding(group, kind));
+        for subject in subjects.into_iter().flat_map(|subjects| references::subjects(subjects, namespace)) {
+            if let Subject::Account(namespace, name) = subject {
+                groups.entry((namespace, Some(name))).or_default().rules.push(number);
+            }
+        }
+        let uses = references::of(group, kind, |key| object.get(key));
+        used.extend(uses.references.iter().map(|it| ((it.kind, it.kind.namespace(namespace), it.name), number)));
+        if uses.has_pods {
+            let accounts = uses.references.iter().filter(|it| it.kind == Kind::ServiceAccount);
+            for account in accounts.map(|it| Some(it.name)).chain([None]) {
+                groups.entry((namespace, account)).or_default().workloads.push(number);
+            }
+        }
+    }
+    let by_name = used.into_iter().filter_map(|(key, after)| Some(Candidate { before: *named.get(&key)?, after }));
+    by_name.chain(groups.values().flat_map(Group::edges)).collect()
+}
+
+impl Group {
+    /// Returns edges that put all rules before all workloads. If there are many of both, the last rule follows the others and
+    /// precedes the workloads, which keeps the number of edges linear.
+    fn edges(&self) -> Vec<Candidate> {
+        let is_large = self.rules.len().min(self.workloads.len()) > FEW;
+        let (others, last) = self.rules.split_at(if is_large { self.rules.len() - 1 } else { 0 });
+        let pairs = |earlier: &[u32], later: &[u32]| -> Vec<_> {
+            earlier.iter().flat_map(|&before| later.iter().map(move |&after| Candidate { before, after })).collect()
+        };
+        [pairs(others, last), pairs(last, &self.workloads)].concat()
+    }
+}
+
+impl Tree for Node<'_> {
+    fn member(&self, key: &str) -> Option<&Self> {
+        self.as_map()?.get(key)
+    }
+
+    fn children(&self) -> impl Iterator<Item = &Self> {
+        let members = self.as_map().into_iter().flat_map(|map| &map.0).map(|entry| &entry.node);
+        self.as_list().into_iter().flatten().chain(members)
+    }
+
+    fn is_list(&self) -> bool {
+        self.as_list().is_some()
+    }
+
+    fn text(&self) -> Option<&str> {
+        self.as_str()
+    }
+
+    fn is_true(&self) -> bool {
+        self.value == Value::Bool(true)
+    }
+}
