@@ -18,8 +18,11 @@ mod expected;
 pub(crate) mod handover;
 mod inventory;
 mod manifests;
+mod pods;
+mod ports;
 mod prune;
 mod resumed;
+mod rights;
 mod rollback;
 mod share;
 mod task;
@@ -50,6 +53,7 @@ use crate::{
     plan::{
         Plan,
         outcome::{Standing, UnitOutcome},
+        removal::OwnRights,
         target::{ClusterIx, StepIx, Target},
     },
     policy::{
@@ -107,20 +111,19 @@ pub(crate) enum Update {
 pub(crate) struct Progress {
     pub(crate) step: StepIx,
     pub(crate) target: Target,
-    pub(crate) updates: mpsc::Sender<Update>,
+    pub(crate) updates: mpsc::UnboundedSender<Update>,
 }
 
 impl Progress {
     /// Reports that the write is done and only waiting is left. This frees the attempt's place among the writes in
-    /// flight.
+    /// flight, and releases the steps that wait only for the write.
     pub(crate) fn written(&self) {
-        // If the channel is full the place is freed a little later, which does no harm.
-        self.updates.try_send(Update::Written { step: self.step, target: self.target }).ok();
+        self.updates.send(Update::Written { step: self.step, target: self.target }).ok();
     }
 
     /// Reports the state of what the attempt waits for.
     pub(crate) fn waiting(&self, ready: Ready) {
-        self.updates.try_send(Update::Waiting { step: self.step, target: self.target, ready }).ok();
+        self.updates.send(Update::Waiting { step: self.step, target: self.target, ready }).ok();
     }
 }
 
@@ -138,6 +141,8 @@ pub(crate) struct Attempt {
     pub(crate) observed: Option<Box<Observed>>,
     /// Why the object was not deleted.
     pub(crate) kept: Option<Box<Kept>>,
+    /// What the attempt has changed, if it then failed.
+    pub(crate) changed: Option<v1::Change>,
 }
 
 /// State found on one cluster.
@@ -168,7 +173,7 @@ pub(crate) struct Observed {
 impl Attempt {
     /// Returns an attempt with this result, which sent this many writes.
     pub(crate) fn new(result: Result<Done, Verdict>, sent: u32, warnings: Vec<String>) -> Self {
-        Self { result, sent, took: None, warnings, checked: Vec::new(), observed: None, kept: None }
+        Self { result, sent, took: None, warnings, checked: Vec::new(), observed: None, kept: None, changed: None }
     }
 
     /// Returns an attempt with proven success.
@@ -380,6 +385,19 @@ pub(crate) trait Actions: Send + Sync + 'static {
     fn roll_back(self: Arc<Self>, _: Order) -> impl Future<Output = Attempt> + Send + 'static {
         ready(Attempt::nothing_to_revert())
     }
+
+    /// Reports whether the run has created a step's object on some cluster, so that a rollback deletes it.
+    fn has_created(&self, _: StepIx) -> bool {
+        false
+    }
+
+    /// Returns those of the objects that an undeploy or a rollback is about to delete which give the run its rights.
+    fn own_rights(self: Arc<Self>) -> impl Future<Output = Arc<OwnRights>> + Send + 'static {
+        ready(Arc::default())
+    }
+
+    /// Notes that a unit of an undeploy or a rollback has not succeeded, so that what its object needs stays too.
+    fn not_removed(&self, _: StepIx, _: Target, _: Option<&Kept>) {}
 
     /// Waits until what was restored on the order's target is ready.
     fn await_restored(self: Arc<Self>, _: Order) -> impl Future<Output = Attempt> + Send + 'static {

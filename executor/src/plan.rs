@@ -1,17 +1,28 @@
 //! The plan as the executor uses it: verified, with names resolved to positions.
 
 pub(crate) mod kind;
+mod order;
 pub(crate) mod outcome;
 pub(crate) mod quantity;
+pub(crate) mod relations;
+pub(crate) mod removal;
 pub(crate) mod target;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use serde::Deserialize;
-use switchyard_proto::v1;
+use serde_json::Value;
+use switchyard_proto::{references, v1};
 
-use self::target::{AdapterIx, Adapters, ClusterIx, Clusters, StepIx, Steps, Target};
+pub(crate) use self::order::Node;
+use self::{
+    relations::{Name, Relations},
+    target::{AdapterIx, Adapters, ClusterIx, Clusters, StepIx, Steps, Target},
+};
 
 /// A verified plan.
 #[derive(Debug)]
@@ -47,19 +58,6 @@ pub(crate) enum Mode {
     DryRun,
 }
 
-/// One step of a plan, reduced to what determines the order.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Node {
-    /// Targets of the step; at least one, no repeats.
-    pub(crate) targets: Vec<Target>,
-    /// Steps that must succeed first.
-    pub(crate) depends_on: Vec<StepIx>,
-    /// Steps that must end first, whatever their outcome.
-    pub(crate) runs_after: Vec<StepIx>,
-    /// Whether each unit of the step is prepared before it starts.
-    pub(crate) is_prepared: bool,
-}
-
 /// Tokens for the state in which objects must be when a run starts, by step and cluster (L7).
 pub(crate) type Expected = BTreeMap<(StepIx, ClusterIx), String>;
 
@@ -90,6 +88,8 @@ pub(crate) struct Options {
     pub(crate) require_ready: bool,
     pub(crate) recreate_immutable: bool,
     pub(crate) take_over_managers: Vec<String>,
+    pub(crate) roll_back_on_cancel: bool,
+    pub(crate) keep_crds_in_use: bool,
 }
 
 /// One step of a verified plan.
@@ -141,17 +141,18 @@ pub(crate) struct Direct {
     pub(crate) kind_by: Option<StepIx>,
     /// Step that creates the namespace, if it is part of the design.
     pub(crate) namespace_by: Option<StepIx>,
-    /// Objects of the design that this one refers to by name and without which an API server refuses it: the role of a
-    /// binding, a Pod's service account and priority class.
+    /// Objects of the design that this one uses.
     pub(crate) refers_to: Vec<Reference>,
+    /// Whether it is a Pod or has a pod template. Only set if `refers_to` could have entries.
+    pub(crate) has_pods: bool,
 }
 
 /// Reference to an object by name, with the step that creates it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Reference {
-    pub(crate) kind: String,
-    pub(crate) name: String,
     pub(crate) by: StepIx,
+    /// Whether pods start without the object.
+    pub(crate) is_optional: bool,
 }
 
 /// Identifying fields of an object.
@@ -187,33 +188,6 @@ struct DefinitionNames {
     kind: String,
 }
 
-/// The part of a binding that names its role.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Binding {
-    role_ref: RoleRef,
-}
-
-#[derive(Deserialize)]
-struct RoleRef {
-    kind: String,
-    name: String,
-}
-
-/// The part of a Pod that names objects which must exist before it.
-#[derive(Deserialize)]
-struct Pod {
-    spec: PodSpec,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct PodSpec {
-    service_account_name: Option<String>,
-    priority_class_name: Option<String>,
-    runtime_class_name: Option<String>,
-}
-
 impl Head {
     pub(crate) fn group(&self) -> &str {
         kind::group(&self.api_version)
@@ -238,21 +212,19 @@ impl Direct {
         self.clusters.binary_search(&cluster).is_ok()
     }
 
-    /// Returns kinds and names of the objects without which an API server refuses this one.
-    fn needs_by_name(&self) -> Vec<(String, String)> {
-        let Head { api_version, kind, .. } = &self.head;
-        if self.head.group() == RBAC && kind.ends_with("RoleBinding") {
-            let binding = serde_json::from_slice(&self.manifest).ok();
-            return binding.map(|Binding { role_ref }| (role_ref.kind, role_ref.name)).into_iter().collect();
-        }
-        if (api_version.as_str(), kind.as_str()) != ("v1", "Pod") {
-            return Vec::new();
-        }
-        let Ok(Pod { spec }) = serde_json::from_slice(&self.manifest) else { return Vec::new() };
-        let account = spec.service_account_name.map(|name| ("ServiceAccount".to_owned(), name));
-        let priority = spec.priority_class_name.map(|name| ("PriorityClass".to_owned(), name));
-        let runtime = spec.runtime_class_name.map(|name| ("RuntimeClass".to_owned(), name));
-        account.into_iter().chain(priority).chain(runtime).collect()
+    /// Returns the manifest if it can have [`Relations`]. Most Secrets, roles and custom resources have none and can be large, so
+    /// they are searched before they are parsed.
+    fn with_relations(&self) -> Option<Value> {
+        let (group, kind) = (self.head.group(), self.head.kind.as_str());
+        let signs: &[&str] = match references::Kind::of(group, kind) {
+            Some(references::Kind::Secret) => &[references::TOKEN_ACCOUNT],
+            Some(references::Kind::ClusterRole) => &["aggregationRule"],
+            _ if references::is_custom(group) => &["\"containers\"", "\"volumes\"", "\"claimName\""],
+            _ if references::may_use(group, kind) => &[""],
+            _ => return None,
+        };
+        let text = str::from_utf8(&self.manifest).ok().filter(|text| signs.iter().any(|sign| text.contains(sign)));
+        serde_json::from_str(text?).ok()
     }
 
     /// Returns the group and kind that the object defines.
@@ -264,16 +236,6 @@ impl Direct {
         Some((definition.spec.group, definition.spec.names.kind))
     }
 }
-
-const RBAC: &str = "rbac.authorization.k8s.io";
-/// Groups and kinds of objects that others refer to by name.
-const REFERRED_TO: [(&str, &str); 5] = [
-    (RBAC, "Role"),
-    (RBAC, "ClusterRole"),
-    ("", "ServiceAccount"),
-    ("scheduling.k8s.io", "PriorityClass"),
-    ("node.k8s.io", "RuntimeClass"),
-];
 
 /// Default timeouts of a step on one cluster and through one adapter (contract, `RunOptions.step_timeout`). Adapters
 /// install whole service meshes, which takes minutes.
@@ -291,21 +253,6 @@ impl Plan {
         }
     }
 
-    /// Returns the steps as the schedule sees them.
-    pub(crate) fn nodes(&self) -> Vec<Node> {
-        let node = |step: &Step| match self.compares {
-            // Nothing is created, so nothing has to come first.
-            true => Node { targets: self.targets(step), ..Node::default() },
-            false => Node {
-                targets: self.targets(step),
-                depends_on: step.depends_on.clone(),
-                runs_after: step.runs_after.clone(),
-                is_prepared: self.is_prepared(step),
-            },
-        };
-        self.steps.iter().map(node).collect()
-    }
-
     pub(crate) fn undeploys(&self) -> bool {
         self.operation == v1::Operation::Undeploy
     }
@@ -317,6 +264,22 @@ impl Plan {
     /// Returns the namespace that an object is in if its kind is namespaced.
     pub(crate) fn namespace_of<'a>(&'a self, object: &'a Direct) -> &'a str {
         object.head.metadata.namespace.as_deref().unwrap_or(&self.options.default_namespace)
+    }
+
+    pub(crate) fn relations(&self, object: &Direct) -> Relations {
+        let of =
+            |manifest| Relations::of(&object.head.api_version, &object.head.kind, self.namespace_of(object), &manifest);
+        object.with_relations().map(of).unwrap_or_default()
+    }
+
+    /// Returns the name by which other objects refer to this one, if they can.
+    pub(crate) fn name_of(&self, object: &Direct) -> Option<Name> {
+        Name::of(&object.head.api_version, &object.head.kind, self.namespace_of(object), &object.head.metadata.name)
+    }
+
+    pub(crate) fn to_remove<'a>(&'a self, object: &'a Direct) -> removal::Object<'a> {
+        let Head { api_version, kind, metadata } = &object.head;
+        removal::Object { api_version, kind, namespace: self.namespace_of(object), name: &metadata.name }
     }
 
     pub(crate) fn mode(&self) -> Mode {
@@ -349,6 +312,13 @@ impl Plan {
     pub(crate) fn rolls_back(&self) -> bool {
         let deploys = self.operation != v1::Operation::Undeploy && self.mode() == Mode::Execute;
         deploys && self.options.on_failure == v1::OnFailure::RollBack
+    }
+
+    /// Reports whether the run is rolled back if it is stopped in this way before it has reached its goal. A cluster whose lock is
+    /// lost has failed.
+    pub(crate) fn rolls_back_after(&self, stop: v1::CancelledBy) -> bool {
+        let is_failure = matches!(stop, v1::CancelledBy::Failure | v1::CancelledBy::LockLost);
+        self.rolls_back() && (is_failure || self.options.roll_back_on_cancel)
     }
 
     /// Returns the manifests of the Secrets in the design.
@@ -398,7 +368,7 @@ impl Plan {
         }
     }
 
-    /// Links objects to the steps of the design that create their kind, namespace, role, account or priority.
+    /// Links objects to the steps of the design that create their kind, their namespace, and what else they use.
     pub(crate) fn link_references(&mut self) {
         let objects = || {
             let steps = self.steps.iter_enumerated();
@@ -409,11 +379,7 @@ impl Plan {
             .filter(|(_, direct)| direct.head.is_namespace())
             .map(|(ix, direct)| (direct.head.metadata.name.clone(), ix))
             .collect();
-        // Namespaces are ignored: a match in the wrong one costs at most one unnecessary check.
-        let by_name: BTreeMap<_, _> = objects()
-            .filter(|(_, direct)| REFERRED_TO.contains(&(direct.head.group(), direct.head.kind.as_str())))
-            .map(|(ix, direct)| ((direct.head.kind.clone(), direct.head.metadata.name.clone()), ix))
-            .collect();
+        let by_name: HashMap<_, _> = objects().filter_map(|(ix, direct)| Some((self.name_of(direct)?, ix))).collect();
         // What is there on some of an object's clusters only would not hold on the others.
         let providers = kinds.values().chain(namespaces.values());
         let providers: BTreeMap<_, _> = providers.map(|&by| (by, self.steps[by].clusters().to_vec())).collect();
@@ -425,11 +391,16 @@ impl Plan {
             let (Work::Direct(direct) | Work::Adapter(Adapter { object: Some(direct), .. })) = &mut step.work else {
                 continue;
             };
-            if !by_name.is_empty() {
-                let needed = direct.needs_by_name().into_iter();
-                let found =
-                    needed.filter_map(|it| by_name.get(&it).map(|&by| Reference { kind: it.0, name: it.1, by }));
-                direct.refers_to = found.collect();
+            // An undeploy reverses the order, and its deletions are judged by what the clusters have.
+            let links = !by_name.is_empty() && self.operation != v1::Operation::Undeploy;
+            if let Some(manifest) = links.then(|| direct.with_relations()).flatten() {
+                let namespace = direct.head.metadata.namespace.as_ref().unwrap_or(&self.options.default_namespace);
+                let uses = references::of(direct.head.group(), &direct.head.kind, |key| manifest.get(key));
+                let found = uses.references.iter().filter_map(|it| {
+                    let by = *by_name.get(&Name::new(it.kind, namespace, it.name))?;
+                    Some(Reference { by, is_optional: it.is_optional })
+                });
+                (direct.refers_to, direct.has_pods) = (found.collect(), uses.has_pods);
             }
             let head = &direct.head;
             let kind_by = kinds.get(&(head.group().to_owned(), head.kind.clone()));

@@ -1,5 +1,6 @@
 //! Decisions about objects and responses. They are pure: the facts come in as arguments, and no request is sent from here.
 
+pub(crate) mod crd;
 pub(crate) mod deletion;
 pub(crate) mod diff;
 pub(crate) mod fields;

@@ -7,6 +7,7 @@
 
 pub(super) mod adjust;
 pub(super) mod conflict;
+pub(super) mod crd;
 pub(super) mod hold;
 pub(super) mod other_managers;
 pub(super) mod protected;

@@ -10,7 +10,7 @@ use crate::{
     mask::{OfDesign, Secrets},
     plan::{
         self, Plan, Work,
-        outcome::Standing,
+        outcome::{Patience, Standing},
         target::{ClusterIx, Clusters, StepIx},
     },
     policy::{
@@ -18,7 +18,10 @@ use crate::{
         diff::observed,
         fields::{self, Policy, ignore, others::Taken},
         ownership,
-        responses::classify::{self, Provided, Provider, ProviderState, Referred, Subject, Verdict},
+        responses::{
+            classify::{self, Provided, Provider, ProviderState, Referred, Subject, Verdict},
+            failure::{Failure, Reason},
+        },
         resume::{Earlier, Recorder},
     },
 };
@@ -98,7 +101,7 @@ impl Context {
         let secrets = |found: &Value| Secrets::between(&object.manifest, found, &self.secrets);
         let Some(found) = found else { return observed::token(&declared, None, &self.manager, secrets) };
         let Policy { mut ignored, is_create_only, .. } = Policy::of(&object.manifest);
-        if is_create_only || fields::is_paused(found) {
+        if is_create_only || fields::is_held(found) {
             // It is not written, whatever its values are. No manager is named, so the token differs once the pause ends.
             return observed::token(&serde_json::json!({}), Some(found), "", secrets);
         }
@@ -113,6 +116,18 @@ impl Context {
         observed::token(&declared, Some(&without_owners), &self.manager, secrets)
     }
 
+    /// Reports whether a write has failed because a webhook does not answer yet that this run deploys.
+    fn awaits_own_webhook(&self, failure: &Failure, object: &plan::Direct) -> bool {
+        !self.plan.dry_run
+            && match failure.reason {
+                Reason::ConversionUnavailable if object.kind_by.is_some() => true,
+                Reason::ConversionUnavailable | Reason::WebhookUnavailable => {
+                    self.manifests.has_webhook_in(&failure.message)
+                }
+                _ => false,
+            }
+    }
+
     /// Refines a verdict by what other components of the design provide.
     pub(super) fn refine(
         &self,
@@ -125,6 +140,13 @@ impl Context {
         if self.plan.compares {
             return verdict;
         }
+        let verdict = match verdict {
+            Verdict::Again { failure, after, lost, .. } if self.awaits_own_webhook(&failure, object) => {
+                let patience = Patience { budget: self.plan.time_on_cluster(), tries: u32::MAX };
+                Verdict::Again { failure, after, patience, lost }
+            }
+            verdict => verdict,
+        };
         let provider = |step: StepIx| Provider {
             component: self.plan.steps[step].component.name.as_str(),
             state: match order.without.iter().find(|(without, _)| *without == step) {
@@ -133,9 +155,11 @@ impl Context {
                 Some((_, Standing::Missing)) => ProviderState::Missing,
             },
         };
-        let reference =
-            |it: &plan::Reference| Referred { kind: it.kind.clone(), name: it.name.clone(), by: provider(it.by) };
-        let referred: Vec<_> = object.refers_to.iter().map(reference).collect();
+        let reference = |it: &plan::Reference| {
+            let head = &self.plan.steps[it.by].object()?.head;
+            Some(Referred { kind: head.kind.clone(), name: head.metadata.name.clone(), by: provider(it.by) })
+        };
+        let referred: Vec<_> = object.refers_to.iter().filter_map(reference).collect();
         let provided = Provided {
             kind: object.kind_by.map(provider),
             namespace: object.namespace_by.map(provider),

@@ -98,7 +98,13 @@ impl Deploy {
                 || units.get(&(before, *at)).is_some_and(|it| it.is_touched())
         };
         let step = &steps[order.step];
-        order.attempt == 1 && order.lost_since.is_none() && step.chart.is_none() && !step.before().any(is_touched)
+        // A change of what an object merely uses does not change the object.
+        let is_only_used = |before: &StepIx| {
+            step.object().is_some_and(|it| it.refers_to.iter().any(|it| it.by == *before))
+                && !step.depends_on.contains(before)
+        };
+        let may_have_changed = step.before().filter(|before| is_touched(*before)).any(|before| !is_only_used(&before));
+        order.attempt == 1 && order.lost_since.is_none() && step.chart.is_none() && !may_have_changed
     }
 
     /// Applies the object, completes the records on it, and waits for it.
@@ -119,6 +125,7 @@ impl Deploy {
             result => result,
         };
         let recreated = (writes.sent > 1 || task.order.attempt > 1) && unit.include_earlier(&mut outcome);
+        let changed = outcome.result.as_ref().map_or_else(|_| unit.change(), |applied| Some(applied.change));
         let result = match outcome.result {
             Ok(applied) => {
                 let (recorded_use, altered) = (applied.only_records, altered(task, &applied, &mut outcome.warnings));
@@ -129,7 +136,8 @@ impl Deploy {
             Err(verdict) => Box::pin(self.after_failure(task, verdict)).await,
         };
         let result = result.map(|done| Done { shared_with, recreated, ..done });
-        Attempt { took: writes.took, ..Attempt::new(result, writes.sent, outcome.warnings) }
+        let changed = changed.filter(|change| *change != Change::Unchanged && result.is_err()).map(Into::into);
+        Attempt { took: writes.took, changed, ..Attempt::new(result, writes.sent, outcome.warnings) }
     }
 
     /// Returns what becomes of a failed apply. It is a success if an earlier attempt, whose response was lost, was carried out.

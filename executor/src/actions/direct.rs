@@ -8,13 +8,14 @@ use tokio::{sync::OnceCell, time::Instant};
 
 use super::{
     Attempt, Order,
-    apply::protected,
+    apply::{crd, protected},
     context::Context,
     expected::{Changed, Expectations},
     inventory::{
         Inventory, Seen, deadline_of,
         left_overs::{Dropped, LeftOvers},
     },
+    pods,
     task::{Task, absent},
 };
 use crate::{
@@ -75,9 +76,10 @@ impl Direct {
         self.left_overs.on(&self.cx, &self.inventory, at, deadline).await
     }
 
-    /// Searches for left-overs before a step removes its object, which one of them may need.
+    /// Searches for left-overs and pods before a step removes its object, which one of them may need.
     pub(super) async fn search_before(&self, at: ClusterIx, order: &Order) {
         self.dropped(at, deadline_of(order)).await;
+        Box::pin(pods::before_step(&self.cx, at, order)).await;
     }
 
     /// Records whether a unit of a dry run or a comparison would fail, since nothing is pruned after a failure. So would an object
@@ -88,7 +90,10 @@ impl Direct {
             inventory.seen_before((step, at)).filter(|seen| cx.plan.options.require_ready && seen.is_proven);
         let has_stalled =
             || unchanged.and_then(Seen::object).is_some_and(|it| readiness::has_stalled(cx.cluster(at), &it));
-        cx.state.predict(step, at, fails || has_stalled());
+        let is_withheld = cx.state.predict(step, at, fails || has_stalled());
+        if is_withheld && cx.plan.undeploys() {
+            cx.state.not_removed(at, step, None);
+        }
     }
 
     /// Makes an attempt at an object on a cluster: discovers the object's resource, and lets `act` do the rest. An error of `act`
@@ -154,13 +159,21 @@ impl Direct {
     async fn act(&self, mut task: Task<'_>, act: impl AsyncFnOnce(Task<'_>) -> Result<Attempt, Verdict>) -> Attempt {
         let (plan, object) = (&self.cx.plan, task.object);
         let omits_namespace = !task.resource.namespaced && plan.namespace_of(object) != plan.options.default_namespace;
-        let ended = match task.is_protected() && !plan.undeploys() && !task.is_of_an_adapter() {
-            true => Box::pin(protected::prepare(&mut task)).await,
-            false => None,
+        let applies = !plan.undeploys() && !task.is_of_an_adapter() && !self.cx.state.is_rolling_back();
+        let prepared = match applies {
+            true if task.is_protected() => {
+                Box::pin(protected::prepare(&mut task)).await.map_or(Ok(None), |it| Err(it.into()))
+            }
+            true if object.head.is_definition() => Box::pin(crd::before_apply(&task)).await,
+            _ => Ok(None),
         };
-        let mut attempt = match ended {
-            Some(attempt) => attempt,
-            None => act(task).await.unwrap_or_else(Attempt::ended),
+        let mut attempt = match prepared {
+            Ok(warning) => {
+                let mut attempt = act(task).await.unwrap_or_else(Attempt::ended);
+                attempt.warnings.extend(warning);
+                attempt
+            }
+            Err(ended) => *ended,
         };
         if omits_namespace {
             attempt.warnings.insert(0, format!("{} is cluster-scoped, so its namespace was omitted", object.head.kind));

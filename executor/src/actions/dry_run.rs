@@ -12,16 +12,19 @@ use tokio_util::sync::CancellationToken;
 use self::schema::Schemas;
 use super::{
     Actions, Attempt, Needs, Order, Progress, Search, chart::Charts, delete, direct::Direct, handover::NotAllowed,
-    prune::Prune, task::Task,
+    ports, prune::Prune, task::Task,
 };
 use crate::{
     plan::{
         self, Adapter, Work,
         target::{ClusterIx, StepIx, Target},
     },
-    policy::responses::{
-        classify::Verdict,
-        failure::{Failure, Reason},
+    policy::{
+        deletion::Kept,
+        responses::{
+            classify::Verdict,
+            failure::{Failure, Reason},
+        },
     },
 };
 
@@ -57,6 +60,9 @@ impl DryRun {
                 if attempt.sent == 0 && missing.failure().reason == Reason::KindUnknown =>
             {
                 Box::pin(self.schemas.check(&direct.cx, missing, what, order)).await
+            }
+            Err(_) if !direct.cx.plan.undeploys() && !direct.cx.is_of_an_adapter(order) => {
+                Box::pin(ports::free(direct, what, order, attempt)).await
             }
             _ => attempt,
         };
@@ -96,6 +102,14 @@ impl Actions for DryRun {
                 attempt.warnings.extend(not_allowed.map(|it| format!("the run would be refused: {it}")));
                 attempt
             }
+        }
+    }
+
+    fn not_removed(&self, step: StepIx, target: Target, kept: Option<&Kept>) {
+        let state = &self.direct.cx.state;
+        // What a dry run cannot determine may succeed.
+        if let Some(at) = target.cluster().filter(|&at| state.would_not_succeed(step, at)) {
+            state.not_removed(at, step, kept);
         }
     }
 

@@ -8,17 +8,21 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Actions, Attempt, Needs, Order, Progress, Search, adapter::ByAdapter, chart::Charts, delete::Deletions,
-    deploy::Deploy, direct::Direct, prune::Prune, resumed, task::Task,
+    deploy::Deploy, direct::Direct, ports, prune::Prune, resumed, rights, task::Task,
 };
 use crate::{
     clients::adapter::Adapters,
     plan::{
         self, Work,
+        removal::OwnRights,
         target::{ClusterIx, StepIx, Target},
     },
-    policy::responses::{
-        classify::Verdict,
-        failure::{Failure, Reason},
+    policy::{
+        deletion::Kept,
+        responses::{
+            classify::Verdict,
+            failure::{Failure, Reason},
+        },
     },
 };
 
@@ -63,6 +67,9 @@ impl Execute {
             false => deploy.object(task, &direct.expected).await,
         };
         let mut attempt = direct.attempt(what, order, act).await;
+        if attempt.result.is_err() && !direct.cx.plan.undeploys() {
+            attempt = Box::pin(ports::free(direct, what, order, attempt)).await;
+        }
         if direct.cx.earlier.in_doubt.contains(&(order.step, order.target)) {
             Box::pin(resumed::correct(&direct.cx, &deploy.formers, what, order, &mut attempt)).await;
         }
@@ -102,6 +109,24 @@ impl Actions for Execute {
             return Attempt::ended(Verdict::Refused(Failure::new(Reason::Cancelled, text)));
         };
         Box::pin(self.deploy.formers.roll_back(&self.direct, what, &order)).await
+    }
+
+    fn has_created(&self, step: StepIx) -> bool {
+        self.direct.cx.plan.steps[step].clusters().iter().any(|&at| self.deploy.formers.was_absent((step, at)))
+    }
+
+    async fn own_rights(self: Arc<Self>) -> Arc<OwnRights> {
+        let cx = &self.direct.cx;
+        rights::of_steps(cx, |(step, _)| cx.plan.undeploys() || self.has_created(*step)).await
+    }
+
+    fn not_removed(&self, step: StepIx, target: Target, kept: Option<&Kept>) {
+        let cx = &self.direct.cx;
+        for &at in cx.plan.clusters_of(step, &target) {
+            if cx.plan.undeploys() || self.deploy.formers.was_absent((step, at)) {
+                cx.state.not_removed(at, step, kept);
+            }
+        }
     }
 
     async fn await_restored(self: Arc<Self>, order: Order) -> Attempt {

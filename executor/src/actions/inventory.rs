@@ -6,7 +6,7 @@
 mod items;
 pub(super) mod left_overs;
 mod list;
-mod needs;
+pub(super) mod needs;
 pub(super) mod order;
 mod prove;
 
@@ -42,6 +42,7 @@ use crate::{
     plan::{
         self, Plan, Work,
         kind::{self, group},
+        relations::Relations,
         target::{ClusterIx, Clusters, StepIx},
     },
     policy::{
@@ -119,6 +120,11 @@ impl Inventory {
     /// Returns a step's object as listed, if the lists of its cluster have been taken.
     pub(super) fn seen_before(&self, (step, at): (StepIx, ClusterIx)) -> Option<&Seen> {
         self.by_cluster[at].get()?.seen.get(&step)
+    }
+
+    /// Returns the objects of the design that the plan does not have, as far as the lists of a cluster have shown them.
+    pub(super) fn others(&self, at: ClusterIx) -> &[Labelled] {
+        self.by_cluster[at].get().map_or(&[], |lists| &lists.others)
     }
 
     /// Reports whether the list of a kind has failed.
@@ -215,10 +221,11 @@ impl Inventory {
         let hashed = to_prove.iter().filter(|_| may_hash).map(|(step, _)| (*step, OnceLock::new())).collect();
         let prover = Prover { cx, kind: &kind, schema, observes: self.observes, hashed };
         let mut items = Items::new(&prover, &kind, at, &steps, &self.memory);
+        let is_metadata_enough = cx.plan.undeploys() && Relations::are_in_metadata(&kind.api_version, &kind.kind);
         let listing = async {
             match query.cluster.ahead.take(&kind.api_version, &kind.kind, query.deadline).await {
                 Some(early) => Ok(list::whole(early.items.iter().filter_map(|text| items.read(text)).collect())),
-                None => query.objects(&kind, cx.plan.undeploys(), |text: &str| items.read(text)).await,
+                None => query.objects(&kind, is_metadata_enough, |text: &str| items.read(text)).await,
             }
         };
         // The manifests are prepared for the comparison while the first page is under way.

@@ -12,11 +12,21 @@ use super::{
     Fate, LeftOver, ObjectId, Search,
     context::Context,
     direct::Direct,
-    inventory::{Labelled, left_overs::Dropped, order::waves},
+    inventory::{
+        Labelled,
+        left_overs::Dropped,
+        needs::note_needs,
+        order::{Wave, waves},
+    },
+    pods, rights,
 };
 use crate::{
     kubernetes::objects::remove::{self, Removal, Removed},
-    plan::target::ClusterIx,
+    plan::{
+        Step,
+        removal::{OwnRights, Phase},
+        target::ClusterIx,
+    },
     policy::{
         deletion::{Decision, Kept, Live},
         responses::{
@@ -60,28 +70,63 @@ impl<'a> Prune<'a> {
         }
     }
 
-    /// Prunes the left-overs that depend on objects which the steps of an undeploy are about to remove.
+    /// Prunes the left-overs that have to go before the steps of an undeploy: those that depend on objects of the plan or mount its
+    /// claims, and those whose backend or operator may be in the plan.
     pub(super) async fn before_steps(&self) -> Search {
+        let plan = &self.cx.plan;
         let all = self.search_all().await.unwrap_or_default();
-        self.check_limit(&all);
+        self.prepare(&all).await;
+        let claims = plan.steps.iter().filter_map(Step::object).filter(|it| it.head.kind == "PersistentVolumeClaim");
+        let claims: HashSet<_> = claims.filter_map(|it| plan.name_of(it)).collect();
         let each = all.iter().map(|&(at, dropped)| {
-            let mut needed: HashSet<_> = self.cx.plan.steps.iter().map(|step| step.id.clone()).collect();
-            let mut dependents = Vec::new();
-            for found in waves(&self.cx.plan.design.id, dropped.objects.iter()).into_iter().rev().flatten() {
-                let (component, depends_on) = found.live().component(&self.cx.plan.design.id);
-                if !found.live().has_contents() && depends_on.iter().any(|id| needed.contains(id)) {
-                    needed.insert(component);
-                    dependents.push(found);
+            let mut needed: HashSet<_> = plan.steps.iter().map(|step| step.id.clone()).collect();
+            let mut first = Vec::new();
+            for Wave { phase, objects } in
+                waves(&plan.design.id, dropped.objects.iter(), &OwnRights::default()).into_iter().rev()
+            {
+                for found in objects.into_iter().filter(|it| !it.live().has_contents()) {
+                    let (component, depends_on) = found.live().component(&plan.design.id);
+                    if (phase < Phase::Main && !plan.steps.is_empty())
+                        || depends_on.iter().any(|id| needed.contains(id))
+                        || found.relations.uses.iter().any(|name| claims.contains(name))
+                    {
+                        needed.insert(component);
+                        first.push(found);
+                    }
                 }
             }
-            self.prune(at, dropped, dependents).boxed()
+            self.prune(at, dropped, first).boxed()
         });
         let each: Vec<_> = each.collect();
         Search { found: join_all(each).await.concat(), ..Search::default() }
     }
 
+    /// Prunes left-overs that are in the way of a step, and returns their fates. They are reported with the others.
+    pub(super) async fn ahead(&self, at: ClusterIx, objects: &[&Labelled]) -> Vec<LeftOver> {
+        let all = self.search_all().await.unwrap_or_default();
+        self.check_limit(&all);
+        let is_meant = |uid: &str| objects.iter().any(|it| it.metadata.uid == uid);
+        let mut found = Vec::new();
+        if let Some((_, dropped)) = all.iter().find(|(cluster, _)| *cluster == at) {
+            found = self
+                .prune(at, dropped, dropped.objects.iter().filter(|it| is_meant(&it.metadata.uid)).collect())
+                .boxed()
+                .await;
+        }
+        let mut ahead = self.direct.left_overs.pruned_ahead.lock().expect("nothing panics while it holds the lock");
+        ahead.extend(found);
+        ahead.iter().filter(|it| it.cluster == at && is_meant(&it.object.uid)).cloned().collect()
+    }
+
     /// Reports the left-overs, and prunes them if the plan asks for that. The steps have ended with `verdict`.
     pub(super) async fn after_steps(&self, verdict: RunVerdict) -> Search {
+        let mut search = self.rest(verdict).await;
+        let mut ahead = self.direct.left_overs.pruned_ahead.lock().expect("nothing panics while it holds the lock");
+        search.found.splice(..0, ahead.drain(..));
+        search
+    }
+
+    async fn rest(&self, verdict: RunVerdict) -> Search {
         let plan = &self.cx.plan;
         // If no step has succeeded, the clusters may not answer at all.
         let is_known = plan.dry_run || self.direct.left_overs.are_known();
@@ -97,7 +142,7 @@ impl<'a> Prune<'a> {
             let why = if plan.options.require_ready { "succeeded and is ready" } else { "succeeded" };
             self.hold_all(KeepReason::RunIncomplete, &format!("not every component {why}"));
         } else if plan.prunes() {
-            self.check_limit(&all);
+            self.prepare(&all).await;
         }
         let each: Vec<_> =
             all.iter().map(|&(at, it)| self.prune(at, it, it.objects.iter().collect()).boxed()).collect();
@@ -109,6 +154,26 @@ impl<'a> Prune<'a> {
             warnings: named().filter_map(|(name, it)| it.warning(name)).collect(),
             inventories: named().filter_map(|(name, it)| Some((name.clone(), it.inventory.clone()?))).collect(),
         }
+    }
+
+    /// Finds out which left-overs are still used by pods, and then whether the others are too many.
+    async fn prepare(&self, all: &[(ClusterIx, &Dropped)]) {
+        let each: Vec<_> = all.iter().map(|&(at, dropped)| self.check_pods(at, dropped).boxed()).collect();
+        join_all(each).await;
+        self.check_limit(all);
+    }
+
+    async fn check_pods(&self, at: ClusterIx, dropped: &Dropped) {
+        let Self { cx, stop, .. } = *self;
+        let goes = |it: &Live<'_>| matches!(cx.judge(at, None).decide(*it, None), Decision::Delete(_));
+        let names: Vec<_> =
+            dropped.objects.iter().map(Labelled::live).filter(goes).filter_map(|it| it.name()).collect();
+        let until = Instant::now() + cx.plan.time_on_cluster();
+        // A run that has waited has seen its rollouts end, so only pods that are shutting down will go. A dry run has seen none.
+        let wait = pods::Wait { until, stop, replaces: &|_| cx.plan.dry_run, begins: &|| {} };
+        let wait = (cx.plan.options.wait_until_ready && !cx.plan.undeploys()).then_some(wait);
+        pods::Check { cx, at, deadline: until + SEARCH, wait }.record(names).await;
+        note_needs(cx, at, &dropped.objects);
     }
 
     fn hold_all(&self, reason: KeepReason, why: &str) {
@@ -138,7 +203,8 @@ impl<'a> Prune<'a> {
         // The result of their Namespace or CRD has named them.
         objects.retain(|it| self.cx.plan.prunes() || !self.cx.state.went_with_another(at, it.live()));
         let mut all = Vec::new();
-        for wave in waves(&self.cx.plan.design.id, objects.into_iter()) {
+        let own = rights::of_left_overs(self.cx, at, &objects).await;
+        for Wave { objects: wave, .. } in waves(&self.cx.plan.design.id, objects.into_iter(), &own) {
             if self.cx.plan.prunes() && !self.cx.plan.dry_run {
                 self.announce(at, &wave).boxed().await;
             }

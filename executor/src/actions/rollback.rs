@@ -18,12 +18,14 @@ use std::{
 use bytes::Bytes;
 use serde_json::{Value, value::RawValue};
 use switchyard_proto::v1::{self, Evidence};
+use tokio::time::Instant;
 
 use super::{
     Attempt, Done, Order,
     context::Context,
     delete,
     direct::Direct,
+    pods,
     task::{Task, absent},
     wait,
 };
@@ -31,6 +33,7 @@ use crate::{
     kubernetes::{
         client::discovery::Absence,
         objects::{
+            Cluster,
             apply::Applied,
             look::Place,
             metadata::Records,
@@ -128,6 +131,11 @@ impl Formers {
         self.0.lock().expect("nothing panics while it holds the lock").get(&at).cloned()
     }
 
+    /// Reports whether the run has set out to write an object that did not exist.
+    pub(super) fn was_absent(&self, at: (StepIx, ClusterIx)) -> bool {
+        self.of(at).is_some_and(|before| before.object.is_none())
+    }
+
     /// Notes whether the object is only shared. A step's result cannot tell: it may be cancelled after the write, or lose the response.
     pub(super) fn set_shared(&self, task: &Task<'_>, is_shared: bool) {
         if let Some(before) = self.of(task.unit()) {
@@ -195,6 +203,10 @@ impl Formers {
     ) -> Attempt {
         let Some(before) = self.of((order.step, cluster)) else { return Attempt::nothing_to_revert() };
         let may_be_reverted = before.is_inherited && direct.cx.earlier.rolling_back.is_some();
+        direct.cx.state.roll_back();
+        if let Some(verdict) = without_lock(direct.cx.cluster(cluster), may_be_reverted || order.lost_since.is_some()) {
+            return Attempt::ended(verdict);
+        }
         let was_written = before.written.get().is_some_and(|it| it.change != v1::Change::Unchanged);
         // An earlier owner may have gone on to delete the definition of the kind.
         if may_be_reverted && before.object.is_none() && object.kind_by.is_some() {
@@ -209,7 +221,7 @@ impl Formers {
                 _ => {}
             }
         }
-        let act = async |task: Task<'_>| Ok(revert(&task, &before).await);
+        let act = async |task: Task<'_>| Ok(self.revert(&task, &before).await);
         let mut attempt = direct.attempt((object, cluster), order, act).await;
         if let Ok(done) = &mut attempt.result
             && done.change == v1::Change::Unchanged
@@ -221,6 +233,36 @@ impl Formers {
         attempt
     }
 
+    async fn revert(&self, task: &Task<'_>, before: &Before) -> Attempt {
+        let Some(object) = &before.object else {
+            self.await_pods(task).await;
+            return revert_creation(task, before.written.get()).await;
+        };
+        match serde_json::from_slice(object) {
+            Ok(object) if before.is_shared.load(Ordering::Relaxed) => {
+                restore_use(task, &object).await.map_or_else(Attempt::ended, |()| Attempt::nothing_to_revert())
+            }
+            Ok(object) => {
+                let attempt = restore::object(task, before, &object).await;
+                let is_unchanged = attempt.result.as_ref().is_ok_and(|done| done.change == v1::Change::Unchanged);
+                // The write was refused, and only others have written the object.
+                if is_unchanged && before.written.get().is_none() { Attempt::nothing_to_revert() } else { attempt }
+            }
+            Err(_) => Attempt::ended(classify::unexpected_answer(&task.subject, "it is not an object")),
+        }
+    }
+
+    /// Waits until the pods of the reverted version have stopped using an object that the run has created.
+    async fn await_pods(&self, Task { cx, at, object, order, .. }: &Task<'_>) {
+        let replaces = &|step| self.of((step, *at)).is_some_and(|before| before.restored.get().is_some());
+        // The rest of the time is for the deletion.
+        let until = Instant::now() + order.deadline.saturating_duration_since(Instant::now()) * 3 / 4;
+        let wait = Some(pods::Wait { until, stop: &order.stop, replaces, begins: &|| order.progress.written() });
+        pods::Check { cx, at: *at, deadline: order.deadline, wait }
+            .record(cx.plan.name_of(object).into_iter().collect())
+            .await;
+    }
+
     /// Waits until an object that was restored is ready.
     pub(super) async fn await_restored(
         &self,
@@ -229,7 +271,9 @@ impl Formers {
         order: &Order,
     ) -> Attempt {
         let restored = self.of((order.step, cluster)).and_then(|before| before.restored.get().cloned());
-        let Some(restored) = restored else { return Attempt::nothing_to_revert() };
+        let Some(restored) = restored.filter(|_| direct.cx.cluster(cluster).may_be_written()) else {
+            return Attempt::nothing_to_revert();
+        };
         let act = async |task: Task<'_>| {
             Ok(Attempt::done(wait::conclude(&task, restored, Evidence::Written, None).await?, 0))
         };
@@ -268,20 +312,21 @@ async fn read_before(task: &Task<'_>) -> Result<[Option<Bytes>; 2], Verdict> {
     }
 }
 
-async fn revert(task: &Task<'_>, before: &Before) -> Attempt {
-    let Some(object) = &before.object else { return revert_creation(task, before.written.get()).await };
-    match serde_json::from_slice(object) {
-        Ok(object) if before.is_shared.load(Ordering::Relaxed) => {
-            restore_use(task, &object).await.map_or_else(Attempt::ended, |()| Attempt::nothing_to_revert())
-        }
-        Ok(object) => {
-            let attempt = restore::object(task, before, &object).await;
-            let is_unchanged = attempt.result.as_ref().is_ok_and(|done| done.change == v1::Change::Unchanged);
-            // The write was refused, and only others have written the object.
-            if is_unchanged && before.written.get().is_none() { Attempt::nothing_to_revert() } else { attempt }
-        }
-        Err(_) => Attempt::ended(classify::unexpected_answer(&task.subject, "it is not an object")),
+/// Returns the verdict on reverting anything on a cluster whose lock the run has lost. It may be down, so nothing is sent. If the
+/// result `is_in_doubt`, an earlier attempt or owner may have reverted the object.
+fn without_lock(cluster: &Cluster, is_in_doubt: bool) -> Option<Verdict> {
+    if cluster.may_be_written() {
+        return None;
     }
+    let lost = || format!("the run can no longer prove that it holds its lock on cluster {}", cluster.name);
+    let why = cluster.given_up().unwrap_or_else(lost);
+    Some(match is_in_doubt {
+        true => Verdict::Unknown(Failure::new(
+            Reason::AnswerLost,
+            format!("it is unknown whether it was rolled back: {why}"),
+        )),
+        false => refused(Reason::Cancelled, format!("not rolled back, because {why}")),
+    })
 }
 
 /// Gives the record that the design uses an object of another design the value that it had before the run.
@@ -314,7 +359,10 @@ async fn revert_creation(task: &Task<'_>, written: Option<&Written>) -> Attempt 
     let first_seen = OnceLock::from(uid);
     let order = task.order;
     let removal = task.removal(&first_seen);
-    let outcome = remove::remove(task.cluster, &removal, None, order.answer_deadline, order.deadline, || {}).await;
+    // The wait for pods may have used up the time for a response.
+    let now = Instant::now();
+    let answer_deadline = order.answer_deadline.max(now + order.deadline.saturating_duration_since(now) / 2);
+    let outcome = remove::remove(task.cluster, &removal, None, answer_deadline, order.deadline, || {}).await;
     let mut attempt = delete::into_attempt(task, outcome);
     if let (Ok(_), Some(kept)) = (&attempt.result, &attempt.kept) {
         let reason = if kept.shared_with.is_some() { Reason::OwnedByDesign } else { Reason::Cancelled };

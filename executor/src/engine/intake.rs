@@ -588,6 +588,7 @@ fn object(
         kind_by: None,
         namespace_by: None,
         refers_to: Vec::new(),
+        has_pods: false,
     })
 }
 
@@ -616,6 +617,7 @@ fn direct(clusters: &HashMap<String, ClusterIx>, route: v1::DirectRoute, field: 
         kind_by: None,
         namespace_by: None,
         refers_to: Vec::new(),
+        has_pods: false,
     })
 }
 
@@ -656,6 +658,8 @@ fn options(options: v1::RunOptions) -> Result<Options, Error> {
         require_ready: options.require_ready,
         recreate_immutable: options.recreate_immutable,
         take_over_managers: options.take_over_managers,
+        roll_back_on_cancel: options.roll_back_on_cancel,
+        keep_crds_in_use: options.keep_crds_in_use,
         prune,
         allow_prune_all: options.allow_prune_all,
         prune_at_most: (options.prune_at_most > 0).then_some(options.prune_at_most as usize),

@@ -23,6 +23,7 @@ pub(super) async fn lock(
     plan: &Plan,
     (run_id, epoch): (&str, u32),
     sites: &Clusters<Site>,
+    may_give_up: bool,
 ) -> Result<Locks, Error> {
     let Some(locking) = &engine.locking else { return Ok(Locks::none(engine.tasks.clone(), Vec::new())) };
     let clusters: Clusters<_> = sites.iter().map(|site| site.cluster.clone()).collect();
@@ -33,12 +34,13 @@ pub(super) async fn lock(
     }
     read_ahead(engine, plan, &clusters);
     let run = LastRun::begin(run_id, &plan.id, &plan.design.version, plan.operation, user_agent::executor());
-    let for_run = ForRun { design, run, epoch, stop: engine.shutdown.token(), removes: plan.undeploys(), kinds };
+    let for_run =
+        ForRun { design, run, epoch, stop: engine.shutdown.token(), removes: plan.undeploys(), may_give_up, kinds };
     Ok(locking.lock(for_run, &clusters.raw).await?)
 }
 
 /// Fails if a later run of the design has worked on one of the clusters since this run lost its owner. The Leases show that,
-/// and the store where there is none.
+/// and the store where there is none. A run that can be rolled back gives such clusters up instead, as long as one is left.
 pub(super) async fn check_not_superseded(
     locks: &Locks,
     history: &History,
@@ -46,8 +48,13 @@ pub(super) async fn check_not_superseded(
     plan: &Plan,
     sites: &Clusters<Site>,
 ) -> Result<(), Error> {
-    let mut why = locks.superseded(run_id, plan.undeploys()).await;
-    let without_lease: Vec<_> = sites.iter().filter(|it| !it.cluster.is_leased()).map(|it| &it.cluster.name).collect();
+    let usable = || sites.iter().map(|site| &site.cluster).filter(|cluster| cluster.given_up().is_none());
+    let mut superseded = locks.superseded(run_id, plan.undeploys()).await;
+    if plan.rolls_back() && superseded.len() < usable().count() {
+        superseded.drain(..).for_each(|(cluster, why)| locks.give_up(cluster, why));
+    }
+    let mut why = superseded.into_iter().next().map(|(_, why)| why);
+    let without_lease: Vec<_> = usable().filter(|it| !it.is_leased()).map(|it| &it.name).collect();
     if why.is_none() && !plan.dry_run && !without_lease.is_empty() {
         why = history.superseded(run_id, plan, &without_lease).await?;
     }

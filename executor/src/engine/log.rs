@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc, time::Instant};
 
-use switchyard_proto::v1::{CancelledBy, RunInfo, Verdict};
+use switchyard_proto::v1::{CancelledBy, DeploymentState, RunInfo, Verdict};
 use switchyard_service::attributes as common;
 use tracing::{Span, field::Empty};
 
@@ -92,7 +92,7 @@ impl Logged {
         let Self { run_id, caller, plan, began } = self;
         let caller = attributes::non_empty(&caller);
         metrics::run_ended(finished.map(|finished| finished.verdict), plan.operation, plan.dry_run, began.elapsed());
-        let Some(Finished { verdict, counts, cancelled_by, elapsed }) = finished else {
+        let Some(Finished { verdict, state, counts, cancelled_by, elapsed }) = finished else {
             span.record(common::OTEL_STATUS_CODE, "error");
             span.record(common::ERROR_TYPE, "INTERNAL");
             tracing::error!(
@@ -117,6 +117,7 @@ impl Logged {
                     dry_run = plan.dry_run,
                     clusters = listed(&plan.clusters.raw, NAMED).join(","),
                     verdict = verdict.as_str_name(),
+                    state = (*state != DeploymentState::Unspecified).then(|| state.as_str_name()),
                     cancelled_by = (*cancelled_by != CancelledBy::Unspecified).then(|| cancelled_by.as_str_name()),
                     succeeded,
                     failed,

@@ -60,6 +60,8 @@ pub(crate) struct Preflight {
     has_begun: bool,
     /// The clusters that a stored plan was run on.
     earlier: Vec<ClusterInfo>,
+    /// Whether clusters that cannot be used are given up, as long as one is left. A run that is taken over then rolls back the others.
+    pub(super) may_give_up: bool,
 }
 
 /// What the checks have found.
@@ -115,7 +117,15 @@ struct Begun {
 
 impl Preflight {
     pub(super) fn new(engine: Arc<Engine>, run_id: String, caller: Option<Arc<Identity>>) -> Self {
-        Self { engine, run_id, caller, begun: HashMap::new(), has_begun: false, earlier: Vec::new() }
+        Self {
+            engine,
+            run_id,
+            caller,
+            begun: HashMap::new(),
+            has_begun: false,
+            earlier: Vec::new(),
+            may_give_up: false,
+        }
     }
 
     /// Refuses other API servers than those of an earlier run, so that a stored plan and its secrets go nowhere else.
@@ -176,7 +186,7 @@ impl Preflight {
         let check = {
             let (name, source, caller) = (name.to_owned(), source.clone(), self.caller.clone());
             async move {
-                let connection = check(&engine, &name, &source, &run_id, caller.as_deref()).await?;
+                let connection = check(&engine, (&name, &source), &run_id, caller.as_deref(), false).await?;
                 checked.send(connection.for_reads()).ok();
                 Ok(connection)
             }
@@ -229,7 +239,7 @@ impl Preflight {
                 {
                     return (checked, list);
                 }
-                (check(engine, name, source, run_id, caller.as_deref()).await, None)
+                (check(engine, (name, source), run_id, caller.as_deref(), self.may_give_up).await, None)
             });
             for ((name, _), (checked, list)) in some.iter().zip(join_all(checks).await) {
                 match checked {
@@ -259,6 +269,9 @@ impl Preflight {
             if let Some(then) = earlier.get(&name).filter(|then| !then.is_empty() && ***then != server) {
                 unusable.push((name, format!("its API server is {server}, but the stored run used {then}")));
             }
+        }
+        if clusters.iter().all(|cluster| cluster.given_up().is_some()) {
+            unusable.extend(clusters.iter().filter_map(|cluster| Some((cluster.name.clone(), cluster.given_up()?))));
         }
         if unusable.is_empty() { Ok(clusters) } else { Err(Error::Unusable(unusable)) }
     }
@@ -318,10 +331,10 @@ fn for_caller(engine: &Engine, error: client::access::Error) -> client::access::
 
 async fn check(
     engine: &Engine,
-    name: &str,
-    source: &Source,
+    (name, source): (&str, &Source),
     run_id: &str,
     caller: Option<&Identity>,
+    may_give_up: bool,
 ) -> Result<Connection, client::Error> {
     // A credential plugin has its own time limit.
     let mut way = engine.access.way(name, source).await.map_err(|error| for_caller(engine, error))?;
@@ -330,5 +343,8 @@ async fn check(
     }
     way.config.headers.push((USER_AGENT, user_agent::of_run(run_id)));
     let known = engine.known.of(Access::asker(name, source, &way, caller));
-    Connection::connect(name, way, known, Instant::now() + CHECK_TIMEOUT).await
+    match may_give_up {
+        true => Connection::connect_or_give_up(name, way, known, Instant::now() + CHECK_TIMEOUT).await,
+        false => Connection::connect(name, way, known, Instant::now() + CHECK_TIMEOUT).await,
+    }
 }

@@ -112,8 +112,11 @@ pub(crate) struct Run {
     servers: Vec<Server>,
     pub(crate) journal: Arc<Journal>,
     control: mpsc::Sender<Control>,
-    ended: Mutex<Option<(SystemTime, Instant, v1::Verdict)>>,
+    ended: Mutex<Option<Ended>>,
 }
+
+/// When and how a run has ended.
+type Ended = (SystemTime, Instant, v1::Verdict, v1::DeploymentState);
 
 impl Runs {
     /// Creates an empty set for at most `most` concurrent runs, whose events take their memory from `budget`.
@@ -244,7 +247,7 @@ fn evict(runs: &mut BTreeMap<u64, Arc<Run>>) {
     let mut gone = Vec::new();
     for run in runs.values().rev() {
         let ended = *run.ended();
-        let Some((_, ended, _)) = ended.filter(|_| !run.journal.is_stored()) else { continue };
+        let Some((_, ended, ..)) = ended.filter(|_| !run.journal.is_stored()) else { continue };
         kept += 1;
         bytes += run.journal.bytes();
         if kept > KEPT_RUNS || bytes > KEPT_BYTES || ended.elapsed() > KEPT_FOR {
@@ -318,8 +321,8 @@ impl Run {
 
     /// Marks the run as ended. `finished` is `None` if it panicked; it then has no verdict.
     pub(crate) fn end(&self, finished: Option<Finished>) {
-        let verdict = finished.map_or(v1::Verdict::Unspecified, |finished| finished.verdict);
-        *self.ended() = Some((SystemTime::now(), Instant::now(), verdict));
+        let (verdict, state) = finished.map(|finished| (finished.verdict, finished.state)).unwrap_or_default();
+        *self.ended() = Some((SystemTime::now(), Instant::now(), verdict, state));
         *self.slot.lock().expect("nothing panics while it holds the lock") = None;
         self.journal.close();
     }
@@ -329,7 +332,8 @@ impl Run {
         let ended = *self.ended();
         v1::RunInfo {
             finished: ended.map(|(at, ..)| Timestamp::from(at)),
-            verdict: ended.map_or(v1::Verdict::Unspecified, |(_, _, verdict)| verdict).into(),
+            verdict: ended.map_or(v1::Verdict::Unspecified, |(_, _, verdict, _)| verdict).into(),
+            state: ended.map_or(v1::DeploymentState::Unspecified, |(.., state)| state).into(),
             last_sequence: self.journal.last_sequence(),
             ..self.at_start.clone()
         }
@@ -339,7 +343,7 @@ impl Run {
         self.ended().is_none()
     }
 
-    fn ended(&self) -> MutexGuard<'_, Option<(SystemTime, Instant, v1::Verdict)>> {
+    fn ended(&self) -> MutexGuard<'_, Option<Ended>> {
         self.ended.lock().expect("nothing panics while it holds the lock")
     }
 }

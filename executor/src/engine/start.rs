@@ -114,6 +114,8 @@ impl Start {
         let Resumed { claim, earlier, stored, trace_id, cancel } = resumed;
         // It was admitted when it began, so it goes on without a slot too.
         self.slot = self.engine.callers.slot(self.preflight.caller.as_deref()).unwrap_or(None);
+        let plan = self.accepted.plan.clone();
+        self.preflight.may_give_up = plan.rolls_back() && plan.clusters.len() > 1;
         let checked = self.check().await?;
         self.lock(&checked, claim.stored.epoch).await?;
         let cancel = self.catch_up(&checked, &claim.history, cancel).await?;
@@ -122,6 +124,13 @@ impl Start {
         if let Some(reason) = cancel {
             run.cancel(v1::CancelledBy::Caller, reason).await;
         }
+        let given_up: Vec<_> = checked.sites.iter().filter_map(|site| site.cluster.given_up()).collect();
+        if let Some(why) = given_up.first() {
+            run.cancel(v1::CancelledBy::LockLost, why).await;
+        } else if !plan.options.continues_without_client && !earlier.must_roll_back(&plan) {
+            run.cancel(v1::CancelledBy::ExecutorLost, "the run's executor was lost").await;
+        }
+        self.locks.warnings.extend(given_up);
         self.task(run, controls, Some(claim), earlier).spawn(checked, direct);
         Ok(())
     }
@@ -139,8 +148,8 @@ impl Start {
         if engine.shutdown.is_draining() {
             return Err(Error::ShuttingDown);
         }
-        self.locks =
-            locks::lock(engine, plan, (&self.preflight.run_id, epoch), sites).instrument(self.span.clone()).await?;
+        let locking = locks::lock(engine, plan, (&self.preflight.run_id, epoch), sites, self.preflight.may_give_up);
+        self.locks = locking.instrument(self.span.clone()).await?;
         self.locks.warnings.extend(sites.iter().flat_map(|it| preflight::warnings(&engine.access, plan, &it.cluster)));
         Ok(())
     }

@@ -146,7 +146,8 @@ async fn take_over(engine: Arc<Engine>, claim: Arc<HeldClaim>, Claimed { takeove
         }
     };
     let plan = &found.accepted.plan;
-    let goes_on = plan.options.continues_without_client || found.earlier.must_roll_back(plan);
+    let rolls_back = found.earlier.must_roll_back(plan) || plan.rolls_back_after(v1::CancelledBy::ExecutorLost);
+    let goes_on = plan.options.continues_without_client || rolls_back;
     match decide(history.role, takeovers, goes_on) {
         Decision::End => return end(&engine, &claim, &info, Some(found), "the run's executor was lost", false).await,
         Decision::GiveUp => {

@@ -86,6 +86,8 @@ pub(crate) struct Connection {
     fence: OnceLock<Arc<Fence>>,
     /// The same for this executor's claim on the run; unset if the run is not stored.
     claim: OnceLock<Arc<Fence>>,
+    /// Why a run that was taken over goes on without this cluster.
+    given_up: OnceLock<String>,
 }
 
 /// Reason why a cluster cannot be used. The text contains no secrets.
@@ -175,6 +177,7 @@ impl Connection {
             baseline: None,
             fence: OnceLock::new(),
             claim: OnceLock::new(),
+            given_up: OnceLock::new(),
         })
     }
 
@@ -192,20 +195,49 @@ impl Connection {
         deadline: Instant,
     ) -> Result<Self, Error> {
         let mut cluster = Self::unproven(name, way, discovery)?;
-        let mut answers = cluster.prove(deadline).await;
+        cluster.check(deadline).await?;
+        Ok(cluster)
+    }
+
+    /// Like [`Self::connect`], but [gives up](Self::give_up) a cluster that fails the check.
+    pub(crate) async fn connect_or_give_up(
+        name: &str,
+        way: Way,
+        discovery: Arc<Discovery>,
+        deadline: Instant,
+    ) -> Result<Self, Error> {
+        let mut cluster = Self::unproven(name, way, discovery)?;
+        if let Err(error) = cluster.check(deadline).await {
+            cluster.give_up(format!("cluster {name} cannot be used: {error}"));
+        }
+        Ok(cluster)
+    }
+
+    async fn check(&mut self, deadline: Instant) -> Result<(), Error> {
+        let mut answers = self.prove(deadline).await;
         if matches!(&answers.0, Err(Error::Unanswered(why)) if is_worth_retrying(why)) {
             // Servers and proxies without HTTP/2 fail in many ways. If HTTP/2 was not the reason, the second attempt fails with
             // the real one.
-            cluster.client = Self::dial(&cluster.way, Version::Http1)?;
-            answers = cluster.prove(deadline).await;
+            self.client = Self::dial(&self.way, Version::Http1)?;
+            answers = self.prove(deadline).await;
         }
         let (version, discovered, baseline) = answers;
-        let version: ServerVersion = serde_json::from_slice(&version?.body)
-            .map_err(|_| Error::NotKubernetes { server: cluster.server.clone() })?;
-        cluster.version = cluster.render(&version.git_version);
+        let version: ServerVersion =
+            serde_json::from_slice(&version?.body).map_err(|_| Error::NotKubernetes { server: self.server.clone() })?;
+        self.version = self.render(&version.git_version);
         discovered?;
-        cluster.baseline = baseline;
-        Ok(cluster)
+        self.baseline = baseline;
+        Ok(())
+    }
+
+    /// Sends no more writes to the cluster. `why` is a sentence that names it.
+    pub(crate) fn give_up(&self, why: String) {
+        self.given_up.get_or_init(|| why);
+    }
+
+    /// Returns why the run goes on without the cluster, if it does.
+    pub(crate) fn given_up(&self) -> Option<String> {
+        self.given_up.get().map(|why| self.secrets.secrets().mask(why))
     }
 
     /// Returns a second handle on the same connection, for reads beside those of this one. It knows no secrets of a design.
@@ -226,6 +258,7 @@ impl Connection {
             baseline: self.baseline,
             fence: OnceLock::new(),
             claim: OnceLock::new(),
+            given_up: OnceLock::new(),
         }
     }
 
@@ -345,7 +378,8 @@ impl Connection {
 
     /// Reports whether the run may write to the cluster: it can prove that it holds its lock and its claim, if it has them.
     pub(crate) fn may_be_written(&self) -> bool {
-        [&self.fence, &self.claim].into_iter().filter_map(OnceLock::get).all(|fence| fence.left(fence::now()).is_some())
+        let mut fences = [&self.fence, &self.claim].into_iter().filter_map(OnceLock::get);
+        self.given_up.get().is_none() && fences.all(|fence| fence.left(fence::now()).is_some())
     }
 
     /// Sends a request and reads the whole response, with a deadline and its own span. After a 429 it is sent again. Bodies are not

@@ -116,6 +116,8 @@ pub(crate) struct ForRun<'a> {
     pub(crate) stop: CancellationToken,
     /// Whether the run only removes objects.
     pub(crate) removes: bool,
+    /// Whether clusters that cannot be locked are given up, as long as one is left.
+    pub(crate) may_give_up: bool,
     /// Kinds that the run may create, for each cluster.
     pub(crate) kinds: Vec<Kinds>,
 }
@@ -185,7 +187,7 @@ impl Locking {
     /// without a Lease if a webhook that does not answer keeps the Lease from being written: the webhook may be part of
     /// the design (case 286).
     pub(crate) async fn lock(&self, what: ForRun<'_>, clusters: &[Arc<Cluster>]) -> Result<Locks, Error> {
-        let ForRun { design, run, epoch, stop, removes, kinds } = what;
+        let ForRun { design, run, epoch, stop, removes, may_give_up, kinds } = what;
         let name = name_of(design);
         let claim = |kinds| Claim {
             namespace: self.namespace.clone(),
@@ -233,7 +235,7 @@ impl Locking {
                     }
                     Err(error) => {
                         errors.push((cluster.name.clone(), error.clone()));
-                        if matches!(error, lease::Error::Failed(_)) {
+                        if matches!(error, lease::Error::Failed(_)) && cluster.given_up().is_none() {
                             // It may have been acquired although the answer was lost. Then it is released with the
                             // others.
                             held.push(hold(State::Unknown));
@@ -255,6 +257,18 @@ impl Locking {
         let (locks, errors) =
             taking.await.map_err(|error| Error::Unusable(vec![(String::new(), error.to_string())]))?;
         if errors.is_empty() {
+            return Ok(locks);
+        }
+        if may_give_up && errors.len() < clusters.len() {
+            for (name, error) in errors {
+                let why = match self.refusal(design, vec![(name.clone(), error)]) {
+                    Error::Unusable(whys) => {
+                        whys.iter().map(|(name, why)| format!("cluster {name} cannot be locked: {why}")).collect()
+                    }
+                    conflict @ Error::Conflict(_) => conflict.to_string(),
+                };
+                clusters.iter().filter(|it| it.name == name).for_each(|cluster| locks.give_up(cluster, why.clone()));
+            }
             return Ok(locks);
         }
         locks.release(Duration::MAX, Leave::NotBegun).await;
@@ -330,24 +344,33 @@ impl Locks {
         !self.past.is_empty() && self.past.iter().all(|past| *past == Past::Nothing)
     }
 
-    /// Returns what shows that another run of the design may have worked on a cluster since an earlier owner of `run_id` did.
-    pub(crate) async fn superseded(&self, run_id: &str, removes: bool) -> Option<String> {
-        for Held { cluster, lease, .. } in self.held.iter() {
+    /// Returns the clusters on which another run of the design may have worked since an earlier owner of `run_id` did, each with
+    /// what shows that.
+    pub(crate) async fn superseded(&self, run_id: &str, removes: bool) -> Vec<(&Cluster, String)> {
+        let mut found = Vec::new();
+        for Held { cluster, lease, .. } in self.held.iter().filter(|held| held.cluster.given_up().is_none()) {
             let State::Ours(taken) = &*lease.lock().await else { continue };
-            let cluster = &cluster.name;
-            match &taken.before {
+            let why = match &taken.before {
                 Some(before) if before.run != run_id => {
-                    return Some(format!(
-                        "run {} has worked on cluster {cluster} since",
-                        capped(&before.run, MAX_QUOTED)
-                    ));
+                    format!("run {} has worked on cluster {} since", capped(&before.run, MAX_QUOTED), cluster.name)
                 }
                 // An undeploy deletes the Lease.
-                None if !removes => return Some(format!("the design's Lease on cluster {cluster} was deleted since")),
-                Some(_) | None => {}
-            }
+                None if !removes => format!("the design's Lease on cluster {} was deleted since", cluster.name),
+                Some(_) | None => continue,
+            };
+            found.push((&**cluster, why));
         }
-        None
+        found
+    }
+
+    /// Goes on without a cluster, and leaves its Lease as it was found. Nobody waits for that, since the cluster may not respond.
+    pub(crate) fn give_up(&self, cluster: &Cluster, why: String) {
+        cluster.give_up(why);
+        let Some(position) = self.held.iter().position(|held| held.cluster.name == cluster.name) else { return };
+        let held = self.held.clone();
+        held[position].fence.shut();
+        self.tasks
+            .spawn(async move { held[position].release(Leave::NotBegun, lease::deadline()).await }.in_current_span());
     }
 
     /// Marks the run as begun: from now on it may have done something.
@@ -429,7 +452,10 @@ impl Acquired {
         let mut deadline = lease::deadline();
         // Read before the request is sent, so that the server's clock starts no earlier.
         let until = fence::now() + TIMES.held_for;
-        let taken = claim.take(&cluster, &mut deadline).await;
+        let taken = match cluster.given_up() {
+            Some(why) => Err(lease::Error::Failed(why)),
+            None => claim.take(&cluster, &mut deadline).await,
+        };
         // Recorded before the first object of a new kind is written.
         let usable = match &taken {
             Ok(taken) if !removes => claim.note_kinds(&cluster, taken, &mut deadline).await.map_err(not_noted),
@@ -454,7 +480,8 @@ impl Acquired {
 
 async fn release(held: &[Held], within: Duration, end: Leave) {
     let deadline = lease::deadline().at_most(within);
-    join_all(held.iter().map(|held| held.release(end, deadline))).await;
+    let kept = held.iter().filter(|held| held.cluster.given_up().is_none());
+    join_all(kept.map(|held| held.release(end, deadline))).await;
 }
 
 /// Returns the name of a design's Lease.

@@ -15,16 +15,21 @@ pub(crate) mod look_back;
 pub(crate) mod metadata;
 pub(crate) mod namespace;
 pub(crate) mod object;
+pub(crate) mod owners;
+pub(crate) mod pods;
 pub(crate) mod readiness;
 pub(crate) mod remove;
 mod replace;
 mod states;
+mod user;
 mod watch;
 
 use std::{ops::Deref, sync::Arc};
 
-use self::{ahead::Ahead, deletions::Deletions, readiness::Definitions, states::Watches};
-use crate::{kubernetes::client::Connection, policy::readiness::Rules};
+use tokio::sync::OnceCell;
+
+use self::{ahead::Ahead, deletions::Deletions, pods::Pods, readiness::Definitions, states::Watches};
+use crate::{kubernetes::client::Connection, plan::removal::User, policy::readiness::Rules};
 
 /// A cluster during one run: the connection to it, and what the run's waits share.
 pub(crate) struct Cluster {
@@ -35,6 +40,9 @@ pub(crate) struct Cluster {
     rules: Arc<Rules>,
     definitions: Definitions,
     pub(crate) ahead: Ahead,
+    pods: Pods,
+    /// Who the run is there; `None` if the API server does not say.
+    user: OnceCell<Option<User>>,
 }
 
 /// Whether the API server stores the result of a request. `No` is a dry run.
@@ -66,6 +74,8 @@ impl Cluster {
             rules,
             definitions: Definitions::default(),
             ahead: Ahead::default(),
+            pods: Pods::default(),
+            user: OnceCell::new(),
         }
     }
 }

@@ -6,8 +6,10 @@
 //!
 //! [`State`] holds what a run has learned and done so far, and [`Judge`] collects the [`Facts`] about one object from it.
 
+mod copies;
 mod judge;
 mod keep;
+mod pods;
 mod recorded;
 mod state;
 
@@ -17,7 +19,9 @@ use switchyard_proto::v1::KeepReason;
 
 use self::keep::Occasion;
 pub(crate) use self::{
+    copies::Found,
     judge::{Content, Judge},
+    pods::Staying,
     state::State,
 };
 use crate::{
@@ -47,6 +51,8 @@ pub(crate) struct Live<'a> {
 #[derive(Clone, Debug)]
 struct Facts<'a> {
     instance: &'a Instance,
+    /// Other default namespaces with which this same deployment was made.
+    same: &'a BTreeSet<String>,
     occasion: Occasion,
     role: Role<'a>,
     /// Namespace of another deployment of the design that may use the object without having recorded that.
@@ -184,7 +190,7 @@ fn decide(object: Live<'_>, facts: &Facts<'_>) -> Decision {
     if object.is_terminating() && matches!(relation, Relation::Owner(_)) {
         return Decision::Delete(Permit { uid: uid.clone(), resource_version: None });
     }
-    let exit = exit(object, relation, facts.instance);
+    let exit = exit(object, relation, facts);
     // What the instance still needs, it keeps using. A Namespace or CRD is safe anyway, as long as it holds something.
     let binds = |need: &&Need| exit.is_none() || (need.stay != Stay::Passed && !object.has_contents());
     if let Some(need) = facts.need.as_ref().filter(binds) {
@@ -250,7 +256,7 @@ fn relation(object: Live<'_>, Facts { instance, role, .. }: &Facts<'_>) -> Resul
 /// Returns why the run may neither delete nor leave an object of the design.
 fn untouchable(object: Live<'_>, relation: &Relation, facts: &Facts<'_>) -> Option<Kept> {
     let tracking = relation.tracking();
-    if let Some(tracking) = tracking.filter(|it| !it.default_namespaces.contains(&facts.instance.default_namespace)) {
+    if let Some(tracking) = tracking.filter(|it| !it.default_namespaces.iter().any(|it| facts.is_own(it))) {
         let text = format!(
             "it was deployed with default namespace {}; run with that `default_namespace` to remove it, and give each copy of \
              the design its own `instance`",
@@ -293,9 +299,11 @@ fn untouchable(object: Live<'_>, relation: &Relation, facts: &Facts<'_>) -> Opti
 }
 
 /// Returns how the instance leaves an object that others use; `None` if it is the last user.
-fn exit(object: Live<'_>, relation: Relation, instance: &Instance) -> Option<(Exit, Kept)> {
-    if let Some(mut tracking) = relation.tracking().filter(|it| it.default_namespaces.len() > 1).cloned() {
-        tracking.default_namespaces.remove(&instance.default_namespace);
+fn exit(object: Live<'_>, relation: Relation, facts: &Facts<'_>) -> Option<(Exit, Kept)> {
+    let has_others = |tracking: &&Tracking| !tracking.default_namespaces.iter().all(|it| facts.is_own(it));
+    let instance = facts.instance;
+    if let Some(mut tracking) = relation.tracking().filter(has_others).cloned() {
+        tracking.default_namespaces.retain(|it| !facts.is_own(it));
         let text = format!("the deployment with default namespace {} uses it too", tracking.namespaces());
         let exit = match relation {
             Relation::Owner(_) => Exit::Owner(tracking),
@@ -337,6 +345,13 @@ fn shared(with: &str, message: String) -> Kept {
 
 fn protected() -> Kept {
     Kept::new(KeepReason::Protected, "`default` and `kube-*` are never deleted; only the design's fields are removed")
+}
+
+impl Facts<'_> {
+    /// Reports whether runs with this default namespace are of the run's own deployment.
+    fn is_own(&self, default_namespace: &str) -> bool {
+        self.instance.default_namespace == default_namespace || self.same.contains(default_namespace)
+    }
 }
 
 impl Live<'_> {

@@ -20,7 +20,7 @@ use crate::{
     },
 };
 
-/// Annotation that says whether an object is written: `create-only` in the design, `paused` on the live object.
+/// Annotation that keeps an existing object from being written, in the design or on the live object: `create-only` or `paused`.
 pub(crate) const APPLY: &str = "switchyard.dev/apply";
 const IGNORE_FIELDS: &str = "switchyard.dev/ignore-fields";
 const ON_IMMUTABLE: &str = "switchyard.dev/on-immutable";
@@ -41,7 +41,9 @@ pub(crate) type Pointer = Vec<String>;
 pub(crate) struct Policy {
     /// Fields that are set at creation, and then left to others.
     pub(crate) ignored: Vec<Pointer>,
+    /// Also true if it is paused.
     pub(crate) is_create_only: bool,
+    pub(crate) is_paused: bool,
     recreates: bool,
 }
 
@@ -69,7 +71,13 @@ impl Policy {
         if is_aggregated(&manifest) && !manifest["rules"].is_null() {
             ignored.push(vec!["rules".into()]);
         }
-        Self { ignored, is_create_only: CREATE_ONLY.into_iter().any(has), recreates: has((ON_IMMUTABLE, "recreate")) }
+        let (is_paused, recreates) = (is_paused(&manifest), has((ON_IMMUTABLE, "recreate")));
+        Self { ignored, is_create_only: is_paused || CREATE_ONLY.into_iter().any(has), is_paused, recreates }
+    }
+
+    /// Reports whether the manifest itself asks for the object to be recreated if an immutable field changes.
+    pub(crate) fn asks_to_recreate(&self) -> bool {
+        self.recreates
     }
 
     /// Reports whether an object is deleted and created again if an immutable field changes. The option of a whole run, `by_run`,
@@ -105,6 +113,23 @@ pub(crate) fn is_paused(live: &Value) -> bool {
     pauses(live["metadata"]["annotations"][APPLY].as_str())
 }
 
+/// Returns the annotation or label with which somebody has made a live object create-only, as `key: value`. One that a design has
+/// applied does not count, or removing it from the design could never take effect.
+pub(crate) fn create_only_mark(live: &Value) -> Option<String> {
+    let has = |map: &str, key: &str, wanted: &str| {
+        is(live["metadata"][map][key].as_str(), wanted)
+            && !entries(live).any(|entry| is_of_a_design(entry.manager) && entry.has(&["metadata", map, key]))
+    };
+    let mark =
+        CREATE_ONLY.into_iter().find(|(key, wanted)| has("annotations", key, wanted) || has("labels", key, wanted));
+    mark.map(|(key, value)| format!("{key}: {value}"))
+}
+
+/// Reports whether the annotations of a live object keep it from being written.
+pub(crate) fn is_held(live: &Value) -> bool {
+    is_paused(live) || create_only_mark(live).is_some()
+}
+
 fn is_aggregated(manifest: &Value) -> bool {
     manifest["kind"] == "ClusterRole" && manifest["aggregationRule"].is_object()
 }
@@ -136,6 +161,29 @@ pub(crate) fn without_placeholders(head: &Head, manifest: Bytes) -> Bytes {
         }
     }
     if has_changed { object.to_string().into() } else { manifest }
+}
+
+/// Returns the node ports and addresses of a Service, which no other one can have.
+pub(crate) fn allocated(service: &Value) -> Vec<Value> {
+    let spec = &service["spec"];
+    let listed = |key: &str| spec[key].as_array().into_iter().flatten();
+    let all = listed("ports").map(|port| &port["nodePort"]).chain(listed("clusterIPs"));
+    let all = all.chain([&spec["clusterIP"], &spec["healthCheckNodePort"]]);
+    all.filter(|it| !it.is_null() && **it != 0 && **it != "" && **it != "None").cloned().collect()
+}
+
+/// Removes these node ports and addresses from a Service, so that the API server chooses others.
+pub(crate) fn release(service: &mut Value, taken: &[Value]) {
+    let Some(spec) = service.get_mut("spec").and_then(Value::as_object_mut) else { return };
+    let is_taken = |value: &Value| taken.contains(value) || taken.contains(&value[0]);
+    spec.retain(|key, value| {
+        !(["clusterIP", "clusterIPs", "healthCheckNodePort"].contains(&key.as_str()) && is_taken(value))
+    });
+    for port in
+        spec.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten().filter_map(Value::as_object_mut)
+    {
+        port.retain(|key, value| key != "nodePort" || !is_taken(value));
+    }
 }
 
 /// Returns kind and name of what an autoscaler scales.

@@ -224,7 +224,8 @@ impl Earlier {
 
     /// Reports whether a rollback has begun or is due.
     pub(crate) fn must_roll_back(&self, plan: &Plan) -> bool {
-        self.rolling_back.is_some() || (plan.rolls_back() && self.failed.is_some())
+        let is_stopped = self.stopped.as_ref().is_some_and(|(stopped, _)| plan.rolls_back_after(stopped.by()));
+        self.rolling_back.is_some() || (plan.rolls_back() && self.failed.is_some()) || is_stopped
     }
 
     /// Returns the cancel, if it came right before the unit at this position, or after the last one if there is none.

@@ -39,6 +39,7 @@ use crate::{
     plan::{
         Plan,
         outcome::{Standing, UnitOutcome},
+        removal::OwnRights,
         target::{Clusters, StepIx, Target, Targets},
     },
     policy::{
@@ -59,9 +60,6 @@ use crate::{
     telemetry::metrics,
     together::Together,
 };
-
-/// Maximum number of progress updates that wait for the driver. Further ones are dropped, which is harmless.
-const UPDATES: usize = 1024;
 
 /// A command to a run from outside.
 #[derive(Debug)]
@@ -92,11 +90,13 @@ pub(crate) async fn run<F: Actions>(
     before_summary: impl AsyncFnOnce(RunEnding),
 ) -> Finished {
     let journal = &*account.journal.clone();
-    let (updates, mut updated) = mpsc::channel(UPDATES);
+    // Only work in flight sends updates, and the driver takes all of them before it lets that work go on.
+    let (updates, mut updated) = mpsc::unbounded_channel();
     if actions.is_first_run() && !account.earlier.is_resumed {
         account.recorder.note(|| Checkpoint::FirstRun(()));
     }
-    let mut driver = Driver::new(actions, limits, account, updates);
+    let own = if account.plan.undeploys() { actions.clone().own_rights().await } else { Arc::default() };
+    let mut driver = Driver::new(actions, limits, account, updates, &own);
     // A cancel that came while the run had no owner comes before any write.
     while driver.account.earlier.is_resumed
         && let Ok(control) = controls.try_recv()
@@ -111,13 +111,13 @@ pub(crate) async fn run<F: Actions>(
     }
     driver.feed(Event::Begin);
     drive(&mut driver, &mut updated, &mut controls, journal).await;
-    if let Some(failed) = driver.cause_of_rollback() {
+    if let Some(failed) = driver.account.cause_of_rollback(driver.schedule.failed()) {
         // Without the checkpoint the run has a new owner, which decides for itself.
         let recorder = driver.account.recorder.clone();
         if recorder.commit(|| Checkpoint::RollingBack(failed.0)).await.is_err() {
             driver.abandoned.cancel();
         }
-        driver.begin_rollback(failed);
+        driver.begin_rollback(failed).await;
         drive(&mut driver, &mut updated, &mut controls, journal).await;
         if driver.begin_awaiting_restored() {
             drive(&mut driver, &mut updated, &mut controls, journal).await;
@@ -143,7 +143,7 @@ pub(crate) async fn run<F: Actions>(
 /// Executes the schedule's commands until it is finished.
 async fn drive<F: Actions>(
     driver: &mut Driver<F>,
-    updated: &mut mpsc::Receiver<Update>,
+    updated: &mut mpsc::UnboundedReceiver<Update>,
     controls: &mut mpsc::Receiver<Control>,
     journal: &Journal,
 ) {
@@ -247,7 +247,7 @@ struct Driver<F> {
     actions: Arc<F>,
     account: Account,
     /// Sender for the progress of work in flight.
-    updates: mpsc::Sender<Update>,
+    updates: mpsc::UnboundedSender<Update>,
     schedule: Schedule,
     limits: Targets<Limit>,
     /// Work in flight, all in the run's task: answers that arrive together lead to requests that are sent together, which is cheaper
@@ -272,11 +272,20 @@ struct Driver<F> {
 }
 
 impl<F: Actions> Driver<F> {
-    fn new(actions: Arc<F>, limits: Clusters<Limit>, mut account: Account, updates: mpsc::Sender<Update>) -> Self {
+    fn new(
+        actions: Arc<F>,
+        limits: Clusters<Limit>,
+        mut account: Account,
+        updates: mpsc::UnboundedSender<Update>,
+        own: &OwnRights,
+    ) -> Self {
         let (plan, earlier) = (account.plan.clone(), account.earlier.clone());
         // One call at a time per adapter (D27).
         let limits = Targets { clusters: limits, adapters: plan.adapters.iter().map(|_| Limit::Fixed(1)).collect() };
-        let schedule = resume::replay(&mut account, &lanes(&plan, &limits), &earlier.in_flight);
+        let schedule = resume::replay(&mut account, &lanes(&plan, &limits), &earlier.in_flight, own);
+        for (step, _) in plan.steps.iter_enumerated().filter(|(step, _)| schedule.is_withheld(*step)) {
+            withheld(&*actions, &plan, step);
+        }
         let stop = CancellationToken::new();
         if earlier.stopped.is_some() || (schedule.is_stopped() && !plan.undeploys()) {
             stop.cancel();
@@ -327,11 +336,18 @@ impl<F: Actions> Driver<F> {
                     self.timers.push(Reverse((Instant::from_std(until), step, target)));
                     self.enter(step, target, Phase::Paused);
                 }
+                Command::Keep { step, target, by } if self.is_to_revert(step, target) => {
+                    self.account.rollback.unit_kept(step, target, by);
+                }
+                Command::Keep { .. } => {}
                 Command::Conclude { step, target, outcome } => self.conclude(step, target, outcome),
                 Command::Settle { step, ending, .. } if self.stage != Stage::Forward => {
                     self.step_reverted(step, ending)
                 }
                 Command::Settle { step, ending, would_be_withheld } => {
+                    if let Ending::Withheld(_) = ending {
+                        withheld(&*self.actions, &self.plan, step);
+                    }
                     self.account.step_ended(step, ending, would_be_withheld);
                 }
                 Command::Stop { failed } => {
@@ -350,6 +366,10 @@ impl<F: Actions> Driver<F> {
         match control {
             // A rollback that is cut short would leave the design in a state that nobody asked for.
             Control::Cancel { .. } if self.stage == Stage::Reverting => return None,
+            // The other clusters are still waited for.
+            Control::Cancel { by: v1::CancelledBy::LockLost, .. } if self.stage == Stage::AwaitingRestored => {
+                return None;
+            }
             Control::Cancel { .. } if self.stage == Stage::AwaitingRestored => {}
             Control::Cancel { by, reason } => self.account.stopped(by, reason),
             Control::Abandon => {
@@ -509,6 +529,7 @@ impl<F: Actions> Driver<F> {
         unit.end.checked = attempt.checked;
         unit.end.observed = attempt.observed;
         unit.end.kept = attempt.kept;
+        unit.end.changed = unit.end.changed.or(attempt.changed);
         let (last, end) = match attempt.result {
             Ok(done) => (Ok(done), if holds_back { End::NotReady } else { End::Succeeded }),
             Err(Verdict::Refused(failure)) => (Err(failure), End::Failed),
@@ -554,6 +575,9 @@ impl<F: Actions> Driver<F> {
 
     fn conclude(&mut self, step: StepIx, target: Target, outcome: UnitOutcome) {
         let unit = self.units.remove(&(step, target)).map(|it| UnitEnd { elapsed: it.started.elapsed(), ..it.end });
+        if outcome != UnitOutcome::Succeeded && (self.plan.undeploys() || self.stage == Stage::Reverting) {
+            self.actions.not_removed(step, target, unit.as_ref().and_then(|unit| unit.kept.as_deref()));
+        }
         match self.stage {
             Stage::Forward => {
                 if self.plan.rolls_back() && self.changed.contains(&(step, target)) {
@@ -565,6 +589,13 @@ impl<F: Actions> Driver<F> {
             Stage::Reverting => self.account.rollback.unit_reverted(step, target, outcome, unit),
             Stage::AwaitingRestored => self.account.rollback.unit_awaited(step, target, unit),
         }
+    }
+}
+
+/// Tells the actions of an undeploy that a step is withheld, so that its object stays.
+fn withheld(actions: &impl Actions, plan: &Plan, step: StepIx) {
+    if plan.undeploys() {
+        plan.targets(&plan.steps[step]).into_iter().for_each(|target| actions.not_removed(step, target, None));
     }
 }
 

@@ -4,6 +4,7 @@ mod account;
 mod causes;
 mod left_overs;
 mod rollback;
+mod states;
 mod summary;
 mod telemetry;
 mod unit;

@@ -18,6 +18,7 @@ use crate::{
     plan::{
         Mode, Plan,
         outcome::UnitOutcome,
+        removal::OwnRights,
         target::{Target, Targets},
     },
     policy::{
@@ -32,7 +33,8 @@ pub(super) type Lanes = Targets<(usize, Duration)>;
 /// Reads the committed events and checkpoints of a run, and finds out what its earlier owners may have done beyond them.
 pub(crate) fn load(plan: &Plan, events: &[Kept<v1::ExecuteResponse>], checkpoints: &[Bytes]) -> Result<Earlier, Error> {
     let mut earlier = Earlier::read(plan, events, checkpoints)?;
-    let (mut schedule, now) = (schedule(plan, &earlier, &unused_lanes(plan), &[]), Instant::now().into_std());
+    let (mut schedule, now) =
+        (schedule(plan, &earlier, &unused_lanes(plan), &[], &OwnRights::default()), Instant::now().into_std());
     for position in 0..=earlier.units.len() {
         if position == earlier.of_first_owner && plan.mode() == Mode::Execute {
             find_doubts(plan, &schedule, &mut earlier);
@@ -45,10 +47,11 @@ pub(crate) fn load(plan: &Plan, events: &[Kept<v1::ExecuteResponse>], checkpoint
         if unit.outcome == UnitOutcome::NotReady && schedule.is_stopped() {
             unit.outcome = UnitOutcome::Succeeded;
         }
-        let ((step, target), had_failed) = (unit.at, schedule.failed().is_some());
+        let ((step, target), had_failed, was_stopped) = (unit.at, schedule.failed().is_some(), schedule.is_stopped());
         _ = schedule.handle(Event::Recorded { step, target, outcome: unit.outcome }, now);
-        let was_cut_short =
-            unit.own().error.as_ref().is_some_and(|it| Failure::recorded(it).reason == Reason::Cancelled);
+        // Before a stop, this reason means that the lock was lost, which is a failure.
+        let was_cut_short = was_stopped
+            && unit.own().error.as_ref().is_some_and(|it| Failure::recorded(it).reason == Reason::Cancelled);
         if !had_failed && !was_cut_short {
             earlier.failed = schedule.failed();
         }
@@ -86,9 +89,9 @@ fn find_doubts(plan: &Plan, schedule: &Schedule, earlier: &mut Earlier) {
 
 /// Returns the schedule of a run, which has not begun, and brings it and the account to where earlier owners have left them.
 /// Events that follow from the record and are not in it are written. The units `in_flight` are attempted even after a failure.
-pub(super) fn replay(account: &mut Account, lanes: &Lanes, in_flight: &[At]) -> Schedule {
+pub(super) fn replay(account: &mut Account, lanes: &Lanes, in_flight: &[At], own: &OwnRights) -> Schedule {
     let earlier = account.earlier.clone();
-    let mut schedule = schedule(&account.plan, &earlier, lanes, in_flight);
+    let mut schedule = schedule(&account.plan, &earlier, lanes, in_flight, own);
     account.steps_recorded();
     for position in 0..=earlier.units.len() {
         if let Some(stopped) = earlier.cancel_before(position) {
@@ -119,7 +122,7 @@ pub(crate) fn conclude(
     };
     let mut account = Account::new(plan.clone(), ids, journal, earlier.clone());
     account.not_continued(reason);
-    let mut schedule = replay(&mut account, &unused_lanes(&plan), &[]);
+    let mut schedule = replay(&mut account, &unused_lanes(&plan), &[], &OwnRights::default());
     let rollback = earlier.rolling_back.or(earlier.failed.filter(|_| plan.rolls_back()));
     let lacks_prune = plan.prunes() && rollback.is_none() && earlier.searched.is_none();
     let is_complete = account.has_all_results() && !lacks_prune;
@@ -136,8 +139,8 @@ pub(crate) fn conclude(
     account.run_ended(verdict, false)
 }
 
-fn schedule(plan: &Plan, earlier: &Earlier, lanes: &Lanes, in_flight: &[At]) -> Schedule {
-    let schedule = Schedule::new(plan.mode(), &plan.nodes(), lanes).stopping_on_failure(plan.stops_on_failure());
+fn schedule(plan: &Plan, earlier: &Earlier, lanes: &Lanes, in_flight: &[At], own: &OwnRights) -> Schedule {
+    let schedule = Schedule::new(plan.mode(), &plan.nodes(own), lanes).stopping_on_failure(plan.stops_on_failure());
     if earlier.is_resumed { schedule.resuming(earlier.units.iter().map(|unit| unit.at), in_flight) } else { schedule }
 }
 
@@ -154,7 +157,11 @@ fn follow(account: &mut Account, schedule: &mut Schedule, event: Event) {
             Command::Conclude { step, target, outcome } => account.unit_ended(step, target, outcome, None),
             Command::Settle { step, ending, would_be_withheld } => account.step_ended(step, ending, would_be_withheld),
             Command::Stop { failed } => account.stopped_by(failed),
-            Command::Prepare { .. } | Command::Start { .. } | Command::Pause { .. } | Command::Finish => {}
+            Command::Prepare { .. }
+            | Command::Start { .. }
+            | Command::Pause { .. }
+            | Command::Keep { .. }
+            | Command::Finish => {}
         }
     }
 }

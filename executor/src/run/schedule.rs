@@ -5,7 +5,8 @@
 //!
 //! A step has one *unit* per target. A target's *lane* is its bound of writes in flight, with the units that wait for a
 //! place. Declared dependencies apply between steps, because a step that fails on one cluster has failed (S7, S14).
-//! Undeclared order applies between units, so that clusters do not wait for one another (D6). Among the units that may
+//! So does the use of an object by a workload, but that waits only until the object is written, not until it is ready. Other
+//! undeclared order applies between units, so that clusters do not wait for one another (D6). Among the units that may
 //! start, the one with the longest chain behind it goes first, because that chain determines the length of the run.
 //!
 //! A unit that needs something first, such as a chart, is *prepared* before it is ready. Preparation begins once
@@ -16,8 +17,11 @@
 //! would have held back (D20).
 //!
 //! A schedule can stop at the first step that holds others back (L9). To roll a run back, a second schedule goes through
-//! the same nodes in the inverse order: a step starts once everything that comes after it has been dealt with, and stays
-//! as it is if something that depends on it could not be reverted.
+//! the same nodes in the inverse order, on each cluster by itself: a unit starts once everything that comes after it has been dealt
+//! with, and stays as it is if something that depends on it or uses it could not be reverted.
+
+mod build;
+mod phases;
 
 use std::{
     cmp::Reverse,
@@ -25,9 +29,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+use self::phases::Phases;
 use crate::plan::{
-    Mode, Node,
+    Mode,
     outcome::{Patience, Standing, UnitOutcome},
+    removal::Phase,
     target::{StepIx, Steps, Target, Targets},
 };
 
@@ -81,6 +87,8 @@ pub(crate) enum Command {
     Start { step: StepIx, target: Target, attempt: u32, answer_deadline: Instant, deadline: Instant },
     /// Wake the unit at `until`.
     Pause { step: StepIx, target: Target, until: Instant },
+    /// In the inverse order: the unit is not attempted, because `by` needs it as it is. `Conclude` follows.
+    Keep { step: StepIx, target: Target, by: StepIx },
     /// The unit has ended: report it.
     Conclude { step: StepIx, target: Target, outcome: UnitOutcome },
     /// The step has ended: report it. Sent once per step. `would_be_withheld` is set in rehearsals: what would have
@@ -146,8 +154,14 @@ struct Unit {
     step: StepIx,
     target: Target,
     state: UnitState,
-    /// Number of units that must end before this one may start.
+    /// Number of units, and of phases, that this one waits for.
     waits: u32,
+    /// How many of these units only have to write their objects.
+    waits_for_writes: u32,
+    /// Whether it has written its object, or has ended.
+    is_past_write: bool,
+    /// The step that was not reverted, and needs this unit as it is.
+    kept_by: Option<StepIx>,
     attempts: u32,
     first_started: Option<Instant>,
     last_started: Option<Instant>,
@@ -157,7 +171,16 @@ struct Unit {
     /// Whether an earlier owner of the run had it in flight, so that it gets one attempt even after a stop.
     is_inherited: bool,
     /// Units that wait for this one.
-    followers: Vec<u32>,
+    followers: Vec<(u32, Edge)>,
+}
+
+/// What a unit waits for in an earlier one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Edge {
+    Write,
+    End,
+    /// Its end. Unless that is a success, the later unit is not attempted.
+    Success,
 }
 
 /// Consecutive attempts that ended the same way.
@@ -172,7 +195,7 @@ struct Row {
 #[derive(Debug)]
 struct Step {
     units: std::ops::Range<u32>,
-    /// Number of dependencies that have not succeeded yet. Zero in a rehearsal.
+    /// Number of dependencies that have not succeeded yet, and of used steps that are not written yet. Zero in a rehearsal.
     waits: u32,
     /// Dependencies in the plan's order, and how many of them have not been settled. Used in rehearsals only: what
     /// would have held the step back is known once all are settled.
@@ -181,11 +204,16 @@ struct Step {
     would_be_withheld: Option<Hold>,
     /// Number of units that have not ended yet.
     open: u32,
+    /// Number of units that are not past their write yet.
+    unwritten: u32,
+    phase: Option<Phase>,
     is_prepared: bool,
     worst: UnitOutcome,
     ending: Option<Ending>,
     /// Steps that depend on this one.
     dependents: Vec<StepIx>,
+    /// Steps that use this one's object, as long as they wait for it.
+    users: Vec<StepIx>,
     /// Length of the longest chain behind this step.
     height: u32,
 }
@@ -201,6 +229,7 @@ struct Lane {
     /// Units that wait for a place. Retries come first, so that none runs out of time behind others; then come the
     /// units with the longest chain behind them.
     ready: BinaryHeap<(bool, u32, Reverse<u32>)>,
+    phases: Phases,
 }
 
 /// Order and outcomes of a run.
@@ -225,28 +254,6 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
-    /// Creates a schedule of `nodes`, which come in an order that respects their edges. `lanes` holds for each target
-    /// the bound of writes in flight, and the time a unit may take from its first start to its end.
-    pub(crate) fn new(mode: Mode, nodes: &[Node], lanes: &Targets<(usize, Duration)>) -> Self {
-        Self::with(mode, nodes, lanes, (0..nodes.len()).rev())
-    }
-
-    /// Creates a schedule that goes through the same nodes in the inverse order: what depends on a step comes before it.
-    /// Nothing is prepared.
-    pub(crate) fn inverse(nodes: &[Node], lanes: &Targets<(usize, Duration)>) -> Self {
-        let mut inverse: Vec<_> =
-            nodes.iter().map(|node| Node { targets: node.targets.clone(), ..Node::default() }).collect();
-        for (ix, node) in nodes.iter().enumerate() {
-            for &earlier in &node.depends_on {
-                inverse[usize::from(earlier)].depends_on.push(ix.into());
-            }
-            for &earlier in &node.runs_after {
-                inverse[usize::from(earlier)].runs_after.push(ix.into());
-            }
-        }
-        Self::with(Mode::Execute, &inverse, lanes, 0..nodes.len())
-    }
-
     /// Makes the run stop at the first step that holds others back, if `stops` is true.
     #[must_use]
     pub(crate) fn stopping_on_failure(self, stops: bool) -> Self {
@@ -270,108 +277,6 @@ impl Schedule {
             self.units[unit].is_inherited = true;
         }
         Self { is_replaying: true, ..self }
-    }
-
-    /// Creates a schedule. `last_first` has the positions of all nodes, each before those that it waits for.
-    fn with(
-        mode: Mode,
-        nodes: &[Node],
-        lanes: &Targets<(usize, Duration)>,
-        last_first: impl Iterator<Item = usize>,
-    ) -> Self {
-        let mut units = Vec::with_capacity(nodes.iter().map(|node| node.targets.len()).sum());
-        let mut steps: Steps<Step> = Steps::with_capacity(nodes.len());
-        for node in nodes {
-            let step = steps.next_key();
-            let first = units.len() as u32;
-            // In order, so that a unit is found by its target.
-            let mut targets = node.targets.clone();
-            targets.sort_unstable();
-            for target in targets {
-                units.push(Unit {
-                    step,
-                    target,
-                    state: UnitState::Blocked,
-                    waits: 0,
-                    attempts: 0,
-                    first_started: None,
-                    last_started: None,
-                    row: None,
-                    lost: false,
-                    is_inherited: false,
-                    followers: Vec::new(),
-                });
-            }
-            let range = first..units.len() as u32;
-            let (waits, rehearsed) = match mode {
-                Mode::Execute => (node.depends_on.len(), &[][..]),
-                Mode::DryRun => (0, &node.depends_on[..]),
-            };
-            steps.push(Step {
-                open: range.len() as u32,
-                units: range,
-                waits: waits as u32,
-                depends_on: rehearsed.into(),
-                unsettled: rehearsed.len() as u32,
-                would_be_withheld: None,
-                is_prepared: node.is_prepared,
-                worst: UnitOutcome::Succeeded,
-                ending: None,
-                dependents: Vec::new(),
-                height: 0,
-            });
-        }
-        for (ix, node) in nodes.iter().enumerate() {
-            let ix = StepIx::from(ix);
-            let later = steps[ix].units.clone();
-            let rehearsed = if mode == Mode::DryRun { &node.depends_on[..] } else { &[] };
-            for &earlier in rehearsed.iter().chain(&node.runs_after) {
-                Self::follow(&mut units, steps[earlier].units.clone(), later.clone());
-            }
-            for &earlier in &node.depends_on {
-                steps[earlier].dependents.push(ix);
-            }
-        }
-        for ix in last_first {
-            let height = steps[StepIx::from(ix)].height + 1;
-            for earlier in nodes[ix].depends_on.iter().chain(&nodes[ix].runs_after) {
-                let earlier = &mut steps[*earlier];
-                earlier.height = earlier.height.max(height);
-            }
-        }
-        let lanes = lanes.map(|&(limit, timeout)| Lane {
-            limit: limit.max(1),
-            timeout,
-            in_flight: 0,
-            is_open: false,
-            ready: BinaryHeap::new(),
-        });
-        Self {
-            mode,
-            open: Vec::new(),
-            unsettled: steps.len(),
-            steps,
-            units,
-            lanes,
-            stops_on_failure: false,
-            failed: None,
-            is_replaying: false,
-            cancelled: false,
-            finished: false,
-        }
-    }
-
-    /// Makes each later unit wait for the earlier one on the same target, or for all earlier ones if none is there.
-    fn follow(units: &mut [Unit], earlier: std::ops::Range<u32>, later: std::ops::Range<u32>) {
-        for follower in later {
-            let target = units[follower as usize].target;
-            let same = find(units, &earlier, target);
-            let awaited = same.map_or(earlier.clone(), |unit| unit..unit + 1);
-            for unit in awaited {
-                units[unit as usize].followers.push(follower);
-                units[follower as usize].waits += 1;
-            }
-        }
     }
 
     /// Handles an event that happened at `now` and returns the resulting commands.
@@ -400,6 +305,10 @@ impl Schedule {
             Event::Written { step, target } => {
                 let unit = self.unit(step, target);
                 self.leave_flight(unit);
+                // The report may arrive after the end of its attempt, which has then failed.
+                if matches!(self.units[unit as usize].state, UnitState::Running { .. }) {
+                    self.pass_write(unit, &mut commands);
+                }
             }
             Event::Ended { step, target, end } => {
                 let unit = self.unit(step, target);
@@ -545,6 +454,11 @@ impl Schedule {
             if state.state != UnitState::Ready || (self.cancelled && !state.is_inherited) {
                 continue;
             }
+            if let Some(by) = state.kept_by {
+                commands.push(Command::Keep { step: state.step, target, by });
+                self.conclude(unit, UnitOutcome::Failed, commands);
+                continue;
+            }
             state.is_inherited = false;
             let deadline = *state.first_started.get_or_insert(now) + lane.timeout;
             let left = deadline.saturating_duration_since(now);
@@ -624,7 +538,6 @@ impl Schedule {
         let ix = state.step;
         commands.push(Command::Conclude { step: ix, target: state.target, outcome });
         let step = &mut self.steps[ix];
-        let first_failure = step.worst == UnitOutcome::Succeeded && outcome != UnitOutcome::Succeeded;
         step.worst = step.worst.max(outcome);
         step.open -= 1;
         let open = step.open;
@@ -637,23 +550,26 @@ impl Schedule {
             // Before anything is released that may start now.
             self.stop(ix, commands);
         }
-        self.release(unit, commands);
-        if self.mode == Mode::DryRun {
-            return;
-        }
-        if first_failure && outcome != UnitOutcome::Cancelled {
-            // The step has not succeeded, whatever happens on the
-            // other clusters, so its dependents are withheld at once.
+        let withholds = self.mode == Mode::Execute;
+        if withholds && outcome.holds_back() {
+            // The step has not succeeded, whatever happens on the other clusters, so its dependents are withheld at once.
             self.withhold_dependents(ix, commands);
-        } else if open == 0 && self.steps[ix].ending == Some(Ending::Succeeded) {
+        }
+        self.release(unit, commands);
+        if withholds && open == 0 && self.steps[ix].ending == Some(Ending::Succeeded) {
             for dependent in std::mem::take(&mut self.steps[ix].dependents) {
-                let step = &mut self.steps[dependent];
-                step.waits -= 1;
-                if step.waits == 0 {
-                    for unit in step.units.clone() {
-                        self.make_ready(unit, commands);
-                    }
-                }
+                self.unblock(dependent, commands);
+            }
+        }
+    }
+
+    /// Ends one of the waits of a step for other steps.
+    fn unblock(&mut self, ix: StepIx, commands: &mut Vec<Command>) {
+        let step = &mut self.steps[ix];
+        step.waits -= 1;
+        if step.waits == 0 {
+            for unit in step.units.clone() {
+                self.make_ready(unit, commands);
             }
         }
     }
@@ -697,28 +613,76 @@ impl Schedule {
         })
     }
 
-    fn release(&mut self, unit: u32, commands: &mut Vec<Command>) {
-        for follower in std::mem::take(&mut self.units[unit as usize].followers) {
-            self.units[follower as usize].waits -= 1;
-            self.make_ready(follower, commands);
+    /// Releases what only waits for the write of a unit.
+    fn pass_write(&mut self, unit: u32, commands: &mut Vec<Command>) {
+        let state = &mut self.units[unit as usize];
+        if std::mem::replace(&mut state.is_past_write, true) {
+            return;
+        }
+        let ix = state.step;
+        for (follower, _) in state.followers.extract_if(.., |(_, edge)| *edge == Edge::Write).collect::<Vec<_>>() {
+            self.units[follower as usize].waits_for_writes -= 1;
+            self.unblock_unit(follower, commands);
+        }
+        self.steps[ix].unwritten -= 1;
+        if self.steps[ix].unwritten == 0 {
+            for user in std::mem::take(&mut self.steps[ix].users) {
+                self.unblock(user, commands);
+            }
         }
     }
 
+    /// Releases all that waits for a unit, which has ended.
+    fn release(&mut self, unit: u32, commands: &mut Vec<Command>) {
+        self.pass_write(unit, commands);
+        let Unit { step, target, state, .. } = self.units[unit as usize];
+        for (follower, edge) in std::mem::take(&mut self.units[unit as usize].followers) {
+            if edge == Edge::Success && state != UnitState::Ended(Some(UnitOutcome::Succeeded)) {
+                self.units[follower as usize].kept_by.get_or_insert(step);
+            }
+            self.unblock_unit(follower, commands);
+        }
+        let Some(phase) = self.steps[step].phase else { return };
+        for next in self.lanes[target].phases.ended(phase) {
+            self.unblock_unit(next, commands);
+        }
+    }
+
+    fn unblock_unit(&mut self, unit: u32, commands: &mut Vec<Command>) {
+        self.units[unit as usize].waits -= 1;
+        self.make_ready(unit, commands);
+    }
+
     fn withhold_dependents(&mut self, failed: StepIx, commands: &mut Vec<Command>) {
-        let mut chain = vec![failed];
+        let (mut chain, mut withheld) = (vec![failed], Vec::new());
         while let Some(by) = chain.pop() {
-            let root = match self.steps[by].ending {
-                Some(Ending::Withheld(Hold { root, .. })) => root,
-                _ => by,
-            };
-            for dependent in std::mem::take(&mut self.steps[by].dependents) {
+            let Step { ending, worst, .. } = self.steps[by];
+            let root = if let Some(Ending::Withheld(Hold { root, .. })) = ending { root } else { by };
+            let mut held = std::mem::take(&mut self.steps[by].dependents);
+            // An object that is merely not ready has been written. A user that has begun did so under an earlier owner of the run.
+            if by != failed || worst >= UnitOutcome::Indeterminate {
+                let users = std::mem::take(&mut self.steps[by].users);
+                let (begun, waiting): (Vec<_>, Vec<_>) = users.into_iter().partition(|user| self.has_begun(*user));
+                self.steps[by].users = begun;
+                held.extend(waiting);
+            }
+            for dependent in held {
                 if self.steps[dependent].ending.is_none() {
                     self.settle(dependent, Ending::Withheld(Hold { by, root }), commands);
-                    self.end_units(dependent, commands);
                     chain.push(dependent);
+                    withheld.push(dependent);
                 }
             }
         }
+        // Only now, or the end of a withheld step would release its users.
+        for step in withheld {
+            self.end_units(step, commands);
+        }
+    }
+
+    fn has_begun(&self, step: StepIx) -> bool {
+        let is_begun = |unit: &Unit| unit.attempts > 0 || unit.is_inherited || unit.state == UnitState::Preparing;
+        self.steps[step].units.clone().any(|unit| is_begun(&self.units[unit as usize]))
     }
 
     /// Ends the units of a step that is not attempted. Steps that merely run after it may start.
@@ -736,8 +700,8 @@ impl Schedule {
         }
         self.cancelled = true;
         commands.push(Command::Stop { failed });
-        // A unit that still waits for another cannot have been in flight.
-        self.units.iter_mut().for_each(|unit| unit.is_inherited &= unit.waits == 0);
+        // A unit that still waits for the end of another cannot have been in flight.
+        self.units.iter_mut().for_each(|unit| unit.is_inherited &= unit.waits == unit.waits_for_writes);
         self.withhold_dependents(failed, commands);
         self.cancel_the_rest(commands);
     }
@@ -758,8 +722,7 @@ impl Schedule {
                 continue;
             }
             let units = self.steps[ix].units.clone();
-            let is_begun = |unit: &Unit| unit.attempts > 0 || unit.is_inherited || unit.state == UnitState::Preparing;
-            if !units.clone().any(|unit| is_begun(&self.units[unit as usize])) {
+            if !self.has_begun(ix) {
                 self.settle(ix, Ending::Cancelled, commands);
                 self.end_units(ix, commands);
                 continue;

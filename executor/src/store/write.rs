@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
+use switchyard_proto::v1;
 
 use super::{
     Batch, Claim, End, Error, NewRun, Store,
@@ -95,6 +96,12 @@ impl Store {
         session.execute(sql, &[Int(run.number), Text(SECRETS), Text(CHECKPOINTS)]).await?;
         if let Some(summary) = &end.summary {
             self.put(session, run, SUMMARY, 0, &summary.encode_to_vec()).await?;
+            // Lists do not read summaries. Appending to an encoded message sets the field, and keeps those of newer executors.
+            let info =
+                session.row::<(Vec<u8>,)>("SELECT info FROM run_infos WHERE run = $1", &[Int(run.number)]).await?;
+            let state = v1::RunInfo { state: summary.state, ..Default::default() }.encode_to_vec();
+            let info = [info.unwrap_or_default().0, state].concat();
+            session.execute("UPDATE run_infos SET info = $2 WHERE run = $1", &[Int(run.number), Blob(&info)]).await?;
         }
         list::index_end(session, run.number, end.verdict).await
     }

@@ -80,7 +80,8 @@ pub(in crate::actions) async fn look(task: &mut Task<'_>) -> Result<Option<Box<L
         return if reads { Box::pin(read(task, is_create_only)).await } else { Ok(None) };
     };
     (task.seen, task.signs, task.tracking) = (Some(seen), Some(seen.signs), seen.tracking.clone());
-    if seen.signs.is_paused || (is_create_only && seen.signs.is_terminating) {
+    let Signs { is_paused, is_terminating, is_create_only: is_marked, .. } = seen.signs;
+    if is_paused || task.policy.is_paused || if is_create_only { is_terminating } else { is_marked } {
         return Box::pin(read(task, true)).await;
     }
     Ok(is_create_only.then(|| Left::listed(seen).into()))
@@ -118,8 +119,9 @@ pub(super) async fn in_conflict(task: &Task<'_>) -> Option<Box<Left>> {
 
 /// Decides whether a live object stays as it is.
 pub(in crate::actions) fn decide(task: &Task<'_>, live: &Value) -> Result<Option<Box<Left>>, Verdict> {
-    let is_paused = fields::is_paused(live);
-    if !is_paused && !task.policy.is_create_only {
+    let is_paused = fields::is_paused(live) || task.policy.is_paused;
+    let mark = fields::create_only_mark(live).filter(|_| !task.policy.is_create_only);
+    if !is_paused && !task.policy.is_create_only && mark.is_none() {
         return Ok(None);
     }
     let (metadata, subject) = (Metadata::of(live), &task.subject);
@@ -138,6 +140,12 @@ pub(in crate::actions) fn decide(task: &Task<'_>, live: &Value) -> Result<Option
         let (api_version, kind, plural) = (subject.api_version, subject.kind, &task.resource.plural);
         task.cx.judge(task.at, Some(task.order.step)).paused(Live { api_version, kind, plural, metadata: &metadata });
     }
-    let warning = if is_paused { Some(PAUSED) } else { (!is_ours).then_some(NOT_ADOPTED) };
-    Ok(Some(Left::read(task, live, warning.into_iter().map(String::from).collect()).into()))
+    let warning = match mark {
+        _ if is_paused => Some(PAUSED.into()),
+        _ if !is_ours => Some(NOT_ADOPTED.into()),
+        mark => mark.map(|mark| {
+            format!("it was left as it is, because the live object has `{mark}`; remove that to update it")
+        }),
+    };
+    Ok(Some(Left::read(task, live, warning.into_iter().collect()).into()))
 }

@@ -8,11 +8,14 @@ use std::sync::OnceLock;
 use serde_json::Value;
 
 use crate::{
-    actions::task::Task,
+    actions::{pods, task::Task},
     kubernetes::objects::{
         apply::{self, Outcome, Patch},
+        listing::Unlisted,
+        owners,
         remove::{self, Removed},
     },
+    plan::relations::is_custom,
     policy::{
         fields::{self, filled},
         ownership::{is_of_a_design, manager_in, managers},
@@ -62,7 +65,7 @@ pub(super) async fn to_clear(task: &Task<'_>, invalid: &Failure) -> Option<Value
     if !is_obstructed || fields::is_paused(&live) || stays_with_another {
         return None;
     }
-    match validate_as_new(task, &live).await {
+    match validate_as_new(task, std::slice::from_ref(&live)).await {
         // Updating needs no permission to create, and no quota.
         Err(verdict) if verdict.failure().reason != Reason::Forbidden => None,
         Ok(()) | Err(_) => Some(live),
@@ -84,32 +87,57 @@ pub(super) async fn to_recreate(task: &Task<'_>, immutable: &Failure) -> Result<
         return Ok(None);
     }
     let live = task.read().await?.ok_or_else(|| classify::gone_meanwhile(immutable.clone()))?;
-    if !task.policy.recreates(head, &live, by_run) {
-        let why = "deleting it would destroy data, so recreate_immutable does not apply; only the annotation \
-                   `switchyard.dev/on-immutable: recreate` does";
-        return Err(not_recreated(task, immutable, why));
+    let metadata = Metadata::of(&live);
+    if !task.policy.asks_to_recreate() {
+        let loss = claims_at_risk(task, &metadata).await?;
+        let loss = loss
+            .or_else(|| (!task.policy.recreates(head, &live, by_run)).then(|| "deleting it would destroy data".into()));
+        if let Some(loss) = loss {
+            let why = format!(
+                "{loss}, so recreate_immutable does not apply; only the annotation `switchyard.dev/on-immutable: recreate` does"
+            );
+            return Err(not_recreated(task, immutable, &why));
+        }
     }
-    validate_as_new(task, &live).await.map_err(|verdict| {
+    validate_as_new(task, std::slice::from_ref(&live)).await.map_err(|verdict| {
         let text = format!("the new object is not accepted, so the present one stays: {}", verdict.failure().message);
         verdict.with_message(capped(&text))
     })?;
-    let uid = OnceLock::from(Metadata::of(&live).uid);
+    // Anything else is back at once, but a claim would be terminating for as long as its pods run.
+    if head.kind == "PersistentVolumeClaim" {
+        pods::before_step(task.cx, task.at, task.order).await;
+    }
+    let uid = OnceLock::from(metadata.uid);
     match remove::rehearse(task.cluster, &task.removal(&uid), task.order.answer_deadline).await.result? {
         Removed { kept: Some(kept), .. } => Err(not_recreated(task, immutable, &kept.about("it"))),
         Removed { kept: None, .. } => Ok(Some(live)),
     }
 }
 
-/// Checks that the object could be created, if `live` did not exist.
-async fn validate_as_new(task: &Task<'_>, live: &Value) -> Result<(), Verdict> {
+/// Says which claims would be deleted with an object, or that this is not known; `None` if there are none.
+async fn claims_at_risk(task: &Task<'_>, object: &Metadata) -> Result<Option<String>, Verdict> {
+    const NAMED: usize = 5;
+    Ok(match owners::claims_of(task.cluster, object, task.order.answer_deadline).await {
+        Ok(claims) if claims.is_empty() => None,
+        Ok(claims) => {
+            let more = if claims.len() > NAMED { format!(" and {} more", claims.len() - NAMED) } else { String::new() };
+            let names = claims[..claims.len().min(NAMED)].join(", ");
+            Some(format!("deleting it would delete the PersistentVolumeClaims that it owns ({names}{more})"))
+        }
+        // Of the kinds of Kubernetes only a StatefulSet owns claims, and its spec says so.
+        Err(Unlisted::Forbidden(_)) if !is_custom(task.subject.api_version) => None,
+        Err(Unlisted::Forbidden(_)) => {
+            Some("it may own PersistentVolumeClaims, which the credentials may not list".into())
+        }
+        Err(Unlisted::Failed(why)) => return Err(classify::contents_unknown(&task.subject, &why)),
+    })
+}
+
+/// Checks that the object could be created, if those that are `gone` did not exist.
+pub(in crate::actions) async fn validate_as_new(task: &Task<'_>, gone: &[Value]) -> Result<(), Verdict> {
     let mut manifest = as_new(task).await;
-    // The node ports of a Service are free once it is gone.
-    let is_held =
-        |port: &Value| live["spec"]["ports"].as_array().into_iter().flatten().any(|it| it["nodePort"] == *port);
-    let ports =
-        manifest.pointer_mut("/spec/ports").filter(|_| task.subject.kind == "Service").and_then(Value::as_array_mut);
-    for port in ports.into_iter().flatten().filter_map(Value::as_object_mut) {
-        port.retain(|key, value| key != "nodePort" || !is_held(value));
+    if task.subject.kind == "Service" {
+        fields::release(&mut manifest, &gone.iter().flat_map(fields::allocated).collect::<Vec<_>>());
     }
     let patch = Patch { manifest: manifest.to_string().into(), ..task.patch(false).await };
     apply::validate_as_new(task.cluster, &patch, task.order.answer_deadline).await

@@ -62,7 +62,8 @@ impl Charts {
             true => Content::NoLoss,
             false => judge.content(object, deletes_foreign),
         };
-        let own = Own { judge: &judge, deletes_foreign };
+        let deletes_crd = &|name: &str| self.state.deletes_crd(task.key.cluster, name);
+        let own = Own { judge: &judge, deletes_foreign, deletes_crd };
         let names: Vec<_> = objects.clone().filter(|o| o.is_definition()).map(|object| object.name.as_str()).collect();
         let mut looks = Vec::new();
         if !names.is_empty() {

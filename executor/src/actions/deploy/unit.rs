@@ -52,6 +52,14 @@ impl Unit {
         *self.earlier() = Some(Earlier::Deleted { uid, is_gone });
     }
 
+    /// Returns what the step is known to have changed before its last write.
+    pub(super) fn change(&self) -> Option<Change> {
+        match self.earlier().as_ref()? {
+            Earlier::Changed(change) => Some(*change),
+            Earlier::Deleted { is_gone, .. } => is_gone.then_some(Change::Removed),
+        }
+    }
+
     pub(super) fn has_deleted(&self) -> bool {
         matches!(*self.earlier(), Some(Earlier::Deleted { .. }))
     }

@@ -19,9 +19,11 @@ use crate::{
     plan::{
         self, Step,
         kind::{self, group},
+        relations::Relations,
         target::{ClusterIx, StepIx},
     },
     policy::{
+        fields::{self, Policy},
         ownership::tracking::{Tracking, address},
         proof::{DESIGN_LABEL, TRACKING, schemas},
     },
@@ -104,6 +106,15 @@ impl<'a> Items<'a> {
         }
         if !cx.plan.undeploys() && !object["metadata"]["ownerReferences"].is_null() {
             cx.state.deploys_owned(self.at, labelled().live());
+        }
+        if cx.plan.prunes()
+            && !cx.plan.undeploys()
+            && !Relations::of(api_version, kind, &key.0, &object).uses.is_empty()
+        {
+            let is_held =
+                fields::is_held(&object) || step.is_some_and(|(_, it)| Policy::of(&it.manifest).is_create_only);
+            let found = labelled();
+            cx.state.used_before(self.at, found.live(), found.relations.uses.clone(), is_held);
         }
         let (step, seen) = ((*step)?, Seen { namespace: key.0, uid, resource_version, tracking, ..Seen::default() });
         let has_memory =

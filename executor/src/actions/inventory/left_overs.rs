@@ -21,7 +21,7 @@ use super::{
     namespaces, needs,
 };
 use crate::{
-    actions::{Attempt, context::Context},
+    actions::{Attempt, LeftOver, context::Context},
     kubernetes::{
         locks::Past,
         objects::{
@@ -55,6 +55,8 @@ pub(in crate::actions) struct LeftOvers {
     by_cluster: Clusters<OnceCell<Dropped>>,
     /// Whether a step has found its object to exist.
     has_met: Clusters<AtomicBool>,
+    /// Those that were pruned while the steps were running, until they are reported.
+    pub(in crate::actions) pruned_ahead: Mutex<Vec<LeftOver>>,
 }
 
 /// Result of the search on one cluster.
@@ -83,6 +85,7 @@ impl LeftOvers {
         Self {
             by_cluster: plan.clusters.iter().map(|_| OnceCell::new()).collect(),
             has_met: plan.clusters.iter().map(|_| AtomicBool::new(false)).collect(),
+            pruned_ahead: Mutex::default(),
         }
     }
 
@@ -220,7 +223,7 @@ impl Search<'_> {
         let (cluster, namespaces, budget) = (cx.cluster(at), &namespaces(&cx.plan), &inventory.budget);
         let requests: Vec<_> = wanted
             .iter()
-            .map(|&(kind, label)| Query { cluster, label, namespaces, budget, deadline }.metadata(kind).boxed())
+            .map(|&(kind, label)| Query { cluster, label, namespaces, budget, deadline }.labelled(kind).boxed())
             .collect();
         let results: Vec<_> = stream::iter(requests).buffered(AT_ONCE).collect().await;
         dropped.objects.clone_from(&lists.others);

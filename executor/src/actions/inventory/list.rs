@@ -15,6 +15,7 @@ use crate::{
             listing::{Kind, Unlisted},
         },
     },
+    plan::relations::Relations,
     policy::deletion::Live,
     wire::Metadata,
 };
@@ -34,11 +35,12 @@ pub(super) struct Query<'a> {
     pub(super) deadline: Instant,
 }
 
-/// Kind and metadata of an object that a list has shown.
+/// Kind, metadata and relations of an object that a list has shown.
 #[derive(Clone)]
 pub(in crate::actions) struct Labelled {
     pub(in crate::actions) kind: Arc<Kind>,
     pub(in crate::actions) metadata: Metadata,
+    pub(in crate::actions) relations: Relations,
 }
 
 impl Query<'_> {
@@ -74,11 +76,15 @@ impl Query<'_> {
         holdings::objects(cluster, &wanted, budget, deadline, keep).await
     }
 
-    /// Lists the metadata of the objects of a kind. A failure is tried once more, since a CRD may just have been deleted.
-    pub(super) async fn metadata(self, kind: &(String, String)) -> Result<Listed<Labelled>, Unlisted> {
+    /// Lists what a deletion has to know of the objects of a kind. A failure is tried once more, since a CRD may just have been deleted.
+    pub(super) async fn labelled(self, kind: &(String, String)) -> Result<Listed<Labelled>, Unlisted> {
         let list = || async {
             let Some(kind) = self.served(kind).await? else { return Ok(whole(Vec::new())) };
-            self.objects(&kind, true, |text: &str| Some(Labelled::new(&kind, &serde_json::from_str(text).ok()?))).await
+            let metadata_only = Relations::are_in_metadata(&kind.api_version, &kind.kind);
+            self.objects(&kind, metadata_only, |text: &str| {
+                Some(Labelled::new(&kind, &serde_json::from_str(text).ok()?))
+            })
+            .await
         };
         match list().await {
             Err(Unlisted::Failed(_)) => list().await,
@@ -91,7 +97,8 @@ impl Labelled {
     pub(super) fn new(kind: &Arc<Kind>, object: &Value) -> Self {
         let mut metadata = Metadata::of(object);
         metadata.annotations.retain(|key, value| value.len() <= LONGEST_ANNOTATION || key.contains("switchyard.dev/"));
-        Self { kind: kind.clone(), metadata }
+        let relations = Relations::of(&kind.api_version, &kind.kind, &metadata.namespace, object);
+        Self { kind: kind.clone(), metadata, relations }
     }
 
     pub(in crate::actions) fn live(&self) -> Live<'_> {

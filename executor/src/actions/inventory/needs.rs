@@ -8,9 +8,10 @@ use tokio::time::Instant;
 use super::{Lists, list::Labelled, order::waves};
 use crate::{
     actions::context::Context,
-    plan::{self, kind::group, target::ClusterIx},
+    plan::{self, kind::group, relations::is_custom, removal::OwnRights, target::ClusterIx},
     policy::{
-        deletion::{Decision, Live},
+        deletion::{Decision, Found, Live},
+        ownership::tracking::Tracking,
         resume::{Checkpoint, checkpoint},
     },
 };
@@ -30,6 +31,12 @@ pub(super) async fn record(cx: &Context, at: ClusterIx, lists: &Lists, left_over
         cx.recorder.commit(|| Checkpoint::Listed(listed())).boxed().await.ok();
     }
     cx.state.listed(at, lists.origins.clone(), left_overs.iter().map(Labelled::live));
+    if plan.undeploys() || !left_overs.is_empty() {
+        compare_copies(cx, at, lists, left_overs);
+    }
+    for object in lists.seen.values().filter_map(|seen| seen.labelled.as_deref()).chain(left_overs) {
+        cx.state.uses(at, &object.metadata.uid, &object.relations.uses);
+    }
     for (step, object) in lists.seen.iter().filter_map(|(step, seen)| Some((*step, seen.labelled.as_ref()?.live()))) {
         let judge = cx.judge(at, Some(step));
         if judge.is_asked_to_keep(object) {
@@ -43,6 +50,26 @@ pub(super) async fn record(cx: &Context, at: ClusterIx, lists: &Lists, left_over
     if !plan.partial {
         note_needs(cx, at, left_overs);
     }
+}
+
+/// Records whether runs with other default namespaces have made this same deployment.
+fn compare_copies(cx: &Context, at: ClusterIx, lists: &Lists, left_overs: &[Labelled]) {
+    // Only the cluster knows whether a custom kind is namespaced.
+    let namespaces = cx.plan.steps.iter_enumerated().filter_map(|(ix, step)| match lists.seen.get(&ix) {
+        Some(seen) => Some(seen.namespace.as_str()),
+        None => step.object()?.head.metadata.namespace.as_deref(),
+    });
+    let planned = lists.seen.values().filter_map(|seen| {
+        let defaults = seen.tracking.as_ref()?.default_namespaces.clone();
+        Some(Found { namespace: &seen.namespace, defaults, is_planned: true, is_elsewhere: false })
+    });
+    let dropped = left_overs.iter().filter_map(|it| {
+        let defaults = Tracking::of(&cx.plan.design.id, &it.metadata, &it.live().address())?.default_namespaces;
+        let is_elsewhere = cx.state.planned_elsewhere(it.live()).is_some();
+        Some(Found { namespace: &it.metadata.namespace, defaults, is_planned: false, is_elsewhere })
+    });
+    let found: Vec<_> = planned.chain(dropped).filter(|it| !it.namespace.is_empty()).collect();
+    cx.state.compare_copies(at, &namespaces.collect(), &found);
 }
 
 /// Records what the objects of the plan need, also those that a dry run has not created.
@@ -63,14 +90,16 @@ async fn note_planned(cx: &Context, at: ClusterIx, deadline: Instant) {
 }
 
 /// Records what the left-overs need that are going to stay, before anything is deleted.
-fn note_needs(cx: &Context, at: ClusterIx, objects: &[Labelled]) {
-    let (judge, ordered) = (cx.judge(at, None), waves(&cx.plan.design.id, objects.iter()).concat());
+pub(in crate::actions) fn note_needs(cx: &Context, at: ClusterIx, objects: &[Labelled]) {
+    let waves = waves(&cx.plan.design.id, objects.iter(), &OwnRights::default());
+    let (judge, ordered) = (cx.judge(at, None), waves.into_iter().flat_map(|wave| wave.objects).collect::<Vec<_>>());
     let heads = cx.plan.steps.iter().filter_map(plan::Step::object).map(|it| &it.head);
     let containers: HashSet<_> =
         heads.filter(|it| it.is_namespace() || it.is_definition()).map(|it| &it.metadata.name).collect();
     let goes_with_another = |object: Live<'_>| {
-        // A finalizer may wait for the operator that the object depends on.
-        let may_hang = !object.metadata.finalizers.is_empty() && !object.component(&cx.plan.design.id).1.is_empty();
+        // A finalizer may wait for the object's operator, which would be gone by then.
+        let may_have_operator = is_custom(object.api_version) || !object.component(&cx.plan.design.id).1.is_empty();
+        let may_hang = !object.metadata.finalizers.is_empty() && may_have_operator;
         let crd = format!("{}.{}", object.plural, group(object.api_version));
         !may_hang && (containers.contains(&object.metadata.namespace) || containers.contains(&crd))
     };

@@ -2,57 +2,46 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{BTreeMap, HashMap},
 };
 
 use super::list::Labelled;
-use crate::plan::kind::group;
+use crate::plan::removal::{OwnRights, Phase};
 
-/// Part of the order that the kind of an object decides.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Phase {
-    /// Webhook configurations and policy bindings. Without their backend or parameters, they can refuse every other deletion.
-    Admission,
-    /// Objects that a left-over APIService serves. They cannot be deleted without it and its backend.
-    Aggregated,
-    Main,
-    /// Namespaces and CRDs.
-    Containers,
+/// Objects that are removed at the same time.
+pub(in crate::actions) struct Wave<'a> {
+    pub(in crate::actions) phase: Phase,
+    pub(in crate::actions) objects: Vec<&'a Labelled>,
 }
 
-/// Groups objects of a design in the order of their removal: by [`Phase`], and dependents first. Among equals, an object that
-/// waits for an operator goes before what may be that operator, and a claim after what may mount it.
+/// Groups objects of a design in the order of their removal: by [`Phase`], and dependents first. An object moves up to the phase of
+/// what it depends on, and to that of custom resources if it waits for an operator as they do.
 pub(in crate::actions) fn waves<'a>(
     design: &str,
     objects: impl Iterator<Item = &'a Labelled>,
-) -> Vec<Vec<&'a Labelled>> {
+    own: &OwnRights,
+) -> Vec<Wave<'a>> {
     let (objects, components): (Vec<_>, Vec<_>) = objects.map(|it| (it, it.live().component(design))).unzip();
     let depths = depths(&components);
-    let needed: HashSet<_> = components.iter().flat_map(|(_, depends_on)| depends_on).collect();
-    let services = objects
-        .iter()
-        .filter(|it| (group(&it.kind.api_version), &*it.kind.kind) == ("apiregistration.k8s.io", "APIService"));
-    // The name of an APIService is `version.group`.
-    let aggregated: HashSet<_> = services.filter_map(|it| Some(it.metadata.name.split_once('.')?.1)).collect();
-    let mut waves = BTreeMap::<_, Vec<_>>::new();
-    for (&found, (component, _)) in objects.iter().zip(&components) {
-        let (group, kind) = (group(&found.kind.api_version), &found.kind.kind);
-        let phase = match group {
-            _ if found.live().has_contents() => Phase::Containers,
-            // Declared order takes precedence.
-            _ if needed.contains(component) => Phase::Main,
-            "admissionregistration.k8s.io" if kind.ends_with("Configuration") || kind.ends_with("Binding") => {
-                Phase::Admission
-            }
-            _ if aggregated.contains(group) => Phase::Aggregated,
-            _ => Phase::Main,
-        };
+    let mut objects: Vec<_> = objects.into_iter().zip(&components).collect();
+    objects.sort_by_key(|(_, (component, _))| depths[component.as_str()]);
+    let (mut waves, mut phases) = (BTreeMap::<_, Vec<_>>::new(), HashMap::<&str, Phase>::new());
+    for (found, (component, depends_on)) in objects {
+        let mut phase = Phase::of(found.live().to_remove(), &found.relations, own);
         let has_operator = found.metadata.finalizers.iter().any(|it| !it.contains("kubernetes.io/"));
-        let is_claim = kind.starts_with("PersistentVolume");
-        let rank = (is_claim, is_claim || !has_operator);
-        waves.entry((phase, Reverse(depths[component.as_str()]), rank)).or_default().push(found);
+        // A claim also waits for its pods.
+        if has_operator && phase < Phase::Containers && !found.kind.kind.starts_with("PersistentVolume") {
+            phase = phase.min(Phase::Custom);
+        }
+        if !found.live().has_contents() {
+            phase =
+                depends_on.iter().filter_map(|id| phases.get(id.as_str())).fold(phase, |own, other| own.min(*other));
+        }
+        phases.entry(component).and_modify(|known| *known = phase.min(*known)).or_insert(phase);
+        let depth = if phase == Phase::OwnRights { 0 } else { depths[component.as_str()] };
+        waves.entry((phase, Reverse(depth))).or_default().push(found);
     }
-    waves.into_values().collect()
+    waves.into_iter().map(|((phase, _), objects)| Wave { phase, objects }).collect()
 }
 
 /// Returns for each component the length of the longest chain of dependencies among these.
@@ -102,8 +91,8 @@ mod tests {
 
     fn order(objects: &[Labelled]) -> Vec<String> {
         let names =
-            |wave: Vec<&Labelled>| wave.iter().map(|it| it.metadata.name.as_str()).collect::<Vec<_>>().join(" ");
-        waves("design", objects.iter()).into_iter().map(names).collect()
+            |wave: Wave<'_>| wave.objects.iter().map(|it| it.metadata.name.as_str()).collect::<Vec<_>>().join(" ");
+        waves("design", objects.iter(), &OwnRights::default()).into_iter().map(names).collect()
     }
 
     #[test]
@@ -117,7 +106,19 @@ mod tests {
             found(WEBHOOK, "webhook", ""),
             found(("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicyBinding"), "binding", ""),
         ];
-        assert_eq!(order(&objects), ["webhook binding", "widget", "backend", "settings v1.a.example", "shop"]);
+        assert_eq!(order(&objects), ["webhook binding", "widget", "backend", "v1.a.example", "settings", "shop"]);
+    }
+
+    #[test]
+    fn custom_resource_goes_before_its_operator_and_a_claim_between_its_pods_and_its_volume() {
+        let objects = [
+            found(("v1", "PersistentVolume"), "volume", ""),
+            found(("v1", "PersistentVolumeClaim"), "claim", ""),
+            found(DEPLOYMENT, "operator", ""),
+            found(("a.example/v1", "Database"), "database", ""),
+            found(DEPLOYMENT, "web", "database"),
+        ];
+        assert_eq!(order(&objects), ["web", "database", "operator", "claim", "volume"]);
     }
 
     #[test]

@@ -48,6 +48,8 @@ pub(in crate::actions) struct Seen {
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::actions) struct Signs {
     pub(in crate::actions) is_paused: bool,
+    /// Whether somebody has made it create-only, and it may differ from its manifest.
+    pub(in crate::actions) is_create_only: bool,
     pub(in crate::actions) is_terminating: bool,
     /// Whether the manifest has to be adjusted to the live object, even without ignored fields.
     pub(in crate::actions) needs_adjusting: bool,
@@ -91,6 +93,7 @@ impl Signs {
     pub(in crate::actions) fn of(manifest: &[u8], live: &Value, manager: &str, is_proven: bool) -> Self {
         Self {
             is_paused: fields::is_paused(live),
+            is_create_only: !is_proven && fields::create_only_mark(live).is_some(),
             is_terminating: !live["metadata"]["deletionTimestamp"].is_null(),
             needs_adjusting: !is_proven && fields::needs_adjusting(manifest, live),
             content: (!is_proven).then(|| (fields::content(live), fields::applied_content(live, manager))),

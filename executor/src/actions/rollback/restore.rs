@@ -8,6 +8,7 @@ use super::{Before, read_value, refused};
 use crate::{
     actions::{
         Attempt,
+        apply::crd,
         task::{Task, done},
     },
     kubernetes::objects::{
@@ -17,6 +18,7 @@ use crate::{
     },
     mask::Secrets,
     policy::{
+        crd::Replacement,
         diff::changes,
         fields::{self, ignore},
         managed_fields,
@@ -24,7 +26,7 @@ use crate::{
         proof::revert,
         responses::{
             classify::{self, Subject, Verdict},
-            failure::{Failure, Reason},
+            failure::{Failure, Reason, capped},
         },
     },
     wire::Metadata,
@@ -71,6 +73,12 @@ async fn try_restore(
     }
     if fields::is_paused(&found) {
         return Err(refused(Reason::Cancelled, format!("{name} was paused during the run")));
+    }
+    if task.object.head.is_definition()
+        && let Some(loss) = Box::pin(crd::loss(task, Replacement { live: &found, target: former })).await
+    {
+        let text = capped(&format!("{name} stays, since the former CRD may destroy data: {loss}"));
+        return Err(Verdict::Refused(Failure { retryable: false, ..Failure::new(Reason::Cancelled, text) }));
     }
     let (manager, mut manifest) = (&task.cx.manager, former_manifest(task, former, &found));
     // The run has not changed them, and an autoscaler may have.

@@ -37,7 +37,7 @@ const ANSWERS: usize = 256 / BATCH;
 const RECHECK: Duration = Duration::from_millis(250);
 
 /// Features of the contract, beyond its first version, that this executor supports.
-const FEATURES: [&str; 15] = [
+const FEATURES: [&str; 18] = [
     "encoded",
     "start",
     "existing",
@@ -53,6 +53,9 @@ const FEATURES: [&str; 15] = [
     "instance",
     "allow_prune_all",
     "kept",
+    "state",
+    "roll_back_on_cancel",
+    "keep_crds_in_use",
 ];
 
 /// Further features, with a store.

@@ -190,6 +190,7 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
     options.prune_at_most = stored.prune_at_most.unwrap_or(options.prune_at_most);
     options.force_conflicts = stored.force_conflicts.unwrap_or(options.force_conflicts);
     options.recreate_immutable = stored.recreate_immutable.unwrap_or(options.recreate_immutable);
+    options.keep_crds_in_use = stored.keep_crds_in_use.unwrap_or(options.keep_crds_in_use);
     if let Some(wait) = stored.wait {
         (options.require_ready, options.wait_until_ready) = (wait, wait);
     }

@@ -78,5 +78,5 @@ fn fits(run: &Run, request: &v1::ListRunsRequest) -> bool {
         && (cluster.is_empty() || info.clusters.contains(cluster))
         && labels.iter().all(|(key, value)| info.labels.get(key) == Some(value))
         && going_on.is_none_or(|going_on| going_on == ended.is_none())
-        && (verdict == v1::Verdict::Unspecified || ended.is_some_and(|(_, _, its)| its == verdict))
+        && (verdict == v1::Verdict::Unspecified || ended.is_some_and(|(_, _, its, _)| its == verdict))
 }

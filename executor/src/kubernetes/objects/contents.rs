@@ -17,6 +17,7 @@ use super::{
     Cluster,
     listing::{self, Items, Kind, Unlisted},
     object::{self, Found},
+    owners,
 };
 use crate::{
     kubernetes::client::discovery::Resource,
@@ -24,10 +25,7 @@ use crate::{
         deletion::{Content, Contents, Live},
         responses::classify::Subject,
     },
-    wire::{
-        OwnerReference,
-        definition::{Definition, Spec},
-    },
+    wire::definition::{Definition, Spec},
 };
 
 /// Number of objects that are named in messages; the rest is counted.
@@ -49,6 +47,8 @@ pub(crate) struct Own<'a> {
     pub(crate) judge: &'a (dyn Fn(Live<'_>) -> Content + Sync),
     /// Whether foreign objects may. Then it does not matter if the credentials or the cluster do not let some be listed.
     pub(crate) deletes_foreign: bool,
+    /// Reports whether the caller is deleting the CRD with this name, or has done so.
+    pub(crate) deletes_crd: &'a (dyn Fn(&str) -> bool + Sync),
 }
 
 /// Objects that do not belong to the caller.
@@ -211,7 +211,13 @@ async fn look_into_namespace(
     kinds.retain(|kind| kind.resource.namespaced);
     let lists = stream::iter(kinds.clone()).map(|kind| async move {
         let judge = |metadata| weigh::in_namespace(&kind, metadata, own, everywhere);
-        own.tolerate(listing::list(cluster, &kind, namespace, deadline, judge, weigh::some_is_foreign).await)
+        let listed = listing::list(cluster, &kind, namespace, deadline, judge, weigh::some_is_foreign).await;
+        // The kind may have gone since discovery, and its objects with it.
+        let crd = format!("{}.{}", kind.resource.plural, kind.group());
+        if listed.is_err() && (own.deletes_crd)(&crd) && matches!(definition(cluster, &crd, deadline).await, Ok(None)) {
+            return Ok(Items { items: Vec::new(), more: false });
+        }
+        own.tolerate(listed)
     });
     let lists: Vec<_> = lists.buffered(AT_ONCE).try_collect().await?;
     Ok(weigh::namespace(&kinds, lists))
@@ -296,13 +302,6 @@ async fn all_orphaned(cluster: &Cluster, held: &[Item], deadline: Instant) -> bo
 }
 
 async fn is_gone(cluster: &Cluster, holder: &Holder, namespace: &str, deadline: Instant) -> bool {
-    let Holder::Owner(OwnerReference { uid, api_version, kind, name }) = holder else { return false };
-    let Ok(resource) = cluster.find(api_version, kind, Instant::now(), deadline).await else { return false };
-    let subject =
-        Subject::new(&cluster.name, api_version, kind, if resource.namespaced { namespace } else { "" }, name);
-    match object::read::<object::Bare>(cluster, &subject, &resource, object::METADATA_ONLY, deadline).await {
-        Ok(Found::NotThere) => true,
-        Ok(Found::There(object::Bare { metadata })) => metadata.uid != *uid,
-        Err(_) => false,
-    }
+    let Holder::Owner(owner) = holder else { return false };
+    matches!(owners::read(cluster, owner, namespace, deadline).await, Ok(None))
 }

@@ -494,11 +494,26 @@ fn refusal(reply: &Reply) -> Error {
         StatusCode::FORBIDDEN if text.contains("denied the request") || text.contains("ValidatingAdmissionPolicy") => {
             Error::Failed("an admission webhook or policy denies it".into())
         }
+        StatusCode::FORBIDDEN if let Some(quota) = quota(&reply.body) => Error::Failed(format!(
+            "the ResourceQuota {quota} in its namespace does not admit it; raise that quota, or choose another namespace with \
+             --lock-namespace"
+        )),
+        // An authorizer names the user whom it denies something, and an admission plugin does not.
+        StatusCode::FORBIDDEN if text.contains("is forbidden: ") && !text.contains("is forbidden: User ") => {
+            Error::Failed("an admission plugin of the API server denies it".into())
+        }
         StatusCode::FORBIDDEN => Error::Forbidden,
         StatusCode::NOT_FOUND => Error::NoNamespace,
         StatusCode::INTERNAL_SERVER_ERROR if let Some(webhook) = webhook(&reply.body) => Error::Barred(webhook),
         status => Error::Failed(format!("it answered {status}")),
     }
+}
+
+/// Returns the name of the quota that is exceeded, or whose usage is not counted yet.
+fn quota(body: &[u8]) -> Option<String> {
+    let status: serde_json::Value = serde_json::from_slice(body).ok()?;
+    let (_, rest) = status["message"].as_str()?.split_once(" quota: ")?;
+    Some(rest.chars().take_while(|c| c.is_ascii_alphanumeric() || "-.".contains(*c)).take(253).collect())
 }
 
 /// Returns the name of the webhook that could not be called.
@@ -576,6 +591,8 @@ mod tests {
             (401, "Unauthorized"),
             (403, r#"{"details": {"causes": [{"reason": "NamespaceTerminating"}]}}"#),
             (403, r#"admission webhook "a.b" denied the request"#),
+            (403, r#"{"message": "leases.coordination.k8s.io \"a\" is forbidden: exceeded quota: few, requested: 1"}"#),
+            (403, r#"leases.coordination.k8s.io "a" is forbidden: some plugin says no"#),
             (429, ""),
             (503, ""),
         ] {

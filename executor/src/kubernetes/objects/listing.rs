@@ -8,6 +8,7 @@ use http::{Request, StatusCode, header};
 use kube::client::Body;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, de::IgnoredAny};
+use serde_json::value::RawValue;
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{Cluster, object};
@@ -73,7 +74,7 @@ pub(super) enum Piece<'a> {
 }
 
 /// Reason why a list is incomplete.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Unlisted {
     /// The credentials may not list the kind there.
     Forbidden(String),
@@ -117,6 +118,25 @@ pub(super) async fn list<T>(
     })
     .await?;
     Ok(listed)
+}
+
+/// Calls `visit` with each whole object of a kind, in all namespaces if `namespace` is empty. It sees an object again if the list has
+/// to be restarted.
+pub(crate) async fn each(
+    cluster: &Cluster,
+    kind: &Kind,
+    namespace: &str,
+    deadline: Instant,
+    mut visit: impl FnMut(&serde_json::Value),
+) -> Result<(), Unlisted> {
+    let ask = Ask { accept: "application/json", label: None, whole: true };
+    pages(cluster, kind, namespace, ask, deadline, |piece| {
+        let Piece::Page(reply) = piece else { return Ok(None) };
+        let page: List<&RawValue> = page(kind, reply)?;
+        page.items.iter().filter_map(|item| serde_json::from_str(item.get()).ok()).for_each(|object| visit(&object));
+        Ok(page.next())
+    })
+    .await
 }
 
 /// Lists the objects of a kind page by page, in all namespaces if `namespace` is empty. `take` returns the continue token of the

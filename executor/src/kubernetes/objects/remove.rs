@@ -280,7 +280,8 @@ fn recreated(uid: &str) -> String {
 /// Lists the objects that would be deleted with a Namespace or CRD.
 async fn list_contents(cluster: &Cluster, what: &Removal<'_>, deadline: Instant) -> Result<Foreign, Verdict> {
     let (subject, deletes_foreign) = (&what.subject, what.judge.deletes_foreign());
-    let own = Own { judge: &|object| what.judge.content(object, deletes_foreign), deletes_foreign };
+    let deletes_crd = &|name: &str| what.judge.state.deletes_crd(what.judge.at, name);
+    let own = Own { judge: &|object| what.judge.content(object, deletes_foreign), deletes_foreign, deletes_crd };
     let listing = async {
         match kind::is_namespace(subject.api_version, subject.kind) {
             true => contents::of_namespace(cluster, subject.name, &own, what.everywhere, deadline).await,

@@ -7,14 +7,19 @@ use switchyard_proto::v1::{Existing, KeepReason};
 use super::{
     Contents, Decision, Exit, Facts, Kept, Live, Need, Plausible, Role, Stay, decide,
     keep::{self, Occasion},
-    state::{Key, OnCluster, State, claims},
+    state::{Key, OnCluster, State, to_delete_later},
 };
 use crate::{
     plan::{
-        self, Work,
+        self, Work, kind,
+        relations::{may_have_pods, may_serve_an_operator},
         target::{ClusterIx, Clusters, StepIx},
     },
-    policy::{fields::Policy, ownership::Instance, proof::TRACKING},
+    policy::{
+        fields::{self, Policy},
+        ownership::Instance,
+        proof::TRACKING,
+    },
 };
 
 /// Asks for decisions about the object of a step on a cluster, or about objects without a step.
@@ -87,16 +92,18 @@ impl Judge<'_> {
                 hold: state.hold.as_ref(),
             },
         };
-        // A rollback deletes only what the run has created, and the plan no longer says what stays.
-        let rolls_back = self.step.is_some() && !plan.undeploys();
+        // A rollback deletes only what the run has created, and a recreation only what it creates again.
+        let is_deployed = self.step.is_some() && !plan.undeploys();
         let tracked = state.tracked_deployment.as_deref().filter(|_| !metadata.annotations.contains_key(TRACKING));
         let unrecorded_user = state.untracked_deployment.as_deref().or(tracked);
-        let unrecorded_user = unrecorded_user.filter(|_| !rolls_back && metadata.namespace.is_empty());
-        let need = if rolls_back { None } else { self.need(&clusters, object) };
+        let unrecorded_user = unrecorded_user.filter(|_| !is_deployed && metadata.namespace.is_empty());
+        let by_pods = object.name().and_then(|name| state.by_pods.get(&name)).cloned();
+        let need = self.need(&clusters, object).into_iter().chain(by_pods).max_by_key(|need| need.stay);
         let is_create_only = || {
             self.step.and_then(|it| plan.steps[it].object()).is_some_and(|it| Policy::of(&it.manifest).is_create_only)
         };
-        match decide(object, &Facts { instance, occasion: self.occasion(), role, unrecorded_user, need, contents }) {
+        let (same, occasion) = (&state.same, self.occasion());
+        match decide(object, &Facts { instance, same, occasion, role, unrecorded_user, need, contents }) {
             // A deployment accepts such an object without adopting it.
             Decision::Keep(kept) if kept.reason == KeepReason::NotOurs && is_create_only() => {
                 Decision::Keep(Kept { failure: None, ..kept })
@@ -107,6 +114,16 @@ impl Judge<'_> {
 
     fn need(&self, clusters: &Clusters<OnCluster>, object: Live<'_>) -> Option<Need> {
         let steps = &self.state.plan.steps;
+        let is_own_right = self.state.own_rights.get().is_some_and(|own| own.include(object.to_remove()));
+        let roles =
+            [(may_serve_an_operator(object.api_version, object.kind), Key::Operators), (is_own_right, Key::OwnRights)];
+        let roles = roles.into_iter().filter_map(|(has, key)| has.then_some(key));
+        if self.step.is_some() && !self.state.plan.undeploys() {
+            // The order of a rollback keeps what an object uses that was not reverted, and a recreated object is back at once.
+            let needs =
+                roles.filter(|_| self.state.is_rolling_back()).filter_map(|key| clusters[self.at].needs.get(&key));
+            return needs.max_by_key(|need| need.stay).cloned();
+        }
         if let Some(by) = self.step.and_then(|step| self.state.withheld_by(clusters, step)) {
             return Some(Need {
                 by: format!("{}, which would not be removed", steps[by].component.name),
@@ -115,7 +132,7 @@ impl Judge<'_> {
         }
         let (component, _) = object.component(&self.instance().id);
         let dropped = self.step.is_none().then(|| Key::DroppedComponent(component.clone()));
-        let keys = object.keys().chain(dropped).chain([Key::Component(component)]);
+        let keys = object.keys().chain(dropped).chain(roles).chain([Key::Component(component)]);
         let here = keys.filter_map(|key| clusters[self.at].needs.get(&key));
         // A dependent that is placed on other clusters needs the object from there.
         let dependents = self.step.iter().flat_map(|&step| &steps[step].depends_on).flat_map(|&dependent| {
@@ -170,6 +187,9 @@ impl Judge<'_> {
     pub(crate) fn record(&self, object: Live<'_>, decision: &Decision) {
         let is_withheld = || self.step.is_some_and(|step| self.state.withheld_by(&self.state.lock(), step).is_some());
         match decision {
+            Decision::Delete(_) if kind::is_definition(object.api_version, object.kind) => {
+                self.state.lock()[self.at].going.insert(object.metadata.name.clone());
+            }
             Decision::Leave(Exit::PassTo(_), _) => self.stays(object, Stay::Passed, "which another design uses"),
             Decision::Keep(Kept { reason: KeepReason::KeepAnnotation, .. }) => {
                 self.stays(object, Stay::Kept, "which has a keep annotation")
@@ -189,28 +209,33 @@ impl Judge<'_> {
 
     /// Records that a left-over should be gone and is not.
     pub(crate) fn not_removed(&self, object: Live<'_>) {
-        self.stays(object, Stay::Failed, "which is not gone");
+        self.need_for(object, to_delete_later(object.api_version).collect(), Stay::Failed, "which is not gone");
     }
 
     /// Records that a left-over stays because an undeploy does not prune.
     pub(crate) fn not_pruned(&self, object: Live<'_>) {
-        self.stays(object, Stay::Kept, "which an earlier version left; set `prune` to PRUNE_DELETE to remove both");
+        let operators = to_delete_later(object.api_version).filter(|key| *key == Key::Operators);
+        let keys = operators.filter(|_| !object.metadata.finalizers.is_empty()).collect();
+        let why = "which an earlier version left; set `prune` to PRUNE_DELETE to remove both";
+        self.need_for(object, keys, Stay::Kept, why);
     }
 
     fn stays(&self, object: Live<'_>, stay: Stay, why: &str) {
-        let mut keys: Vec<_> = object.owners().chain(object.containers()).collect();
+        self.need_for(object, Vec::new(), stay, why);
+    }
+
+    /// Records that an object needs these `keys`, and all that it uses.
+    fn need_for(&self, object: Live<'_>, mut keys: Vec<Key>, stay: Stay, why: &str) {
+        let uid = &object.metadata.uid;
+        keys.extend(object.owners().chain(object.containers()));
+        keys.extend(may_have_pods(object.api_version, object.kind).then(|| Key::PodsOf(uid.clone())));
+        let listed = self.state.lock()[self.at].uses.get(uid).cloned();
+        let planned = || Some(self.state.plan.relations(self.state.plan.steps[self.step?].object()?).uses);
+        keys.extend(listed.or_else(planned).into_iter().flatten().map(Key::Named));
         let depends_on = object.component(&self.instance().id).1.into_iter();
         match self.step {
             // The plan knows better than the annotation which of its steps the object depends on.
-            Some(step) => {
-                keys.extend(depends_on.map(Key::DroppedComponent).chain([Key::After(step)]));
-                keys.extend(
-                    self.state.plan.steps[step]
-                        .object()
-                        .into_iter()
-                        .flat_map(|it| claims(it, &object.metadata.namespace)),
-                );
-            }
+            Some(step) => keys.extend(depends_on.map(Key::DroppedComponent).chain([Key::After(step)])),
             None => keys.extend(depends_on.map(Key::Component)),
         }
         let need = Need { by: format!("{}, {why}", object.label()), stay };
@@ -223,6 +248,9 @@ fn declared_keep(object: &plan::Direct, occasion: Occasion) -> Option<String> {
     #[derive(Deserialize)]
     struct Manifest {
         metadata: Value,
+    }
+    if Policy::of(&object.manifest).is_paused {
+        return Some(format!("{}: paused", fields::APPLY));
     }
     let Manifest { metadata } = serde_json::from_slice(&object.manifest).ok()?;
     let entries = ["annotations", "labels"].into_iter().filter_map(|map| metadata[map].as_object()).flatten();

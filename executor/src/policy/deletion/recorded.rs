@@ -1,6 +1,6 @@
 //! Records the facts that a later list would not show, and restores them for the run's next owner. The numbers are stored.
 
-use switchyard_proto::v1::KeepReason;
+use switchyard_proto::{references::Kind, v1::KeepReason};
 
 use super::{
     Kept, Need, Stay,
@@ -9,6 +9,7 @@ use super::{
 use crate::{
     plan::{
         outcome::UnitOutcome,
+        relations::Name,
         target::{ClusterIx, StepIx, Target},
     },
     policy::resume::{
@@ -79,10 +80,14 @@ impl Key {
             Self::Uid(uid) => (1, uid, None),
             Self::Namespace(name) => (2, name, None),
             Self::Crd(name) => (3, name, None),
-            Self::Claim(namespace, name) => (4, name, Some(namespace)),
+            Self::Named(Name { kind: Kind::PersistentVolumeClaim, namespace, name }) => (4, name, Some(namespace)),
             Self::Component(id) => (5, id, None),
             Self::DroppedComponent(id) => (6, id, None),
             Self::After(step) => (7, step.0.to_string(), None),
+            Self::Named(Name { kind, namespace, name }) => (8, format!("{}/{name}", kind.name()), Some(namespace)),
+            Self::PodsOf(uid) => (9, uid, None),
+            Self::Operators => (10, String::new(), None),
+            Self::OwnRights => (11, String::new(), None),
         };
         checkpoint::Key { kind, name, namespace: namespace.unwrap_or_default() }
     }
@@ -93,10 +98,16 @@ impl Key {
             1 => Self::Uid(name),
             2 => Self::Namespace(name),
             3 => Self::Crd(name),
-            4 => Self::Claim(key.namespace.clone(), name),
+            4 => Self::Named(Name::new(Kind::PersistentVolumeClaim, &key.namespace, &name)),
             5 => Self::Component(name),
             6 => Self::DroppedComponent(name),
             7 => Self::After(StepIx(name.parse().ok()?)),
+            8 => name
+                .split_once('/')
+                .and_then(|(kind, name)| Some(Self::Named(Name::new(Kind::named(kind)?, &key.namespace, name))))?,
+            9 => Self::PodsOf(name),
+            10 => Self::Operators,
+            11 => Self::OwnRights,
             _ => return None,
         })
     }

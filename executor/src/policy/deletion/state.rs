@@ -2,16 +2,24 @@
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
-    sync::{Arc, Mutex, MutexGuard, OnceLock},
+    sync::{
+        Arc, Mutex, MutexGuard, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
-use serde_json::Value;
+use switchyard_proto::v1::KeepReason;
 
-use super::{Kept, Live, Need, Stay};
+use super::{
+    Kept, Live, Need, Stay,
+    copies::{self, Found},
+};
 use crate::{
     plan::{
         self, Plan,
         kind::{self, group},
+        relations::{Name, is_custom, may_have_pods},
+        removal::{self, OwnRights},
         target::{ClusterIx, Clusters, StepIx},
     },
     policy::{
@@ -28,11 +36,28 @@ pub(crate) struct State {
     /// Steps by the name of their object and by their id. Most runs never need it.
     steps: OnceLock<HashMap<String, Vec<StepIx>>>,
     pub(super) recorder: OnceLock<Recorder>,
+    /// Those of the plan's objects that give the run its rights.
+    pub(crate) own_rights: OnceLock<Arc<OwnRights>>,
+    is_rolling_back: AtomicBool,
 }
 
 #[derive(Default)]
 pub(super) struct OnCluster {
     pub(super) needs: HashMap<Key, Need>,
+    /// What each listed object uses that may be deleted, by its uid.
+    pub(super) uses: HashMap<String, Vec<Name>>,
+    /// What pods use. Unlike `needs`, this is looked up when it is asked for, and again by the run's next owner.
+    pub(super) by_pods: HashMap<Name, Need>,
+    /// What the plan's objects used before the run, each with one of its users.
+    pub(super) used_before: HashMap<Name, String>,
+    /// Whether `needs` has a [`Key::PodsOf`].
+    pub(super) keeps_pods: bool,
+    /// Whether the plan has an object here that can have pods.
+    pub(super) deploys_pods: OnceLock<bool>,
+    /// CRDs that may be deleted, by name.
+    pub(super) going: HashSet<String>,
+    /// Other default namespaces with which this same deployment was made.
+    pub(super) same: BTreeSet<String>,
     /// Objects that were removed.
     pub(super) gone: HashSet<Key>,
     /// Uids of the objects that were applied or found unchanged.
@@ -56,8 +81,13 @@ pub(super) enum Key {
     Uid(String),
     Namespace(String),
     Crd(String),
-    /// A PersistentVolumeClaim, by namespace and name.
-    Claim(String, String),
+    Named(Name),
+    /// Whatever the pods of the object with this uid use.
+    PodsOf(String),
+    /// Whatever may be, or serve, the operator that clears a finalizer.
+    Operators,
+    /// Whatever gives the run its rights.
+    OwnRights,
     Component(String),
     /// A component, if the plan no longer has its object.
     DroppedComponent(String),
@@ -68,7 +98,17 @@ pub(super) enum Key {
 impl State {
     pub(crate) fn new(plan: Arc<Plan>) -> Self {
         let clusters = Mutex::new(plan.clusters.iter().map(|_| OnCluster::default()).collect());
-        Self { instance: Instance::of(&plan), plan, clusters, steps: OnceLock::new(), recorder: OnceLock::new() }
+        let (steps, recorder, own_rights, is_rolling_back) = Default::default();
+        Self { instance: Instance::of(&plan), plan, clusters, steps, recorder, own_rights, is_rolling_back }
+    }
+
+    /// Records that the run goes back from now on, so that its deletions are those of a rollback.
+    pub(crate) fn roll_back(&self) {
+        self.is_rolling_back.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_rolling_back(&self) -> bool {
+        self.is_rolling_back.load(Ordering::Relaxed)
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Clusters<OnCluster>> {
@@ -105,10 +145,55 @@ impl State {
         }
     }
 
+    /// Records which other default namespaces stand for the run's own deployment. `planned` are the namespaces of the plan's objects.
+    pub(crate) fn compare_copies(&self, at: ClusterIx, planned: &HashSet<&str>, found: &[Found<'_>]) {
+        self.lock()[at].same = copies::same_deployments(&self.instance.default_namespace, planned, found);
+    }
+
+    /// Records what a listed object uses, for the case that it stays.
+    pub(crate) fn uses(&self, at: ClusterIx, uid: &str, uses: &[Name]) {
+        if !uses.is_empty() {
+            self.lock()[at].uses.insert(uid.to_owned(), uses.to_vec());
+        }
+    }
+
+    /// Records what an object of a deployment used when it was listed. If it `is_held`, the run does not write it, so it goes on to.
+    /// A claim keeps the volume that it was bound to in any case.
+    pub(crate) fn used_before(&self, at: ClusterIx, object: Live<'_>, uses: Vec<Name>, is_held: bool) {
+        let (state, label) = (&mut self.lock()[at], object.label());
+        if is_held || object.kind == "PersistentVolumeClaim" {
+            let pods = may_have_pods(object.api_version, object.kind).then(|| Key::PodsOf(object.metadata.uid.clone()));
+            let need = Need { by: format!("{label}, which stays as it is"), stay: Stay::Planned };
+            state.need(uses.into_iter().map(Key::Named).chain(pods), &need);
+        } else {
+            state.used_before.extend(uses.into_iter().map(|name| (name, label.clone())));
+        }
+    }
+
+    /// Records that the object of a step is still there although an undeploy or a rollback was to delete it. `kept` is why, if the
+    /// decision said so. What is not the design's needs nothing of it.
+    pub(crate) fn not_removed(&self, at: ClusterIx, step: StepIx, kept: Option<&Kept>) {
+        let is_foreign = kept.is_some_and(|it| matches!(it.reason, KeepReason::NotOurs | KeepReason::Copy));
+        let Some(object) = self.plan.steps[step].object().filter(|_| !is_foreign) else { return };
+        let uses = self.plan.relations(object).uses.into_iter().map(Key::Named);
+        let keys: Vec<_> = uses.chain(to_delete_later(&object.head.api_version)).collect();
+        let by = format!("{} {}, which is not gone", object.head.kind, object.head.metadata.name);
+        let need = Need { by, stay: Stay::Failed };
+        self.note_needed(at, &keys, &need);
+        self.lock()[at].need(keys, &need);
+    }
+
+    /// Reports whether the run has deleted the CRD with this name, or is doing so.
+    pub(crate) fn deletes_crd(&self, at: ClusterIx, name: &str) -> bool {
+        let state = &self.lock()[at];
+        state.going.contains(name) || state.gone.contains(&Key::Crd(name.to_owned()))
+    }
+
     /// Records what an object that the plan deploys needs. `namespace` is empty if its kind is cluster-scoped.
     pub(crate) fn deploys(&self, at: ClusterIx, object: &plan::Direct, plural: &str, namespace: &str) {
         let by = format!("{}, which the plan deploys", label(plural, namespace, &object.head.metadata.name));
-        let keys = containers(&object.head.api_version, plural, namespace).into_iter().chain(claims(object, namespace));
+        let uses = self.plan.relations(object).uses.into_iter().map(Key::Named);
+        let keys = containers(&object.head.api_version, plural, namespace).into_iter().chain(uses);
         self.lock()[at].need(keys, &Need { by, stay: Stay::Planned });
     }
 
@@ -123,13 +208,19 @@ impl State {
         self.lock()[at].current.insert(uid.to_owned());
     }
 
-    /// Records the result of a step in a dry run.
-    pub(crate) fn predict(&self, step: StepIx, at: ClusterIx, fails: bool) {
+    /// Records the result of a step in a dry run, and reports whether a run would withhold it.
+    pub(crate) fn predict(&self, step: StepIx, at: ClusterIx, fails: bool) -> bool {
         let mut clusters = self.lock();
-        match fails || self.withheld_by(&clusters, step).is_some() {
+        let is_withheld = self.withheld_by(&clusters, step).is_some();
+        match fails || is_withheld {
             true => clusters[at].failed.insert(step),
             false => clusters[at].failed.remove(&step),
         };
+        is_withheld
+    }
+
+    pub(crate) fn would_not_succeed(&self, step: StepIx, at: ClusterIx) -> bool {
+        self.lock()[at].failed.contains(&step)
     }
 
     /// Reports whether a dry run has found a step that would not succeed.
@@ -191,7 +282,7 @@ impl State {
 
     /// Returns another namespace in which the plan has the object's component. Ids that are derived from positions change with
     /// the design, so the object's name counts too.
-    pub(super) fn planned_elsewhere<'a>(&'a self, object: Live<'a>) -> Option<&'a str> {
+    pub(crate) fn planned_elsewhere<'a>(&'a self, object: Live<'a>) -> Option<&'a str> {
         let metadata = object.metadata;
         let keys = metadata.annotations.get(COMPONENT_ID).into_iter().chain([&metadata.name]);
         let mut namespaces = keys.flat_map(|key| self.steps(object, key)).map(|(_, it)| self.plan.namespace_of(it));
@@ -202,6 +293,7 @@ impl State {
 impl OnCluster {
     pub(super) fn need(&mut self, keys: impl IntoIterator<Item = Key>, need: &Need) {
         for key in keys {
+            self.keeps_pods |= matches!(key, Key::PodsOf(_));
             if self.needs.get(&key).is_none_or(|known| known.stay < need.stay) {
                 self.needs.insert(key, need.clone());
             }
@@ -209,10 +301,20 @@ impl OnCluster {
     }
 }
 
-impl Live<'_> {
+impl<'a> Live<'a> {
+    pub(crate) fn to_remove(self) -> removal::Object<'a> {
+        let Self { api_version, kind, metadata, .. } = self;
+        removal::Object { api_version, kind, namespace: &metadata.namespace, name: &metadata.name }
+    }
+
     /// Returns the name for messages, such as `configmaps shop/settings`.
     pub(crate) fn label(&self) -> String {
         label(self.plural, &self.metadata.namespace, &self.metadata.name)
+    }
+
+    /// Returns the name by which other objects refer to this one, if they can.
+    pub(crate) fn name(&self) -> Option<Name> {
+        Name::of(self.api_version, self.kind, &self.metadata.namespace, &self.metadata.name)
     }
 
     /// Returns the keys by which Kubernetes objects refer to this one.
@@ -221,8 +323,7 @@ impl Live<'_> {
         let by_name = match (self.api_version, self.kind) {
             (version, kind) if kind::is_namespace(version, kind) => Some(Key::Namespace(name())),
             (version, kind) if kind::is_definition(version, kind) => Some(Key::Crd(name())),
-            ("v1", "PersistentVolumeClaim") => Some(Key::Claim(self.metadata.namespace.clone(), name())),
-            _ => None,
+            _ => self.name().map(Key::Named),
         };
         by_name.into_iter().chain([Key::Uid(self.metadata.uid.clone())])
     }
@@ -245,19 +346,7 @@ fn containers(api_version: &str, plural: &str, namespace: &str) -> [Key; 2] {
     [Key::Namespace(namespace.to_owned()), Key::Crd(format!("{plural}.{}", group(api_version)))]
 }
 
-/// Returns the claims that a manifest mounts, wherever its kind has the pod template.
-pub(super) fn claims(object: &plan::Direct, namespace: &str) -> Vec<Key> {
-    let text = str::from_utf8(&object.manifest).ok().filter(|text| !namespace.is_empty() && text.contains("claimName"));
-    let manifest: Option<Value> = text.and_then(|text| serde_json::from_str(text).ok());
-    let (mut found, mut pending) = (Vec::new(), Vec::from_iter(&manifest));
-    while let Some(value) = pending.pop() {
-        let name = value["persistentVolumeClaim"]["claimName"].as_str();
-        found.extend(name.map(|name| Key::Claim(namespace.to_owned(), name.to_owned())));
-        match value {
-            Value::Object(map) => pending.extend(map.values()),
-            Value::Array(items) => pending.extend(items),
-            _ => {}
-        }
-    }
-    found
+/// Returns what a later run needs in order to delete an object of this API version.
+pub(super) fn to_delete_later(api_version: &str) -> impl Iterator<Item = Key> + use<> {
+    is_custom(api_version).then_some(Key::Operators).into_iter().chain([Key::OwnRights])
 }

@@ -80,7 +80,8 @@ fn decided(kind: &str, doubts: &[Doubt], contents: Option<&Contents>) -> Decisio
         .iter()
         .find_map(|it| if let Doubt::Needed(stay) = *it { Some(Need { by: "b".into(), stay }) } else { None });
     let occasion = Occasion { is_dropped: true, undeploys: false };
-    let facts = Facts { instance: &instance, occasion, role, unrecorded_user: None, need, contents };
+    let facts =
+        Facts { instance: &instance, same: &BTreeSet::new(), occasion, role, unrecorded_user: None, need, contents };
     decide(Live { api_version: "v1", kind, plural: "", metadata: &metadata }, &facts)
 }
 

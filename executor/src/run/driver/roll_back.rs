@@ -16,16 +16,12 @@ use crate::{
 };
 
 impl<F: Actions> Driver<F> {
-    /// Returns the step that has failed, if the plan asks for a rollback then.
-    pub(super) fn cause_of_rollback(&self) -> Option<StepIx> {
-        let failed = self.schedule.failed().filter(|failed| !self.account.was_cut_short(*failed));
-        self.account.earlier.rolling_back.or(failed).filter(|_| self.plan.rolls_back())
-    }
-
     /// Begins to revert what the run has changed.
-    pub(super) fn begin_rollback(&mut self, failed: StepIx) {
+    pub(super) async fn begin_rollback(&mut self, failed: StepIx) {
         self.account.rolls_back(failed);
-        self.begin(Stage::Reverting, &self.plan.nodes());
+        let own = self.actions.clone().own_rights().await;
+        let nodes = self.plan.nodes_to_revert(&own, |step| self.actions.has_created(step));
+        self.begin(Stage::Reverting, &nodes);
     }
 
     /// Reports whether the run may have changed a unit, and no earlier owner has recorded its rollback.
@@ -39,7 +35,7 @@ impl<F: Actions> Driver<F> {
         if !self.plan.options.require_ready {
             return false;
         }
-        let unordered = self.plan.nodes().into_iter().map(|node| Node { targets: node.targets, ..Node::default() });
+        let unordered = self.plan.steps.iter().map(|step| Node { targets: self.plan.targets(step), ..Node::default() });
         self.begin(Stage::AwaitingRestored, &unordered.collect::<Vec<_>>());
         true
     }

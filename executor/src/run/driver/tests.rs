@@ -4,7 +4,9 @@ mod resumed;
 
 use std::{sync::Mutex, time::Duration};
 
-use switchyard_proto::v1::{Outcome, Verdict as RunVerdict, execute_response::Event as Entry};
+use switchyard_proto::v1::{
+    DeploymentState as State, Outcome, Verdict as RunVerdict, execute_response::Event as Entry,
+};
 use switchyard_service::budget::Budget;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -102,6 +104,7 @@ fn plan(text: &str) -> Arc<Plan> {
                 kind_by: None,
                 namespace_by: None,
                 refers_to: Vec::new(),
+                has_pods: false,
             }),
         });
     }
@@ -137,6 +140,8 @@ fn plan(text: &str) -> Arc<Plan> {
             require_ready: false,
             recreate_immutable: false,
             take_over_managers: Vec::new(),
+            roll_back_on_cancel: false,
+            keep_crds_in_use: false,
         },
         steps: steps.into(),
         traceparent: String::new(),
@@ -220,6 +225,11 @@ async fn carry_out_within(
     journal.close();
     let started = actions.started.lock().unwrap().clone();
     (read(journal.read_all()).await, started)
+}
+
+/// Returns the state of the run, and then that of each cluster.
+fn states(seen: &Seen) -> Vec<State> {
+    std::iter::once(seen.summary.state()).chain(seen.summary.clusters.iter().map(v1::ClusterState::state)).collect()
 }
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -425,7 +435,8 @@ async fn what_a_component_needs_is_reported_while_it_is_seen_to() {
     assert_eq!(seen.progress.len(), 2 * (100 / 5 - 1), "{:?}", seen.progress.len());
 }
 
-/// L9: what was changed goes back, dependents first, on every cluster. A component whose dependent cannot be reverted stays.
+/// L9: what was changed goes back, dependents first, on every cluster. A component stays on the cluster where its dependent cannot be
+/// reverted.
 #[tokio::test(start_paused = true)]
 async fn failed_run_is_rolled_back_dependents_first() {
     let plan = with_options(plan("a; b -> a; c -> b; d -> a; bad -> c, d; never -> bad"), |options| {
@@ -441,7 +452,8 @@ async fn failed_run_is_rolled_back_dependents_first() {
     let undone: Vec<_> = undone.collect();
     let at = |wanted: &str| undone.iter().position(|(name, _)| *name == wanted).unwrap_or(usize::MAX);
     assert!(at("bad") < at("c") && at("c") < at("b") && at("bad") < at("d"), "{undone:?}");
-    assert_eq!(at("a"), usize::MAX, "d depends on it, and stays");
+    assert!(undone.contains(&("a", 1)) && !undone.contains(&("a", 0)), "d depends on it, and stays on east");
+    assert_eq!(states(&seen), [State::PartlyChanged, State::PartlyChanged, State::RolledBack]);
     let outcomes = ["a", "b", "c", "d", "bad", "never"].map(|name| seen.results[name].outcome());
     let (succeeded, back) = (Outcome::Succeeded, Outcome::RolledBack);
     assert_eq!(outcomes, [succeeded, back, back, succeeded, Outcome::Failed, Outcome::Withheld]);
@@ -466,4 +478,19 @@ async fn cancel_neither_causes_nor_interrupts_a_rollback() {
     let script = |name: &str, _, _| (SECOND, if name == "bad" { Err(refused()) } else { Ok(()) });
     let (seen, _) = carry_out(rolls_back("a; b -> a; bad -> b"), script, Some(4 * SECOND)).await;
     assert_eq!((seen.results["a"].outcome(), seen.results["b"].outcome()), (Outcome::RolledBack, Outcome::RolledBack));
+}
+
+#[tokio::test(start_paused = true)]
+async fn cancel_rolls_back_if_the_plan_asks_for_it() {
+    let options =
+        |options: &mut Options| (options.on_failure, options.roll_back_on_cancel) = (v1::OnFailure::RollBack, true);
+    let script = |_: &str, _, _| (SECOND, Ok(()));
+    let (seen, _) = carry_out(with_options(plan("a; b -> a; c -> b"), options), script, Some(SECOND * 3 / 2)).await;
+    let outcomes = ["a", "b", "c"].map(|name| seen.results[name].outcome());
+    assert_eq!(outcomes, [Outcome::RolledBack, Outcome::RolledBack, Outcome::Cancelled]);
+    assert_eq!((seen.summary.cancelled_by(), states(&seen)), (v1::CancelledBy::Caller, vec![State::RolledBack; 3]));
+
+    // Nothing is left to cancel.
+    let (seen, _) = carry_out(with_options(plan("a"), options), script, Some(2 * SECOND)).await;
+    assert_eq!(states(&seen), [State::Deployed; 3]);
 }

@@ -20,6 +20,7 @@ use super::{
     left_overs::LeftOvers,
     missing, named, prerequisite,
     rollback::Rollback,
+    states::States,
     summary::{self, Row},
     target_result,
     telemetry::{self, Roots},
@@ -42,7 +43,8 @@ use crate::{
             fit::{MAX_EVENT, repeated},
         },
         schedule::{Ending, Hold},
-        verdict::{Counts, Facts},
+        state::{self, Mark},
+        verdict::{Counts, Facts, Prune},
     },
     telemetry::attributes,
 };
@@ -61,6 +63,7 @@ pub(crate) struct RunIds {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Finished {
     pub(crate) verdict: v1::Verdict,
+    pub(crate) state: v1::DeploymentState,
     /// Number of steps by outcome.
     pub(crate) counts: Counts,
     pub(crate) cancelled_by: v1::CancelledBy,
@@ -75,6 +78,7 @@ impl Finished {
             run_id,
             trace_id,
             verdict,
+            state: self.state.into(),
             cancelled_by,
             elapsed: duration(self.elapsed),
             ..Default::default()
@@ -137,6 +141,7 @@ pub(crate) struct Account {
     /// Whether a unit that was cancelled is indeterminate, because an earlier owner may have written it.
     has_doubted: bool,
     causes: Causes,
+    states: States,
     pub(crate) left_overs: LeftOvers,
     pub(crate) rollback: Rollback,
 }
@@ -154,6 +159,7 @@ impl Account {
             progress_bytes: 0,
             has_doubted: false,
             causes: Causes::new(plan.clone()),
+            states: States::new(&plan),
             left_overs: LeftOvers::new(&earlier),
             rollback: Rollback::new(plan.clone(), earlier.clone(), ids.run_id.clone()),
             plan,
@@ -350,14 +356,18 @@ impl Account {
                 if self.is_in_doubt(ix) { because + doubt } else { because }
             }
         };
-        match self.open.remove(&ix) {
+        let mut open = self.open.remove(&ix);
+        // In the order of the plan, not of arrival.
+        open.iter_mut().for_each(|open| open.targets.sort_by_key(|(at, _)| *at));
+        let targets = open.as_ref().map_or(&[][..], |open| &open.targets);
+        self.states.step_ended(&plan, ix, targets, |target| earlier.in_doubt.contains(&(ix, target)));
+        match open {
             Some(mut open) => {
                 result.elapsed = duration(open.began.elapsed());
-                // In the order of the plan, not of arrival.
-                open.targets.sort_by_key(|(at, _)| *at);
                 result.targets = open.targets.into_iter().map(|(_, target)| target).collect();
                 open.needs.sort_by_key(|need| need.cluster);
-                result.prerequisites = open.needs.into_iter().map(|need| self.prerequisite(ix, need)).collect();
+                result.prerequisites =
+                    open.needs.into_iter().map(|need| self.prerequisite(ix, need, outcome)).collect();
                 if outcome != v1::Outcome::Succeeded {
                     because.extend(result.prerequisites.iter().filter_map(missing));
                 }
@@ -397,30 +407,52 @@ impl Account {
         before + began.elapsed()
     }
 
-    fn prerequisite(&self, step: StepIx, mut need: Need) -> v1::PrerequisiteResult {
+    fn prerequisite(&mut self, step: StepIx, mut need: Need, of_step: v1::Outcome) -> v1::PrerequisiteResult {
         if let Err(failed) = &mut need.result {
             self.causes.mark(&mut failed.failure);
         }
-        prerequisite(&self.plan, step, &need)
+        let result = prerequisite(&self.plan, step, &need);
+        // The failure of a chart does not affect the verdict, so it counts only beside that of its component.
+        if result.error.is_none() || of_step != v1::Outcome::Succeeded {
+            self.states.add(need.cluster, Mark::of(result.outcome(), result.change(), result.error.as_ref()));
+        }
+        result
     }
 
-    /// Reports whether a step failed only because the run was stopped or has lost its lock.
-    pub(crate) fn was_cut_short(&self, step: StepIx) -> bool {
-        self.causes.failure_of(step).is_some_and(|why| why.reason == Reason::Cancelled)
+    /// Returns the failure of a step, unless that only says that the run was stopped or has lost its lock.
+    fn own_failure(&self, step: StepIx) -> Option<StepIx> {
+        self.causes.failure_of(step).filter(|why| why.reason != Reason::Cancelled).map(|_| step)
+    }
+
+    /// Returns the step because of which the run has to be rolled back, if it has to: the one that has `failed` or, after a stop
+    /// that counts as a failure, the first that has not reached its goal.
+    pub(crate) fn cause_of_rollback(&self, failed: Option<StepIx>) -> Option<StepIx> {
+        let failed = failed.and_then(|step| self.own_failure(step)).filter(|_| self.plan.rolls_back());
+        let is_short = |row: &Row| {
+            row.outcome != v1::Outcome::Succeeded || (self.plan.options.require_ready && is_not_ready(row.readiness))
+        };
+        let stop = self.causes.stop.as_ref().filter(|stop| self.plan.rolls_back_after(stop.by));
+        let short = || stop.and_then(|_| self.ended.position(|row| row.as_ref().is_some_and(is_short)));
+        self.earlier.rolling_back.or(failed).or_else(short)
     }
 
     /// Records that the run is rolled back because of a step.
     pub(crate) fn rolls_back(&mut self, failed: StepIx) {
         let component = repeated(&self.plan.steps[failed].component.name);
-        self.rollback.because = format!("{component} {}", self.causes.did_not(failed));
+        let cancel = self.causes.stop.as_ref().filter(|stop| stop.by != v1::CancelledBy::Failure);
+        self.rollback.because = match cancel.filter(|_| self.own_failure(failed).is_none()) {
+            Some(stop) => format!("the run was stopped: {}", stop.reason),
+            None => format!("{component} {}", self.causes.did_not(failed)),
+        };
         tracing::info!({ attributes::RUN_ID } = self.ids.run_id, component, "rolling the run back");
     }
 
     /// Records the result of reverting a step, and sends the step's result again. `changed` are the targets that the run
-    /// may have changed.
+    /// may have changed, in order.
     pub(crate) fn step_reverted(&mut self, step: StepIx, ending: Ending, changed: &[Target]) {
-        let row = self.ended[step].as_mut();
-        if let Some(result) = row.and_then(|row| self.rollback.step_reverted(step, ending, changed, row)) {
+        self.rollback.complete(step, ending, changed);
+        self.states.step_reverted(&self.plan, step, changed, self.rollback.results(step));
+        if let Some(result) = self.ended[step].as_mut().and_then(|row| self.rollback.step_reverted(step, row)) {
             self.journal.append(Event::StepResult(result));
         }
     }
@@ -454,16 +486,24 @@ impl Account {
     /// Writes the summary, which is the last event. Every step must have ended. `is_first_run` means that the design had no
     /// Lease on any cluster.
     pub(crate) fn run_ended(self, verdict: v1::Verdict, is_first_run: bool) -> Finished {
-        let (Facts { steps: counts, stopped_by, .. }, elapsed) = (self.facts(), self.elapsed());
-        let Self { plan, journal, earlier, ids, ended, left_overs, .. } = self;
-        let LeftOvers { total, kept, is_searched, mut warnings, .. } = left_overs;
+        let (Facts { steps: counts, stopped_by, prune, .. }, elapsed) = (self.facts(), self.elapsed());
+        let Self { plan, journal, earlier, ids, ended, left_overs, rollback, mut states, .. } = self;
+        let LeftOvers { total, kept, is_searched, mut warnings, marks, .. } = left_overs;
+        let has_succeeded = verdict == v1::Verdict::Succeeded;
+        for (at, name) in plan.clusters.iter_enumerated() {
+            let pending = (prune == Prune::Pending && !has_succeeded).then(Mark::default);
+            marks.get(name).copied().into_iter().chain(pending).for_each(|mark| states.add(at, mark));
+        }
+        let is_rolled_back = !rollback.because.is_empty();
+        let (state, clusters) =
+            states.decide(&plan, state::Run { undeploys: plan.undeploys(), has_succeeded, is_rolled_back });
         // A prune or an undeploy does not rely on the absence of a Lease, which may have been lost.
         let may_have_left_overs = !(is_first_run || earlier.is_first_run) || plan.prunes() || plan.undeploys();
         if may_have_left_overs && !is_searched && plan.options.prune != v1::Prune::Never {
             warnings.push("the run failed or was stopped before the search for left-overs, so some may remain".into());
         }
-        let finished = Finished { verdict, counts, cancelled_by: stopped_by.unwrap_or_default(), elapsed };
-        let of_run = v1::RunSummary { left_overs: total, kept, warnings, ..finished.summary(ids) };
+        let finished = Finished { verdict, state, counts, cancelled_by: stopped_by.unwrap_or_default(), elapsed };
+        let of_run = v1::RunSummary { left_overs: total, kept, warnings, clusters, ..finished.summary(ids) };
         let rows = ended.into_iter().map(|row| row.expect("every step has ended")).collect();
         for message in summary::summary(&plan, &rows, of_run) {
             journal.append(Event::Summary(message));

@@ -1,6 +1,6 @@
 //! Reports and counts what stays of a design: objects that the plan no longer has, and those that an undeploy keeps.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use switchyard_proto::v1::{self, execute_response::Event};
 
@@ -10,7 +10,7 @@ use crate::{
     kubernetes::objects::lease::Inventory,
     plan::Plan,
     policy::{deletion::Kept, responses::failure::Failure, resume::Earlier},
-    run::{journal::Journal, verdict::Prune},
+    run::{journal::Journal, state::Mark, verdict::Prune},
 };
 
 /// The left-overs of a run so far.
@@ -29,6 +29,8 @@ pub(crate) struct LeftOvers {
     pub(super) warnings: Vec<String>,
     /// What the Leases should record, by the names of their clusters.
     pub(crate) inventories: BTreeMap<String, Inventory>,
+    /// What remains of the prune, by the names of the clusters.
+    pub(super) marks: HashMap<String, Mark>,
     /// Cluster and uid of those that were reported; `None` unless the run has earlier owners.
     reported: Option<HashSet<(String, String)>>,
 }
@@ -118,6 +120,8 @@ impl LeftOvers {
 
     fn count(&mut self, left_over: &v1::LeftOver, is_of_others: bool) {
         self.total += 1;
+        let mark = Mark::of(left_over.outcome(), left_over.change(), left_over.error.as_ref());
+        self.marks.entry(left_over.cluster.clone()).and_modify(|known| *known = known.and(mark)).or_insert(mark);
         self.failed += usize::from(left_over.error.is_some());
         match left_over.kept {
             Some(_) => self.count_kept(is_of_others),

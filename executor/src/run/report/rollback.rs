@@ -25,10 +25,7 @@ use crate::{
         responses::failure::{Failure, Reason},
         resume::Earlier,
     },
-    run::{
-        journal::fit::repeated,
-        schedule::{Ending, Hold},
-    },
+    run::{journal::fit::repeated, schedule::Ending},
 };
 
 /// Reason why the rest is not reverted.
@@ -39,7 +36,7 @@ pub(crate) struct Rollback {
     plan: Arc<Plan>,
     earlier: Arc<Earlier>,
     run_id: String,
-    /// The component because of which the run is rolled back, and what happened to it.
+    /// Why the run is rolled back; empty if it is not.
     pub(super) because: String,
     /// The first result of each step.
     first: HashMap<StepIx, v1::StepResult>,
@@ -81,11 +78,25 @@ impl Rollback {
         telemetry::span_of_rollback(&self.plan.steps[step])
     }
 
+    /// Returns the results so far of reverting a step.
+    pub(super) fn results(&self, step: StepIx) -> Option<&BTreeMap<Target, v1::TargetResult>> {
+        self.targets.get(&step)
+    }
+
+    /// Records that a unit is not reverted, because `by` was not, and needs it.
+    pub(crate) fn unit_kept(&mut self, step: StepIx, target: Target, by: StepIx) {
+        let by = &self.plan.steps[by];
+        let needs = if by.depends_on.contains(&step) { "depends on" } else { "uses" };
+        let why = format!("{}, which {needs} it, was not rolled back either", repeated(&by.component.name));
+        let result = self.not_reverted(step, target, &why);
+        self.targets.entry(step).or_default().insert(target, result);
+    }
+
     /// Records the result of reverting a unit that the run may have changed. `unit` is `None` if that was not attempted.
     pub(crate) fn unit_reverted(&mut self, step: StepIx, target: Target, outcome: UnitOutcome, unit: Option<UnitEnd>) {
         let Some(UnitEnd { sent, elapsed, warnings, last, kept, .. }) = unit else {
             let result = self.not_reverted(step, target, SHUTTING_DOWN);
-            self.targets.entry(step).or_default().insert(target, result);
+            self.targets.entry(step).or_default().entry(target).or_insert(result);
             return;
         };
         let mut result = target_result(&self.plan, step, target, outcome.into());
@@ -131,31 +142,18 @@ impl Rollback {
         v1::TargetResult { error, elapsed, ..target_result(&self.plan, step, target, v1::Outcome::Cancelled) }
     }
 
-    /// Records the result of reverting a step in its row, and returns the step's result if that is to be sent again. `changed` are
-    /// the targets that the run may have changed.
-    pub(super) fn step_reverted(
-        &mut self,
-        ix: StepIx,
-        ending: Ending,
-        changed: &[Target],
-        ended: &mut Row,
-    ) -> Option<v1::StepResult> {
-        let plan = self.plan.clone();
-        let mut targets = self.targets.remove(&ix).unwrap_or_default();
-        let is_recorded = self.earlier.reverted.contains_key(&ix);
-        let why_not = match ending {
-            Ending::Withheld(Hold { by, .. }) => {
-                let by = repeated(&plan.steps[by].component.name);
-                Some(format!("{by}, which depends on it, was not rolled back either"))
-            }
-            Ending::Cancelled => Some(SHUTTING_DOWN.to_owned()),
-            Ending::Succeeded | Ending::NotReady | Ending::Failed | Ending::Indeterminate => None,
-        };
-        if let Some(why) = why_not.filter(|_| !is_recorded) {
-            for &target in changed {
-                targets.entry(target).or_insert_with(|| self.not_reverted(ix, target, &why));
-            }
+    /// Gives a result to each of the `changed` targets of a step whose rollback has never begun.
+    pub(super) fn complete(&mut self, ix: StepIx, ending: Ending, changed: &[Target]) {
+        if ending == Ending::Cancelled && !self.earlier.reverted.contains_key(&ix) {
+            changed.iter().for_each(|&target| self.unit_reverted(ix, target, UnitOutcome::Cancelled, None));
         }
+    }
+
+    /// Records the result of reverting a step in its row, and returns the step's result if that is to be sent again.
+    pub(super) fn step_reverted(&mut self, ix: StepIx, ended: &mut Row) -> Option<v1::StepResult> {
+        let plan = self.plan.clone();
+        let targets = self.targets.remove(&ix).unwrap_or_default();
+        let is_recorded = self.earlier.reverted.contains_key(&ix);
         let mut result = self.first.remove(&ix)?;
         let stays = targets.values().find(|target| target.outcome() != v1::Outcome::Succeeded);
         let mut notes = Vec::new();

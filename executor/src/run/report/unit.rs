@@ -33,17 +33,19 @@ pub(crate) struct UnitEnd {
     /// Observed state, in a dry run or a comparison.
     pub(crate) observed: Option<Box<Observed>>,
     pub(crate) kept: Option<Box<Kept>>,
+    /// What an attempt has changed before it failed.
+    pub(crate) changed: Option<v1::Change>,
 }
 
 impl UnitEnd {
     pub(super) fn into_results(self, plan: &Plan, step: StepIx, target: Target, outcome: v1::Outcome) -> Results {
-        let Self { sent, elapsed, warnings, checked, last, observed, kept } = self;
+        let Self { sent, elapsed, warnings, checked, last, observed, kept, changed } = self;
         let mut own = target_result(plan, step, target, outcome);
         (own.attempts, own.elapsed, own.warnings) = (sent, duration(elapsed), warnings);
         own.kept = kept.as_deref().map(kept_object);
         match last {
             Some(Ok(done)) => set_done(&mut own, done),
-            Some(Err(why)) => own.error = Some(failure(&why)),
+            Some(Err(why)) => (own.error, own.change) = (Some(failure(&why)), changed.unwrap_or_default().into()),
             None => {}
         }
         if let Some(observed) = observed {

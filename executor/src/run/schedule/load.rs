@@ -1,7 +1,7 @@
 //! A run of fixed size whose instructions are counted (`tests/tests/it/instructions.rs`).
 
 use super::*;
-use crate::plan::target::ClusterIx;
+use crate::plan::{Node, target::ClusterIx};
 
 /// Layers of ten steps. Each step depends on three steps of the previous layer and has two clusters.
 const STEPS: u32 = 2_000;

@@ -1,11 +1,13 @@
 //! Invariants of the schedule, in examples and in random runs.
 
+mod relations;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 
 use super::*;
-use crate::plan::target::ClusterIx;
+use crate::plan::{Node, target::ClusterIx};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const EAST: Target = Target::Cluster(ClusterIx(0));
@@ -16,7 +18,7 @@ fn node(targets: &[Target], depends_on: &[u32], runs_after: &[u32]) -> Node {
         targets: targets.to_vec(),
         depends_on: depends_on.iter().copied().map(StepIx).collect(),
         runs_after: runs_after.iter().copied().map(StepIx).collect(),
-        is_prepared: false,
+        ..Node::default()
     }
 }
 
@@ -298,9 +300,11 @@ fn inverse_schedule_begins_with_the_dependents() {
 
     let mut schedule = inverse();
     let _ = schedule.handle(Event::Begin, now);
-    let held = |by| Ending::Withheld(Hold { by: StepIx(by), root: StepIx(2) });
     let commands = schedule.handle(end(2, EAST, End::Failed), now);
-    assert_eq!(settled(&commands), [(2, Ending::Failed), (1, held(2)), (0, held(1))]);
+    assert!(commands.contains(&Command::Keep { step: StepIx(1), target: EAST, by: StepIx(2) }), "{commands:?}");
+    let commands = schedule.handle(end(3, EAST, End::Succeeded), now);
+    assert!(commands.contains(&Command::Keep { step: StepIx(0), target: EAST, by: StepIx(1) }), "{commands:?}");
+    assert_eq!((started(&commands), commands.last()), (vec![], Some(&Command::Finish)));
 }
 
 #[test]
@@ -566,7 +570,7 @@ fn inverted(nodes: &[Node]) -> Vec<Node> {
         targets: node.targets.clone(),
         depends_on: pointing_at(ix, |node| &node.depends_on),
         runs_after: pointing_at(ix, |node| &node.runs_after),
-        is_prepared: false,
+        ..Node::default()
     });
     inverted.collect()
 }
@@ -584,9 +588,15 @@ impl World {
     /// Steps that must succeed before this one.
     fn dependencies(&self, step: StepIx) -> &[StepIx] {
         match self.mode {
-            Mode::Execute => &self.nodes[step.0 as usize].depends_on,
-            Mode::DryRun => &[],
+            Mode::Execute if self.of_inverse.is_none() => &self.nodes[step.0 as usize].depends_on,
+            _ => &[],
         }
+    }
+
+    /// In the inverse order: the steps that must succeed on the same target before this one.
+    fn needing(&self, step: StepIx, target: Target) -> impl Iterator<Item = &StepIx> {
+        let steps = self.of_inverse.iter().flat_map(move |_| &self.nodes[step.0 as usize].depends_on);
+        steps.filter(move |it| self.nodes[it.0 as usize].targets.contains(&target))
     }
 
     /// Steps that would have to succeed first if this were no rehearsal.
@@ -631,6 +641,7 @@ fn world() -> impl Strategy<Value = World> {
                     depends_on: pick(depends_on, ix),
                     runs_after: pick(runs_after, ix),
                     is_prepared,
+                    ..Node::default()
                 })
                 .collect::<Vec<_>>()
         })
@@ -651,7 +662,7 @@ proptest! {
     /// Dependencies succeed first, then preparations end; the limit holds; each step has one ending; the run always
     /// finishes, once and last; it can be cancelled in any state. A rehearsal withholds nothing and reports for each
     /// step what would have held it back (D20). A run that stops on failure does so at the first step that holds others
-    /// back (L9). The inverse order obeys the same laws.
+    /// back (L9). The inverse order obeys the same laws, on each cluster by itself.
     #[test]
     fn laws_hold_in_every_run(world in world()) {
         let mut schedule = world.schedule();
@@ -693,12 +704,15 @@ proptest! {
                         for dependency in world.dependencies(step) {
                             prop_assert_eq!(endings.get(dependency), Some(&Ending::Succeeded));
                         }
+                        for needing in world.needing(step, target) {
+                            prop_assert_eq!(concluded.get(&(*needing, target)), Some(&UnitOutcome::Succeeded));
+                        }
                         for earlier in world.earlier(step) {
                             let targets = &world.nodes[earlier.0 as usize].targets;
                             let is_over = |at: &Target| concluded.contains_key(&(*earlier, *at));
                             let there = targets.contains(&target);
                             let over = endings.contains_key(earlier)
-                                || if there { is_over(&target) } else { targets.iter().all(is_over) };
+                                || if there { is_over(&target) } else { world.of_inverse.is_some() || targets.iter().all(is_over) };
                             prop_assert!(over, "{:?} on {:?} started before {:?} ended", step, target, earlier);
                         }
                         prop_assert!(!endings.contains_key(&step));
@@ -711,6 +725,10 @@ proptest! {
                     Command::Pause { step, target, until } => {
                         prop_assert!(!cancelled && until >= now);
                         pausing.push((step, target, until));
+                    }
+                    Command::Keep { step, target, by } => {
+                        prop_assert!(world.needing(step, target).any(|it| *it == by));
+                        prop_assert!(concluded[&(by, target)] != UnitOutcome::Succeeded);
                     }
                     Command::Conclude { step, target, outcome } => {
                         prop_assert!(concluded.insert((step, target), outcome).is_none());

@@ -6,7 +6,10 @@ use super::{Everywhere, Foreign, Own};
 use crate::{
     kubernetes::objects::listing::{Items, Kind},
     plan::kind::group,
-    policy::deletion::{Content, Live},
+    policy::{
+        deletion::{Content, Live},
+        proof::DESIGN_LABEL,
+    },
     wire::{Metadata, OwnerReference},
 };
 
@@ -67,7 +70,8 @@ pub(super) fn in_namespace(kind: &Kind, metadata: Metadata, own: &Own<'_>, every
     let (plural, group) = (kind.resource.plural.as_str(), kind.group());
     // Events only describe other objects, and expire.
     let no_loss = (plural == "events" && matches!(group, "" | "events.k8s.io"))
-        || everywhere.includes(plural, group, &metadata.name);
+        || everywhere.includes(plural, group, &metadata.name)
+        || is_for_leader_election(plural, group, &metadata);
     let if_foreign = || if no_loss { Standing::NoLoss } else { standing(holders(plural, group, &metadata), &metadata) };
     let standing = judged(kind, &metadata, own).unwrap_or_else(if_foreign);
     let named = match (group, plural) {
@@ -77,6 +81,20 @@ pub(super) fn in_namespace(kind: &Kind, metadata: Metadata, own: &Own<'_>, every
     };
     let named = named.map(|resource| (resource, metadata.name.clone()));
     item(kind, metadata, named, standing)
+}
+
+/// Reports whether a controller has made the object in order to elect its leader. That holds no data, and is made again by any
+/// controller that still runs. Switchyard's own Leases do hold the record of a design.
+fn is_for_leader_election(plural: &str, group: &str, Metadata { labels, annotations, .. }: &Metadata) -> bool {
+    let is_of_a_design =
+        labels.contains_key(DESIGN_LABEL) || annotations.keys().any(|key| key.starts_with("switchyard.dev/"));
+    match (group, plural) {
+        ("coordination.k8s.io", "leases") => !is_of_a_design,
+        ("", "configmaps" | "endpoints") => {
+            !is_of_a_design && annotations.contains_key("control-plane.alpha.kubernetes.io/leader")
+        }
+        _ => false,
+    }
 }
 
 /// Judges one object of a definition's kind.
@@ -197,7 +215,7 @@ mod tests {
     use super::*;
     use crate::kubernetes::{client::discovery::Resource, objects::object::DESIGN_LABEL};
 
-    const OWN: Own<'static> = Own { judge: &by_label, deletes_foreign: false };
+    const OWN: Own<'static> = Own { judge: &by_label, deletes_foreign: false, deletes_crd: &|_| false };
 
     fn by_label(object: Live<'_>) -> Content {
         if object.metadata.labels.get(DESIGN_LABEL).is_some_and(|id| id == "ours") {

@@ -38,7 +38,9 @@ impl Referred<'_> {
             "ServiceAccount" => message.contains(&format!("serviceaccount \"{name}\"")),
             "RuntimeClass" => message.contains(&format!("RuntimeClass \"{name}\"")),
             "PriorityClass" => message.contains(&format!("PriorityClass with name {name} ")),
-            _ => message.contains(name.as_str()),
+            "Role" | "ClusterRole" => message.contains(name.as_str()),
+            // An API server accepts an object whatever else it lacks.
+            _ => false,
         }
     }
 }

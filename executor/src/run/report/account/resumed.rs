@@ -27,7 +27,8 @@ use crate::{
 /// Writes the summary of a run whose plan or record cannot be read.
 pub(crate) fn without_rows(ids: RunIds, journal: &Journal, reason: &str, verdict: v1::Verdict) -> Finished {
     let cancelled_by = v1::CancelledBy::ExecutorLost;
-    let finished = Finished { verdict, counts: Counts::default(), cancelled_by, elapsed: Duration::ZERO };
+    let state = v1::DeploymentState::Unknown;
+    let finished = Finished { verdict, state, counts: Counts::default(), cancelled_by, elapsed: Duration::ZERO };
     let unknown = "this summary has no rows; a component without a result among the events may have been changed";
     let warnings = vec![reason.to_owned(), unknown.to_owned()];
     journal.append(Event::Summary(v1::RunSummary { warnings, complete: true, ..finished.summary(ids) }));

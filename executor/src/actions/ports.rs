@@ -1,0 +1,107 @@
+//! Handles a Service that is refused because a left-over of its design has its node port or address, as after a rename. The prune
+//! waits for the new Service, which would wait for the prune.
+
+use serde_json::Value;
+use switchyard_proto::v1::{self, Evidence};
+
+use super::{
+    Attempt, Fate, Order,
+    apply::refusal,
+    direct::Direct,
+    inventory::Labelled,
+    prune::Prune,
+    task::{Task, done},
+};
+use crate::{
+    kubernetes::objects::{Change, apply::Applied, metadata::Records},
+    plan::{self, target::ClusterIx},
+    policy::{
+        fields,
+        responses::{
+            classify::{self, Subject, Verdict},
+            failure::{Failure, Reason, capped},
+        },
+    },
+};
+
+/// Returns what becomes of an attempt at an object. Most are returned as they are.
+pub(super) async fn free(
+    direct: &Direct,
+    what: (&plan::Direct, ClusterIx),
+    order: &Order,
+    attempt: Attempt,
+) -> Attempt {
+    let head = &what.0.head;
+    let refused = match &attempt.result {
+        Err(Verdict::Refused(it))
+            if it.reason == Reason::Invalid && (&*head.api_version, &*head.kind) == ("v1", "Service") =>
+        {
+            it.clone()
+        }
+        _ => return attempt,
+    };
+    let act = async |task: Task<'_>| make_room(direct, &task, refused).await;
+    let Attempt { result, warnings, .. } = Box::pin(direct.attempt(what, order, act)).await;
+    Attempt { result, warnings: [attempt.warnings, warnings].concat(), ..attempt }
+}
+
+/// Prunes the left-overs that are in the way, if the run may. Fails with the verdict on the Service unless this is a dry run.
+async fn make_room(direct: &Direct, task: &Task<'_>, refused: Failure) -> Result<Attempt, Verdict> {
+    let (plan, holders) = (&task.cx.plan, holders(direct, task).await);
+    if holders.is_empty() {
+        return Err(Verdict::Refused(refused));
+    }
+    let (found, live): (Vec<_>, Vec<_>) = holders.into_iter().unzip();
+    let names =
+        found.iter().map(|it| format!("{}/{}", it.metadata.namespace, it.metadata.name)).collect::<Vec<_>>().join(", ");
+    let blocked = |way_out: &str| {
+        let text = format!(
+            "{} needs the node port or address of Service {names}, which an earlier version of the design left; {way_out}",
+            classify::name(&task.subject)
+        );
+        Verdict::Refused(Failure { message: capped(&text), ..refused.clone() })
+    };
+    // A rollback could not bring it back.
+    if !plan.prunes() || plan.options.on_failure == v1::OnFailure::RollBack {
+        return Err(blocked(
+            "delete that Service, or deploy with a prune and without a rollback, which deletes it first",
+        ));
+    }
+    // The API server has refused the port before it looked at the rest.
+    refusal::validate_as_new(task, &live).await?;
+    if let Some(stays) = Prune::new(direct, &task.order.stop)
+        .ahead(task.at, &found)
+        .await
+        .iter()
+        .find(|it| !matches!(it.fate, Fate::Gone(_)))
+    {
+        let why = stays.kept.as_ref().map_or_else(|| "it could not be deleted".into(), |kept| kept.about("it"));
+        return Err(blocked(&why));
+    }
+    if !plan.dry_run {
+        return Err(classify::gone_meanwhile(refused));
+    }
+    let change = if task.listed().await.is_some() { Change::Configured } else { Change::Created };
+    let applied = Applied { change, namespace: task.subject.namespace.to_owned(), ..Applied::default() };
+    let warning = format!("Service {names} would be pruned first, because it has the node port or address");
+    Ok(Attempt::new(Ok(done(&task.subject, applied, Evidence::Read)), 0, vec![warning]))
+}
+
+/// Returns the left-over Services that have what the task's Service asks for.
+async fn holders<'a>(direct: &'a Direct, task: &Task<'_>) -> Vec<(&'a Labelled, Value)> {
+    let wanted = fields::allocated(&serde_json::from_slice(&task.object.manifest).unwrap_or_default());
+    let mut holders = Vec::new();
+    for other in direct.inventory.others(task.at) {
+        if wanted.is_empty() || (&*other.kind.api_version, &*other.kind.kind) != ("v1", "Service") {
+            continue;
+        }
+        let subject =
+            &Subject { namespace: &other.metadata.namespace, name: &other.metadata.name, ..task.subject.clone() };
+        if let Ok(Some(live)) = (Records { subject, ..task.records() }).read().await
+            && fields::allocated(&live).iter().any(|it| wanted.contains(it))
+        {
+            holders.push((other, live));
+        }
+    }
+    holders
+}

@@ -1,0 +1,45 @@
+//! Finds the objects that give the run its own rights, among those that it is about to delete.
+
+use std::sync::Arc;
+
+use futures::future::join_all;
+
+use super::{context::Context, inventory::Labelled};
+use crate::plan::{
+    Step,
+    relations::may_give_rights,
+    removal::{self, OwnRights},
+    target::{ClusterIx, StepIx},
+};
+
+/// Returns those among the objects of the steps that `is_deleted` accepts, on whichever cluster.
+pub(super) async fn of_steps(cx: &Context, is_deleted: impl Fn(&(StepIx, &Step)) -> bool) -> Arc<OwnRights> {
+    let objects = cx.plan.steps.iter_enumerated().filter(is_deleted).filter_map(|(_, step)| step.object());
+    let objects = objects.filter(|it| may_give_rights(&it.head.api_version, &it.head.kind));
+    let objects: Vec<_> = objects.map(|it| (cx.plan.to_remove(it), cx.plan.relations(it))).collect();
+    let mut own = OwnRights::default();
+    if !objects.is_empty() && !cx.plan.dry_run {
+        let users: Vec<_> = cx.sites.iter().map(|site| site.cluster.user()).collect();
+        let mut users: Vec<_> = join_all(users).await.into_iter().flatten().collect();
+        users.dedup_by(|one, other| one == other);
+        users
+            .into_iter()
+            .for_each(|user| own.add(user, objects.iter().map(|(object, relations)| (*object, relations))));
+    }
+    cx.state.own_rights.get_or_init(|| own.into()).clone()
+}
+
+/// Returns those among the left-overs on a cluster, if they are pruned.
+pub(super) async fn of_left_overs(cx: &Context, at: ClusterIx, objects: &[&Labelled]) -> OwnRights {
+    let mut own = OwnRights::default();
+    let has_some = objects.iter().any(|it| may_give_rights(&it.kind.api_version, &it.kind.kind));
+    if has_some
+        && cx.plan.prunes()
+        && !cx.plan.dry_run
+        && let Some(user) = cx.cluster(at).user().await
+    {
+        let objects = objects.iter().map(|it| -> (removal::Object<'_>, _) { (it.live().to_remove(), &it.relations) });
+        own.add(user, objects);
+    }
+    own
+}

@@ -1,0 +1,120 @@
+//! Follows the owner references of objects, such as from a pod to its ReplicaSet and on to its Deployment.
+
+use std::{
+    collections::{HashMap, HashSet},
+    ops::ControlFlow,
+};
+
+use tokio::time::Instant;
+
+use super::{
+    Cluster,
+    listing::{self, Kind, Unlisted},
+    object::{self, Bare, Found, METADATA_ONLY},
+};
+use crate::{
+    kubernetes::client::discovery::{self, Resource},
+    policy::{deletion::Live, responses::classify::Subject},
+    wire::{Metadata, OwnerReference},
+};
+
+/// Maximum number of owners that are followed from one object.
+const MOST: usize = 32;
+
+/// Judges an owner. It breaks with `None` if neither this owner nor its own owners are what is searched for.
+pub(crate) type Judge<'a, T> = &'a (dyn Fn(Live<'_>) -> ControlFlow<Option<T>> + Sync);
+
+/// Reads owners on one cluster, each once.
+pub(crate) struct Owners<'a> {
+    cluster: &'a Cluster,
+    deadline: Instant,
+    /// By uid; `None` for one that is gone.
+    read: HashMap<String, Result<Option<Metadata>, String>>,
+}
+
+impl<'a> Owners<'a> {
+    pub(crate) fn new(cluster: &'a Cluster, deadline: Instant) -> Self {
+        Self { cluster, deadline, read: HashMap::new() }
+    }
+
+    /// Returns the first finding of `judge` among the owners of an object. It sees each owner as far as the reference shows it and,
+    /// if that is not enough, as it is read.
+    ///
+    /// # Errors
+    ///
+    /// Returns a message if an owner cannot be read.
+    pub(crate) async fn find<T>(&mut self, object: &Metadata, judge: Judge<'_, T>) -> Result<Option<T>, String> {
+        let (mut pending, mut seen) = (object.owner_references.clone(), HashSet::new());
+        while let Some(owner) = pending.pop() {
+            if !seen.insert(owner.uid.clone()) || seen.len() > MOST {
+                continue;
+            }
+            let OwnerReference { api_version, kind, name, uid } = &owner;
+            let (name, uid, namespace) = (name.clone(), uid.clone(), object.namespace.clone());
+            let metadata = &Metadata { name, uid, namespace, ..Metadata::default() };
+            let mut judged = judge(Live { api_version, kind, plural: "", metadata });
+            if judged.is_continue() {
+                let Some(metadata) = self.read(&owner, &object.namespace).await? else { continue };
+                judged = judge(Live { api_version, kind, plural: "", metadata: &metadata });
+                pending.extend(metadata.owner_references.into_iter().filter(|_| judged.is_continue()));
+            }
+            if let ControlFlow::Break(Some(found)) = judged {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn read(&mut self, owner: &OwnerReference, namespace: &str) -> Result<Option<Metadata>, String> {
+        if !self.read.contains_key(&owner.uid) {
+            self.read.insert(owner.uid.clone(), read(self.cluster, owner, namespace, self.deadline).await);
+        }
+        self.read[&owner.uid].clone()
+    }
+}
+
+/// Reads the owner of an object in `namespace`; `None` if it is gone.
+pub(super) async fn read(
+    cluster: &Cluster,
+    OwnerReference { api_version, kind, name, uid }: &OwnerReference,
+    namespace: &str,
+    deadline: Instant,
+) -> Result<Option<Metadata>, String> {
+    let resource = cluster.find(api_version, kind, Instant::now(), deadline).await.map_err(|error| match error {
+        discovery::Error::Failed(why) => why,
+        discovery::Error::NoVersion | discovery::Error::Unknown { .. } => {
+            format!("{kind} of {api_version} is not served")
+        }
+    })?;
+    let subject =
+        Subject::new(&cluster.name, api_version, kind, if resource.namespaced { namespace } else { "" }, name);
+    match object::read::<Bare>(cluster, &subject, &resource, METADATA_ONLY, deadline).await {
+        Ok(Found::There(Bare { metadata })) if metadata.uid == *uid => Ok(Some(metadata)),
+        Ok(_) => Ok(None),
+        Err(verdict) => Err(verdict.failure().message.clone()),
+    }
+}
+
+/// Returns the claims that the garbage collector would delete with an object, as `namespace/name`. Those of its pods are scratch
+/// space that goes with each pod anyway, and do not count.
+pub(crate) async fn claims_of(
+    cluster: &Cluster,
+    object: &Metadata,
+    deadline: Instant,
+) -> Result<Vec<String>, Unlisted> {
+    let resource = Resource { plural: "persistentvolumeclaims".into(), namespaced: true, has_status: true };
+    let kind = Kind { api_version: "v1".into(), kind: "PersistentVolumeClaim".into(), resource };
+    let claims = listing::list(cluster, &kind, &object.namespace, deadline, |claim| claim, |_| false).await?;
+    let judge = |owner: Live<'_>| match owner.metadata.uid == object.uid {
+        false if owner.kind != "Pod" => ControlFlow::Continue(()),
+        is_it => ControlFlow::Break(is_it.then_some(())),
+    };
+    let (mut owners, mut owned) = (Owners::new(cluster, deadline), Vec::new());
+    for claim in claims.items {
+        // An owner that cannot be read is of another application, as far as these credentials know.
+        if let Ok(Some(())) = owners.find(&claim, &judge).await {
+            owned.push(format!("{}/{}", claim.namespace, claim.name));
+        }
+    }
+    Ok(owned)
+}

@@ -1,0 +1,63 @@
+//! The pods of a namespace that have not ended, and what they use.
+
+use std::{collections::HashMap, sync::Arc};
+
+use serde_json::Value;
+use tokio::{
+    sync::Mutex,
+    time::{Duration, Instant},
+};
+
+use super::{
+    Cluster,
+    listing::{self, Kind, Unlisted},
+};
+use crate::{
+    kubernetes::client::discovery::Resource,
+    plan::relations::{Name, Relations},
+    wire::Metadata,
+};
+
+/// Time for which a list serves all who ask, since many deletions in one namespace begin together.
+pub(crate) const FRESH: Duration = Duration::from_millis(500);
+
+/// A pod that runs, is about to, or is shutting down.
+pub(crate) struct Pod {
+    pub(crate) metadata: Metadata,
+    pub(crate) uses: Vec<Name>,
+}
+
+type Listed = Result<Arc<Vec<Pod>>, Unlisted>;
+
+/// The last list of each namespace, with the time of its end.
+#[derive(Default)]
+pub(super) struct Pods(Mutex<HashMap<String, (Instant, Listed)>>);
+
+impl Cluster {
+    pub(crate) async fn pods(&self, namespace: &str, deadline: Instant) -> Listed {
+        let mut known = self.pods.0.lock().await;
+        known.retain(|_, (listed, _)| listed.elapsed() < FRESH);
+        if let Some((_, pods)) = known.get(namespace) {
+            return pods.clone();
+        }
+        let pods = match self.list_pods(namespace, deadline).await {
+            Err(Unlisted::Failed(_)) => self.list_pods(namespace, deadline).await,
+            pods => pods,
+        };
+        known.insert(namespace.to_owned(), (Instant::now(), pods.clone()));
+        pods
+    }
+
+    async fn list_pods(&self, namespace: &str, deadline: Instant) -> Listed {
+        let resource = Resource { plural: "pods".into(), namespaced: true, has_status: true };
+        let (kind, mut pods) = (Kind { api_version: "v1".into(), kind: "Pod".into(), resource }, Vec::new());
+        let keep = |pod: &Value| {
+            if !matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed")) {
+                let metadata = Metadata { annotations: Default::default(), ..Metadata::of(pod) };
+                pods.push(Pod { metadata, uses: Relations::of("v1", "Pod", namespace, pod).uses });
+            }
+        };
+        listing::each(self, &kind, namespace, deadline, keep).await?;
+        Ok(Arc::new(pods))
+    }
+}

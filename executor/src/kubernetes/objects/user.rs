@@ -1,0 +1,30 @@
+//! Asks an API server who the run is to it, as `kubectl auth whoami` does.
+
+use http::{Request, header};
+use kube::client::Body;
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+use tokio::time::{Duration, Instant};
+
+use super::Cluster;
+use crate::{kubernetes::client::Target, plan::removal::User};
+
+/// The response only decides an order, so a cluster that is down must not hold up the others for long.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Cluster {
+    /// Returns the run's user; `None` if the API server does not respond, or is older than Kubernetes 1.28.
+    pub(crate) async fn user(&self) -> Option<&User> {
+        let ask = async || {
+            let (api_version, kind, resource) = ("authentication.k8s.io/v1", "SelfSubjectReview", "selfsubjectreviews");
+            let body = Body::from(json!({"apiVersion": api_version, "kind": kind}).to_string().into_bytes());
+            let request = Request::post(format!("/apis/{api_version}/{resource}"));
+            let request = request.header(header::CONTENT_TYPE, "application/json").body(body).ok()?;
+            let target = Target { method: "POST", resource, api_version, kind, ..Target::default() };
+            let reply = self.send(request, &target, Instant::now() + TIMEOUT).await.ok()?;
+            let review: Value = serde_json::from_slice(&reply.body).ok().filter(|_| reply.status.is_success())?;
+            User::deserialize(&review["status"]["userInfo"]).ok()
+        };
+        self.user.get_or_init(ask).await.as_ref()
+    }
+}

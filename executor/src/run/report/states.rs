@@ -1,0 +1,120 @@
+//! Collects what remains of a run's work on each cluster, for the states in its summary.
+
+use std::collections::{BTreeMap, HashMap};
+
+use prost::Message;
+use switchyard_proto::v1;
+
+use super::is_not_ready;
+use crate::{
+    plan::{
+        Plan, Step,
+        target::{ClusterIx, Clusters, StepIx, Target},
+    },
+    run::{
+        journal::fit::keep_within,
+        state::{self, Effect, Mark, Run},
+    },
+};
+
+/// Maximum size of the states of the clusters in a summary, in bytes.
+const MAX_STATES: usize = 512 * 1024;
+
+/// The marks of a run.
+pub(super) struct States {
+    /// Those of steps that may still be reverted, in the order of each step's clusters.
+    revertible: HashMap<StepIx, Vec<Mark>>,
+    /// All others of each cluster together.
+    settled: Clusters<Option<Mark>>,
+}
+
+impl States {
+    pub(super) fn new(plan: &Plan) -> Self {
+        Self { revertible: HashMap::new(), settled: plan.clusters.iter().map(|_| None).collect() }
+    }
+
+    pub(super) fn add(&mut self, at: ClusterIx, mark: Mark) {
+        self.settled[at] = Some(self.settled[at].map_or(mark, |known| known.and(mark)));
+    }
+
+    /// Takes the results of a step, sorted by their clusters. Without a result, it is unknown whether it was carried out if it
+    /// `is_in_doubt` there.
+    pub(super) fn step_ended(
+        &mut self,
+        plan: &Plan,
+        ix: StepIx,
+        results: &[(Option<ClusterIx>, v1::TargetResult)],
+        is_in_doubt: impl Fn(Target) -> bool,
+    ) {
+        let step = &plan.steps[ix];
+        let find = |at| results.binary_search_by_key(&at, |(at, _)| *at).ok().map(|position| &results[position].1);
+        let has_succeeded = |result: &&v1::TargetResult| result.outcome() == v1::Outcome::Succeeded;
+        let mark = |&at: &ClusterIx| {
+            // What an adapter did on a cluster is known from the check there, unless both have failed.
+            let (there, of_adapter) = (find(Some(at)), find(None));
+            let result =
+                there.filter(has_succeeded).or(of_adapter.filter(|it| !has_succeeded(it))).or(there).or(of_adapter);
+            let Some(result) = result else {
+                let effect = if is_in_doubt(target(plan, step, at)) { Effect::Unknown } else { Effect::None };
+                return Mark { is_reached: false, effect };
+            };
+            let is_late = plan.options.require_ready && is_not_ready(result.readiness());
+            let mark = Mark::of(result.outcome(), result.change(), result.error.as_ref());
+            Mark { is_reached: has_succeeded(&result) && !is_late, ..mark }
+        };
+        let marks = step.clusters().iter().map(mark);
+        if plan.rolls_back() {
+            self.revertible.insert(ix, marks.collect());
+        } else {
+            step.clusters().iter().zip(marks).for_each(|(&at, mark)| self.add(at, mark));
+        }
+    }
+
+    /// Takes the results of reverting a step. On those of the `changed` targets that have none, there was nothing to revert.
+    pub(super) fn step_reverted(
+        &mut self,
+        plan: &Plan,
+        ix: StepIx,
+        changed: &[Target],
+        results: Option<&BTreeMap<Target, v1::TargetResult>>,
+    ) {
+        let step = &plan.steps[ix];
+        for (&at, mark) in step.clusters().iter().zip(self.revertible.get_mut(&ix).into_iter().flatten()) {
+            let target = target(plan, step, at);
+            let result = results.and_then(|results| results.get(&target));
+            if result.is_some() || changed.binary_search(&target).is_ok() {
+                *mark = mark.reverted(result);
+            }
+        }
+    }
+
+    /// Returns the state of the run, and those of its clusters.
+    pub(super) fn decide(mut self, plan: &Plan, run: Run) -> (v1::DeploymentState, Vec<v1::ClusterState>) {
+        if plan.dry_run {
+            return Default::default();
+        }
+        for (ix, marks) in std::mem::take(&mut self.revertible) {
+            plan.steps[ix].clusters().iter().zip(marks).for_each(|(&at, mark)| self.add(at, mark));
+        }
+        let state = |(name, mark): (&String, &Option<Mark>)| v1::ClusterState {
+            cluster: name.clone(),
+            state: state::of_cluster(*mark, run).into(),
+        };
+        let mut clusters: Vec<_> = plan.clusters.iter().zip(&self.settled).map(state).collect();
+        if clusters.iter().map(Message::encoded_len).sum::<usize>() > MAX_STATES {
+            let mut counts = HashMap::<i32, usize>::new();
+            clusters.iter().for_each(|it| *counts.entry(it.state).or_default() += 1);
+            clusters.sort_by_key(|it| counts[&it.state]);
+            keep_within(&mut clusters, MAX_STATES);
+        }
+        (state::of_run(&self.settled.raw, run), clusters)
+    }
+}
+
+/// Returns the target through which a step acts on a cluster.
+fn target(plan: &Plan, step: &Step, at: ClusterIx) -> Target {
+    match &step.work {
+        crate::plan::Work::Adapter(adapter) if !plan.dry_run => Target::Adapter(adapter.address),
+        _ => Target::Cluster(at),
+    }
+}

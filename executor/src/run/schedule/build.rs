@@ -1,0 +1,167 @@
+//! Builds the units of a schedule, and the edges between them, from the nodes of a plan.
+
+use std::{collections::BinaryHeap, time::Duration};
+
+use super::{Edge, Lane, Schedule, Step, Unit, UnitState, find, phases::Phases};
+use crate::plan::{
+    Mode, Node,
+    outcome::UnitOutcome,
+    target::{StepIx, Steps, Target, Targets},
+};
+
+impl Schedule {
+    /// Creates a schedule of `nodes`, which come in an order that respects their edges. `lanes` holds for each target
+    /// the bound of writes in flight, and the time a unit may take from its first start to its end.
+    pub(crate) fn new(mode: Mode, nodes: &[Node], lanes: &Targets<(usize, Duration)>) -> Self {
+        let mut schedule = Self::without_edges(mode, nodes, lanes);
+        for (later, node) in numbered(nodes) {
+            let needed = || node.depends_on.iter().chain(&node.uses).copied();
+            let step = &mut schedule.steps[later];
+            if mode == Mode::Execute {
+                step.waits = needed().count() as u32;
+                node.depends_on.iter().for_each(|&earlier| schedule.steps[earlier].dependents.push(later));
+                node.uses.iter().for_each(|&earlier| schedule.steps[earlier].users.push(later));
+            } else {
+                (step.depends_on, step.unsettled) = (needed().collect(), needed().count() as u32);
+                for earlier in needed() {
+                    schedule.steps[earlier].dependents.push(later);
+                    schedule.follow(earlier, later, Edge::End, |_, _| true);
+                }
+            }
+            node.runs_after.iter().for_each(|&earlier| schedule.follow(earlier, later, Edge::End, |_, _| true));
+            node.after_write.iter().for_each(|&earlier| schedule.follow(earlier, later, Edge::Write, |_, _| true));
+        }
+        schedule
+            .ranked(numbered(nodes).rev().flat_map(|(later, node)| before(node).map(move |earlier| (earlier, later))))
+    }
+
+    /// Creates a schedule that goes through the same nodes in the inverse order: what depends on a step, or uses it, comes before it.
+    /// No cluster waits for another, and nothing is prepared.
+    pub(crate) fn inverse(nodes: &[Node], lanes: &Targets<(usize, Duration)>) -> Self {
+        let mut schedule = Self::without_edges(Mode::Execute, nodes, lanes);
+        schedule.steps.iter_mut().for_each(|step| step.is_prepared = false);
+        let involves_adapter = |one: Target, other: Target| one.cluster().and(other.cluster()).is_none();
+        let mut edges = Vec::new();
+        for (earlier, node) in numbered(nodes) {
+            let needed = node.depends_on.len() + node.uses.len();
+            for (position, later) in before(node).enumerate() {
+                let edge = if position < needed { Edge::Success } else { Edge::End };
+                schedule.follow(earlier, later, edge, involves_adapter);
+                edges.push((earlier, later));
+            }
+        }
+        edges.sort_by_key(|(_, later)| *later);
+        schedule.ranked(edges.into_iter())
+    }
+
+    fn without_edges(mode: Mode, nodes: &[Node], lanes: &Targets<(usize, Duration)>) -> Self {
+        let mut units = Vec::with_capacity(nodes.iter().map(|node| node.targets.len()).sum());
+        let mut steps: Steps<Step> = Steps::with_capacity(nodes.len());
+        for (step, node) in numbered(nodes) {
+            let first = units.len() as u32;
+            // In order, so that a unit is found by its target.
+            let mut targets = node.targets.clone();
+            targets.sort_unstable();
+            units.extend(targets.into_iter().map(|target| Unit {
+                step,
+                target,
+                state: UnitState::Blocked,
+                waits: 0,
+                waits_for_writes: 0,
+                is_past_write: false,
+                kept_by: None,
+                attempts: 0,
+                first_started: None,
+                last_started: None,
+                row: None,
+                lost: false,
+                is_inherited: false,
+                followers: Vec::new(),
+            }));
+            let count = units.len() as u32 - first;
+            steps.push(Step {
+                units: first..first + count,
+                open: count,
+                unwritten: count,
+                waits: 0,
+                depends_on: Box::default(),
+                unsettled: 0,
+                would_be_withheld: None,
+                phase: node.phase,
+                is_prepared: node.is_prepared,
+                worst: UnitOutcome::Succeeded,
+                ending: None,
+                dependents: Vec::new(),
+                users: Vec::new(),
+                height: 0,
+            });
+        }
+        let lanes = lanes.map(|&(limit, timeout)| Lane {
+            limit: limit.max(1),
+            timeout,
+            in_flight: 0,
+            is_open: false,
+            ready: BinaryHeap::new(),
+            phases: Phases::default(),
+        });
+        Self {
+            mode,
+            open: Vec::new(),
+            unsettled: steps.len(),
+            steps,
+            units,
+            lanes,
+            stops_on_failure: false,
+            failed: None,
+            is_replaying: false,
+            cancelled: false,
+            finished: false,
+        }
+    }
+
+    /// Makes each unit of `later` wait for that of `earlier` on the same target. If there is none, it waits for those on the targets
+    /// that `crosses` accepts beside its own.
+    fn follow(&mut self, earlier: StepIx, later: StepIx, edge: Edge, crosses: impl Fn(Target, Target) -> bool) {
+        let (earlier, units) = (self.steps[earlier].units.clone(), &mut self.units);
+        for follower in self.steps[later].units.clone() {
+            let target = units[follower as usize].target;
+            let same = find(units, &earlier, target);
+            for unit in same.map_or(earlier.clone(), |unit| unit..unit + 1) {
+                if same.is_some() || crosses(units[unit as usize].target, target) {
+                    units[unit as usize].followers.push((follower, edge));
+                    units[follower as usize].waits += 1;
+                    units[follower as usize].waits_for_writes += u32::from(edge == Edge::Write);
+                }
+            }
+        }
+    }
+
+    /// Sets heights and phases. `edges` lead from the earlier to the later step, and those from a step come before those to it.
+    ///
+    /// A step moves up to the earliest phase of what waits for it, so phases and edges never wait for each other.
+    fn ranked(mut self, edges: impl Iterator<Item = (StepIx, StepIx)>) -> Self {
+        let mut latest: Steps<_> = self.steps.iter().map(|step| step.phase).collect();
+        for (earlier, later) in edges {
+            self.steps[earlier].height = self.steps[earlier].height.max(self.steps[later].height + 1);
+            latest[earlier] = latest[earlier].into_iter().chain(latest[later]).min();
+        }
+        for (step, latest) in self.steps.iter_mut().zip(latest) {
+            step.phase = step.phase.and(latest);
+            let Some(phase) = step.phase else { continue };
+            step.units.clone().for_each(|unit| self.lanes[self.units[unit as usize].target].phases.add(phase, unit));
+        }
+        for lane in self.lanes.clusters.iter().chain(&self.lanes.adapters) {
+            lane.phases.waiting().for_each(|unit| self.units[unit as usize].waits += 1);
+        }
+        self
+    }
+}
+
+fn numbered(nodes: &[Node]) -> impl DoubleEndedIterator<Item = (StepIx, &Node)> {
+    nodes.iter().enumerate().map(|(ix, node)| (ix.into(), node))
+}
+
+/// Returns all steps that a node waits for, first those that it depends on or uses.
+fn before(node: &Node) -> impl Iterator<Item = StepIx> {
+    [&node.depends_on, &node.uses, &node.runs_after, &node.after_write].into_iter().flatten().copied()
+}

@@ -1,0 +1,125 @@
+//! The order that follows from what objects use, and from the phases of deletions.
+
+use proptest::{sample::Index, test_runner::RngSeed};
+
+use super::*;
+
+const PHASES: [Phase; 4] = [Phase::Custom, Phase::Main, Phase::Used, Phase::Containers];
+
+fn user(targets: &[Target], uses: &[u32]) -> Node {
+    Node { uses: uses.iter().copied().map(StepIx).collect(), ..node(targets, &[], &[]) }
+}
+
+#[test]
+fn user_starts_once_its_object_is_written_everywhere_and_is_withheld_if_that_is_refused() {
+    let now = Instant::now();
+    let nodes = [node(&[EAST, WEST], &[], &[]), user(&[EAST, WEST], &[0])];
+    let written = |target| Event::Written { step: StepIx(0), target };
+    let begun = || {
+        let mut schedule = schedule(&nodes, 8);
+        assert_eq!(started(&schedule.handle(Event::Begin, now)), [(0, 0), (0, 1)]);
+        assert_eq!(started(&schedule.handle(written(EAST), now)), []);
+        schedule
+    };
+    assert_eq!(started(&begun().handle(written(WEST), now)), [(1, 0), (1, 1)]);
+    assert_eq!(started(&begun().handle(end(0, WEST, End::NotReady), now)), [(1, 0), (1, 1)]);
+    let withheld = Ending::Withheld(Hold { by: StepIx(0), root: StepIx(0) });
+    assert_eq!(settled(&begun().handle(end(0, WEST, End::Failed), now)), [(1, withheld)]);
+}
+
+#[test]
+fn cluster_is_reverted_while_another_one_does_not_answer() {
+    let now = Instant::now();
+    let nodes = [node(&[EAST, WEST], &[], &[]), user(&[EAST, WEST], &[0])];
+    let mut schedule = Schedule::inverse(&nodes, &both((8, TIMEOUT)));
+    assert_eq!(started(&schedule.handle(Event::Begin, now)), [(1, 0), (1, 1)]);
+    assert_eq!(started(&schedule.handle(end(1, EAST, End::Succeeded), now)), [(0, 0)]);
+    let commands = schedule.handle(end(1, WEST, End::Indeterminate), now);
+    assert!(commands.contains(&Command::Keep { step: StepIx(0), target: WEST, by: StepIx(1) }), "{commands:?}");
+}
+
+/// Clusters, edges with their kinds, and phase.
+type Drawn = (BTreeSet<u16>, Vec<(Index, usize)>, Option<usize>);
+
+/// Nodes with every kind of edge, of which some have a phase.
+fn nodes() -> impl Strategy<Value = Vec<Node>> {
+    let edges = prop::collection::vec((any::<Index>(), 0..4_usize), 0..3);
+    let step = (prop::collection::btree_set(0..2_u16, 1..=2), edges, prop::option::of(0..PHASES.len()));
+    prop::collection::vec(step, 1..16).prop_map(|steps| {
+        let node = |(ix, (clusters, edges, phase)): (usize, Drawn)| {
+            let targets = clusters.into_iter().map(|it| Target::Cluster(ClusterIx(it))).collect();
+            let mut node = Node { targets, phase: phase.map(|it| PHASES[it]), ..Node::default() };
+            let edges = edges.into_iter().filter(|_| ix > 0).map(|(earlier, kind)| (earlier.index(ix), kind));
+            for (earlier, kind) in edges.collect::<BTreeMap<_, _>>() {
+                [&mut node.depends_on, &mut node.uses, &mut node.runs_after, &mut node.after_write][kind]
+                    .push(earlier.into());
+            }
+            node
+        };
+        steps.into_iter().enumerate().map(node).collect()
+    })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 2_000, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    /// Edges and phases never wait for each other. A step starts only after the writes that it needs, and after the earlier phases
+    /// unless an edge leads to it or from it.
+    #[test]
+    fn every_run_ends_and_keeps_uses_and_phases(
+        nodes in nodes(),
+        is_inverse in any::<bool>(),
+        fate in prop::collection::vec(any::<u8>(), 1..32),
+    ) {
+        let (now, lanes) = (Instant::now(), both((2, TIMEOUT)));
+        let mut schedule =
+            if is_inverse { Schedule::inverse(&nodes, &lanes) } else { Schedule::new(Mode::Execute, &nodes, &lanes) };
+        let edges = |node: &Node| [&node.depends_on[..], &node.uses, &node.runs_after, &node.after_write].concat();
+        let is_free = |step: usize| edges(&nodes[step]).is_empty() && !nodes.iter().any(|it| edges(it).contains(&step.into()));
+        let (mut running, mut written, mut ended) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        let mut event = Event::Begin;
+        'run: for choice in fate.iter().map(|it| usize::from(*it)).cycle() {
+            for command in schedule.handle(event, now) {
+                match command {
+                    Command::Start { step, target, .. } => {
+                        let node = &nodes[usize::from(step)];
+                        for &used in node.uses.iter().filter(|_| !is_inverse) {
+                            prop_assert!(nodes[usize::from(used)].targets.iter().all(|at| written.contains(&(used, *at))));
+                        }
+                        let here = |step: StepIx| nodes[usize::from(step)].targets.contains(&target);
+                        for &earlier in node.after_write.iter().filter(|it| !is_inverse && here(**it)) {
+                            prop_assert!(written.contains(&(earlier, target)) || ended.contains(&(earlier, target)));
+                        }
+                        for (ix, other) in nodes.iter().enumerate().filter(|(ix, _)| here((*ix).into())) {
+                            if is_free(step.into()) && other.phase.is_some() && other.phase < node.phase {
+                                prop_assert!(ended.contains(&(ix.into(), target)), "{:?} began before {}", step, ix);
+                            }
+                        }
+                        running.push((step, target));
+                    }
+                    Command::Conclude { step, target, .. } => drop(ended.insert((step, target))),
+                    Command::Settle { step, .. } => ended.extend([(step, EAST), (step, WEST)]),
+                    Command::Finish => break 'run,
+                    _ => {}
+                }
+            }
+            prop_assert!(!running.is_empty(), "nothing runs, and the run has not ended");
+            let at = choice % running.len();
+            let (step, target) = running[at];
+            if choice % 3 == 0 && written.insert((step, target)) {
+                event = Event::Written { step, target };
+                continue;
+            }
+            running.remove(at);
+            let end = match choice % 7 {
+                0 if !written.contains(&(step, target)) => End::Failed,
+                1 => End::NotReady,
+                _ => End::Succeeded,
+            };
+            if !matches!(end, End::Failed) {
+                written.insert((step, target));
+            }
+            event = Event::Ended { step, target, end };
+        }
+    }
+}
