@@ -224,7 +224,7 @@ pub(crate) struct Apply {
     /// Take over the fields of these field managers, such as helm or kubectl-edit; what the files do not have is removed
     #[arg(long, value_name = "MANAGER", value_delimiter = ',')]
     take_over_managers: Vec<String>,
-    /// Delete and create objects in which an immutable field changes, except volumes, claims, Namespaces and CRDs
+    /// Delete and create objects in which an immutable field changes, except volumes, claims and their owners, Namespaces and CRDs
     #[arg(long)]
     recreate_immutable: bool,
     /// Take over objects of other deployments; the same as --existing take-over
@@ -239,9 +239,16 @@ pub(crate) struct Apply {
     /// Wait until objects are ready, but only report those that are not
     #[arg(long, conflicts_with = "wait")]
     wait_until_ready: bool,
-    /// Revert everything if a step fails or is not ready; the same as --wait --on-failure roll-back
-    #[arg(long, alias = "atomic", conflicts_with_all = ["on_failure", "wait_until_ready"])]
+    /// Revert everything if a step fails or is not ready, or the run is interrupted; the same as --wait --on-failure roll-back
+    /// --rollback-on-cancel
+    #[arg(long, visible_alias = "atomic", conflicts_with_all = ["on_failure", "wait_until_ready"])]
     rollback_on_failure: bool,
+    /// With --on-failure roll-back, also revert everything if the run is interrupted or cancelled
+    #[arg(long)]
+    rollback_on_cancel: bool,
+    /// Leave a CRD as it is if stored objects have a field or version that the new one lacks
+    #[arg(long)]
+    keep_crds_in_use: bool,
     /// Also write objects that are already as requested
     #[arg(long)]
     write_always: bool,
@@ -546,6 +553,7 @@ impl Rollback {
             wait: self.wait,
             on_failure: self.on_failure.map(OnFailure::option).unwrap_or_default().into(),
             on_disconnect: self.on_disconnect.option(&self.executor).into(),
+            keep_crds_in_use: Some(true),
         }
     }
 }
@@ -634,6 +642,8 @@ impl Run {
             allow_prune_all: self.allow_prune_all || is_by_name,
             recreate_immutable: apply.recreate_immutable,
             take_over_managers: apply.take_over_managers.clone(),
+            roll_back_on_cancel: apply.rollback_on_cancel || apply.rollback_on_failure,
+            keep_crds_in_use: apply.keep_crds_in_use,
         });
     }
 }
@@ -667,6 +677,7 @@ mod tests {
     fn helms_atomic_waits_and_rolls_back() {
         let options = options("switchyard deploy -f a --atomic");
         assert_eq!((options.require_ready, options.on_failure()), (true, v1::OnFailure::RollBack));
+        assert!(options.roll_back_on_cancel);
     }
 
     #[test]

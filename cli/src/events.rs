@@ -1,10 +1,10 @@
 //! Views of the events of a run. Pure.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use switchyard_proto::v1::{
-    self, CancelledBy, ExecuteResponse, LeftOver, ObjectRef, Outcome, PlanStep, RunStarted, RunSummary, StepResult,
-    TargetResult, Verdict, execute_response::Event, target_result::Target,
+    self, CancelledBy, DeploymentState, ExecuteResponse, LeftOver, ObjectRef, Outcome, PlanStep, RunStarted,
+    RunSummary, StepResult, TargetResult, Verdict, execute_response::Event, target_result::Target,
 };
 
 use crate::error::Exit;
@@ -109,6 +109,43 @@ impl Labels {
     pub(crate) fn of<'a>(&'a self, step_id: &'a str) -> &'a str {
         self.names.get(step_id).map_or(step_id, String::as_str)
     }
+}
+
+/// Returns the words for a state; `None` for a dry run, and for a run of an executor that reports no state.
+pub(crate) fn state_name(state: DeploymentState) -> Option<&'static str> {
+    Some(match state {
+        DeploymentState::Unspecified => return None,
+        DeploymentState::Deployed => "deployed",
+        DeploymentState::Undeployed => "undeployed",
+        DeploymentState::Untouched => "untouched",
+        DeploymentState::RolledBack => "rolled back",
+        DeploymentState::PartlyChanged => "partly changed",
+        DeploymentState::Unknown => "state unknown",
+    })
+}
+
+/// Returns how a run has ended: whether it has succeeded and, if not, in what state it has left the design.
+pub(crate) fn ending(verdict: Verdict, state: DeploymentState) -> String {
+    match (verdict, state_name(state)) {
+        (Verdict::Succeeded, _) => "succeeded".into(),
+        (Verdict::Cancelled, Some(state)) => format!("cancelled, {state}"),
+        (Verdict::Partial | Verdict::Failed, Some(state)) => format!("failed, {state}"),
+        (Verdict::Cancelled, None) => "cancelled".into(),
+        (Verdict::Partial, None) => "partial".into(),
+        (Verdict::Failed, None) => "failed".into(),
+        (Verdict::Unspecified, _) => "unknown verdict".into(),
+    }
+}
+
+/// Returns the clusters of a run by their states, if it has several and has not succeeded.
+pub(crate) fn clusters_by_state(summary: &RunSummary) -> BTreeMap<&'static str, Vec<&str>> {
+    let mut by_state = BTreeMap::<_, Vec<_>>::new();
+    if summary.clusters.len() > 1 && summary.verdict() != Verdict::Succeeded {
+        for it in &summary.clusters {
+            by_state.entry(state_name(it.state()).unwrap_or("state unknown")).or_default().push(it.cluster.as_str());
+        }
+    }
+    by_state
 }
 
 pub(crate) fn object_label(object: Option<&ObjectRef>) -> String {

@@ -13,7 +13,10 @@ use askama::Template;
 use switchyard_proto::v1::{CancelledBy, Change, ExecuteResponse, Operation, PlanStep, Verdict};
 
 use self::run::{Run, State, Tone};
-use crate::picture::visible;
+use crate::{
+    events::{clusters_by_state, state_name},
+    picture::visible,
+};
 
 /// Returns the report of the run that has these `events`. They may end before the summary.
 ///
@@ -29,6 +32,7 @@ pub fn html(
         nonce: uuid::Uuid::new_v4().simple().to_string(),
         title: title(&run),
         verdict: verdict(&run),
+        state: run.summary.filter(|it| it.verdict() != Verdict::Succeeded).and_then(|it| state_name(it.state())),
         facts: facts(&run),
         notices: notices(&run),
         counts: counts(&run),
@@ -50,6 +54,8 @@ struct Page<'a> {
     nonce: String,
     title: String,
     verdict: State,
+    /// In what state a run that has not succeeded has left the design.
+    state: Option<&'static str>,
     facts: Vec<(&'static str, String)>,
     notices: Vec<String>,
     counts: Vec<(State, usize)>,
@@ -87,8 +93,8 @@ fn verdict(run: &Run) -> State {
         _ if run.started.comparison && differs() => State::DIFFERS,
         Verdict::Succeeded if run.started.comparison => State::new("no differences", Tone::Good),
         Verdict::Succeeded => State::new("succeeded", Tone::Good),
-        Verdict::Partial => State::new("partial", Tone::Warn),
-        Verdict::Failed => State::new("failed", Tone::Bad),
+        Verdict::Partial if state_name(summary.state()).is_none() => State::new("partial", Tone::Warn),
+        Verdict::Partial | Verdict::Failed => State::new("failed", Tone::Bad),
         Verdict::Unspecified => State::new("unknown verdict", Tone::Warn),
     }
 }
@@ -110,7 +116,8 @@ fn facts(run: &Run) -> Vec<(&'static str, String)> {
         ("Run", started.run_id.clone()),
         ("Trace", started.trace_id.clone()),
     ];
-    facts.into_iter().filter(|(_, value)| !value.is_empty()).collect()
+    let states = run.summary.into_iter().flat_map(clusters_by_state).map(|(state, names)| (state, names.join(", ")));
+    states.chain(facts).filter(|(_, value)| !value.is_empty()).collect()
 }
 
 fn notices(run: &Run) -> Vec<String> {

@@ -13,11 +13,13 @@ use super::{
 };
 use crate::{
     changes::without_cluster,
-    events::{Events, Labels, object_label, target_name},
+    events::{Events, Labels, clusters_by_state, ending, object_label, target_name},
 };
 
 /// Number of names in a line.
 const NAMED: usize = 4;
+/// Number of clusters that are named for one state.
+const CLUSTERS: usize = 20;
 
 /// Returns the summary of a run that deploys or undeploys.
 pub fn summary(steps: &[PlanStep], events: &[ExecuteResponse]) -> String {
@@ -25,6 +27,9 @@ pub fn summary(steps: &[PlanStep], events: &[ExecuteResponse]) -> String {
     let labels = Labels::new(steps).with(events);
     let mut lines = warnings(events, &labels);
     lines.extend(failures(events, &labels));
+    for (state, clusters) in events.summary().into_iter().flat_map(clusters_by_state) {
+        lines.push(format!("{}: {}", paint(STRONG, state), escape(&some_of(&clusters, CLUSTERS))));
+    }
     lines.extend(events.started().map(|it| paint(FAINT, &format!("run {}", it.run_id))));
     lines.push(verdict(events));
     format!("\n{}", lines.join("\n"))
@@ -138,6 +143,6 @@ fn verdict(events: Events<'_>) -> String {
         by => format!("; stopped by: {}", words(&by.as_str_name().replace("_BY", ""))),
     };
     let style = if summary.verdict() == Verdict::Succeeded { GOOD.bold() } else { ALARM };
-    let verdict = paint(style, &words(summary.verdict().as_str_name()));
+    let verdict = paint(style, &ending(summary.verdict(), summary.state()));
     format!("{verdict} in {}: {}{stopped}", elapsed(summary.elapsed), parts.join(", "))
 }

@@ -6,7 +6,10 @@ use comfy_table::{Table, presets::NOTHING};
 use switchyard_proto::v1::{PlanHeader, PlanStep, RunInfo, plan_step::Route};
 
 use super::text::{FAINT, escape, paint, some_of, words};
-use crate::{events::Labels, history::ROLLBACK_TO};
+use crate::{
+    events::{Labels, ending},
+    history::ROLLBACK_TO,
+};
 
 /// Number of names in one cell.
 const IN_CELL: usize = 4;
@@ -52,11 +55,11 @@ pub(crate) fn runs(runs: &[RunInfo]) -> String {
             operation,
             if design.name.is_empty() { design.id } else { design.name },
             some_of(&run.clusters, IN_CELL),
-            if run.finished.is_some() { words(run.verdict().as_str_name()) } else { "in progress".into() },
+            if run.finished.is_some() { ending(run.verdict(), run.state()) } else { "in progress".into() },
         ];
         cells.into_iter().chain(has_callers.then(|| run.caller.clone()))
     });
-    let head = ["run", "started", "operation", "name", "clusters", "verdict"];
+    let head = ["run", "started", "operation", "name", "clusters", "result"];
     table(head.into_iter().chain(has_callers.then_some("caller")), rows)
 }
 
