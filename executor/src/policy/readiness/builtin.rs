@@ -75,6 +75,8 @@ fn deployment(object: &Value) -> State {
         format!("{} old replicas have not terminated yet", all - updated)
     } else if available < wanted {
         format!("{available} of {wanted} replicas are available")
+    } else if let Some(surplus) = surplus(object) {
+        surplus
     } else {
         return State::Ready;
     };
@@ -83,6 +85,12 @@ fn deployment(object: &Value) -> State {
         Some(given_up) => State::Stalled(with_replica_failure(object, describe(given_up))),
         None => State::Progressing(with_replica_failure(object, waits)),
     }
+}
+
+/// Returns the reason to wait while a workload is being scaled down.
+fn surplus(object: &Value) -> Option<String> {
+    let (all, wanted) = (count(object, "status", "replicas", 0), count(object, "spec", "replicas", 1));
+    (all > wanted).then(|| format!("it is being scaled down from {all} to {wanted} replicas"))
 }
 
 /// Adds why pods cannot be created, such as a quota.
@@ -98,6 +106,14 @@ fn stateful_set(object: &Value) -> State {
     let ready = count(object, "status", "readyReplicas", 0);
     if ready < wanted {
         return State::Progressing(format!("{ready} of {wanted} replicas are ready"));
+    }
+    // A pod is available once it has been ready for `minReadySeconds`.
+    let available = count(object, "status", "availableReplicas", 0);
+    if available < wanted {
+        return State::Progressing(format!("{available} of {wanted} replicas are available"));
+    }
+    if let Some(surplus) = surplus(object) {
+        return State::Progressing(surplus);
     }
     let strategy = &object["spec"]["updateStrategy"];
     // With `OnDelete`, pods are updated only when somebody deletes them.
@@ -134,7 +150,7 @@ fn replicas(object: &Value) -> State {
         true => {
             State::Progressing(with_replica_failure(object, format!("{available} of {wanted} replicas are available")))
         }
-        false => State::Ready,
+        false => surplus(object).map_or(State::Ready, State::Progressing),
     }
 }
 
@@ -268,8 +284,8 @@ mod tests {
     #[test]
     fn stateful_set_respects_its_partition() {
         let judge = |spec: Value, ready: i64, updated: i64| {
-            let status = json!({"observedGeneration": 2, "readyReplicas": ready, "updatedReplicas": updated,
-                "currentRevision": "a", "updateRevision": "b"});
+            let status = json!({"observedGeneration": 2, "readyReplicas": ready, "availableReplicas": ready,
+                "updatedReplicas": updated, "currentRevision": "a", "updateRevision": "b"});
             judge(&object("apps/v1", "StatefulSet", spec, status))
         };
         let partition = json!({"replicas": 3, "updateStrategy": {"rollingUpdate": {"partition": 2}}});
@@ -278,6 +294,26 @@ mod tests {
         assert_eq!(judge(partition.clone(), 3, 0), progressing("0 of 1 replicas are updated"));
         assert_eq!(judge(partition, 3, 1), State::Ready);
         assert_eq!(judge(json!({"replicas": 3, "updateStrategy": {"type": "OnDelete"}}), 3, 0), State::Ready);
+    }
+
+    #[test]
+    fn workload_is_not_ready_before_its_pods_are_available_or_while_it_has_too_many() {
+        for (api_version, kind) in [
+            ("apps/v1", "Deployment"),
+            ("apps/v1", "StatefulSet"),
+            ("apps/v1", "ReplicaSet"),
+            ("v1", "ReplicationController"),
+        ] {
+            let judge = |all: i64, available: i64| {
+                let status = json!({"observedGeneration": 2, "replicas": all, "updatedReplicas": all,
+                    "readyReplicas": all, "availableReplicas": available});
+                let spec = json!({"replicas": 1, "updateStrategy": {"type": "OnDelete"}});
+                judge(&object(api_version, kind, spec, status))
+            };
+            assert_eq!(judge(1, 0), progressing("0 of 1 replicas are available"), "{kind}");
+            assert_eq!(judge(3, 3), progressing("it is being scaled down from 3 to 1 replicas"), "{kind}");
+            assert_eq!(judge(1, 1), State::Ready, "{kind}");
+        }
     }
 
     #[test]
