@@ -155,6 +155,7 @@ impl Findings {
                 _ if words.has("last previous desired target") => {}
                 ("ready" | "isReady" | "readyToUse" | "available" | "healthy", Value::Bool(_) | Value::String(_))
                 | ("phase" | "state" | "status" | "health", Value::String(_)) => self.value(name, value, is_summed_up),
+                ("applied", Value::Bool(false)) => self.wait("it is not applied".into()),
                 ("paused" | "suspended", Value::Bool(true)) => self.wait(format!("it is {name}")),
                 ("error" | "errorMessage" | "failureReason" | "failureMessage", _) if !is_summed_up => {
                     let message = value.as_str().or(value["message"].as_str()).unwrap_or_default();

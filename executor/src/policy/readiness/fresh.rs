@@ -54,7 +54,7 @@ impl<'a> SinceWrite<'a> {
             State::Stalled(why) if self.old_failure.is_some() => {
                 State::Progressing(format!("it still reports the failure from before the write: {why}"))
             }
-            State::Ready if may_lag && self.has_reported(object) && !self.written.is_reflected_in(object) => {
+            State::Ready if may_lag && !self.written.is_reflected_in(object) && self.has_reported(object) => {
                 State::Outdated
             }
             state => state,
@@ -71,7 +71,10 @@ impl<'a> SinceWrite<'a> {
 
     /// Reports whether the object is ready because of its status, and not for lack of one.
     fn has_reported(&self, object: &Value) -> bool {
-        !status::is_silent(object) && Judge { has_status: true, ..*self.judge }.state_at(object, 0) == State::Ready
+        let is_ready = |object: &Value| Judge { has_status: true, ..*self.judge }.state_at(object, 0) == State::Ready;
+        let mut silent = object.clone();
+        silent["status"].take();
+        is_ready(object) && !is_ready(&silent)
     }
 }
 
@@ -91,7 +94,9 @@ impl Written {
     fn is_reflected_in(&self, object: &Value) -> bool {
         let status = &object["status"];
         let nested = status::parts(object).flat_map(|(_, part)| list(&part["conditions"]));
-        let mut parts = std::iter::once(status).chain(conditions(object)).chain(nested);
+        // Conditions, and other lists such as the reports of each of the controller's pods.
+        let items = status.as_object().into_iter().flatten().flat_map(|(_, field)| list(field));
+        let mut parts = std::iter::once(status).chain(items).chain(nested);
         if !self.made_generation(object) || parts.any(|part| observed(part) >= Some(generation(object))) {
             return true;
         }

@@ -5,7 +5,17 @@
 
 - apiVersion: argoproj.io/v1alpha1
   kind: Rollout
-  failed: status.phase == 'Degraded'
+  inProgress: >-
+    status.controllerPause && !has(status.pauseConditions) ||
+    metadata.annotations['rollout.argoproj.io/workload-generation'] != status.workloadObservedGeneration
+  failed: >-
+    has(status.phase) ? status.phase == 'Degraded' :
+    status.conditions.exists(c, c.type == 'InvalidSpec' || c.type == 'Progressing' && c.status == 'False')
+  # Old pods may stay for a while after the promotion, so the phase decides. Versions before 1.0 have none.
+  current: >-
+    has(status.phase) ? status.phase == 'Healthy' :
+    !spec.?paused.orValue(false) &&
+    [status.?replicas, status.?updatedReplicas, status.?availableReplicas].all(n, n.orValue(0) == spec.?replicas.orValue(1))
 - apiVersion: argoproj.io/v1alpha1
   kind: Application
   current: status.health.status == 'Healthy' && status.sync.status == 'Synced'
@@ -41,9 +51,30 @@
 - apiVersion: gateway.networking.k8s.io/v1
   kind: Gateway
   inProgress: "!status.conditions.exists(c, c.type in ['Programmed', 'Ready'] && c.status == 'True')"
+- apiVersion: kafka.strimzi.io/v1
+  kind: KafkaNodePool
+  # A pool has no condition Ready: its Kafka reports on the pods.
+  inProgress: status.conditions.exists(c, c.type == 'NotReady' && c.status == 'True')
+  current: status.replicas == spec.replicas
 - apiVersion: keda.sh/v1alpha1
   kind: ScaledObject
   inProgress: status.conditions.exists(c, c.type == 'Fallback' && c.status == 'True')
+- apiVersion: mutations.gatekeeper.sh/v1
+  current: >-
+    size(status.byPod) > 0 &&
+    status.byPod.all(pod, pod.?enforced.orValue(false) && pod.observedGeneration >= metadata.generation)
+- apiVersion: networking.internal.knative.dev/v1alpha1
+  kind: Certificate
+  # Knative installs one that gets no status unless encryption is turned on.
+  inProgress: status.conditions.exists(c, c.type == 'Ready' && c.status != 'True')
+  current: "true"
+- apiVersion: opentelemetry.io/v1beta1
+  kind: OpenTelemetryCollector
+  # The status counts ready and existing pods, as in `1/2`. A sidecar has no pods of its own.
+  current: >-
+    spec.?mode.orValue('') == 'sidecar' ||
+    status.scale.statusReplicas.split('/').all(n, n == status.scale.statusReplicas.split('/')[0] &&
+    int(n) >= (spec.?mode.orValue('') == 'daemonset' ? 1 : spec.?replicas.orValue(1)))
 - apiVersion: operators.coreos.com/v1alpha1
   kind: ClusterServiceVersion
   current: status.phase == 'Succeeded'
@@ -51,7 +82,8 @@
   kind: Subscription
   current: >-
     has(status.installedCSV) &&
-    (status.state == 'AtLatestKnown' || status.state == 'UpgradePending' && spec.installPlanApproval == 'Manual')
+    (status.state == 'AtLatestKnown' ||
+    status.state == 'UpgradePending' && spec.?installPlanApproval.orValue('') == 'Manual')
 - apiVersion: operators.coreos.com/v1alpha1
   kind: CatalogSource
   current: status.connectionState.lastObservedState == 'READY'
@@ -66,8 +98,23 @@
   inProgress: "!['Installed', 'Healthy'].all(t, status.conditions.exists(c, c.type == t && c.status == 'True'))"
 - apiVersion: postgresql.cnpg.io/v1
   kind: Cluster
-  inProgress: status.phase != 'Cluster in healthy state' && !status.phase.contains('unrecoverable')
-  failed: status.phase.contains('unrecoverable')
+  inProgress: status.phase != 'Cluster in healthy state' && !status.phase.matches('unrecoverable|^Invalid')
+  failed: status.phase.matches('unrecoverable|^Invalid')
+- apiVersion: postgresql.cnpg.io/v1
+  kind: Backup
+  failed: status.phase in ['failed', 'invalid backup definition']
+  current: status.phase == 'completed'
+- apiVersion: postgresql.cnpg.io/v1
+  kind: Pooler
+  # Only recent versions have a phase, and none counts the pods that are ready.
+  failed: status.phase == 'failed'
+  current: >-
+    status.?phase.orValue('active') in ['active', 'paused'] &&
+    status.?instances.orValue(0) >= spec.?instances.orValue(1)
+- {apiVersion: postgresql.cnpg.io/v1, kind: Database, current: "status.?applied.orValue(false)"}
+- {apiVersion: postgresql.cnpg.io/v1, kind: DatabaseRole, current: "status.?applied.orValue(false)"}
+- {apiVersion: postgresql.cnpg.io/v1, kind: Publication, current: "status.?applied.orValue(false)"}
+- {apiVersion: postgresql.cnpg.io/v1, kind: Subscription, current: "status.?applied.orValue(false)"}
 - apiVersion: rabbitmq.com/v1beta1
   kind: RabbitmqCluster
   inProgress: "!status.conditions.exists(c, c.type == 'AllReplicasReady' && c.status == 'True')"
@@ -77,6 +124,11 @@
   failed: status.conditions.exists(c, c.type == 'Stalled' && c.status == 'True')
   current: >-
     spec.?type.orValue('') == 'oci' || status.conditions.exists(c, c.type == 'Ready' && c.status == 'True')
+- apiVersion: templates.gatekeeper.sh/v1
+  kind: ConstraintTemplate
+  # `created` stays true if a later version does not compile.
+  inProgress: status.byPod.exists(pod, has(pod.errors) && size(pod.errors) > 0 || pod.observedGeneration < metadata.generation)
+  current: status.?created.orValue(false)
 - apiVersion: velero.io/v1
   kind: Schedule
   failed: status.phase == 'FailedValidation'
@@ -93,16 +145,22 @@
 - {apiVersion: argoproj.io/v1alpha1, kind: ClusterWorkflowTemplate, current: "true"}
 - {apiVersion: argoproj.io/v1alpha1, kind: CronWorkflow, current: "true"}
 - {apiVersion: autoscaling.k8s.io/v1, kind: VerticalPodAutoscaler, current: "true"}
+- {apiVersion: caching.internal.knative.dev/v1alpha1, kind: Image, current: "true"}
 - {apiVersion: cilium.io/v2, kind: CiliumNetworkPolicy, current: "true"}
 - {apiVersion: cilium.io/v2, kind: CiliumClusterwideNetworkPolicy, current: "true"}
 - {apiVersion: cloud.google.com/v1, kind: BackendConfig, current: "true"}
+- {apiVersion: config.gatekeeper.sh/v1alpha1, kind: Config, current: "true"}
 - {apiVersion: configuration.konghq.com/v1, kind: KongPlugin, current: "true"}
 - {apiVersion: configuration.konghq.com/v1, kind: KongClusterPlugin, current: "true"}
 - {apiVersion: configuration.konghq.com/v1, kind: KongIngress, current: "true"}
 - {apiVersion: constraints.gatekeeper.sh/v1beta1, current: "true"}
 - {apiVersion: "*.crossplane.io/v1", kind: ProviderConfig, current: "true"}
 - {apiVersion: "*.crossplane.io/v1", kind: ClusterProviderConfig, current: "true"}
+- {apiVersion: expansion.gatekeeper.sh/v1beta1, kind: ExpansionTemplate, current: "true"}
 - {apiVersion: extensions.istio.io/v1alpha1, current: "true"}
+- {apiVersion: externaldata.gatekeeper.sh/v1beta1, kind: Provider, current: "true"}
+- {apiVersion: flagger.app/v1beta1, kind: AlertProvider, current: "true"}
+- {apiVersion: flagger.app/v1beta1, kind: MetricTemplate, current: "true"}
 - {apiVersion: gateway.envoyproxy.io/v1alpha1, kind: EnvoyProxy, current: "true"}
 - {apiVersion: gateway.networking.k8s.io/v1, kind: ReferenceGrant, current: "true"}
 - {apiVersion: keda.sh/v1alpha1, kind: TriggerAuthentication, current: "true"}

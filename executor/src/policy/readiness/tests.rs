@@ -149,6 +149,69 @@ fn elasticsearch_needs_all_of_its_nodes() {
     assert_eq!([state(2), state(3)], ["progressing", "ready"]);
 }
 
+#[test]
+fn shipped_rules_follow_the_statuses_that_operators_write() {
+    let check = |api_version: &str, kind: &str, spec: Value, cases: &[(Value, &str)]| {
+        for (status, wanted) in cases {
+            let object = json!({"apiVersion": api_version, "kind": kind, "metadata": {"generation": 2},
+                "spec": spec, "status": status});
+            let state = judge(&object);
+            assert_eq!(name(&state), *wanted, "{object}: {state:?}");
+        }
+    };
+    let pool = |observed: i64, nodes: i64| json!({"observedGeneration": observed, "conditions": [], "replicas": nodes});
+    let pools = [(pool(2, 3), "ready"), (pool(1, 3), "progressing"), (pool(2, 1), "progressing"), (json!(null), "silent")];
+    check("kafka.strimzi.io/v1beta2", "KafkaNodePool", json!({"replicas": 3}), &pools);
+
+    let cnpg = "postgresql.cnpg.io/v1";
+    for kind in ["Database", "DatabaseRole", "Publication", "Subscription"] {
+        let applied = |observed: i64| json!({"applied": true, "observedGeneration": observed});
+        let cases = [(applied(2), "ready"), (applied(1), "progressing"), (json!({"applied": false}), "progressing")];
+        check(cnpg, kind, json!({}), &cases);
+    }
+    let phase = |phase: &str| json!({"phase": phase});
+    let backups = [(phase("running"), "progressing"), (phase("completed"), "ready"), (phase("failed"), "stalled")];
+    check(cnpg, "Backup", json!({}), &backups);
+    let clusters = [(phase("Failing over"), "progressing"), (phase("Invalid cluster definition"), "stalled")];
+    check(cnpg, "Cluster", json!({}), &clusters);
+    let poolers = [(json!({"instances": 2}), "ready"), (json!({"instances": 2, "phase": "inactive"}), "progressing")];
+    check(cnpg, "Pooler", json!({"instances": 2}), &poolers);
+
+    let by_pod = |pod: Value| json!({"created": true, "byPod": [pod]});
+    let mut reports = vec![
+        (by_pod(json!({"observedGeneration": 2, "enforced": true})), "ready"),
+        (by_pod(json!({"observedGeneration": 1, "enforced": true})), "progressing"),
+        (by_pod(json!({"observedGeneration": 2, "errors": [{"code": "ingest_error"}]})), "progressing"),
+    ];
+    check("mutations.gatekeeper.sh/v1", "Assign", json!({}), &reports);
+    reports.push((json!({"created": false}), "progressing"));
+    check("templates.gatekeeper.sh/v1", "ConstraintTemplate", json!({}), &reports);
+
+    let rollout = |phase: &str| json!({"phase": phase, "replicas": 4, "updatedReplicas": 2, "availableReplicas": 2});
+    let rollouts = [(rollout("Healthy"), "ready"), (rollout("Paused"), "progressing"), (rollout("Degraded"), "stalled")];
+    check("argoproj.io/v1alpha1", "Rollout", json!({"replicas": 2}), &rollouts);
+
+    let (otel, collector) = ("opentelemetry.io/v1beta1", "OpenTelemetryCollector");
+    let pods = |count: &str| json!({"scale": {"statusReplicas": count}});
+    let collectors = [("0/0", "progressing"), ("1/1", "progressing"), ("2/3", "progressing"), ("2/2", "ready")];
+    check(otel, collector, json!({"replicas": 2}), &collectors.map(|(count, wanted)| (pods(count), wanted)));
+    check(otel, collector, json!({"replicas": 0}), &[(pods("0/0"), "ready")]);
+    check(otel, collector, json!({"mode": "daemonset"}), &[(pods("0/0"), "progressing"), (pods("5/5"), "ready")]);
+    check(otel, collector, json!({"mode": "sidecar"}), &[(json!({"version": "0.120.0"}), "ready")]);
+
+    check("caching.internal.knative.dev/v1alpha1", "Image", json!({}), &[(json!(null), "ready")]);
+    let certificates = [(json!(null), "ready"), (conditions("Ready=Unknown"), "progressing")];
+    check("networking.internal.knative.dev/v1alpha1", "Certificate", json!({}), &certificates);
+    check("serving.knative.dev/v1", "Service", json!({}), &[(json!(null), "silent")]);
+}
+
+#[test]
+fn edit_needs_no_new_status_if_the_rule_needs_none() {
+    let sidecar = json!({"apiVersion": "opentelemetry.io/v1beta1", "kind": "OpenTelemetryCollector",
+        "metadata": {"generation": 2}, "spec": {"mode": "sidecar"}, "status": {"version": "0.120.0"}});
+    assert_eq!(after(&wrote(&sidecar), &[&sidecar]), ["ready"]);
+}
+
 /// Returns the results for the states that an object goes through after a write.
 fn after(written: &Written, states: &[&Value]) -> Vec<&'static str> {
     let rules = Rules::default();
