@@ -29,6 +29,8 @@ pub(crate) use self::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum State {
     Ready,
+    /// All that the status says is good, but nothing in it is about the object as a whole. The controller may have more to say.
+    Partial,
     /// The object is not ready yet, for this reason.
     Progressing(String),
     /// The controller has given up, for this reason.
@@ -39,6 +41,12 @@ pub(crate) enum State {
     Unclear(String),
     /// The status is healthy, but may be about an earlier generation.
     Outdated,
+}
+
+impl State {
+    fn is_good(&self) -> bool {
+        matches!(self, Self::Ready | Self::Partial)
+    }
 }
 
 /// Judges the objects of one kind.

@@ -31,6 +31,8 @@ use crate::{
 
 /// Time after which a wait ends if nothing indicates that a status which tells will come.
 const FIRST_STATUS: Duration = Duration::from_secs(10);
+/// Time for which a good status has to last if nothing in it is about the object as a whole.
+const SETTLING: Duration = Duration::from_secs(3);
 /// Delay before the first progress report on a wait, and the interval between later ones.
 const FIRST_REPORT: Duration = Duration::from_secs(3);
 const REPORT_EVERY: Duration = Duration::from_secs(5);
@@ -73,6 +75,9 @@ impl Report {
         let unknown = |why: &str| (Readiness::Unknown, format!("not known to be ready {end}: {why}"));
         let (readiness, note) = match state {
             State::Ready => return Self::READY,
+            State::Partial => {
+                (Readiness::Progressing, format!("not ready {end}: its status is good so far, but may be incomplete"))
+            }
             State::Progressing(why) => (Readiness::Progressing, format!("not ready {end}: {why}{cause}")),
             State::Stalled(why) => (Readiness::Stalled, format!("it will not become ready: {why}{cause}")),
             State::Silent => {
@@ -157,9 +162,11 @@ impl Wait<'_> {
         let mut next_report = began + FIRST_REPORT;
         // Set once the watch has been refused.
         let mut next_read = None;
+        let mut settled = None;
         let subscribe = || cluster.watches.looks(cluster, &what.subject, what.resource, what.design_id);
         let mut looks = subscribe();
         while !matches!(self.state, State::Ready | State::Stalled(_)) {
+            settled = (self.state == State::Partial).then(|| settled.unwrap_or_else(|| Instant::now() + SETTLING));
             let look = tokio::select! {
                 // Cancellation is checked first: a busy watch could starve it.
                 biased;
@@ -193,6 +200,7 @@ impl Wait<'_> {
                     }
                 }
                 look = looks.next(), if next_read.is_none() => look,
+                () = sleep_until(settled.unwrap_or(deadline)), if settled.is_some() => return Report::READY,
             };
             match look {
                 // An existing watch may still show the object from before the write.
@@ -219,7 +227,7 @@ impl Wait<'_> {
         let may_stay = match self.state {
             State::Outdated => true,
             State::Silent | State::Unclear(_) => !self.judge.expects_status(),
-            State::Ready | State::Progressing(_) | State::Stalled(_) => false,
+            State::Ready | State::Partial | State::Progressing(_) | State::Stalled(_) => false,
         };
         may_stay && !self.what.is_required
     }

@@ -14,6 +14,8 @@ use super::{
 /// Conditions that count even beside a true `Ready`. That one sums up the others, which may be about optional features.
 const ESSENTIAL: [&str; 8] =
     ["Ready", "Available", "Healthy", "Synced", "Reconciled", "Accepted", "Programmed", "ResolvedRefs"];
+/// Conditions that are about the object as a whole. Others, such as `Synced`, are often reported before these.
+const SUMMARIES: [&str; 7] = ["Ready", "Available", "Healthy", "Programmed", "Succeeded", "Complete", "Completed"];
 /// Number of fields that are named of a status that is not understood.
 const NAMED: usize = 6;
 
@@ -21,6 +23,10 @@ const NAMED: usize = 6;
 #[derive(Default)]
 struct Findings {
     is_good: bool,
+    /// Whether the good news is about the object as a whole.
+    is_whole: bool,
+    /// The number of replicas that the spec asks for.
+    replicas: Option<u64>,
     /// The first reason to wait.
     waits: Option<String>,
     /// The first reason to give up.
@@ -33,7 +39,7 @@ pub(super) fn judge(object: &Value, generation: i64, hints: &Hints) -> State {
     if status::is_silent(object) {
         return State::Silent;
     }
-    let mut found = Findings::default();
+    let mut found = Findings { replicas: object["spec"]["replicas"].as_u64(), ..Findings::default() };
     let is_summed_up = found.conditions(status::conditions(object), generation, "");
     if !is_summed_up {
         found.parts(object, generation);
@@ -54,7 +60,8 @@ pub(super) fn judge(object: &Value, generation: i64, hints: &Hints) -> State {
         Findings { failed: Some(why), .. } => State::Stalled(why),
         Findings { waits: Some(why), .. } => State::Progressing(why),
         Findings { unclear: Some(why), .. } if !has_good_condition => State::Unclear(why),
-        Findings { is_good: true, .. } => State::Ready,
+        Findings { is_good: true, is_whole: true, .. } => State::Ready,
+        Findings { is_good: true, .. } => State::Partial,
         Findings { .. } => {
             State::Unclear(format!("nothing in its status ({}) is known to mean ready", outline(object)))
         }
@@ -64,6 +71,11 @@ pub(super) fn judge(object: &Value, generation: i64, hints: &Hints) -> State {
 impl Findings {
     fn wait(&mut self, why: String) {
         self.waits.get_or_insert(why);
+    }
+
+    /// Notes that the object as a whole works.
+    fn works(&mut self) {
+        (self.is_good, self.is_whole) = (true, true);
     }
 
     fn note(&mut self, meaning: Meaning, why: String) {
@@ -87,6 +99,8 @@ impl Findings {
             let Some(meaning) = Words::of(kind.rsplit('/').next().unwrap_or(kind)).as_condition() else { continue };
             let (holds, is_old) = (truth(&condition["status"]), is_behind(condition, generation));
             let why = format!("{place}{}", explain(condition));
+            let is_summary = place.is_empty() && SUMMARIES.iter().any(|it| it.eq_ignore_ascii_case(kind));
+            self.is_whole |= is_summary && holds == Some(true) && !is_old;
             match meaning {
                 Meaning::Good | Meaning::Stage if ready.is_some() && !ESSENTIAL.contains(&kind) => self.is_good = true,
                 Meaning::Good if is_old => {
@@ -121,17 +135,26 @@ impl Findings {
 
     /// Reads the conditions of each parent, listener or other part.
     fn parts(&mut self, object: &Value, generation: i64) {
+        let (named, mut reported) = (list(&object["spec"]["parentRefs"]), Vec::new());
         for (field, part) in status::parts(object) {
             let (conditions, parent) = (list(&part["conditions"]), &part["parentRef"]);
-            let is_parent = |it: &Value| it["name"] == parent["name"] && it["sectionName"] == parent["sectionName"];
+            let is_parent = |it: &Value| is_about(parent, it, object) && it["sectionName"] == parent["sectionName"];
             // Controllers leave behind what they wrote about a parent that the route no longer names.
             let is_left_behind = parent.is_object()
                 && conditions.iter().all(|it| is_behind(it, generation))
-                && !list(&object["spec"]["parentRefs"]).iter().any(is_parent);
+                && !named.iter().any(is_parent);
             if !is_left_behind {
                 let name = [part, parent, &part["ancestorRef"]].into_iter().find_map(|it| it["name"].as_str());
                 let place = name.map_or_else(|| format!("{field}: "), |name| format!("{field}[{name}]: "));
                 self.conditions(conditions, generation, &place);
+                reported.extend((!conditions.is_empty()).then_some(parent));
+            }
+        }
+        // Nobody writes an entry for a parent that does not exist.
+        for parent in named.iter().filter(|_| object["status"]["parents"].is_array()) {
+            match reported.iter().any(|it| is_about(it, parent, object)) {
+                true => self.is_whole = true,
+                false => self.wait(format!("its parent {} has not reported on it", text(&parent["name"]))),
             }
         }
     }
@@ -140,7 +163,7 @@ impl Findings {
     fn columns(&mut self, object: &Value, hints: &Hints) {
         for kind in &hints.conditions {
             match status::condition(object, kind) {
-                Some(condition) if truth(&condition["status"]) == Some(true) => self.is_good = true,
+                Some(condition) if truth(&condition["status"]) == Some(true) => self.works(),
                 Some(condition) => self.wait(explain(condition)),
                 None => self.wait(format!("it has no condition {kind} yet")),
             }
@@ -187,11 +210,18 @@ impl Findings {
     /// Reads a field that holds the state of the whole object: a truth value, a phase, or a count such as `2/3`.
     fn value(&mut self, name: &str, value: &Value, is_summed_up: bool) {
         let phase = text(value);
-        let count = |(have, want): (&str, &str)| Some(have.trim().parse::<u64>().ok()? >= want.trim().parse().ok()?);
         let why = format!("its {name} is {}", value.as_str().map_or_else(|| value.to_string(), str::to_owned));
+        let number = |text: &str| text.trim().parse::<u64>().ok();
+        let count = phase.split_once('/').and_then(|(have, all)| number(have).zip(number(all)));
+        // The second number may count the pods that exist so far, so the spec counts too, and `0/0` alone is no evidence.
+        let wanted = self.replicas.filter(|_| !is_summed_up);
+        if count == Some((0, 0)) && wanted.is_none() {
+            return;
+        }
+        let is_complete = count.map(|(have, all)| have >= all.max(wanted.unwrap_or_default()));
         let words = Words::of(phase);
-        match (truth(value).or_else(|| phase.split_once('/').and_then(count)), words.as_phase()) {
-            (Some(true), _) => self.is_good = true,
+        match (truth(value).or(is_complete), words.as_phase()) {
+            (Some(true), _) | (None, Some(Meaning::Good)) => self.works(),
             (Some(false), _) => self.wait(why),
             (None, Some(meaning)) => self.note(meaning, why),
             (None, None) if is_summed_up || phase.is_empty() => {}
@@ -217,8 +247,21 @@ impl Findings {
             self.wait(format!("{} old replicas have not terminated yet", all.saturating_sub(updated)));
         }
         // Counts of zero are no evidence, unless the spec asks for none.
-        self.is_good |= ready.or(available).is_some() && (wanted > 0 || spec["replicas"] == 0);
+        if ready.or(available).is_some() && (wanted > 0 || spec["replicas"] == 0) {
+            self.works();
+        }
     }
+}
+
+/// Reports whether a reference in the status of a route is to a parent that its spec names. Controllers may add or omit defaults.
+fn is_about(reported: &Value, named: &Value, route: &Value) -> bool {
+    let is_same = |field: &str, default: &str| {
+        reported[field].as_str().unwrap_or(default) == named[field].as_str().unwrap_or(default)
+    };
+    let agrees = |field: &str| reported[field].is_null() || named[field].is_null() || reported[field] == named[field];
+    is_same("name", "")
+        && route["metadata"]["namespace"].as_str().is_none_or(|own| is_same("namespace", own))
+        && ["kind", "sectionName", "port"].into_iter().all(agrees)
 }
 
 fn truth(value: &Value) -> Option<bool> {

@@ -27,6 +27,8 @@ pub(crate) struct SinceWrite<'a> {
     written: &'a Written,
     /// The failure that the object reported before the write, for as long as it goes on reporting it.
     old_failure: Option<String>,
+    /// Whether no state has been judged yet.
+    is_first: bool,
 }
 
 impl<'a> SinceWrite<'a> {
@@ -41,11 +43,12 @@ impl<'a> SinceWrite<'a> {
             State::Stalled(why) => Some(why),
             _ => None,
         });
-        Self { judge, written, old_failure }
+        Self { judge, written, old_failure, is_first: true }
     }
 
     /// Judges the next state of the object.
     pub(crate) fn state(&mut self, object: &Value) -> State {
+        let is_first = std::mem::take(&mut self.is_first);
         self.old_failure = self.old_failure.take().filter(|why| self.repeats(object, why));
         // The other kinds of Kubernetes always name the generation, or have a status that does not depend on it.
         let may_lag = (self.judge.is_custom || object["kind"] == "Pod") && !self.judge.is_configuration();
@@ -54,9 +57,11 @@ impl<'a> SinceWrite<'a> {
             State::Stalled(why) if self.old_failure.is_some() => {
                 State::Progressing(format!("it still reports the failure from before the write: {why}"))
             }
-            State::Ready if may_lag && !self.written.is_reflected_in(object) && self.has_reported(object) => {
+            state if state.is_good() && may_lag && !self.written.is_reflected_in(object) && self.has_reported(object) => {
                 State::Outdated
             }
+            // The run has given the controller nothing new to report on.
+            State::Partial if is_first && self.written.keeps_spec() => State::Ready,
             state => state,
         }
     }
@@ -71,7 +76,7 @@ impl<'a> SinceWrite<'a> {
 
     /// Reports whether the object is ready because of its status, and not for lack of one.
     fn has_reported(&self, object: &Value) -> bool {
-        let is_ready = |object: &Value| Judge { has_status: true, ..*self.judge }.state_at(object, 0) == State::Ready;
+        let is_ready = |object: &Value| Judge { has_status: true, ..*self.judge }.state_at(object, 0).is_good();
         let mut silent = object.clone();
         silent["status"].take();
         is_ready(object) && !is_ready(&silent)
@@ -79,10 +84,15 @@ impl<'a> SinceWrite<'a> {
 }
 
 impl Written {
+    /// Reports whether the object existed, and has the spec that it had before the run.
+    pub(crate) fn keeps_spec(&self) -> bool {
+        self.is_unchanged || self.generations_since_list() == Some(0)
+    }
+
     /// Reports whether the write may have turned an earlier generation into that of `object`.
     fn made_generation(&self, object: &Value) -> bool {
         let of_write = self.object.as_ref().unwrap_or(object);
-        !self.is_unchanged && generation(of_write) > 1 && self.generations_since_list() != Some(0)
+        !self.keeps_spec() && generation(of_write) > 1
     }
 
     fn generations_since_list(&self) -> Option<i64> {

@@ -27,6 +27,7 @@ fn conditions(all: &str) -> Value {
 fn name(state: &State) -> &'static str {
     match state {
         State::Ready => "ready",
+        State::Partial => "partial",
         State::Progressing(_) => "progressing",
         State::Stalled(_) => "stalled",
         State::Silent => "silent",
@@ -49,6 +50,8 @@ fn conditions_are_read_by_their_polarity() {
         ("Ready=True Synced=False", "progressing"),
         ("Ready=True BackupsReady=False Active=False Warning=True NoErrors=True", "ready"),
         ("DatabaseReady=True APIAvailable=False", "progressing"),
+        ("Synced=True", "partial"),
+        ("Synced=True Ready=True", "ready"),
         ("NotReady=True", "progressing"),
         ("Ready=True Ready=False", "progressing"),
         ("Ready=True Reconciling=True", "progressing"),
@@ -78,9 +81,11 @@ fn phases_flags_counts_and_parts_are_read() {
         (json!({"phase": "Failed"}), "stalled"),
         (json!({"phase": "Mauve", "replicas": 1, "readyReplicas": 1}), "unclear"),
         (json!({"health": {"status": "Healthy"}, "sync": {"status": "OutOfSync"}}), "progressing"),
-        (json!({"clusterStatus": "Running"}), "ready"),
+        (json!({"clusterStatus": "Running"}), "partial"),
         (json!({"ready": false}), "progressing"),
         (json!({"ready": "2/3"}), "progressing"),
+        (json!({"ready": "3/3"}), "ready"),
+        (json!({"ready": "0/0"}), "unclear"),
         (json!({"replicas": 3, "readyReplicas": 3}), "ready"),
         (json!({"replicas": 3, "readyReplicas": 2}), "progressing"),
         (json!({"replicas": 0, "readyReplicas": 0}), "unclear"),
@@ -88,10 +93,41 @@ fn phases_flags_counts_and_parts_are_read() {
             json!({"parents": [conditions("Accepted=True"), conditions("Accepted=True ResolvedRefs=False")]}),
             "progressing",
         ),
-        (json!({"ancestors": [conditions("Accepted=True")]}), "ready"),
+        (json!({"ancestors": [conditions("Accepted=True")]}), "partial"),
     ] {
         assert_eq!(name(&judge(&widget(status.clone()))), wanted, "{status}");
     }
+}
+
+#[test]
+fn count_has_to_reach_the_replicas_of_the_spec() {
+    for (replicas, count, wanted) in
+        [(2, "0/0", "progressing"), (2, "1/1", "progressing"), (2, "2/2", "ready"), (0, "0/0", "ready")]
+    {
+        let mut object = widget(json!({"ready": count}));
+        object["spec"]["replicas"] = replicas.into();
+        assert_eq!(name(&judge(&object)), wanted, "{object}");
+    }
+}
+
+#[test]
+fn route_needs_a_status_from_each_of_its_parents() {
+    let state = |named: Value, reported: Value| {
+        let accepted = conditions("Accepted=True ResolvedRefs=True");
+        let entry = |it: &Value| json!({"parentRef": it, "conditions": accepted["conditions"]});
+        judge(&json!({"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"namespace": "own"},
+            "spec": {"parentRefs": named}, "status": {"parents": Vec::from_iter(status::list(&reported).iter().map(entry))}}))
+    };
+    let lacks = |name: &str| State::Progressing(format!("its parent {name} has not reported on it"));
+    let (inner, outer) = (json!({"name": "inner"}), json!({"name": "outer"}));
+    assert_eq!(state(json!([inner, outer]), json!([inner])), lacks("outer"));
+    assert_eq!(state(json!([inner, outer]), json!([outer, inner])), State::Ready);
+    assert_eq!(state(json!([inner]), json!([])), lacks("inner"));
+    let with_defaults = json!({"name": "inner", "namespace": "own", "kind": "Gateway"});
+    assert_eq!(state(json!([inner]), json!([with_defaults])), State::Ready);
+    assert_eq!(state(json!([inner]), json!([{"name": "inner", "namespace": "other"}])), lacks("inner"));
+    let [http, https] = ["http", "https"].map(|section| json!({"name": "inner", "sectionName": section}));
+    assert_eq!(state(json!([http, https]), json!([http])), lacks("inner"));
 }
 
 #[test]
@@ -239,6 +275,16 @@ fn failure_from_before_the_write_does_not_count() {
 }
 
 #[test]
+fn partial_status_counts_at_once_only_if_it_was_there_and_the_spec_is_the_same() {
+    let (silent, synced) = (widget(json!(null)), widget(conditions("Synced=True")));
+    let unchanged = |object: &Value| Written { is_unchanged: true, ..wrote(object) };
+    assert_eq!(after(&wrote(&silent), &[&silent, &synced]), ["silent", "partial"]);
+    assert_eq!(after(&wrote(&synced), &[&synced]), ["outdated"]);
+    assert_eq!(after(&unchanged(&synced), &[&synced]), ["ready"]);
+    assert_eq!(after(&unchanged(&silent), &[&silent, &synced]), ["silent", "partial"]);
+}
+
+#[test]
 fn healthy_status_counts_if_it_is_about_what_was_written() {
     let object = |generation: i64, phase: &str, reported: &str| {
         let mut object = widget(json!({"phase": phase}));
@@ -290,7 +336,7 @@ fn public_samples_are_judged_as_they_are_labelled() {
         let mut agreed = 0;
         for sample in &samples {
             let state = judge_by(&rules, &sample["object"]);
-            if (state == State::Ready) == (sample["health"] == "Healthy") {
+            if state.is_good() == (sample["health"] == "Healthy") {
                 agreed += 1;
             } else {
                 println!("{} is {}: {state:?}", sample["sample"], sample["health"]);
