@@ -12,7 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     Cluster,
-    watch::{self, Event, Start},
+    watch::{self, Event, Selector, Start},
 };
 use crate::{in_use::InUse, kubernetes::client::discovery::Resource, policy::responses::classify::Subject};
 
@@ -27,8 +27,8 @@ pub(crate) enum Look {
     /// Nothing is known yet.
     Nothing,
     There(Arc<Value>),
-    /// The object was deleted.
-    Gone,
+    /// The object was deleted in this state, or has lost the label that the watch selects.
+    Gone(Arc<Value>),
     /// The kind cannot be watched, so the caller has to read the object.
     Refused,
 }
@@ -49,8 +49,8 @@ pub(super) struct Watches {
     narrow: Narrow,
 }
 
-/// API version, plural, design.
-type Kind = [String; 3];
+/// API version and plural, and the objects that are watched.
+type Kind = ([String; 2], Selector);
 
 type Narrow = Arc<Mutex<BTreeSet<Kind>>>;
 
@@ -91,16 +91,16 @@ impl Looks {
 }
 
 impl Watches {
-    /// Subscribes to the object `subject`, which must carry the design's mark.
+    /// Subscribes to the object `subject`, which must match `selector`.
     pub(super) fn looks(
         &self,
         cluster: &Cluster,
         subject: &Subject<'_>,
         resource: &Resource,
-        design_id: &str,
+        selector: Selector,
     ) -> Looks {
         let namespace = if resource.namespaced { subject.namespace } else { "" };
-        let kind = [subject.api_version, &resource.plural, design_id].map(str::to_owned);
+        let kind = ([subject.api_version, &resource.plural].map(str::to_owned), selector.clone());
         let own = (kind, namespace.to_owned());
         let is_wide = !namespace.is_empty() && !self.open.has(&own) && self.has_many(&own.0);
         let watched = if is_wide { "" } else { namespace };
@@ -111,7 +111,7 @@ impl Watches {
                 return Watch::none();
             }
             let refused = is_wide.then(|| (self.narrow.clone(), kind));
-            Watch::open(cluster, &Subject { namespace: watched, ..subject.clone() }, resource, design_id, refused)
+            Watch::open(cluster, &Subject { namespace: watched, ..subject.clone() }, resource, selector, refused)
         });
         let seen = lock(&watch.objects).entry((namespace, subject.name)).subscribe();
         Looks { seen, fresh: true, is_wide, _watch: watch }
@@ -136,7 +136,7 @@ impl Watch {
         cluster: &Cluster,
         subject: &Subject<'_>,
         resource: &Resource,
-        design_id: &str,
+        selector: Selector,
         refused: Option<(Narrow, Kind)>,
     ) -> Self {
         let objects = Arc::<Mutex<Objects>>::default();
@@ -146,7 +146,10 @@ impl Watch {
                 let object = Arc::new(object);
                 lock(&seen).set(&object, Look::There(object.clone()));
             }
-            Event::Deleted(object) => lock(&seen).set(&object, Look::Gone),
+            Event::Deleted(object) => {
+                let object = Arc::new(object);
+                lock(&seen).set(&object, Look::Gone(object.clone()));
+            }
             Event::Ended => {
                 if let Some((narrow, kind)) = &refused {
                     narrow.lock().expect("nothing panics while it holds the lock").insert(kind.clone());
@@ -154,8 +157,7 @@ impl Watch {
                 lock(&seen).refuse();
             }
         };
-        let start = Start::Current { design_id: design_id.to_owned() };
-        Self { objects, _task: Some(watch::spawn(cluster, subject, resource, start, on_event)) }
+        Self { objects, _task: Some(watch::spawn(cluster, subject, resource, Start::Current(selector), on_event)) }
     }
 }
 

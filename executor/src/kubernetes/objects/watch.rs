@@ -31,11 +31,19 @@ const LONGEST_SILENCE: Duration = Duration::from_secs(10);
 
 /// Where a watch begins, and begins again after an interruption.
 pub(super) enum Start {
-    /// With the current objects of a design. This needs no separate list and no resource version that could have expired
+    /// With the current objects that are selected. This needs no separate list and no resource version that could have expired
     /// (Kubernetes API concepts, "Get state and start at most recent").
-    Current { design_id: String },
+    Current(Selector),
     /// After a resource version, with all objects of the kind. No event is missed: if one may have been, the watch ends.
     After(String),
+}
+
+/// The objects that a watch is about.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Selector {
+    /// Those with the ownership label of this design.
+    Design(String),
+    Name(String),
 }
 
 /// What a watch shows.
@@ -43,6 +51,7 @@ pub(super) enum Start {
 pub(super) enum Event<T> {
     /// The object exists in this state.
     Changed(T),
+    /// The object was deleted in this state, or is no longer selected.
     Deleted(T),
     /// The watch was refused or cannot be resumed. This is the last event.
     Ended,
@@ -76,9 +85,10 @@ impl Start {
     fn query(&self) -> String {
         let escaped = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
         let start = match self {
-            Self::Current { design_id } => {
-                format!("labelSelector={}%3D{}", escaped(object::DESIGN_LABEL), escaped(design_id.as_str()))
+            Self::Current(Selector::Design(id)) => {
+                format!("labelSelector={}%3D{}", escaped(object::DESIGN_LABEL), escaped(id.as_str()))
             }
+            Self::Current(Selector::Name(name)) => format!("fieldSelector=metadata.name%3D{}", escaped(name.as_str())),
             Self::After(version) => format!("resourceVersion={}", escaped(version.as_str())),
         };
         format!("watch=1&allowWatchBookmarks=true&{start}")
@@ -86,7 +96,7 @@ impl Start {
 
     fn longest_silence(&self) -> Duration {
         match self {
-            Self::Current { .. } => LONGEST_SILENCE,
+            Self::Current(_) => LONGEST_SILENCE,
             // Bookmarks keep the version from expiring, and they come only once a minute.
             Self::After(_) => Duration::MAX,
         }
@@ -95,7 +105,7 @@ impl Start {
     /// Reports whether opening the watch again is pointless after a response with this status code.
     fn is_refused_by(&self, code: u16) -> bool {
         match self {
-            Self::Current { .. } => matches!(code, 401 | 403 | 404 | 405),
+            Self::Current(_) => matches!(code, 401 | 403 | 404 | 405),
             // This includes a version that has expired.
             Self::After(_) => code < 500 && code != 429,
         }
@@ -230,7 +240,7 @@ mod tests {
             stream(&[("ADDED", at("3"))]),
             (403, status(403).to_string()),
         ];
-        let (asked, events) = followed(Start::Current { design_id: "a&b".into() }, responses).await;
+        let (asked, events) = followed(Start::Current(Selector::Design("a&b".into())), responses).await;
         assert_eq!(asked, ["labelSelector=design%2Emeshery%2Eio%2Fid%3Da%26b"; 4]);
         assert_eq!(events, [Event::Changed(at("2")), Event::Changed(at("3")), Event::Ended]);
     }
