@@ -229,7 +229,15 @@ impl ByAdapter<'_> {
         let show = |report| order.progress.waiting(masked(report));
         let written = Written { is_unchanged: checked.change == Some(v1::Change::Unchanged), ..Written::default() };
         let is_required = self.cx.plan.options.require_ready;
-        let awaited = Awaited { subject: subject.clone(), resource, design_id, written, is_required, report: &show };
+        let awaited = Awaited {
+            subject: subject.clone(),
+            resource,
+            design_id,
+            written,
+            is_required,
+            last_repair: &|| None,
+            report: &show,
+        };
         let report = readiness::until_ready(cluster, awaited, &order.stop, order.deadline).await;
         checked.readiness = Some(masked(report));
     }

@@ -1,8 +1,12 @@
 //! What all actions of a run share: the plan, its clusters, and what the run and its earlier owners have found.
 
-use std::sync::Arc;
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex},
+};
 
 use serde_json::Value;
+use tokio::time::Instant;
 
 use super::{Order, Site, manifests::Manifests};
 use crate::{
@@ -41,6 +45,8 @@ pub(crate) struct Context {
     /// The record of the run's earlier owners.
     pub(super) earlier: Arc<Earlier>,
     pub(super) recorder: Recorder,
+    /// When each object was changed, in a run that waits for readiness; `None` for one that was as planned.
+    pub(super) changed: Mutex<HashMap<(StepIx, ClusterIx), Option<Instant>>>,
 }
 
 impl Context {
@@ -56,6 +62,7 @@ impl Context {
             state: Arc::new(State::new(plan.clone())),
             earlier: Arc::default(),
             recorder: Recorder::default(),
+            changed: Mutex::default(),
             plan,
             sites,
             secrets,

@@ -17,6 +17,7 @@ use super::{
     },
     pods,
     task::{Task, absent},
+    wait,
 };
 use crate::{
     kubernetes::{
@@ -83,14 +84,14 @@ impl Direct {
     }
 
     /// Records whether a unit of a dry run or a comparison would fail, since nothing is pruned after a failure. So would an object
-    /// that has to be ready, has stalled, and would not be changed.
+    /// that has to be ready, has stalled, and would be neither changed nor repaired by another change.
     pub(super) fn predict(&self, (step, at): (StepIx, ClusterIx), fails: bool) {
         let Self { cx, inventory, .. } = self;
         let unchanged =
             inventory.seen_before((step, at)).filter(|seen| cx.plan.options.require_ready && seen.is_proven);
-        let has_stalled =
-            || unchanged.and_then(Seen::object).is_some_and(|it| readiness::has_stalled(cx.cluster(at), &it));
-        let is_withheld = cx.state.predict(step, at, fails || has_stalled());
+        let others_change = || wait::last_other_change(cx, inventory, (step, at), Instant::now()).is_some();
+        let has_stalled = |it| readiness::has_stalled(cx.cluster(at), &it, others_change);
+        let is_withheld = cx.state.predict(step, at, fails || unchanged.and_then(Seen::object).is_some_and(has_stalled));
         if is_withheld && cx.plan.undeploys() {
             cx.state.not_removed(at, step, None);
         }
