@@ -1,10 +1,14 @@
 //! Waits until an object that was written, or left as it is, is served or ready.
 
+use std::{collections::HashSet, time::SystemTime};
+
 use switchyard_proto::v1::Evidence;
+use tokio::time::Instant;
 
 use super::{
     Done, Ready,
-    inventory::Seen,
+    context::Context,
+    inventory::{Inventory, Seen},
     task::{Task, done},
 };
 use crate::{
@@ -12,10 +16,12 @@ use crate::{
         Change,
         apply::Applied,
         definition,
+        look_back::{self, Dated},
         readiness::{self, Awaited},
     },
     mask::Secrets,
-    policy::{readiness::Written, responses::classify::Verdict},
+    plan::target::{ClusterIx, StepIx},
+    policy::{fields::Policy, readiness::Written, responses::classify::Verdict},
 };
 
 /// Waits until a CRD is served and, if the plan asks for that, until any other object is ready. Returns the step's success.
@@ -27,6 +33,10 @@ pub(super) async fn conclude(
     shared_with: Option<&str>,
 ) -> Result<Done, Verdict> {
     let waits = task.options().wait_until_ready;
+    if waits {
+        let changed = (applied.change != Change::Unchanged).then(Instant::now);
+        task.cx.changed.lock().expect("nothing panics while it holds the lock").insert(task.unit(), changed);
+    }
     let readiness = if task.object.head.is_definition() {
         Box::pin(until_served(task, evidence)).await?;
         waits.then(Ready::served)
@@ -52,23 +62,73 @@ async fn until_served(task: &Task<'_>, evidence: Evidence) -> Result<(), Verdict
     definition::served(cluster, subject.api_version, subject.name, &object.manifest, &order.stop, order.deadline).await
 }
 
-/// Waits until the object, which has the ownership label of the design `design_id`, is ready.
+/// Waits until the object, which is of the design `design_id` if of any, is ready.
 async fn until_ready(task: &Task<'_>, applied: &Applied, design_id: &str) -> Ready {
     let Task { cx, cluster, order, subject, .. } = task;
     order.progress.written();
     let masked = |report| Ready::masked(report, &Secrets::around(&task.object.manifest, &cx.secrets));
+    let mut written = Written {
+        object: serde_json::from_slice(&applied.body).ok(),
+        listed: task.inventory.seen_before(task.unit()).and_then(Seen::object),
+        // An attempt whose response was lost may have made the change.
+        is_unchanged: applied.change == Change::Unchanged && order.lost_since.is_none(),
+    };
+    let (began, keeps_spec) = (Instant::now(), written.keeps_spec());
+    let unit = (order.step, order.target);
+    if applied.change == Change::Unchanged && !applied.only_records && cx.earlier.in_doubt.contains(&unit) {
+        Box::pin(include_earlier_owners(task, &mut written)).await;
+    }
     let awaited = Awaited {
         report: &|report| order.progress.waiting(masked(report)),
         subject: subject.clone(),
         resource: &task.resource,
         design_id,
-        written: Written {
-            object: serde_json::from_slice(&applied.body).ok(),
-            listed: task.inventory.seen_before(task.unit()).and_then(Seen::object),
-            // An attempt whose response was lost may have made the change.
-            is_unchanged: applied.change == Change::Unchanged && order.lost_since.is_none(),
-        },
+        written,
+        last_repair: &|| keeps_spec.then(|| last_other_change(cx, task.inventory, task.unit(), began)).flatten(),
         is_required: task.options().require_ready,
     };
     masked(readiness::until_ready(cluster, awaited, &order.stop, order.deadline).await)
+}
+
+/// Corrects what is known of an object that was found as planned, if an earlier owner of the run may have written it. Its status
+/// may then be from before that write, and so may not count.
+async fn include_earlier_owners(task: &Task<'_>, written: &mut Written) {
+    let Task { cx, cluster, order, subject, resource, .. } = task;
+    // Without a generation, or in its first, an object has no status about an earlier one.
+    if written.object.as_ref().is_some_and(|it| it["metadata"]["generation"].as_i64() <= Some(1)) {
+        return;
+    }
+    let former = cx.earlier.formers.get(&(order.step, order.target)).and_then(|it| it.object.as_ref());
+    let age = cx.earlier.age(SystemTime::now());
+    if former.is_some()
+        || !matches!(look_back::dated(cluster, subject, resource, &cx.manager, age).await, Dated::Before)
+    {
+        // This owner's list was taken after the write.
+        (written.is_unchanged, written.listed) = (false, former.and_then(|it| serde_json::from_slice(it).ok()));
+    }
+}
+
+/// Returns when the run has last changed another object on a unit's cluster, which may be what the unit's own object lacks. A
+/// change that may still come, or that an earlier owner may have made, counts as made at `assumed`.
+pub(super) fn last_other_change(
+    cx: &Context,
+    inventory: &Inventory,
+    (own, at): (StepIx, ClusterIx),
+    assumed: Instant,
+) -> Option<Instant> {
+    let changed = cx.changed.lock().expect("nothing panics while it holds the lock");
+    // These steps do not start before the wait ends.
+    let mut later = HashSet::from([own]);
+    let mut last = cx.earlier.is_resumed.then_some(assumed);
+    for (ix, step) in cx.plan.steps.iter_enumerated() {
+        if ix == own || step.before().any(|before| later.contains(&before)) {
+            later.insert(ix);
+        } else if step.clusters().contains(&at) {
+            let is_create_only = || step.object().is_some_and(|it| Policy::of(&it.manifest).is_create_only);
+            let stays = |seen: &Seen| seen.is_proven || seen.signs.is_paused || is_create_only();
+            let expected = || (!inventory.seen_before((ix, at)).is_some_and(stays)).then_some(assumed);
+            last = last.max(changed.get(&(ix, at)).copied().unwrap_or_else(expected));
+        }
+    }
+    last
 }

@@ -19,8 +19,8 @@ use serde_json::Value;
 
 use self::rules::Rule;
 pub(crate) use self::{
-    builtin::is_custom,
-    fresh::{SinceWrite, Written},
+    builtin::{expires, has_ended, is_custom},
+    fresh::{SinceWrite, Written, time_to_recover},
     hints::Hints,
     rules::Rules,
 };
@@ -100,7 +100,7 @@ impl<'a> Judge<'a> {
         if self.is_configuration() {
             return State::Ready;
         }
-        if object["metadata"]["deletionTimestamp"].is_string() {
+        if object["metadata"]["deletionTimestamp"].is_string() && !has_ended(object) {
             return State::Progressing("it is being deleted".into());
         }
         if status::is_behind(&object["status"], generation) {

@@ -8,20 +8,21 @@ use std::sync::Arc;
 
 use serde_json::Value;
 use switchyard_proto::v1::Readiness;
-use tokio::time::{Duration, Instant, sleep_until};
+use tokio::time::{Duration, Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 pub(super) use self::context::Definitions;
 use super::{
     Cluster,
     object::{self, Found},
-    states::Look,
+    states::{Look, Looks},
+    watch::Selector,
 };
 use crate::{
     kubernetes::client::discovery::Resource,
     mask::Unmasked,
     policy::{
-        readiness::{Judge, SinceWrite, State, Written, pods},
+        readiness::{Judge, SinceWrite, State, Written, expires, has_ended, pods, time_to_recover},
         responses::{
             classify::{Subject, Verdict},
             failure::Reason,
@@ -36,23 +37,29 @@ const SETTLING: Duration = Duration::from_secs(3);
 /// Delay before the first progress report on a wait, and the interval between later ones.
 const FIRST_REPORT: Duration = Duration::from_secs(3);
 const REPORT_EVERY: Duration = Duration::from_secs(5);
-/// Pause between reads where watching is not permitted.
+/// Pause between reads where watching is not permitted, and longest pause between reads of a claim's missing class.
 const BETWEEN_READS: Duration = Duration::from_secs(2);
 /// Longest pause between reads of the pods of a late workload, and the time before the deadline at which they are read last.
 const BETWEEN_DIAGNOSES: Duration = Duration::from_secs(30);
 const LAST_DIAGNOSIS: Duration = Duration::from_secs(1);
 
+/// Pause between checks whether a stalled object may still recover.
+const BETWEEN_CHECKS: Duration = Duration::from_millis(250);
+
+const DELETED: &str = "it was deleted during the wait";
 const RULE_HINT: &str = "a health rule (--health-rules) can say when this kind is ready";
 
 /// An object to wait for.
 pub(crate) struct Awaited<'a> {
     pub(crate) subject: Subject<'a>,
     pub(crate) resource: &'a Resource,
-    /// The design whose mark the object carries.
+    /// The design whose mark the object carries, if it has one.
     pub(crate) design_id: &'a str,
     pub(crate) written: Written,
     /// Whether the run fails unless the object is ready. A slow controller then gets all the time there is.
     pub(crate) is_required: bool,
+    /// Returns when the run has last changed, or is expected to change, something else that may repair the object.
+    pub(crate) last_repair: &'a (dyn Fn() -> Option<Instant> + Send + Sync),
     /// Called now and then with the progress of a long wait.
     pub(crate) report: &'a (dyn Fn(Report) + Send + Sync),
 }
@@ -91,6 +98,11 @@ impl Report {
         Self { readiness, note: Some(note.into()) }
     }
 
+    fn bound_later() -> Self {
+        let note = "it is bound when the first pod that uses it is scheduled (WaitForFirstConsumer)";
+        Self { readiness: Readiness::Ready, note: Some(note.into()) }
+    }
+
     fn unknown(note: String) -> Self {
         Self { readiness: Readiness::Unknown, note: Some(note.into()) }
     }
@@ -121,19 +133,21 @@ pub(crate) async fn until_ready(
     if state == State::Ready {
         return Report::READY;
     }
-    if Box::pin(context::is_bound_later(cluster, &what, deadline)).await {
-        let note = "it is bound when the first pod that uses it is scheduled (WaitForFirstConsumer)";
-        return Report { readiness: Readiness::Ready, note: Some(note.into()) };
+    let is_bound_later =
+        Box::pin(context::is_bound_later(cluster, &what, what.written.object.as_ref(), deadline)).await;
+    if is_bound_later == Some(true) {
+        return Report::bound_later();
     }
     let latest = what.written.object.clone().map(Arc::new);
     let wait = Wait { cluster, what: &what, stop, deadline, judge: &judge, since, state, latest, cause: None };
-    Box::pin(wait.run()).await
+    Box::pin(wait.run(is_bound_later.is_none())).await
 }
 
-/// Reports whether an object that is left as it is says that it will not become ready.
-pub(crate) fn has_stalled(cluster: &Cluster, object: &Value) -> bool {
+/// Reports whether an object that is left as it is says that it will not become ready, and no other change may repair it.
+pub(crate) fn has_stalled(cluster: &Cluster, object: &Value, others_change: impl FnOnce() -> bool) -> bool {
     let [api_version, kind] = ["apiVersion", "kind"].map(|field| object[field].as_str().unwrap_or_default());
     matches!(Judge::new(&cluster.rules, api_version, kind, true).state(object), State::Stalled(_))
+        && !(time_to_recover(object).is_some() && others_change())
 }
 
 /// The wait for an object that was not ready when it was written.
@@ -152,46 +166,59 @@ struct Wait<'a> {
 }
 
 impl Wait<'_> {
-    async fn run(mut self) -> Report {
+    /// `lacks_class` states that the object is a claim whose class is not known yet.
+    async fn run(mut self, lacks_class: bool) -> Report {
         let Self { cluster, what, stop, deadline, .. } = self;
         let began = Instant::now();
         let after = || format!("after {:.1?}", began.elapsed());
-        let least = what.written.object.as_ref().and_then(version);
         let last_diagnosis = deadline.checked_sub(LAST_DIAGNOSIS).unwrap_or(deadline).max(began + LAST_DIAGNOSIS / 2);
         let mut next_diagnosis = Some(last_diagnosis.min(began + FIRST_REPORT));
         let mut next_report = began + FIRST_REPORT;
+        let mut next_class = lacks_class.then(|| began + BETWEEN_CHECKS);
         // Set once the watch has been refused.
         let mut next_read = None;
+        // When a partial status will have lasted long enough.
         let mut settled = None;
-        let subscribe = || cluster.watches.looks(cluster, &what.subject, what.resource, what.design_id);
-        let mut looks = subscribe();
-        while !matches!(self.state, State::Ready | State::Stalled(_)) {
+        let mut looks = self.subscribe();
+        while !self.is_over() {
             settled = (self.state == State::Partial).then(|| settled.unwrap_or_else(|| Instant::now() + SETTLING));
             let look = tokio::select! {
                 // Cancellation is checked first: a busy watch could starve it.
                 biased;
-                () = stop.cancelled() => return self.report("when the wait was cancelled"),
+                () = stop.cancelled() => return self.interim("when the wait was cancelled"),
                 () = sleep_until(deadline) => return self.report(&after()),
                 () = sleep_until(began + FIRST_STATUS), if self.may_stay_unknown() => return self.report(&after()),
                 () = sleep_until(next_diagnosis.unwrap_or(deadline)) => {
                     let now = Instant::now();
                     let next = now + (now - began).min(BETWEEN_DIAGNOSES);
                     next_diagnosis = (now < last_diagnosis).then(|| next.min(last_diagnosis));
+                    // A watch never shows what was deleted before it opened, or between two of its openings.
+                    if self.latest.as_deref().is_some_and(expires) && matches!(self.read().await, Some(Ok(Found::NotThere))) {
+                        return self.deleted().await;
+                    }
                     self.diagnose().await;
                     continue;
                 }
                 () = sleep_until(next_report) => {
-                    (what.report)(self.report("yet"));
+                    (what.report)(self.interim("yet"));
                     next_report = Instant::now() + REPORT_EVERY;
                     continue;
                 }
+                () = sleep_until(next_class.unwrap_or(deadline)) => {
+                    let read = context::is_bound_later(cluster, what, self.latest.as_deref(), deadline);
+                    match stop.run_until_cancelled(read).await.flatten() {
+                        Some(true) => return Report::bound_later(),
+                        Some(false) => next_class = None,
+                        None => next_class = Some(Instant::now() + began.elapsed().min(BETWEEN_READS)),
+                    }
+                    continue;
+                }
                 () = sleep_until(next_read.unwrap_or(deadline)) => {
-                    let read = object::read::<Value>(cluster, &what.subject, what.resource, "application/json", deadline);
-                    let read = stop.run_until_cancelled(read).await;
+                    let read = self.read().await;
                     next_read = Some(Instant::now() + BETWEEN_READS);
                     match read {
                         Some(Ok(Found::There(object))) => Look::There(Arc::new(object)),
-                        Some(Ok(Found::NotThere)) => Look::Gone,
+                        Some(Ok(Found::NotThere)) => return self.deleted().await,
                         Some(Err(Verdict::Refused(failure))) if failure.reason == Reason::Forbidden => {
                             let why = "not known to be ready: the credentials may neither watch nor get it (403)";
                             return Report::unknown(format!("{why}: {}", failure.message));
@@ -201,17 +228,25 @@ impl Wait<'_> {
                 }
                 look = looks.next(), if next_read.is_none() => look,
                 () = sleep_until(settled.unwrap_or(deadline)), if settled.is_some() => return Report::READY,
+                () = sleep(BETWEEN_CHECKS), if matches!(self.state, State::Stalled(_)) => continue,
             };
             match look {
-                // An existing watch may still show the object from before the write.
-                Look::There(object) if version(&object) < least => {}
-                Look::There(object) => {
-                    self.state = self.since.state(&object);
-                    self.latest = Some(object);
-                }
+                // An existing watch may still show the object from before the write, or one that the write has replaced.
+                Look::There(object) | Look::Gone(object)
+                    if version(&object) < self.latest.as_deref().and_then(version) => {}
+                Look::There(object) => self.see(object),
+                Look::Gone(object) if has_ended(&object) => self.see(object),
+                Look::Gone(_) => match self.read().await {
+                    // It has only lost its label.
+                    Some(Ok(Found::There(object))) => {
+                        self.see(Arc::new(object));
+                        looks = self.subscribe();
+                    }
+                    Some(_) => return Report::unknown(DELETED.into()),
+                    None => {}
+                },
                 Look::Nothing => {}
-                Look::Gone => return Report::unknown("it was deleted during the wait".into()),
-                Look::Refused if looks.is_wide() => looks = subscribe(),
+                Look::Refused if looks.is_wide() => looks = self.subscribe(),
                 Look::Refused => next_read = Some(Instant::now()),
             }
         }
@@ -219,6 +254,48 @@ impl Wait<'_> {
             self.diagnose().await;
         }
         self.report("")
+    }
+
+    /// Joins the watch of the design's objects, or watches the object by its name if it lacks the label.
+    fn subscribe(&self) -> Looks {
+        let Awaited { subject, resource, design_id, .. } = self.what;
+        let selector = match &self.latest {
+            Some(object) if object["metadata"]["labels"][object::DESIGN_LABEL] != *design_id => {
+                Selector::Name(subject.name.to_owned())
+            }
+            _ => Selector::Design((*design_id).to_owned()),
+        };
+        self.cluster.watches.looks(self.cluster, subject, resource, selector)
+    }
+
+    /// Reads the object. Returns `None` if the wait is cancelled.
+    async fn read(&self) -> Option<Result<Found<Value>, Verdict>> {
+        let Awaited { subject, resource, .. } = self.what;
+        self.stop
+            .run_until_cancelled(object::read(self.cluster, subject, resource, "application/json", self.deadline))
+            .await
+    }
+
+    fn see(&mut self, object: Arc<Value>) {
+        self.state = self.since.state(&object);
+        self.latest = Some(object);
+    }
+
+    /// Reports whether the object is ready, or has stalled and has had its time to recover.
+    fn is_over(&self) -> bool {
+        let State::Stalled(_) = self.state else { return self.state == State::Ready };
+        let patience = self.latest.as_deref().and_then(time_to_recover);
+        patience.is_none_or(|patience| (self.what.last_repair)().is_none_or(|repair| repair.elapsed() >= patience))
+    }
+
+    /// Returns the report on an object whose deletion no watch has shown. A Job may have ended first.
+    async fn deleted(&mut self) -> Report {
+        let Some(seen) = self.latest.clone().filter(|it| expires(it)) else { return Report::unknown(DELETED.into()) };
+        let last = self.stop.run_until_cancelled(context::last_state(self.cluster, self.what, &seen, self.deadline));
+        match last.await.flatten().filter(has_ended) {
+            Some(last) => Report::of(&self.since.state(&last), "", self.cause.as_deref()),
+            None => Report::unknown(format!("{DELETED}, with no known result; raise its ttlSecondsAfterFinished")),
+        }
     }
 
     /// Reports whether a status that tells may never come: some kinds get none, and a controller does not write one that has not
@@ -241,6 +318,13 @@ impl Wait<'_> {
         if let Some(Some(cause)) = self.stop.run_until_cancelled(cause).await {
             self.cause = cause;
         }
+    }
+
+    /// Returns the report on a wait that is not over, in which a stalled object may still recover.
+    fn interim(&self, end: &str) -> Report {
+        let State::Stalled(why) = &self.state else { return self.report(end) };
+        let state = State::Progressing(format!("it has stalled, and other changes of the run may repair it: {why}"));
+        Report::of(&state, end, self.cause.as_deref())
     }
 
     fn report(&self, end: &str) -> Report {

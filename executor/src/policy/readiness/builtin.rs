@@ -57,6 +57,22 @@ pub(super) fn judge(object: &Value, generation: i64) -> State {
     }
 }
 
+fn is_job(object: &Value) -> bool {
+    object["apiVersion"] == "batch/v1" && object["kind"] == "Job"
+}
+
+/// Reports whether the object is a Job that has ended. Its result stands even if it is deleted. That of a Pod does not: its
+/// containers may have ended because of the deletion.
+pub(crate) fn has_ended(object: &Value) -> bool {
+    let is = |kind: &str| condition(object, kind).is_some_and(|it| it["status"] == "True");
+    is_job(object) && (is("Complete") || is("Failed"))
+}
+
+/// Reports whether Kubernetes deletes the object after it has ended.
+pub(crate) fn expires(object: &Value) -> bool {
+    is_job(object) && object["spec"]["ttlSecondsAfterFinished"].is_i64()
+}
+
 fn by_condition(object: &Value, kind: &str, generation: i64) -> Option<State> {
     let condition = condition(object, kind)?;
     Some(match condition["status"] == "True" && !is_behind(condition, generation) {
@@ -337,6 +353,18 @@ mod tests {
         let suspended = json!({"conditions": [{"type": "Suspended", "status": "True"}]});
         assert!(matches!(judge(suspended.clone()), State::Progressing(_)), "it has been resumed");
         assert_eq!(super::job(&object("batch/v1", "Job", json!({"suspend": true}), suspended)), State::Ready);
+    }
+
+    #[test]
+    fn result_of_a_job_outlasts_its_deletion() {
+        let deleted = |condition: &str| {
+            let status = json!({"conditions": [{"type": condition, "status": "True", "reason": "Why"}]});
+            let mut job = object("batch/v1", "Job", json!({"suspend": true}), status);
+            job["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
+            judge(&job)
+        };
+        let wanted = [State::Ready, stalled("Why"), progressing("it is being deleted")];
+        assert_eq!(["Complete", "Failed", "Suspended"].map(deleted), wanted);
     }
 
     /// Case 58: a state from which the pod may recover is reported but not final.

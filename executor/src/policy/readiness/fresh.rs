@@ -2,13 +2,18 @@
 //!
 //! Most controllers report the generation that they have observed. If one does not, its status counts once it has changed.
 
+use std::time::Duration;
+
 use serde_json::Value;
 
 use super::{
     Judge, State,
-    status::{self, conditions, describe, generation, list, observed},
+    status::{self, conditions, describe, generation, list, observed, text},
 };
 use crate::policy::managed_fields::{Entry, entries};
+
+/// Least time that a controller gets to notice that the cause of a failure is gone. It tries again at growing intervals.
+const RECOVERY: Duration = Duration::from_secs(60);
 
 /// What is known of the write whose result is awaited.
 #[derive(Default)]
@@ -35,9 +40,7 @@ impl<'a> SinceWrite<'a> {
     pub(crate) fn new(judge: &'a Judge<'a>, written: &'a Written) -> Self {
         let before = written.object.as_ref().filter(|object| {
             let is_observed = observed(&object["status"]) >= Some(generation(object));
-            // No edit revives these.
-            let stays_failed = !judge.is_custom && (object["kind"] == "Job" || object["kind"] == "Pod");
-            written.made_generation(object) && !is_observed && !stays_failed
+            written.made_generation(object) && !is_observed && time_to_recover(object).is_some()
         });
         let old_failure = before.and_then(|object| match judge.state_at(object, 0) {
             State::Stalled(why) => Some(why),
@@ -57,7 +60,9 @@ impl<'a> SinceWrite<'a> {
             State::Stalled(why) if self.old_failure.is_some() => {
                 State::Progressing(format!("it still reports the failure from before the write: {why}"))
             }
-            state if state.is_good() && may_lag && !self.written.is_reflected_in(object) && self.has_reported(object) => {
+            state
+                if state.is_good() && may_lag && !self.written.is_reflected_in(object) && self.has_reported(object) =>
+            {
                 State::Outdated
             }
             // The run has given the controller nothing new to report on.
@@ -120,6 +125,15 @@ impl Written {
             }
             (Some(_), None) => reported > changed,
         }
+    }
+}
+
+/// Returns the time that a stalled object gets to recover after a change to something that it may need; `None` if nothing
+/// revives it.
+pub(crate) fn time_to_recover(object: &Value) -> Option<Duration> {
+    match (text(&object["apiVersion"]), text(&object["kind"])) {
+        ("batch/v1", "Job") | ("v1", "Pod") => None,
+        _ => Some(Duration::from_secs(object["spec"]["progressDeadlineSeconds"].as_u64().unwrap_or(0)).max(RECOVERY)),
     }
 }
 

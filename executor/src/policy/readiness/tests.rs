@@ -115,8 +115,10 @@ fn route_needs_a_status_from_each_of_its_parents() {
     let state = |named: Value, reported: Value| {
         let accepted = conditions("Accepted=True ResolvedRefs=True");
         let entry = |it: &Value| json!({"parentRef": it, "conditions": accepted["conditions"]});
-        judge(&json!({"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"namespace": "own"},
-            "spec": {"parentRefs": named}, "status": {"parents": Vec::from_iter(status::list(&reported).iter().map(entry))}}))
+        judge(
+            &json!({"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"namespace": "own"},
+            "spec": {"parentRefs": named}, "status": {"parents": Vec::from_iter(status::list(&reported).iter().map(entry))}}),
+        )
     };
     let lacks = |name: &str| State::Progressing(format!("its parent {name} has not reported on it"));
     let (inner, outer) = (json!({"name": "inner"}), json!({"name": "outer"}));
@@ -196,7 +198,8 @@ fn shipped_rules_follow_the_statuses_that_operators_write() {
         }
     };
     let pool = |observed: i64, nodes: i64| json!({"observedGeneration": observed, "conditions": [], "replicas": nodes});
-    let pools = [(pool(2, 3), "ready"), (pool(1, 3), "progressing"), (pool(2, 1), "progressing"), (json!(null), "silent")];
+    let pools =
+        [(pool(2, 3), "ready"), (pool(1, 3), "progressing"), (pool(2, 1), "progressing"), (json!(null), "silent")];
     check("kafka.strimzi.io/v1beta2", "KafkaNodePool", json!({"replicas": 3}), &pools);
 
     let cnpg = "postgresql.cnpg.io/v1";
@@ -224,7 +227,8 @@ fn shipped_rules_follow_the_statuses_that_operators_write() {
     check("templates.gatekeeper.sh/v1", "ConstraintTemplate", json!({}), &reports);
 
     let rollout = |phase: &str| json!({"phase": phase, "replicas": 4, "updatedReplicas": 2, "availableReplicas": 2});
-    let rollouts = [(rollout("Healthy"), "ready"), (rollout("Paused"), "progressing"), (rollout("Degraded"), "stalled")];
+    let rollouts =
+        [(rollout("Healthy"), "ready"), (rollout("Paused"), "progressing"), (rollout("Degraded"), "stalled")];
     check("argoproj.io/v1alpha1", "Rollout", json!({"replicas": 2}), &rollouts);
 
     let (otel, collector) = ("opentelemetry.io/v1beta1", "OpenTelemetryCollector");
@@ -272,6 +276,18 @@ fn failure_from_before_the_write_does_not_count() {
     assert_eq!(after(&Written { is_unchanged: true, ..wrote(&kept) }, &[&kept]), ["stalled"]);
     let [failed, pending] = ["Failed", "Pending"].map(|phase| widget(json!({"phase": phase})));
     assert_eq!(after(&wrote(&failed), &[&failed, &pending, &failed]), ["progressing", "progressing", "stalled"]);
+}
+
+#[test]
+fn stalled_object_gets_its_progress_deadline_to_recover_and_at_least_a_minute() {
+    let seconds = |api_version: &str, kind: &str, deadline: Value| {
+        let object = json!({"apiVersion": api_version, "kind": kind, "spec": {"progressDeadlineSeconds": deadline}});
+        time_to_recover(&object).map(|time| time.as_secs())
+    };
+    assert_eq!(seconds("apps/v1", "Deployment", json!(600)), Some(600));
+    assert_eq!(seconds("apps/v1", "Deployment", json!(2)), Some(60));
+    assert_eq!(seconds("example.com/v1", "Job", json!(null)), Some(60));
+    assert_eq!(seconds("batch/v1", "Job", json!(null)), None);
 }
 
 #[test]

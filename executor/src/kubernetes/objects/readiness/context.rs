@@ -1,5 +1,5 @@
-//! Reads the other objects that a wait needs: the definition of a kind, the class of a claim, the pods of a workload. A wait
-//! goes on without them if the credentials may not read them.
+//! Reads what else a wait needs: the definition of a kind, the class of a claim, the pods of a workload, the last state of a
+//! deleted object. A wait goes on without them if the credentials may not read them.
 
 use std::{
     collections::BTreeMap,
@@ -11,8 +11,8 @@ use kube::client::Body;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use tokio::{
-    sync::OnceCell,
-    time::{Duration, Instant},
+    sync::{OnceCell, oneshot},
+    time::{Duration, Instant, timeout_at},
 };
 
 use super::Awaited;
@@ -22,11 +22,12 @@ use crate::{
         objects::{
             Cluster,
             object::{self, Found},
+            watch::{self, Event, Start, Watched},
         },
     },
     policy::{
         readiness::{Hints, pods},
-        responses::classify::Subject,
+        responses::classify::{Subject, Verdict},
     },
 };
 
@@ -50,22 +51,59 @@ pub(super) async fn hints(cluster: &Cluster, what: &Awaited<'_>, deadline: Insta
     let read = async || {
         let (group, version) = api_version.split_once('/').unwrap_or_default();
         let kind = ["apiextensions.k8s.io/v1", "CustomResourceDefinition", "customresourcedefinitions"];
-        let definition = read(cluster, what, kind, &format!("{plural}.{group}"), deadline).await;
-        Arc::new(definition.map(|definition| Hints::of(&definition, version)).unwrap_or_default())
+        Arc::new(match read(cluster, what, kind, &format!("{plural}.{group}"), deadline).await {
+            Ok(Found::There(definition)) => Hints::of(&definition, version),
+            Ok(Found::NotThere) | Err(_) => Hints::default(),
+        })
     };
     once.get_or_init(read).await.clone()
 }
 
 /// Reports whether the object is a volume claim that is bound only when a pod uses it. Waiting for it before the pod exists
-/// would never end.
-pub(super) async fn is_bound_later(cluster: &Cluster, what: &Awaited<'_>, deadline: Instant) -> bool {
-    let claim = what.written.object.as_ref().filter(|it| {
-        it["kind"] == "PersistentVolumeClaim" && it["apiVersion"] == "v1" && it["status"]["phase"] == "Pending"
-    });
-    let class = claim.and_then(|claim| claim["spec"]["storageClassName"].as_str());
-    let Some(name) = class.filter(|name| !name.is_empty()) else { return false };
-    let class = read(cluster, what, ["storage.k8s.io/v1", "StorageClass", "storageclasses"], name, deadline).await;
-    class.is_some_and(|class| class["volumeBindingMode"] == "WaitForFirstConsumer")
+/// would never end. Returns `None` if that is not known yet: the claim's class, or a default class, may still be created.
+pub(super) async fn is_bound_later(
+    cluster: &Cluster,
+    what: &Awaited<'_>,
+    object: Option<&Value>,
+    deadline: Instant,
+) -> Option<bool> {
+    if (what.subject.api_version, what.subject.kind) != ("v1", "PersistentVolumeClaim") {
+        return Some(false);
+    }
+    let claim = object?;
+    let name = claim["spec"]["storageClassName"].as_str()?;
+    // A claim that names its volume does not wait for a pod.
+    let has_volume = claim["spec"]["volumeName"].as_str().is_some_and(|volume| !volume.is_empty());
+    if name.is_empty() || has_volume || claim["metadata"]["deletionTimestamp"].is_string() {
+        return Some(false);
+    }
+    let deadline = deadline.min(Instant::now() + PATIENCE);
+    match read(cluster, what, ["storage.k8s.io/v1", "StorageClass", "storageclasses"], name, deadline).await {
+        Ok(Found::There(class)) => Some(class["volumeBindingMode"] == "WaitForFirstConsumer"),
+        Err(Verdict::Refused(_)) => Some(false),
+        Ok(Found::NotThere) | Err(_) => None,
+    }
+}
+
+/// Returns the state in which an object was deleted, if the API server still has the events since it was `seen`.
+pub(super) async fn last_state(
+    cluster: &Cluster,
+    what: &Awaited<'_>,
+    seen: &Value,
+    deadline: Instant,
+) -> Option<Value> {
+    let (sender, receiver) = oneshot::channel();
+    let (uid, mut sender) = (seen["metadata"]["uid"].clone(), Some(sender));
+    let on_event = move |event: Event<Value>| {
+        if let Event::Deleted(object) = event
+            && let Some(sender) = sender.take_if(|_| object["metadata"]["uid"] == uid)
+        {
+            sender.send(object).ok();
+        }
+    };
+    let start = Start::After(seen.resource_version().to_owned());
+    let _watch = watch::spawn(cluster, &what.subject, what.resource, start, on_event);
+    timeout_at(deadline.min(Instant::now() + PATIENCE), receiver).await.ok()?.ok()
 }
 
 /// Returns why a workload is late, if its pods or events tell; `None` if its pods cannot be read.
@@ -94,13 +132,10 @@ async fn read(
     [api_version, kind, plural]: [&str; 3],
     name: &str,
     deadline: Instant,
-) -> Option<Value> {
+) -> Result<Found<Value>, Verdict> {
     let subject = Subject { api_version, kind, namespace: "", name, ..what.subject.clone() };
     let resource = Resource { plural: plural.into(), namespaced: false, has_status: false };
-    match object::read(cluster, &subject, &resource, "application/json", deadline).await {
-        Ok(Found::There(object)) => Some(object),
-        Ok(Found::NotThere) | Err(_) => None,
-    }
+    object::read(cluster, &subject, &resource, "application/json", deadline).await
 }
 
 /// Returns the first objects of a core kind that match a selector.
