@@ -35,6 +35,13 @@ fn waiting(design: &Design, seconds: i64) -> PlanRequest {
     PlanRequest { options: Some(options), ..client::deploy(design.text(), &["main"]) }
 }
 
+/// The same, and fails unless each object becomes ready.
+fn requiring(design: &Design, seconds: i64) -> PlanRequest {
+    let mut request = waiting(design, seconds);
+    request.options.get_or_insert_default().require_ready = true;
+    request
+}
+
 /// Spec of pods that kwok simulates.
 const PODS: &str = "containers: [{name: app, image: app}]";
 
@@ -449,4 +456,21 @@ async fn what_waits_for_others_by_design_is_ready() {
     assert_eq!(readiness(&outcome, "claim"), Readiness::Ready, "{:#?}", outcome.results);
     assert!(target(&outcome, "claim").warnings.iter().any(|it| it.contains("WaitForFirstConsumer")));
     assert_eq!(readiness(&outcome, "front"), Readiness::Ready, "{:#?}", outcome.results);
+}
+
+#[tokio::test]
+async fn claim_is_ready_once_its_class_comes_and_binds_it_later() {
+    let world = World::shared().await;
+    let namespace = world.cluster().namespace_for("class-later").await.unwrap();
+    let claim = format!(
+        "{{metadata: {{namespace: {namespace}}}, spec: {{storageClassName: {namespace}, accessModes: [ReadWriteOnce], \
+         resources: {{requests: {{storage: 1Gi}}}}}}}}"
+    );
+    let class = "{provisioner: example.com/none, volumeBindingMode: WaitForFirstConsumer}";
+    let design = Design::new()
+        .component("claim", ("v1", "PersistentVolumeClaim"), &[], &claim)
+        .component("slow", ("apps/v1", "Deployment"), &[], &workload(&namespace, ", minReadySeconds: 2"))
+        .component(&namespace, ("storage.k8s.io/v1", "StorageClass"), &["slow"], class);
+
+    says(&world.run(requiring(&design, 110)).await, "claim", Readiness::Ready, &["WaitForFirstConsumer"]);
 }

@@ -1,13 +1,16 @@
 //! Custom resources, whose controllers the tests play.
 
-use switchyard_proto::v1::{Change, PlanRequest, Readiness, Verdict};
-use switchyard_tests::client;
+use switchyard_proto::v1::{Change, Readiness, Verdict};
+use switchyard_tests::{
+    client,
+    fault::{Proxy, Seen},
+};
 
-use super::{Api, DynamicObject, Patch, PatchParams, Value, api, json, says, target, waiting};
+use super::{Api, DynamicObject, Patch, PatchParams, Value, api, json, requiring, says, target, waiting};
 use crate::{
     command::User,
     design::Design,
-    world::{RUNS_OUT, World},
+    world::{RUNS_OUT, World, eventually},
 };
 
 const DEFINITION: (&str, &str) = ("apiextensions.k8s.io/v1", "CustomResourceDefinition");
@@ -30,12 +33,6 @@ async fn define(world: &World, group: &str, kind: &str, more: Value) {
 
 async fn set_status(api: &Api<DynamicObject>, name: &str, status: Value) {
     api.patch_status(name, &PatchParams::default(), &Patch::Merge(json!({"status": status}))).await.unwrap();
-}
-
-fn requiring(design: &Design, seconds: i64) -> PlanRequest {
-    let mut request = waiting(design, seconds);
-    request.options.get_or_insert_default().require_ready = true;
-    request
 }
 
 #[tokio::test]
@@ -68,6 +65,35 @@ async fn kinds_without_a_rule_are_judged_by_conventions_and_their_definition() {
     says(&outcome, "odd", Readiness::Unknown, &["colour", "--health-rules"]);
     says(&outcome, "dark", Readiness::Progressing, &["no condition Lit"]);
     assert_eq!((outcome.verdict(), outcome.summary.not_ready), (Verdict::Partial, 3));
+}
+
+#[tokio::test]
+async fn partial_status_counts_only_if_it_lasts() {
+    let world = World::shared().await;
+    let (namespace, group) = (world.cluster().namespace_for("partial").await.unwrap(), new_group());
+    define(world, &group, "Engine", json!({})).await;
+    let (version, own) = (format!("{group}/v1"), format!("{{metadata: {{namespace: {namespace}}}}}"));
+    let kind = (version.as_str(), "Engine");
+    let design = Design::new().component("lasting", kind, &[], &own).component("fleeting", kind, &[], &own);
+    let proxy = Proxy::before(world.cluster()).await.unwrap();
+    let engines = api(world.cluster(), &group, "Engine", &namespace).await;
+    eventually("the kind's cache", async || engines.list(&Default::default()).await.is_ok()).await;
+    let controller = async {
+        eventually("the objects", async || engines.list(&Default::default()).await.unwrap().items.len() == 2).await;
+        proxy.wait_for(1, Seen::is_watch).await.unwrap();
+        let synced = json!({"type": "Synced", "status": "True"});
+        for name in ["lasting", "fleeting"] {
+            set_status(&engines, name, json!({"conditions": [synced]})).await;
+        }
+        // The pause is the behaviour of this controller.
+        tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+        set_status(&engines, "fleeting", json!({"conditions": [synced, {"type": "Ready", "status": "False"}]})).await;
+    };
+    let access = vec![client::kubeconfig("main", proxy.kubeconfig().to_string())];
+    let (outcome, ()) = tokio::join!(world.run_with(requiring(&design, RUNS_OUT), access), controller);
+
+    says(&outcome, "lasting", Readiness::Ready, &[]);
+    says(&outcome, "fleeting", Readiness::Progressing, &["Ready is False"]);
 }
 
 #[tokio::test]

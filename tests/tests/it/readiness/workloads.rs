@@ -1,9 +1,13 @@
 //! Workloads that are late, repaired or not readable.
 
-use switchyard_proto::v1::{OnFailure, Outcome, Readiness, Verdict};
-use switchyard_tests::{client, sandbox::Credential};
+use switchyard_proto::v1::{Change, OnFailure, Outcome, Readiness, Verdict, execute_response::Event};
+use switchyard_tests::{
+    client,
+    fault::{Fault, Proxy, Rule, Seen},
+    sandbox::Credential,
+};
 
-use super::{Patch, PatchParams, api, json, readiness, says, waiting, workload};
+use super::{PODS, Patch, PatchParams, api, json, readiness, requiring, says, target, waiting, workload};
 use crate::{
     design::Design,
     world::{RUNS_OUT, World},
@@ -100,4 +104,111 @@ async fn missing_right_to_read_ends_the_wait_and_is_named() {
     let outcome = world.run_with(waiting(&design, 600), vec![client::kubeconfig("main", kubeconfig.to_string())]).await;
 
     says(&outcome, "web", Readiness::Unknown, &["403", "replicasets"]);
+}
+
+#[tokio::test]
+async fn stateful_set_is_not_ready_before_its_min_ready_seconds() {
+    let world = World::shared().await;
+    let namespace = world.cluster().namespace_for("min-ready").await.unwrap();
+    let set = workload(&namespace, ", serviceName: db, minReadySeconds: 3600");
+    let design = Design::new().component("db", ("apps/v1", "StatefulSet"), &[], &set);
+
+    says(&world.run(waiting(&design, RUNS_OUT)).await, "db", Readiness::Progressing, &["0 of 1 replicas are"]);
+}
+
+#[tokio::test]
+async fn job_that_is_deleted_when_it_ends_has_its_result_even_if_the_watch_misses_it() {
+    let world = World::shared().await;
+    for is_missed in [false, true] {
+        let namespace = world.cluster().namespace_for("ttl").await.unwrap();
+        let proxy = Proxy::before(world.cluster()).await.unwrap();
+        if is_missed {
+            proxy.add(Rule::watch("/jobs", Fault::Ignore).times(1));
+        }
+        let job = |more: &str| {
+            format!(
+                "{{metadata: {{namespace: {namespace}}}, spec: {{ttlSecondsAfterFinished: 0{more}, \
+                 template: {{spec: {{restartPolicy: Never, {PODS}}}}}}}}}"
+            )
+        };
+        let design = Design::new().component("good", ("batch/v1", "Job"), &[], &job("")).component(
+            "bad",
+            ("batch/v1", "Job"),
+            &[],
+            &nowhere(&job(", activeDeadlineSeconds: 1")),
+        );
+        let access = vec![client::kubeconfig("main", proxy.kubeconfig().to_string())];
+        let outcome = world.run_with(requiring(&design, 60), access).await;
+
+        says(&outcome, "good", Readiness::Ready, &[]);
+        says(&outcome, "bad", Readiness::Stalled, &["DeadlineExceeded"]);
+    }
+}
+
+#[tokio::test]
+async fn workload_without_the_label_is_seen_to_become_ready() {
+    let world = World::shared().await;
+    let namespace = world.cluster().namespace_for("unlabelled").await.unwrap();
+    let deployments = api(world.cluster(), "apps", "Deployment", &namespace).await;
+    let patch = async |name: &str, patch| deployments.patch(name, &PatchParams::default(), &Patch::Merge(patch)).await;
+    for (name, seconds) in [("kept", 500), ("adopted", 0)] {
+        let theirs = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": {
+            "minReadySeconds": seconds, "selector": {"matchLabels": {"a": "b"}},
+            "template": {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "app", "image": "app"}]}}}});
+        deployments.patch(name, &PatchParams::apply("test"), &Patch::Apply(theirs)).await.unwrap();
+    }
+    let design = |name: &str, spec: &str| Design::new().component(name, ("apps/v1", "Deployment"), &[], spec);
+
+    let create_only = "metadata: {annotations: {switchyard.dev/apply: create-only}, ";
+    let kept = workload(&namespace, "").replacen("metadata: {", create_only, 1);
+    let ours = workload(&namespace, ", minReadySeconds: 500");
+    // The second loses its label during the wait.
+    for (name, spec) in [("kept", kept), ("disowned", ours)] {
+        let proxy = Proxy::before(world.cluster()).await.unwrap();
+        let access = vec![client::kubeconfig("main", proxy.kubeconfig().to_string())];
+        let request = requiring(&design(name, &spec), 60);
+        let client = world.client().await;
+        let mut execution = client.execute(client.plan(request).await.unwrap(), access).await.unwrap();
+        proxy.wait_for(1, Seen::is_watch).await.unwrap();
+        while !matches!(execution.next().await.unwrap().unwrap().event, Some(Event::StepProgress(_))) {}
+        patch(name, json!({"metadata": {"labels": null}, "spec": {"minReadySeconds": 0}})).await.unwrap();
+        says(&execution.finish().await.unwrap(), name, Readiness::Ready, &[]);
+    }
+
+    let broken = nowhere(&workload(&namespace, ", progressDeadlineSeconds: 1"));
+    let mut request = requiring(&design("adopted", &broken), 60);
+    let options = request.options.get_or_insert_default();
+    options.force_conflicts = true;
+    options.set_on_failure(OnFailure::RollBack);
+    let outcome = world.run(request).await;
+    let restored = &outcome.result("adopted").unwrap().rolled_back;
+    assert_eq!(restored[0].readiness(), Readiness::Ready, "{:#?}", outcome.results);
+}
+
+#[tokio::test]
+async fn stalled_deployment_gets_time_to_recover_only_if_the_run_changes_something_else() {
+    let world = World::shared().await;
+    let namespace = world.cluster().namespace_for("mended").await.unwrap();
+    let web = workload(&namespace, ", progressDeadlineSeconds: 1");
+    let web = web.replace("containers:", "serviceAccountName: account, containers:");
+    let versions = Design::new();
+    let design = || {
+        let id = "0b0e7c0e-5d0c-4f6b-9a53-000000000001";
+        versions.next_version().with_id(id, ("kubernetes", "web"), ("apps/v1", "Deployment"), &[], &web)
+    };
+    says(&world.run(waiting(&design(), 110)).await, "web", Readiness::Stalled, &["ProgressDeadlineExceeded"]);
+
+    // A dependent cannot repair it, since it comes after the wait.
+    let outcome = world.run(requiring(&design().config_map("later", &namespace, &["web"]), 110)).await;
+    says(&outcome, "web", Readiness::Stalled, &["ProgressDeadlineExceeded"]);
+    assert_eq!(target(&outcome, "web").change(), Change::Unchanged);
+    let has_waited = outcome.events.iter().any(|it| matches!(it.event, Some(Event::StepProgress(_))));
+    assert!(!has_waited, "{:#?}", outcome.events);
+
+    let account = format!("{{metadata: {{namespace: {namespace}}}}}");
+    let mut request = requiring(&design().component("account", ("v1", "ServiceAccount"), &[], &account), 110);
+    request.options.get_or_insert_default().set_on_failure(OnFailure::RollBack);
+    let outcome = world.run(request).await;
+    says(&outcome, "web", Readiness::Ready, &[]);
+    assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.results);
 }

@@ -1,18 +1,25 @@
 //! What a successor reports of work that its predecessor did and could not record: calls of adapters, writes and deletions.
 
+use serde_json::{Value, json};
 use switchyard_proto::v1::{
-    AdapterProtocol, Change, OnDisconnect, OnFailure, Operation, Outcome, PlanRequest, Prune, RunOptions, Start,
-    Verdict, execute_request::Part, execute_response::Event,
+    AdapterProtocol, Change, OnDisconnect, OnFailure, Operation, Outcome, PlanRequest, Prune, Readiness, RunOptions,
+    Start, Verdict, execute_request::Part, execute_response::Event,
 };
 use switchyard_tests::{
     adapter::{self, Adapter},
     client,
-    fault::{Fault, Gate, Rule},
+    fault::{Fault, Gate, Rule, Seen},
     plan::Draft,
+    sandbox::Sandbox,
 };
 
 use super::stage::{App, Stage, Store, TERM, begin, eventually, resumed};
-use crate::{adapter::ThroughAdapter as _, design::Design, pair::Pair, world::LIMIT};
+use crate::{
+    adapter::ThroughAdapter as _,
+    design::Design,
+    pair::Pair,
+    world::{LIMIT, RUNS_OUT_MS},
+};
 
 /// Returns the ConfigMaps `first` and `second` of an adapter, and `last` of the direct path. Each depends on the one before.
 fn design(app: &App) -> Design {
@@ -171,4 +178,54 @@ async fn undeploy_keeps_what_an_object_needs_that_the_predecessor_has_kept() {
     let outcome = stage.watch(&id).await;
     assert_eq!(app.values().await, ["base", "kept"]);
     assert_eq!((change(&outcome, "other"), outcome.summary.kept), (Change::Removed, 2), "{:#?}", outcome.summary);
+}
+
+#[tokio::test]
+async fn status_from_before_the_write_of_a_predecessor_does_not_count() {
+    let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let app = App::new().await;
+    let group = format!("{}.example", app.namespace);
+    let version = json!({"name": "v1", "served": true, "storage": true, "subresources": {"status": {}},
+        "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}}});
+    let definition = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": format!("widgets.{group}")},
+        "spec": {"group": group, "scope": "Namespaced", "names": {"plural": "widgets", "kind": "Widget"}, "versions": [version]}});
+    assert_eq!(
+        stage.run(&app.on(&["east"]).design(&group).apply("kind", &[], &definition)).await.verdict(),
+        Verdict::Succeeded
+    );
+    let plan = |edited: u32, left: u32| {
+        let widget = |name: &str, size: u32| {
+            app.object(name, json!({"apiVersion": format!("{group}/v1"), "kind": "Widget", "spec": {"size": size}}))
+        };
+        let draft = app.on(&["east"]).apply("edited", &[], &widget("edited", edited));
+        let draft = draft.apply("left", &[], &widget("left", left)).runs_after(&["edited"]);
+        draft.apply("app", &["edited"], &app.config_map("app", &edited.to_string()))
+    };
+    stage.run(&plan(1, 1)).await;
+    let client = Sandbox::shared().await.unwrap().east().client().await.unwrap();
+    for name in ["edited", "left"] {
+        let request =
+            http::Request::patch(format!("/apis/{group}/v1/namespaces/{}/widgets/{name}/status", app.namespace));
+        let status = json!({"status": {"conditions": [{"type": "Ready", "status": "True"}]}});
+        let request =
+            request.header("content-type", "application/merge-patch+json").body(status.to_string().into_bytes());
+        client.request::<Value>(request.unwrap()).await.unwrap();
+    }
+    // The status of `left` is older than its spec too, but that is from an earlier run. API servers record whole seconds.
+    stage.run(&plan(1, 2)).await;
+    tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+
+    stage.proxies[0].forget();
+    let (id, _execution) =
+        stage.start(&plan(2, 2).step_timeout(RUNS_OUT_MS).options(|it| it.require_ready = true)).await;
+    stage.proxies[0].wait_for(1, Seen::is_watch).await.unwrap();
+    assert!(stage.fleet.drain(0).await.unwrap().success());
+    stage.fleet.restart(0).await.unwrap();
+
+    let outcome = stage.watch(&id).await;
+    assert!(!resumed(&outcome).is_empty());
+    let readiness = ["edited", "left"].map(|name| outcome.target(name, "east").unwrap().readiness());
+    assert_eq!(readiness, [Readiness::Unknown, Readiness::Ready], "{:#?}", outcome.results);
+    assert_eq!((outcome.outcomes()["app"], app.values().await), (Outcome::Withheld, vec!["1".to_owned()]));
 }
