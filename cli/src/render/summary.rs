@@ -1,6 +1,6 @@
 //! The summary of a run: warnings, what went wrong and what it withheld, and the verdict.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use switchyard_proto::v1::{
     CancelledBy, Change, ExecuteResponse, Failure, KeptObject, Outcome, PlanStep, Route, TargetResult, Verdict,
@@ -100,7 +100,12 @@ fn failures(events: Events<'_>, labels: &Labels) -> Vec<String> {
     }
     // A step that succeeded has a reason only if it was not rolled back with the others.
     let rows = events.all().flat_map(|event| if let Event::Summary(it) = event { &it.rows[..] } else { &[] });
-    for row in rows.filter(|row| row.outcome() == Outcome::Succeeded && !row.because.is_empty()) {
+    let has_failed = |it: &TargetResult| it.error.is_some() && it.outcome() != Outcome::Succeeded;
+    let told: HashSet<_> =
+        results.iter().filter(|it| it.rolled_back.iter().any(has_failed)).map(|it| &it.step_id).collect();
+    for row in
+        rows.filter(|it| it.outcome() == Outcome::Succeeded && !it.because.is_empty() && !told.contains(&it.step_id))
+    {
         lines.push(format!("{}: {}", paint(STRONG, labels.of(&row.step_id)), escape(&row.because)));
     }
     for result in &results {

@@ -91,7 +91,8 @@ impl Direct {
             inventory.seen_before((step, at)).filter(|seen| cx.plan.options.require_ready && seen.is_proven);
         let others_change = || wait::last_other_change(cx, inventory, (step, at), Instant::now()).is_some();
         let has_stalled = |it| readiness::has_stalled(cx.cluster(at), &it, others_change);
-        let is_withheld = cx.state.predict(step, at, fails || unchanged.and_then(Seen::object).is_some_and(has_stalled));
+        let is_withheld =
+            cx.state.predict(step, at, fails || unchanged.and_then(Seen::object).is_some_and(has_stalled));
         if is_withheld && cx.plan.undeploys() {
             cx.state.not_removed(at, step, None);
         }

@@ -19,11 +19,12 @@ use serde_json::Value;
 
 use self::rules::Rule;
 pub(crate) use self::{
-    builtin::{expires, has_ended, is_custom},
+    builtin::{expires, has_ended},
     fresh::{SinceWrite, Written, time_to_recover},
     hints::Hints,
     rules::Rules,
 };
+pub(crate) use crate::plan::relations::is_custom;
 
 /// State of readiness of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -100,6 +100,12 @@ async fn try_restore(
         // The former values may contradict a default that the run's values caused. Conflicts are checked before validity, so
         // there are none.
         Err(Verdict::Refused(failure)) if failure.reason == Reason::Invalid => (Change::Unchanged, found.clone()),
+        // No option makes a rollback overwrite the change of somebody else.
+        Err(Verdict::Refused(failure)) => {
+            let message =
+                failure.message.replace(classify::RESOLVE_CONFLICT, "it was changed during the run, and stays");
+            return Err(Verdict::Refused(Failure { message, ..failure }));
+        }
         Err(verdict) => return Err(verdict),
     };
     let (mut now, mut is_repaired) = repair(task, &subject, (former, &found), applied).await?;

@@ -8,34 +8,6 @@ use super::{
 };
 use crate::plan::kind::group;
 
-/// API groups of Kubernetes itself that have a dot in their names. Kinds of all other groups with a dot are custom resources,
-/// whose controller may not have seen the object yet.
-const OWN: [&str; 18] = [
-    "admissionregistration.k8s.io",
-    "apiextensions.k8s.io",
-    "apiregistration.k8s.io",
-    "authentication.k8s.io",
-    "authorization.k8s.io",
-    "certificates.k8s.io",
-    "coordination.k8s.io",
-    "discovery.k8s.io",
-    "events.k8s.io",
-    "flowcontrol.apiserver.k8s.io",
-    "internal.apiserver.k8s.io",
-    "networking.k8s.io",
-    "node.k8s.io",
-    "rbac.authorization.k8s.io",
-    "resource.k8s.io",
-    "scheduling.k8s.io",
-    "storage.k8s.io",
-    "storagemigration.k8s.io",
-];
-
-/// Reports whether the kinds of an API version are custom resources, whose controllers may follow any convention.
-pub(crate) fn is_custom(api_version: &str) -> bool {
-    group(api_version).contains('.') && !OWN.contains(&group(api_version))
-}
-
 pub(super) fn judge(object: &Value, generation: i64) -> State {
     match (group(text(&object["apiVersion"])), text(&object["kind"])) {
         ("apps", "Deployment") => once_observed(object, deployment),

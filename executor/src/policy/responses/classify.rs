@@ -87,6 +87,10 @@ impl<'a> Subject<'a> {
     }
 }
 
+/// The advice at the end of the message about a conflict with another field manager.
+pub(crate) const RESOLVE_CONFLICT: &str = "set force_conflicts to take the fields over, or name the manager in take_over_managers; to \
+    leave a field to the other manager, such as an autoscaler, list it in the annotation switchyard.dev/ignore-fields";
+
 const fn patience(seconds: u64, tries: u32) -> Patience {
     Patience { budget: Duration::from_secs(seconds), tries }
 }

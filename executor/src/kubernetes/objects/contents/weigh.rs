@@ -85,11 +85,13 @@ pub(super) fn in_namespace(kind: &Kind, metadata: Metadata, own: &Own<'_>, every
 
 /// Reports whether a controller has made the object in order to elect its leader. That holds no data, and is made again by any
 /// controller that still runs. Switchyard's own Leases do hold the record of a design.
-fn is_for_leader_election(plural: &str, group: &str, Metadata { labels, annotations, .. }: &Metadata) -> bool {
+fn is_for_leader_election(plural: &str, group: &str, metadata: &Metadata) -> bool {
+    let Metadata { labels, annotations, managed_fields, .. } = metadata;
     let is_of_a_design =
         labels.contains_key(DESIGN_LABEL) || annotations.keys().any(|key| key.starts_with("switchyard.dev/"));
     match (group, plural) {
-        ("coordination.k8s.io", "leases") => !is_of_a_design,
+        // Without any field, it has never had a holder.
+        ("coordination.k8s.io", "leases") => !is_of_a_design && !managed_fields.is_empty(),
         ("", "configmaps" | "endpoints") => {
             !is_of_a_design && annotations.contains_key("control-plane.alpha.kubernetes.io/leader")
         }

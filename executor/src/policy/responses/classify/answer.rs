@@ -163,11 +163,7 @@ impl Class {
                 format!("{what} was not written because of a concurrent write: {text}")
             }
             Reason::Conflict => {
-                format!(
-                    "{what} conflicts with another field manager: {text}; set force_conflicts to take the fields over, or name \
-                     the manager in take_over_managers; to leave a field to the other manager, such as an autoscaler, list it \
-                     in the annotation switchyard.dev/ignore-fields"
-                )
+                format!("{what} conflicts with another field manager: {text}; {}", super::RESOLVE_CONFLICT)
             }
             Reason::Invalid
                 if names_a_version_that_is_gone(|words| text.contains(words)) && text.contains("CR from an") =>
