@@ -419,3 +419,40 @@ async fn wrong_value_of_an_annotation_is_a_problem_with_its_position() {
         server.refused(PlanRequest { options, ..named(&config_map("a")) }, Code::InvalidArgument).await;
     }
 }
+
+fn deployment(name: &str, pod: &str) -> String {
+    object("apps/v1", "Deployment", name, "") + &format!("spec: {{template: {{spec: {{{pod}}}}}}}\n")
+}
+
+#[tokio::test]
+async fn object_runs_after_what_it_uses_unless_the_opposite_is_declared() {
+    let mut server = Server::start(&[]).await;
+    let pod = "serviceAccountName: robot, volumes: [{configMap: {name: a}}, {configMap: {name: late}}, {secret: {secretName: a}}]";
+    let after_web = "annotations: {config.kubernetes.io/depends-on: apps/namespaces/default/Deployment/web}";
+    let text = [
+        deployment("web", pod),
+        config_map("a"),
+        object("v1", "ConfigMap", "a", "namespace: other"),
+        object("v1", "ConfigMap", "late", after_web),
+        object("v1", "ServiceAccount", "robot", ""),
+        object("v1", "LimitRange", "small", ""),
+    ];
+    let (header, steps) = server.planned(named(&text.concat())).await;
+    let mut earlier = steps.iter().find(|step| step.id.ends_with("/web")).unwrap().runs_after.clone();
+    earlier.sort();
+    assert_eq!(earlier, ["ConfigMap/default/a", "LimitRange/default/small", "ServiceAccount/default/robot"]);
+    assert_eq!(warned(&header), [""; 0]);
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn edges_between_many_policies_and_many_workloads_are_linear() {
+    let mut server = Server::start(&[]).await;
+    let policy = |name: &str| object("networking.k8s.io/v1", "NetworkPolicy", name, "");
+    let names = (0..200).map(|number| format!("n{number}"));
+    let text: String = names.map(|name| deployment(&name, "containers: []") + &policy(&name)).collect();
+    let (_, steps) = server.planned(named(&text)).await;
+    assert!(steps.iter().map(|step| step.runs_after.len()).sum::<usize>() < steps.len());
+    assert!(steps.iter().all(|step| step.id.contains("Deployment") == (step.wave == 2)));
+    server.stop().await;
+}

@@ -27,8 +27,12 @@ impl Api {
     }
 
     /// Returns the response, or its status code.
-    async fn send(&self, method: &str, path: &str, body: &Value) -> Result<Value, u16> {
-        let content = if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
+    pub(crate) async fn send(&self, method: &str, path: &str, body: &Value) -> Result<Value, u16> {
+        let content = match method {
+            "PATCH" if body.is_array() => "application/json-patch+json",
+            "PATCH" => "application/merge-patch+json",
+            _ => "application/json",
+        };
         let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
         let mut response = Err(429);
         // The storage of a new CRD answers 429 until it is ready.
@@ -67,10 +71,15 @@ impl Api {
     }
 
     pub(crate) async fn edit(&self, object: &Value, metadata: Value) {
-        self.send("PATCH", &path(object), &json!({"metadata": metadata})).await.unwrap();
+        self.patch(object, &json!({"metadata": metadata})).await.unwrap();
     }
 
-    async fn delete(&self, object: &Value) {
+    /// Sends a merge patch or, if it is a list, a JSON patch.
+    pub(crate) async fn patch(&self, object: &Value, patch: &Value) -> Result<Value, u16> {
+        self.send("PATCH", &path(object), patch).await
+    }
+
+    pub(crate) async fn delete(&self, object: &Value) {
         let deleted = self.send("DELETE", &path(object), &Value::Null).await;
         assert!(matches!(deleted, Ok(_) | Err(404 | 409)), "{deleted:?}");
     }
@@ -84,15 +93,24 @@ pub(crate) async fn until(mut holds: impl AsyncFnMut() -> bool) {
     }
 }
 
+/// Returns the seeds that `SWITCHYARD_HISTORIES` chooses.
+pub(crate) fn seeds() -> Option<std::ops::Range<u64>> {
+    let chosen = std::env::var("SWITCHYARD_HISTORIES").ok()?;
+    let (first, end) = chosen.split_once("..").expect("a range such as 0..500");
+    Some(first.parse().unwrap()..end.parse().unwrap())
+}
+
 pub(crate) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-fn path(object: &Value) -> String {
+pub(crate) fn path(object: &Value) -> String {
     let (version, metadata) = (text(&object["apiVersion"]), &object["metadata"]);
     let root = if version.contains('/') { "apis" } else { "api" };
     let namespace = metadata["namespace"].as_str().map(|it| format!("/namespaces/{it}")).unwrap_or_default();
-    format!("/{root}/{version}{namespace}/{}s/{}", text(&object["kind"]).to_lowercase(), text(&metadata["name"]))
+    let kind = text(&object["kind"]).to_lowercase();
+    let plural = if kind.ends_with('s') { "es" } else { "s" };
+    format!("/{root}/{version}{namespace}/{kind}{plural}/{}", text(&metadata["name"]))
 }
 
 /// Returns a valid object without a namespace. Widgets are in `group`, and the CRD defines them.

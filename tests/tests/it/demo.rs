@@ -205,7 +205,11 @@ async fn demo_shows_what_a_failure_withholds() {
     }
     assert_holds(
         &text,
-        &["withheld because of Deployment shop/db: ", "partial in ", ": 11 created, 1 failed, 4 withheld"],
+        &[
+            "withheld because of Deployment shop/db: ",
+            "failed, partly changed in ",
+            ": 11 created, 1 failed, 4 withheld",
+        ],
     );
     demo.nothing_is_left().await;
 }

@@ -36,6 +36,7 @@ mod proof;
 mod readiness;
 mod readme;
 mod reasons;
+mod relations;
 mod releases;
 mod sandbox;
 mod secrets;

@@ -17,7 +17,7 @@ pub(crate) fn show(plan: &PlanParts, screen: &mut Screen) -> io::Result<()> {
         screen.line(format!("  {} {}: {}", screen.paint(Paint::Wary, "warning"), warning.field, warning.message))?;
     }
     let note = "A step starts as soon as everything it depends on is on every cluster.\n\
-                In brackets: undeclared order. CRDs and namespaces come before the objects that need them.";
+                In brackets: undeclared order. An object comes after its namespace, its CRD and what it uses.";
     note.lines().try_for_each(|line| screen.line(format!("  {}", screen.paint(Paint::Faint, line))))
 }
 

@@ -2,7 +2,7 @@
 //!
 //! `SWITCHYARD_HISTORIES=100..600` chooses the seeds.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::collections::BTreeMap;
 
 use anyhow::Context as _;
 use futures::{StreamExt as _, future::join_all, stream};
@@ -21,7 +21,7 @@ use switchyard_tests::{
 use super::{
     Api, Request, design, lease, left_overs,
     model::{KEEP, Model, Run, Snapshot, is_terminating},
-    object, path, text, until, with,
+    object, path, seeds, text, until, with,
 };
 use crate::{
     dice::Dice,
@@ -65,15 +65,12 @@ struct History<'a> {
 #[ignore = "a long randomised test; .ci/run runs it"]
 async fn nothing_is_deleted_that_must_stay_and_the_rest_goes_as_the_dry_run_says() {
     let _turn = heavy().await;
-    let chosen = std::env::var("SWITCHYARD_HISTORIES").ok();
-    let (first, end) = chosen.as_deref().unwrap_or("0..24").split_once("..").expect("a range such as 0..500");
-    let seeds: Range<u64> = first.parse().unwrap()..end.parse().unwrap();
     let control_plane = ControlPlane::builder().controller_manager().start().await.unwrap();
     let (planner, executor) =
         (Program::Planner.prepare().start().await.unwrap(), Program::Executor.prepare().start().await.unwrap());
     let (cluster, client) = (control_plane.first(), &Client::connect(&planner.url(), &executor.url()).await.unwrap());
     let api = &Api::of(cluster).await;
-    let histories = stream::iter(seeds).map(async |seed| {
+    let histories = stream::iter(seeds().unwrap_or(0..24)).map(async |seed| {
         let (designs, model, now, lost_leases, log, fates) = Default::default();
         let mut history = History {
             cluster,
@@ -102,7 +99,7 @@ async fn nothing_is_deleted_that_must_stay_and_the_rest_goes_as_the_dry_run_says
     eprintln!("{counts:?}");
     assert_eq!(failed.into_iter().flatten().collect::<Vec<_>>(), [0_u64; 0], "seeds that failed");
     for fate in ["REMOVED", "SHARED", "KEEP_ANNOTATION", "COPY", "NOT_OURS", "OTHER_INSTANCE", "STILL_NEEDED"] {
-        assert!(chosen.is_some() || counts.contains_key(fate), "no history led to {fate}");
+        assert!(seeds().is_some() || counts.contains_key(fate), "no history led to {fate}");
     }
 }
 

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 use switchyard_proto::v1::{
-    CancelRunRequest, CancelledBy, Change, Expectation, OnDisconnect, OnFailure, Outcome, Start, Verdict,
-    execute_request::Part,
+    CancelRunRequest, CancelledBy, Change, DeploymentState, Expectation, OnDisconnect, OnFailure, Outcome, Start,
+    Verdict, execute_request::Part,
 };
 use switchyard_service::status::Reason;
 use switchyard_tests::{
@@ -84,6 +84,49 @@ async fn rollback_is_continued_even_if_the_run_stops_without_its_caller() {
     let outcome = stage.watch(&id).await;
     assert_eq!(outcome.summary.counts["rolled_back"], 4, "{:#?}", outcome.summary);
     assert_eq!(app.state().await, before);
+}
+
+#[tokio::test]
+async fn successor_rolls_back_the_cluster_that_it_reaches() {
+    let mut stage = Stage::set(Store::Sqlite, 2, Some(TERM)).await.unwrap();
+    let app = App::new().await;
+    let version = |value| {
+        let first = app.on(&["east", "west"]).apply("a", &[], &app.config_map("a", value));
+        first.apply("b", &["a"], &app.config_map("b", "1")).options(|it| it.set_on_failure(OnFailure::RollBack))
+    };
+    stage.run(&version("1")).await;
+    let draft = version("2").apply("last", &["b"], &app.config_map("last", "2"));
+    stage.proxies[1].add(Rule::patch("/configmaps/last", Fault::Ignore));
+    let (id, _execution) = stage.start_until(&draft, "last", &Gate::shut()).await;
+    stored(&stage, &id, "b").await;
+    stage.proxies[1].close();
+    stage.proxies[1].cut();
+    stage.replace_owner(&id).await;
+
+    let summary = stage.watch(&id).await.summary;
+    let states: Vec<_> = summary.clusters.iter().map(|it| it.state()).collect();
+    assert_eq!(states, [DeploymentState::RolledBack, DeploymentState::Unknown], "{summary:#?}");
+    assert_eq!(app.values().await, ["1", "1", "2", "1"]);
+    assert_eq!(stage.get(&id).await.run.unwrap().state(), DeploymentState::Unknown);
+}
+
+#[tokio::test]
+async fn run_that_rolls_back_on_cancel_is_rolled_back_when_its_owner_is_lost() {
+    let mut stage = Stage::set(Store::Sqlite, 2, Some(TERM)).await.unwrap();
+    let app = App::new().await;
+    let draft = app.chain(3, "1").options(|options| {
+        options.set_on_disconnect(OnDisconnect::Stop);
+        options.set_on_failure(OnFailure::RollBack);
+        options.roll_back_on_cancel = true;
+    });
+    let (id, _execution) = stage.start_until(&draft, "map-1", &Gate::shut_for_answers()).await;
+    eventually("the write in flight", async || app.values().await.len() == 2).await;
+    stage.replace_owner(&id).await;
+
+    let summary = stage.watch(&id).await.summary;
+    let ending = (summary.cancelled_by(), summary.state());
+    assert_eq!(ending, (CancelledBy::ExecutorLost, DeploymentState::RolledBack), "{summary:#?}");
+    assert!(app.state().await.is_empty());
 }
 
 #[tokio::test]

@@ -1,0 +1,146 @@
+//! The order of deletions, and deletions that must not happen.
+
+use serde_json::{Value, json};
+use switchyard_tests::{fault::Proxy, sandbox::Cluster};
+
+use super::{Case, FINALIZER, PVC, RBAC, workload};
+use crate::{
+    deletion::{object, until, with},
+    world::RUNS_OUT,
+};
+
+#[tokio::test]
+async fn old_config_map_is_pruned_once_its_last_pod_has_gone() {
+    let case = Case::new("hashed").await;
+    let proxy = Proxy::before(case.cluster).await.unwrap();
+    case.user.write(".kube/config", &proxy.kubeconfig().to_string());
+    let (web, [old, new]) = (case.object("Deployment", "web"), ["h1", "h2"].map(|it| case.object("ConfigMap", it)));
+    let first = [&old, &workload(&web, "v1", &[&old])];
+    for _ in 0..2 {
+        case.run("deploy --wait --prune", &first).await.ends(0, &[]);
+        proxy.forget();
+    }
+    case.run("deploy --prune", &first).await.ends(0, &["2 unchanged"]);
+    assert_eq!(proxy.count(|seen| seen.path.ends_with("/pods") && !seen.query.contains("labelSelector")), 0);
+
+    case.run("deploy --prune", &[&new, &workload(&web, "never", &[&new])]).await.ends(0, &["h1", "web-"]);
+    assert!(case.api.has(&old).await);
+    case.run("deploy --prune --wait", &[&new, &workload(&web, "v2", &[&new])]).await.ends(0, &["1 deleted"]);
+    assert!(!case.api.has(&old).await);
+}
+
+#[tokio::test]
+async fn volume_of_a_kept_claim_stays() {
+    let case = Case::new("kept-volume").await;
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": "/data"}});
+    let volume = with(&case.cluster_scoped("PersistentVolume"), "spec", spec);
+    let claim = with(&case.object(PVC, "data"), "spec volumeName", &*case.id);
+    let claim = with(&claim, "metadata annotations switchyard.dev/keep", "true");
+    case.run("deploy", &[&volume, &claim]).await.ends(0, &[]);
+    for files in [&[&volume, &claim][..], &[]] {
+        case.run("undeploy", files).await.ends(0, &["2 kept"]);
+        assert!(case.api.has(&volume).await);
+    }
+}
+
+#[tokio::test]
+async fn operator_goes_after_its_resource_and_stays_if_that_does_not_go() {
+    let case = Case::new("operator").await;
+    let widget = with(&case.object("Widget", "one"), "metadata finalizers", json!([FINALIZER]));
+    let account = case.object("ServiceAccount", "operator");
+    let operator = with(&case.object("Deployment", "operator"), "spec template spec serviceAccountName", "operator");
+    let all = [&case.crd(json!({})), &widget, &account, &operator];
+    case.run("deploy", &all).await.ends(0, &[]);
+    for files in [&all[..], &[]] {
+        case.run(&format!("undeploy --timeout {RUNS_OUT}s"), files).await.ends(4, &["FINALIZERS_PENDING"]);
+        assert!(case.api.has(&operator).await && case.api.has(&account).await);
+    }
+    case.api.edit(&widget, json!({"finalizers": null})).await;
+    case.run("undeploy", &all).await.ends(0, &["3 deleted"]);
+}
+
+#[tokio::test]
+async fn rollback_deletes_a_resource_before_its_operator() {
+    let case = Case::new("operator-back").await;
+    let widget = with(&case.object("Widget", "one"), "metadata finalizers", json!([FINALIZER]));
+    let operator = workload(&case.object("Deployment", "operator"), "never", &[]);
+    let going = case.start("deploy --atomic --timeout 10m", &[&case.crd(json!({})), &widget, &operator]).await;
+    until(async || case.api.has(&widget).await && case.api.has(&operator).await).await;
+    going.interrupt();
+    until(async || !case.api.has(&widget).await).await;
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    assert!(case.api.has(&operator).await);
+    case.api.edit(&widget, json!({"finalizers": null})).await;
+    going.end().await.ends(130, &[", rolled back in", "stopped by: caller"]);
+    assert!(!case.api.has(&operator).await);
+}
+
+#[tokio::test]
+async fn namespace_goes_with_a_leaders_lease_and_with_a_crd() {
+    let case = Case::new("leader").await;
+    let space = case.cluster_scoped("Namespace");
+    let all = [&space, &case.crd(json!({})), &case.object("Widget", "one"), &case.object("Deployment", "operator")];
+    case.run("deploy", &all).await.ends(0, &[]);
+    let lease = with(&case.object("Lease", "leader"), "apiVersion", "coordination.k8s.io/v1");
+    case.api.restore(&with(&lease, "spec holderIdentity", "operator-1")).await.unwrap();
+    case.run("undeploy", &[]).await.ends(0, &["4 deleted"]);
+    assert!(!case.api.has(&space).await);
+}
+
+#[tokio::test]
+async fn aggregated_role_goes_before_its_parts() {
+    let case = Case::new("aggregated").await;
+    let role = |name: &str| object("ClusterRole", &format!("{}-{name}", case.id), "");
+    let part = with(&role("part"), "rules", json!([{"apiGroups": ["a.test"], "resources": ["r"], "verbs": ["get"]}]));
+    let part = with(&part, "metadata labels of", &*case.id);
+    let selectors = json!([{"matchLabels": {"of": case.id}}]);
+    let whole = with(&role("whole"), "aggregationRule clusterRoleSelectors", selectors);
+    let proxy = Proxy::before(case.cluster).await.unwrap();
+    case.user.write(".kube/config", &proxy.kubeconfig().to_string());
+    for files in [&[&whole, &part][..], &[]] {
+        case.run("deploy", &[&whole, &part]).await.ends(0, &["2 created"]);
+        until(async || case.live(&whole).await["rules"].is_array()).await;
+        proxy.forget();
+        case.run("undeploy", files).await.ends(0, &["2 deleted"]);
+        let deleted = proxy.seen().into_iter().filter(|it| it.method == "DELETE" && it.path.contains("/clusterroles/"));
+        let deleted: Vec<_> = deleted.filter_map(|it| Some(it.path.rsplit_once('-')?.1.to_owned())).collect();
+        assert_eq!(deleted[deleted.len() - 2..], ["whole", "part"]);
+    }
+}
+
+async fn token(cluster: &Cluster, namespace: &str, account: &str) -> String {
+    let request = http::Request::post(format!("/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token"));
+    let request = request.header("content-type", "application/json").body(b"{}".to_vec()).unwrap();
+    let response: Value = cluster.client().await.unwrap().request(request).await.unwrap();
+    response["status"]["token"].as_str().unwrap().to_owned()
+}
+
+#[tokio::test]
+async fn undeploy_removes_its_own_rights_last() {
+    let case = Case::new("own-rights").await;
+    let binding = with(&case.object("RoleBinding", "ci"), "apiVersion", format!("{RBAC}/v1"));
+    let binding = with(&binding, "subjects", json!([{"kind": "ServiceAccount", "name": "ci"}]));
+    let binding = with(&binding, "roleRef", json!({"apiGroup": RBAC, "kind": "ClusterRole", "name": "admin"}));
+    let (account, maps) = (case.object("ServiceAccount", "ci"), (0..60).map(|it| format!("c{it}")));
+    let maps: Vec<_> = maps.map(|name| case.object("ConfigMap", &name)).collect();
+    let all: Vec<_> = [&account, &binding].into_iter().chain(&maps).collect();
+    case.run("deploy", &all).await.ends(0, &[]);
+
+    let proxy = Proxy::with_callers_token(case.cluster).await.unwrap();
+    case.user.write("ci", &proxy.kubeconfig_with_token(&token(case.cluster, &case.id, "ci").await).to_string());
+    let undeployed = case.run(&format!("undeploy --kubeconfig ci -n {}", case.id), &all).await;
+    for map in &maps {
+        assert!(!case.api.has(map).await, "{undeployed:?}");
+    }
+    assert!(!case.api.has(&binding).await || !case.api.has(&account).await, "{undeployed:?}");
+}
+
+#[tokio::test]
+async fn colleague_with_another_default_namespace_prunes() {
+    let case = Case::new("colleague").await;
+    let [a, b] = ["a", "b"].map(|name| case.object("ConfigMap", name));
+    case.run("deploy", &[&a, &b]).await.ends(0, &[]);
+    case.user.write(".kube/config", &case.cluster.kubeconfig_admin().to_string());
+    case.run("deploy --prune", &[&a]).await.ends(0, &["1 deleted"]);
+    assert!(!case.api.has(&b).await);
+}

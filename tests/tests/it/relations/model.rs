@@ -1,0 +1,97 @@
+//! Laws for a run on one cluster, from what the cluster held before and after it. They read none of the executor's annotations.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::ensure;
+use serde_json::Value;
+use switchyard_proto::v1::DeploymentState as State;
+
+use crate::deletion::text;
+
+/// The objects of a history on one cluster, and its pods.
+#[derive(Clone, Default)]
+pub(super) struct Snapshot {
+    /// By name, which is unique over all kinds.
+    pub(super) objects: BTreeMap<String, Value>,
+    pub(super) pods: Vec<Value>,
+}
+
+/// A run, as one cluster has seen it.
+pub(super) struct Run<'a> {
+    pub(super) plan: &'a [Value],
+    pub(super) prunes: bool,
+    /// Whether the run is to be rolled back, and nothing has happened to this cluster that could prevent it.
+    pub(super) must_revert: bool,
+    pub(super) is_paused: bool,
+    pub(super) state: State,
+    pub(super) before: &'a Snapshot,
+    pub(super) after: &'a Snapshot,
+}
+
+pub(super) fn lives(object: &Value) -> bool {
+    object["metadata"]["deletionTimestamp"].is_null()
+}
+
+fn version(object: &Value) -> (&str, &str) {
+    (text(&object["metadata"]["name"]), text(&object["metadata"]["labels"]["version"]))
+}
+
+fn mounted(pod: &Value) -> impl Iterator<Item = &str> {
+    let name = |it| {
+        ["/configMap/name", "/secret/secretName", "/persistentVolumeClaim/claimName"]
+            .map(|path| Value::pointer(it, path))
+    };
+    pod["volumes"].as_array().into_iter().flatten().flat_map(name).flatten().map(text)
+}
+
+impl Snapshot {
+    fn has(&self, name: &str) -> bool {
+        self.objects.get(name).is_some_and(lives)
+    }
+
+    fn versions(&self) -> BTreeSet<(&str, &str)> {
+        self.objects.values().filter(|it| lives(it)).map(version).collect()
+    }
+
+    /// Returns the pods whose Deployment is there.
+    fn pods(&self) -> impl Iterator<Item = &Value> {
+        self.pods.iter().filter(|pod| self.has(text(&pod["metadata"]["labels"]["app"])))
+    }
+
+    fn is_mounted(&self, name: &str) -> bool {
+        self.pods().any(|pod| mounted(&pod["spec"]).any(|it| it == name))
+    }
+}
+
+impl Run<'_> {
+    pub(super) fn check(&self) -> anyhow::Result<()> {
+        let Self { before, after, state, .. } = *self;
+        let running = after.pods().filter(|pod| lives(pod) && pod["status"]["phase"] == "Running");
+        let templates = after.objects.values().filter(|it| lives(it)).map(|it| &it["spec"]["template"]["spec"]);
+        for name in running.map(|pod| &pod["spec"]).chain(templates).flat_map(mounted) {
+            ensure!(after.has(name), "{name} is mounted, and is gone");
+        }
+        ensure!(after.has("operator") || !after.objects.contains_key("widget"), "the widget has lost its operator");
+
+        let (was, is) = (before.versions(), after.versions());
+        let planned: BTreeSet<_> = self.plan.iter().map(version).collect();
+        // A pod that kept an object may have gone by now.
+        let may_stay =
+            |name: &str| !planned.iter().any(|it| it.0 == name) && (before.is_mounted(name) || after.is_mounted(name));
+        let is_true = match state {
+            State::Deployed => {
+                planned.is_subset(&is) && (!self.prunes || is.difference(&planned).all(|it| may_stay(it.0)))
+            }
+            State::Undeployed => planned.iter().all(|it| !after.objects.contains_key(it.0)),
+            State::Untouched | State::RolledBack => was == is,
+            State::PartlyChanged => was != is,
+            State::Unknown => self.is_paused,
+            State::Unspecified => false,
+        };
+        ensure!(is_true, "the state is not {state:?}: {was:?} became {is:?}");
+        let is_reverted =
+            was.is_subset(&is) && is.difference(&was).all(|it| !before.has(it.0) && after.is_mounted(it.0));
+        ensure!(!self.must_revert || is_reverted, "not rolled back: {was:?} became {is:?}");
+        Ok(())
+    }
+}
