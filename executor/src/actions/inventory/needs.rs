@@ -96,12 +96,12 @@ pub(in crate::actions) fn note_needs(cx: &Context, at: ClusterIx, objects: &[Lab
     let heads = cx.plan.steps.iter().filter_map(plan::Step::object).map(|it| &it.head);
     let containers: HashSet<_> =
         heads.filter(|it| it.is_namespace() || it.is_definition()).map(|it| &it.metadata.name).collect();
+    let has_crd = |object: Live<'_>| containers.contains(&format!("{}.{}", object.plural, group(object.api_version)));
     let goes_with_another = |object: Live<'_>| {
         // A finalizer may wait for the object's operator, which would be gone by then.
         let may_have_operator = is_custom(object.api_version) || !object.component(&cx.plan.design.id).1.is_empty();
         let may_hang = !object.metadata.finalizers.is_empty() && may_have_operator;
-        let crd = format!("{}.{}", object.plural, group(object.api_version));
-        !may_hang && (containers.contains(&object.metadata.namespace) || containers.contains(&crd))
+        !may_hang && (containers.contains(&object.metadata.namespace) || has_crd(object))
     };
     let mut needed = None;
     while needed.replace(cx.state.needed(at)) != needed {
@@ -109,7 +109,7 @@ pub(in crate::actions) fn note_needs(cx: &Context, at: ClusterIx, objects: &[Lab
             match judge.decide(object, None) {
                 Decision::Delete(_) if cx.plan.prunes() || !cx.plan.undeploys() => {}
                 Decision::Delete(_) if object.is_terminating() => judge.not_removed(object),
-                Decision::Delete(_) if !goes_with_another(object) => judge.not_pruned(object),
+                Decision::Delete(_) if !goes_with_another(object) => judge.not_pruned(object, has_crd(object)),
                 decision => judge.record(object, &decision),
             }
         }

@@ -212,12 +212,14 @@ impl Judge<'_> {
         self.need_for(object, to_delete_later(object.api_version).collect(), Stay::Failed, "which is not gone");
     }
 
-    /// Records that a left-over stays because an undeploy does not prune.
-    pub(crate) fn not_pruned(&self, object: Live<'_>) {
-        let operators = to_delete_later(object.api_version).filter(|key| *key == Key::Operators);
-        let keys = operators.filter(|_| !object.metadata.finalizers.is_empty()).collect();
+    /// Records that a left-over stays because an undeploy does not prune. If the plan `has_its_crd`, it may have its operator too.
+    /// Keeping all workloads for that is far from what was asked, so it counts as a failure.
+    pub(crate) fn not_pruned(&self, object: Live<'_>, has_its_crd: bool) {
         let why = "which an earlier version left; set `prune` to PRUNE_DELETE to remove both";
-        self.need_for(object, keys, Stay::Kept, why);
+        if has_its_crd && !object.metadata.finalizers.is_empty() {
+            self.need_for(object, vec![Key::Operators], Stay::Failed, why);
+        }
+        self.stays(object, Stay::Kept, why);
     }
 
     fn stays(&self, object: Live<'_>, stay: Stay, why: &str) {

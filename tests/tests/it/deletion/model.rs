@@ -107,6 +107,19 @@ impl Model {
         self.users.get(key).cloned().unwrap_or_default()
     }
 
+    /// Reports whether a user is the run's own deployment. Under another default namespace it is, if the plan finds its namespaced
+    /// objects in place: some, and none in another namespace than the planned one.
+    fn is_own(&self, run: &Run, user: &User) -> bool {
+        let is_its =
+            |(key, it): &(&String, &Value)| it["metadata"]["namespace"].is_string() && self.users(key).contains(user);
+        let (planned, dropped): (Vec<_>, Vec<_>) =
+            run.before.iter().filter(is_its).partition(|(key, _)| run.plan.contains_key(*key));
+        let has_moved =
+            |object: &Value| run.plan.values().any(|it| it["metadata"]["name"] == object["metadata"]["name"]);
+        let is_in_place = !planned.is_empty() && !dropped.iter().any(|(_, it)| has_moved(it));
+        *user == run.user || (user.0 == run.user.0 && !user.1.is_empty() && is_in_place)
+    }
+
     /// Reports whether one object of the run's design depends on another.
     fn depends(&self, run: &Run, dependent: &str, on: &str) -> bool {
         if let (Some(dependent), Some(on)) = (run.plan.get(dependent), run.plan.get(on)) {
@@ -121,7 +134,9 @@ impl Model {
         let is_to_go = |key: &str| run.undeploys || !run.plan.contains_key(key);
         let stays = |key: &&String| run.after.contains_key(*key) && is_to_go(key);
         for &key in &deleted {
-            ensure!(self.users(key) == alone, "{key} was deleted, and its users are {:?}", self.users(key));
+            let users = self.users(key);
+            let is_own = !users.is_empty() && users.iter().all(|user| self.is_own(run, user));
+            ensure!(is_own, "{key} was deleted, and its users are {users:?}");
             ensure!(is_to_go(key) && !run.is_annotated(key), "{key} was deleted, and is planned or annotated");
             let went_with = run.undeploys && deleted.iter().any(|it| holds(&run.before[*it], &run.before[key]));
             let may_prune = run.prunes && !run.plan.is_empty() && (run.undeploys || !run.has_failed());

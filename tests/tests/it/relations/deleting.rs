@@ -60,6 +60,17 @@ async fn operator_goes_after_its_resource_and_stays_if_that_does_not_go() {
 }
 
 #[tokio::test]
+async fn left_over_resource_keeps_workloads_only_in_the_design_that_has_its_crd() {
+    let case = Case::new("left-resource").await;
+    let widget = with(&case.object("Widget", "one"), "metadata finalizers", json!([FINALIZER]));
+    let (crd, operator) = (case.crd(json!({})), case.object("Deployment", "operator"));
+    case.run("deploy", &[&crd, &widget, &operator]).await.ends(0, &[]);
+    case.run("undeploy", &[&crd, &operator]).await.ends(4, &["STILL_NEEDED", "failed, untouched"]);
+    case.run("undeploy", &[&operator]).await.ends(0, &["1 deleted"]);
+    assert!(case.api.has(&widget).await);
+}
+
+#[tokio::test]
 async fn rollback_deletes_a_resource_before_its_operator() {
     let case = Case::new("operator-back").await;
     let widget = with(&case.object("Widget", "one"), "metadata finalizers", json!([FINALIZER]));

@@ -80,7 +80,6 @@ async fn pods_keep_what_they_use_and_each_cluster_ends_as_the_summary_says() {
         if let Err(error) = &result {
             eprintln!("seed {seed}: {error:#}\n  {}", history.log.join("\n  "));
         }
-        join_all(apis.iter().map(async |api| api.delete(&object("Namespace", &id, "")).await)).await;
         println!("seed {seed} is done");
         (result.err().map(|_| seed), history.seen)
     });
@@ -201,13 +200,15 @@ impl History<'_> {
         let has_failed = summary.cancelled_by() == CancelledBy::Failure
             || outcome.results.iter().any(|it| it.outcome() != switchyard_proto::v1::Outcome::Succeeded);
         anyhow::ensure!(!has_failed || outcome.verdict() != Verdict::Succeeded, "the verdict hides a failure");
+        let is_cut_short = is_disturbed && trouble != Trouble::EditedByHand && (prunes || undeploys);
         for (ix, name) in CLUSTERS.into_iter().enumerate() {
             let trouble = Some(trouble).filter(|_| is_disturbed && ix == at);
             let state = summary.clusters.iter().find(|it| it.cluster == name).context("no state")?.state();
             self.seen.push(format!("{state:?} {trouble:?}"));
             let must_revert = rolls_back && has_failed && trouble.is_none();
-            let (is_paused, before, after) = (trouble == Some(Trouble::Paused), &before[ix], &after[ix]);
-            Run { plan: &objects, prunes, must_revert, is_paused, state, before, after }.check().context(name)?;
+            let (may_not_know, before, after) =
+                (is_cut_short || trouble == Some(Trouble::Paused), &before[ix], &after[ix]);
+            Run { plan: &objects, prunes, must_revert, may_not_know, state, before, after }.check().context(name)?;
         }
         Ok(())
     }

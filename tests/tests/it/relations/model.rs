@@ -22,7 +22,8 @@ pub(super) struct Run<'a> {
     pub(super) prunes: bool,
     /// Whether the run is to be rolled back, and nothing has happened to this cluster that could prevent it.
     pub(super) must_revert: bool,
-    pub(super) is_paused: bool,
+    /// Whether the cluster stopped answering, or the run may have been stopped while it waited for a deletion.
+    pub(super) may_not_know: bool,
     pub(super) state: State,
     pub(super) before: &'a Snapshot,
     pub(super) after: &'a Snapshot,
@@ -85,7 +86,7 @@ impl Run<'_> {
             State::Undeployed => planned.iter().all(|it| !after.objects.contains_key(it.0)),
             State::Untouched | State::RolledBack => was == is,
             State::PartlyChanged => was != is,
-            State::Unknown => self.is_paused,
+            State::Unknown => self.may_not_know,
             State::Unspecified => false,
         };
         ensure!(is_true, "the state is not {state:?}: {was:?} became {is:?}");
