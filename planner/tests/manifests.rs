@@ -427,7 +427,7 @@ fn deployment(name: &str, pod: &str) -> String {
 #[tokio::test]
 async fn object_runs_after_what_it_uses_unless_the_opposite_is_declared() {
     let mut server = Server::start(&[]).await;
-    let pod = "serviceAccountName: robot, volumes: [{configMap: {name: a}}, {configMap: {name: late}}, {secret: {secretName: a}}]";
+    let pod = "containers: [], serviceAccountName: robot, volumes: [{configMap: {name: a}}, {configMap: {name: late}}, {secret: {secretName: a}}]";
     let after_web = "annotations: {config.kubernetes.io/depends-on: apps/namespaces/default/Deployment/web}";
     let text = [
         deployment("web", pod),
