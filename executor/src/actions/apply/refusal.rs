@@ -126,8 +126,8 @@ async fn claims_at_risk(task: &Task<'_>, object: &Metadata) -> Result<Option<Str
         }
         // Of the kinds of Kubernetes only a StatefulSet owns claims, and its spec says so.
         Err(Unlisted::Forbidden(_)) if !is_custom(task.subject.api_version) => None,
-        Err(Unlisted::Forbidden(_)) => {
-            Some("it may own PersistentVolumeClaims, which the credentials may not list".into())
+        Err(Unlisted::Forbidden(why)) => {
+            Some(format!("it may own PersistentVolumeClaims, which could not be checked ({why})"))
         }
         Err(Unlisted::Failed(why)) => return Err(classify::contents_unknown(&task.subject, &why)),
     })

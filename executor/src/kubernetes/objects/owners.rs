@@ -96,7 +96,8 @@ pub(super) async fn read(
 }
 
 /// Returns the claims that the garbage collector would delete with an object, as `namespace/name`. Those of its pods are scratch
-/// space that goes with each pod anyway, and do not count.
+/// space that goes with each pod anyway, and do not count. If there are none, and the owner of some claim cannot be read, that counts
+/// like a list that is forbidden.
 pub(crate) async fn claims_of(
     cluster: &Cluster,
     object: &Metadata,
@@ -109,12 +110,12 @@ pub(crate) async fn claims_of(
         false if owner.kind != "Pod" => ControlFlow::Continue(()),
         is_it => ControlFlow::Break(is_it.then_some(())),
     };
-    let (mut owners, mut owned) = (Owners::new(cluster, deadline), Vec::new());
+    let (mut owners, mut owned, mut unread) = (Owners::new(cluster, deadline), Vec::new(), None);
     for claim in claims.items {
-        // An owner that cannot be read is of another application, as far as these credentials know.
-        if let Ok(Some(())) = owners.find(&claim, &judge).await {
-            owned.push(format!("{}/{}", claim.namespace, claim.name));
+        match owners.find(&claim, &judge).await {
+            Ok(found) => owned.extend(found.map(|()| format!("{}/{}", claim.namespace, claim.name))),
+            Err(why) => unread = Some(why),
         }
     }
-    Ok(owned)
+    unread.filter(|_| owned.is_empty()).map_or(Ok(owned), |why| Err(Unlisted::Forbidden(why)))
 }

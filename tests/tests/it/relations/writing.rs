@@ -90,8 +90,19 @@ async fn owner_of_a_claim_is_recreated_only_by_its_own_annotation() {
     case.run("deploy", &[&crd, &database(1)]).await.ends(0, &[]);
     let uid = case.live(&database(1)).await["metadata"]["uid"].clone();
     let owner = json!([{"apiVersion": database(1)["apiVersion"], "kind": "Widget", "name": "db", "uid": uid}]);
-    case.api.restore(&with(&case.object(PVC, "data"), "metadata ownerReferences", owner)).await.unwrap();
+    let (claim, between) = (case.object(PVC, "data"), case.object("ConfigMap", "between"));
+    let between = case.api.restore(&with(&between, "metadata ownerReferences", owner.clone())).await.unwrap();
+    let via = json!([{"apiVersion": "v1", "kind": "ConfigMap", "name": "between", "uid": between["metadata"]["uid"]}]);
+    case.api.restore(&with(&claim, "metadata ownerReferences", via)).await.unwrap();
 
+    let proxy = Proxy::before(case.cluster).await.unwrap();
+    proxy.add(Rule::get("/configmaps/between", Fault::Answer(Canned::refusal(403, "Forbidden", "no", json!(null)))));
+    case.user.write("narrow", &proxy.kubeconfig().to_string());
+    let narrow = format!("deploy --recreate-immutable --kubeconfig narrow -n {}", case.id);
+    case.run(&narrow, &[&crd, &database(2)]).await.ends(4, &["may own PersistentVolumeClaims", "between"]);
+    case.run("deploy --recreate-immutable", &[&crd, &database(2)]).await.ends(4, &["that it owns", "data"]);
+
+    case.api.edit(&claim, json!({"ownerReferences": owner})).await;
     for arguments in ["deploy --recreate-immutable --dry-run", "deploy --recreate-immutable"] {
         case.run(arguments, &[&crd, &database(2)]).await.ends(4, &["PersistentVolumeClaims that it owns", "data"]);
     }
