@@ -27,10 +27,11 @@ const NAMED: usize = 5;
 /// Checks a CRD that a deployment is about to change. Returns the step's result if the CRD stays as it is, and else perhaps a
 /// warning.
 pub(in crate::actions) async fn before_apply(task: &Task<'_>) -> Result<Option<String>, Box<Attempt>> {
-    if task.policy.is_create_only || task.listed().await.is_none_or(|seen| seen.is_proven) {
+    let keeps = task.options().keep_crds_in_use;
+    // A CRD that no list has shown may exist all the same. A warning is not worth reading each new one, but keeping it is.
+    if task.policy.is_create_only || task.listed().await.map_or(!keeps, |seen| seen.is_proven) {
         return Ok(None);
     }
-    let keeps = task.options().keep_crds_in_use;
     let live = match task.read().await {
         Ok(Some(live)) if !fields::is_held(&live) => live,
         Err(verdict) if keeps || matches!(verdict, Verdict::Again { .. }) => return Err(Attempt::ended(verdict).into()),

@@ -1,6 +1,7 @@
 //! What a rollback reverts, and what it leaves.
 
 use serde_json::json;
+use switchyard_tests::fault::{Canned, Fault, Proxy, Rule};
 
 use super::{Case, PVC, image, set_image, workload};
 use crate::deletion::{until, with};
@@ -55,6 +56,12 @@ async fn crd_stays_while_objects_have_its_newer_fields() {
     going.end().await.ends(130, &["spec.backup", "partly changed"]);
     case.user.run(&format!("switchyard rollback --to {run} -y")).await.ends(0, &["left as it is", "spec.backup"]);
     case.run("deploy --dry-run", &[&old]).await.ends(0, &["may destroy data", "spec.backup"]);
+    let proxy = Proxy::before(case.cluster).await.unwrap();
+    let forbidden = Fault::Answer(Canned::refusal(403, "Forbidden", "no", json!(null)));
+    proxy.add(Rule::get("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", forbidden).whole());
+    case.user.write("narrow", &proxy.kubeconfig().to_string());
+    let unlisted = format!("deploy --keep-crds-in-use --kubeconfig narrow -n {}", case.id);
+    case.run(&unlisted, &[&old]).await.ends(0, &["left as it is"]);
     assert_eq!(case.live(&old).await["spec"]["versions"], new["spec"]["versions"]);
 
     case.api.patch(&theirs, &with(&set, "spec backup", json!(null))).await.unwrap();
