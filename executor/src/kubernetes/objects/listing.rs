@@ -133,7 +133,10 @@ pub(crate) async fn each(
     pages(cluster, kind, namespace, ask, deadline, |piece| {
         let Piece::Page(reply) = piece else { return Ok(None) };
         let page: List<&RawValue> = page(kind, reply)?;
-        page.items.iter().filter_map(|item| serde_json::from_str(item.get()).ok()).for_each(|object| visit(&object));
+        for item in &page.items {
+            let unreadable = |_| Unlisted::Failed(format!("one of the {} cannot be parsed", kind.resource.plural));
+            visit(&serde_json::from_str(item.get()).map_err(unreadable)?);
+        }
         Ok(page.next())
     })
     .await
