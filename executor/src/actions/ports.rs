@@ -69,14 +69,10 @@ async fn make_room(direct: &Direct, task: &Task<'_>, refused: Failure) -> Result
     }
     // The API server has refused the port before it looked at the rest.
     refusal::validate_as_new(task, &live).await?;
-    if let Some(stays) = Prune::new(direct, &task.order.stop)
-        .ahead(task.at, &found)
-        .await
-        .iter()
-        .find(|it| !matches!(it.fate, Fate::Gone(_)))
-    {
-        let why = stays.kept.as_ref().map_or_else(|| "it could not be deleted".into(), |kept| kept.about("it"));
-        return Err(blocked(&why));
+    let fates = Prune::new(direct, &task.order.stop).ahead(task.at, &found).await;
+    if fates.iter().filter(|it| matches!(it.fate, Fate::Gone(_))).count() < found.len() {
+        let kept = fates.iter().find_map(|it| it.kept.as_ref());
+        return Err(blocked(&kept.map_or_else(|| "it could not be deleted".into(), |kept| kept.about("it"))));
     }
     if !plan.dry_run {
         return Err(classify::gone_meanwhile(refused));
