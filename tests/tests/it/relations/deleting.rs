@@ -1,7 +1,10 @@
 //! The order of deletions, and deletions that must not happen.
 
 use serde_json::{Value, json};
-use switchyard_tests::{fault::Proxy, sandbox::Cluster};
+use switchyard_tests::{
+    fault::{Fault, Proxy, Rule},
+    sandbox::Cluster,
+};
 
 use super::{Case, FINALIZER, PVC, RBAC, workload};
 use crate::{
@@ -75,15 +78,19 @@ async fn rollback_deletes_a_resource_before_its_operator() {
     let case = Case::new("operator-back").await;
     let widget = with(&case.object("Widget", "one"), "metadata finalizers", json!([FINALIZER]));
     let operator = workload(&case.object("Deployment", "operator"), "never", &[]);
-    let going = case.start("deploy --atomic --timeout 10m", &[&case.crd(json!({})), &widget, &operator]).await;
+    let all = [&case.crd(json!({})), &widget, &operator];
+    let going = case.start("deploy --atomic --timeout 10m", &all).await;
     until(async || case.api.has(&widget).await && case.api.has(&operator).await).await;
     going.interrupt();
     until(async || !case.api.has(&widget).await).await;
-    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     assert!(case.api.has(&operator).await);
     case.api.edit(&widget, json!({"finalizers": null})).await;
     going.end().await.ends(130, &[", rolled back in", "stopped by: caller"]);
     assert!(!case.api.has(&operator).await);
+
+    // Nobody clears the finalizer this time.
+    case.run(&format!("deploy --atomic --timeout {RUNS_OUT}s"), &all).await.ends(4, &["FINALIZERS_PENDING"]);
+    assert!(case.api.has(&operator).await);
 }
 
 #[tokio::test]
@@ -108,14 +115,15 @@ async fn aggregated_role_goes_before_its_parts() {
     let whole = with(&role("whole"), "aggregationRule clusterRoleSelectors", selectors);
     let proxy = Proxy::before(case.cluster).await.unwrap();
     case.user.write(".kube/config", &proxy.kubeconfig().to_string());
+    let delay = std::time::Duration::from_secs(1);
+    proxy.add(Rule::delete("-whole", Fault::Delay(delay)));
     for files in [&[&whole, &part][..], &[]] {
         case.run("deploy", &[&whole, &part]).await.ends(0, &["2 created"]);
         until(async || case.live(&whole).await["rules"].is_array()).await;
         proxy.forget();
         case.run("undeploy", files).await.ends(0, &["2 deleted"]);
-        let deleted = proxy.seen().into_iter().filter(|it| it.method == "DELETE" && it.path.contains("/clusterroles/"));
-        let deleted: Vec<_> = deleted.filter_map(|it| Some(it.path.rsplit_once('-')?.1.to_owned())).collect();
-        assert_eq!(deleted[deleted.len() - 2..], ["whole", "part"]);
+        let sent = |name| proxy.seen().iter().rfind(|it| it.method == "DELETE" && it.path.ends_with(name)).unwrap().at;
+        assert!(sent("-part") >= sent("-whole") + delay, "the part did not wait for the deletion of the whole");
     }
 }
 
