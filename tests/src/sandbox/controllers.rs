@@ -30,8 +30,9 @@ pub(crate) async fn controller_manager(cluster: &Cluster, tools: &Toolbox) -> an
     command
         // Not needed: nodes have no addresses, and there are no bootstrap tokens.
         .arg("--controllers=*,-nodeipam,-bootstrap-signer-controller")
-        // On a busy machine, the heartbeats of simulated nodes may be late. Without them, no pods are scheduled.
-        .arg("--node-monitor-grace-period=10m")
+        // A simulated node must never count as lost: its pods would be marked as not ready, and kwok does not make them ready
+        // again. Its heartbeats are a little over ten minutes apart, and later on a busy machine.
+        .arg("--node-monitor-grace-period=8760h")
         .arg("--service-account-private-key-file")
         .arg(folder.join("service-accounts.key"))
         .arg("--root-ca-file")
