@@ -62,6 +62,11 @@ async fn crd_stays_while_objects_have_its_newer_fields() {
     case.user.write("narrow", &proxy.kubeconfig().to_string());
     let unlisted = format!("deploy --keep-crds-in-use --kubeconfig narrow -n {}", case.id);
     case.run(&unlisted, &[&old]).await.ends(0, &["left as it is"]);
+    // An API server stores deeper JSON than the executor parses.
+    let deep = (0..200).fold(json!({}), |inner, _| json!({"a": inner}));
+    let list = Canned::status(200).json(&json!({"kind": "WidgetList", "metadata": {}, "items": [deep]}));
+    proxy.add(Rule::get("/v1/widgets", Fault::Answer(list)));
+    case.run(&unlisted, &[&old]).await.ends(0, &["left as it is", "cannot be parsed"]);
     assert_eq!(case.live(&old).await["spec"]["versions"], new["spec"]["versions"]);
 
     case.api.patch(&theirs, &with(&set, "spec backup", json!(null))).await.unwrap();
