@@ -124,6 +124,11 @@ async fn renamed_service_gets_its_node_port_in_a_prune() {
     for arguments in ["deploy", "deploy --prune --atomic"] {
         case.run(arguments, &[&config, &new]).await.ends(4, &[&format!("Service {}/old", case.id), "with a prune"]);
     }
+    case.api.edit(&old, json!({"annotations": {"helm.sh/resource-policy": "keep"}})).await;
+    for arguments in ["deploy --prune --dry-run", "deploy --prune"] {
+        case.run(arguments, &[&config, &new]).await.ends(4, &["needs the node port", "helm.sh/resource-policy"]);
+    }
+    case.api.edit(&old, json!({"annotations": {"helm.sh/resource-policy": null}})).await;
     case.run("deploy --prune --dry-run", &[&config, &new]).await.ends(0, &["1 to create", "1 to DELETE"]);
     assert!(case.api.has(&old).await);
     case.run("deploy --prune", &[&config, &new]).await.ends(0, &["1 created", "1 deleted"]);
