@@ -74,12 +74,13 @@ pub(crate) fn limit_prune(options: &mut RunOptions, preview: Events<'_>) -> bool
     }
     let removed = preview.left_overs().filter(|it| matches!(it.change(), Change::Removed | Change::Absent)).count();
     let failed = preview.left_overs().filter(|it| it.error.is_some()).count();
-    if removed == 0 {
+    // Without a prune, an undeploy by name runs no hook either.
+    if removed == 0 && preview.recorded_hooks().next().is_none() {
         options.set_prune(Prune::Report);
         return failed > 0;
     }
     // The executor also counts a Namespace that it then keeps for its contents.
-    let shown = u32::try_from(removed + failed).unwrap_or(u32::MAX);
+    let shown = u32::try_from((removed + failed).max(1)).unwrap_or(u32::MAX);
     options.prune_at_most = if options.prune_at_most == 0 { shown } else { options.prune_at_most.min(shown) };
     false
 }

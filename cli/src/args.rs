@@ -73,6 +73,8 @@ pub(crate) enum Command {
         #[command(flatten)]
         approval: Approval,
     },
+    /// Run the test hooks of a deployment; --name alone runs those that were deployed
+    Test(Test),
     /// Show what would change, ask, and deploy the plan of an earlier run again
     Rollback(Rollback),
     /// List runs, newest first
@@ -193,7 +195,9 @@ pub(crate) struct Run {
     /// What to do about objects that exist and do not belong to this deployment
     #[arg(long, value_enum, default_value_t, value_name = "HOW")]
     existing: Existing,
-    /// Timeout of each step, such as 5m [default: 60s, 10m through an adapter]
+    #[command(flatten)]
+    hooks: HookFlags,
+    /// Timeout of each step, such as 5m [default: 60s, 5m for a hook, 10m through an adapter]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
     /// Maximum number of writes in flight per cluster [default: adapted to the cluster]
@@ -213,6 +217,36 @@ pub(crate) struct Run {
     pub(crate) report: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) output: Output,
+}
+
+/// A run of test hooks.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Test {
+    #[command(flatten)]
+    input: Input,
+    #[command(flatten)]
+    executor: Executor,
+    /// Timeout of each test [default: 5m]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    timeout: Option<Duration>,
+    /// Labels to find the run by
+    #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = pair, help_heading = "Services")]
+    labels: Vec<(String, String)>,
+    /// Write a report of the run as one HTML page
+    #[arg(long, value_name = "FILE.html")]
+    report: Option<PathBuf>,
+    #[command(flatten)]
+    output: Output,
+}
+
+#[derive(Debug, Default, clap::Args)]
+struct HookFlags {
+    /// When the hooks of Helm and Argo CD run [default: on-change]
+    #[arg(long, value_enum, value_name = "WHEN")]
+    hooks: Option<Hooks>,
+    /// Run no hook; the same as --hooks never
+    #[arg(long, conflicts_with = "hooks")]
+    no_hooks: bool,
 }
 
 /// Options of a deployment.
@@ -392,6 +426,8 @@ pub(crate) struct Rollback {
     /// Delete and create objects in which an immutable field changes, except volumes, claims, Namespaces and CRDs
     #[arg(long)]
     recreate_immutable: bool,
+    #[command(flatten)]
+    hooks: HookFlags,
     /// Wait until objects are ready; what is not fails the run [default: as in that run]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     wait: Option<bool>,
@@ -485,6 +521,16 @@ enum OnFailure {
     RollBack,
 }
 
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Hooks {
+    /// On clusters where an object or a hook changes, or the last run did not succeed
+    OnChange,
+    /// In every run, as with Helm
+    Always,
+    /// In no run
+    Never,
+}
+
 #[derive(Clone, Copy, Debug, Default, ValueEnum)]
 enum OnDisconnect {
     #[default]
@@ -506,6 +552,38 @@ impl OnFailure {
             Self::Continue => v1::OnFailure::Continue,
             Self::Stop => v1::OnFailure::Stop,
             Self::RollBack => v1::OnFailure::RollBack,
+        }
+    }
+}
+
+impl HookFlags {
+    fn option(&self) -> Option<v1::Hooks> {
+        Some(match self.hooks.or(self.no_hooks.then_some(Hooks::Never))? {
+            Hooks::OnChange => v1::Hooks::OnChange,
+            Hooks::Always => v1::Hooks::Always,
+            Hooks::Never => v1::Hooks::Never,
+        })
+    }
+}
+
+impl From<Test> for Run {
+    fn from(Test { input, executor, timeout, labels, report, output }: Test) -> Self {
+        Self {
+            input,
+            executor,
+            prune: false,
+            prune_at_most: None,
+            allow_prune_all: false,
+            ignore_left_overs: true,
+            existing: Existing::default(),
+            hooks: HookFlags::default(),
+            timeout,
+            max_in_flight: None,
+            on_failure: OnFailure::default(),
+            on_disconnect: OnDisconnect::default(),
+            labels,
+            report,
+            output,
         }
     }
 }
@@ -554,6 +632,8 @@ impl Rollback {
             on_failure: self.on_failure.map(OnFailure::option).unwrap_or_default().into(),
             on_disconnect: self.on_disconnect.option(&self.executor).into(),
             keep_crds_in_use: Some(true),
+            hooks: self.hooks.option().unwrap_or(v1::Hooks::OnChange).into(),
+            is_rollback: Some(true),
         }
     }
 }
@@ -603,7 +683,7 @@ impl Run {
     /// Sets the options of a request. Every field is named, so that a new option cannot be left without a flag.
     pub(crate) fn configure(&self, request: &mut PlanRequest, apply: &Apply, remove: &Remove) {
         // Without files, everything that was deployed under the name is a left-over.
-        let is_by_name = self.input.files.is_empty();
+        let is_by_name = self.input.files.is_empty() && request.operation() != v1::Operation::Test;
         let existing = match self.existing {
             _ if apply.take_ownership => v1::Existing::TakeOver,
             Existing::Refuse => v1::Existing::Refuse,
@@ -644,6 +724,8 @@ impl Run {
             take_over_managers: apply.take_over_managers.clone(),
             roll_back_on_cancel: apply.rollback_on_cancel || apply.rollback_on_failure,
             keep_crds_in_use: apply.keep_crds_in_use,
+            hooks: self.hooks.option().unwrap_or_default().into(),
+            is_rollback: false,
         });
     }
 }

@@ -6,7 +6,7 @@ use switchyard_proto::v1::{Change, FieldDiff, KeptObject, Outcome, PlanStep, Sta
 
 use crate::{
     error::Exit,
-    events::{Events, Labels, object_label, target_name},
+    events::{Events, Labels, hook_event, object_label, target_name},
 };
 
 /// In the order of display: deletions come last, right above the question.
@@ -15,6 +15,8 @@ pub(crate) enum Action {
     Unchanged,
     Create,
     Change,
+    /// A hook.
+    Run,
     LeftOver,
     Keep,
     Unknown,
@@ -41,7 +43,7 @@ impl Changes {
     pub(crate) fn new(steps: &[PlanStep], events: Events<'_>) -> Self {
         let labels = Labels::new(steps).with(events);
         let order: HashMap<_, _> = steps.iter().enumerate().map(|(ix, step)| (&step.id, ix)).collect();
-        let mut targets: Vec<_> = events.targets().collect();
+        let mut targets: Vec<_> = events.results().collect();
         targets.sort_by_key(|it| (order.get(&it.step_id), target_name(it)));
         let mut entries: Vec<_> = targets.into_iter().map(|it| of_target(it, labels.of(&it.step_id))).collect();
         for result in events.steps() {
@@ -89,7 +91,7 @@ impl Changes {
 
     /// Reports whether the run may write something.
     pub(crate) fn needs_approval(&self) -> bool {
-        self.has(&[Action::Create, Action::Change, Action::Recreate, Action::Delete, Action::Unknown, Action::Fail])
+        self.0.iter().any(|entry| !matches!(entry.action, Action::Unchanged | Action::LeftOver | Action::Keep))
     }
 
     /// Returns the exit code of a comparison. An object that could not be read may be anything.
@@ -117,7 +119,10 @@ fn action(outcome: Outcome, change: Change, kept: Option<&KeptObject>) -> Action
 fn of_target(result: &TargetResult, label: &str) -> Entry {
     let message = result.error.as_ref().map(|it| &it.message).or(result.kept.as_ref().map(|it| &it.message));
     let message = message.map_or("", |it| it);
+    let of_hook = hook_event(result).zip(result.hook.as_ref()).filter(|_| result.outcome() == Outcome::Succeeded);
+    let of_hook = of_hook.map(|(event, hook)| format!("{event} hook, because {}", hook.because));
     let (action, note) = match result.standing() {
+        _ if let Some(note) = &of_hook => (Action::Run, note.as_str()),
         _ if result.recreated => (Action::Recreate, ""),
         Standing::Unspecified => (action(result.outcome(), result.change(), result.kept.as_ref()), message),
         Standing::AsAsked => (Action::Unchanged, ""),

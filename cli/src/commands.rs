@@ -54,6 +54,9 @@ pub(crate) async fn run(command: Command, screen: &Screen, stop: &CancellationTo
         Command::Undeploy { run, remove, approval } => {
             Session::run(&run, (&Apply::default(), &remove), Task::Undeploy(approval), screen, stop).await
         }
+        Command::Test(flags) => {
+            Session::run(&flags.into(), (&Apply::default(), &Remove::default()), Task::Test, screen, stop).await
+        }
         Command::Rollback(flags) => rollback::run(&flags, screen, stop).await,
         Command::Runs { filters, history, output } => {
             let executor = interruptible(stop, Executor::history(&history, screen)).await?;

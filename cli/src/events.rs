@@ -37,6 +37,17 @@ impl<'a> Events<'a> {
         self.all().filter_map(|event| if let Event::TargetResult(it) = event { Some(it) } else { None })
     }
 
+    /// Returns the results of the hooks that are no steps.
+    pub(crate) fn recorded_hooks(self) -> impl Iterator<Item = &'a TargetResult> {
+        let all = self.all().filter_map(|event| if let Event::RecordedHook(it) = event { Some(it) } else { None });
+        all.filter(|it| it.outcome() != Outcome::Unspecified)
+    }
+
+    /// Returns the results of steps on their targets and of recorded hooks, but for hooks that did not run.
+    pub(crate) fn results(self) -> impl Iterator<Item = &'a TargetResult> {
+        self.targets().chain(self.recorded_hooks()).filter(|it| !is_skipped(it))
+    }
+
     pub(crate) fn left_overs(self) -> impl Iterator<Item = &'a LeftOver> {
         self.all().filter_map(|event| if let Event::LeftOver(it) = event { Some(it) } else { None })
     }
@@ -59,7 +70,7 @@ impl<'a> Events<'a> {
     /// Returns the exit code of a run that deploys or undeploys.
     pub(crate) fn exit(self, is_interrupted: bool) -> Exit {
         let Some(summary) = self.summary().filter(|summary| summary.complete) else { return Exit::Indeterminate };
-        let outcomes = || self.targets().map(TargetResult::outcome).chain(self.left_overs().map(LeftOver::outcome));
+        let outcomes = || self.results().map(TargetResult::outcome).chain(self.left_overs().map(LeftOver::outcome));
         match summary.verdict() {
             Verdict::Succeeded => Exit::Done,
             _ if is_interrupted && summary.cancelled_by() == CancelledBy::Caller => Exit::Interrupted,
@@ -99,6 +110,9 @@ impl Labels {
             {
                 self.names.insert(step_id.clone(), name.clone());
             }
+            Event::RecordedHook(TargetResult { step_id, object: Some(object), .. }) if !object.name.is_empty() => {
+                self.names.entry(step_id.clone()).or_insert_with(|| object_label(Some(object)));
+            }
             Event::TargetResult(TargetResult { step_id, object: Some(object), .. }) if !self.has_plan => {
                 self.names.insert(step_id.clone(), object_label(Some(object)));
             }
@@ -109,6 +123,16 @@ impl Labels {
     pub(crate) fn of<'a>(&'a self, step_id: &'a str) -> &'a str {
         self.names.get(step_id).map_or(step_id, String::as_str)
     }
+}
+
+/// Returns the event at which a hook ran; `None` for other steps.
+pub(crate) fn hook_event(result: &TargetResult) -> Option<&str> {
+    result.hook.as_ref().map(|hook| hook.event.as_str()).filter(|event| !event.is_empty())
+}
+
+/// Reports whether the result is that of a hook whose event has not come.
+pub(crate) fn is_skipped(result: &TargetResult) -> bool {
+    result.hook.is_some() && hook_event(result).is_none() && result.outcome() == Outcome::Succeeded
 }
 
 /// Returns the words for a state; `None` for a dry run, and for a run of an executor that reports no state.

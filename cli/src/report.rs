@@ -76,6 +76,7 @@ fn title(run: &Run) -> String {
         (Operation::Deploy, true) => "Dry run: deploy",
         (Operation::Undeploy, false) => "Undeploy",
         (Operation::Undeploy, true) => "Dry run: undeploy",
+        (Operation::Test, _) => "Test",
         (Operation::Unspecified, _) => "Run",
     };
     let design = started.design.as_ref().map_or("", |it| if it.name.is_empty() { &it.id } else { &it.name });

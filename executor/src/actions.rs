@@ -16,6 +16,7 @@ mod dry_run;
 mod execute;
 mod expected;
 pub(crate) mod handover;
+mod hooks;
 mod inventory;
 mod manifests;
 mod pods;
@@ -42,7 +43,13 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::{
-    compare::Compare, context::Context, direct::Direct, dry_run::DryRun, execute::Execute, expected::Changed,
+    compare::Compare,
+    context::Context,
+    direct::Direct,
+    dry_run::DryRun,
+    execute::Execute,
+    expected::Changed,
+    hooks::{Moment, RecordedHook},
 };
 use crate::{
     kubernetes::{
@@ -54,7 +61,7 @@ use crate::{
         Plan,
         outcome::{Standing, UnitOutcome},
         removal::OwnRights,
-        target::{ClusterIx, StepIx, Target},
+        target::{ClusterIx, Clusters, StepIx, Target},
     },
     policy::{
         deletion::Kept,
@@ -143,6 +150,8 @@ pub(crate) struct Attempt {
     pub(crate) kept: Option<Box<Kept>>,
     /// What the attempt has changed, if it then failed.
     pub(crate) changed: Option<v1::Change>,
+    /// Whether it has run, if it is a hook.
+    pub(crate) hook: Option<Box<v1::HookResult>>,
 }
 
 /// State found on one cluster.
@@ -173,7 +182,8 @@ pub(crate) struct Observed {
 impl Attempt {
     /// Returns an attempt with this result, which sent this many writes.
     pub(crate) fn new(result: Result<Done, Verdict>, sent: u32, warnings: Vec<String>) -> Self {
-        Self { result, sent, took: None, warnings, checked: Vec::new(), observed: None, kept: None, changed: None }
+        let checked = Vec::new();
+        Self { result, sent, took: None, warnings, checked, observed: None, kept: None, changed: None, hook: None }
     }
 
     /// Returns an attempt with proven success.
@@ -186,9 +196,10 @@ impl Attempt {
         Self::done(Done::new(v1::Change::Unspecified, None), 0)
     }
 
-    /// Reports whether the attempt may have changed something.
+    /// Reports whether the attempt may have changed something that a rollback reverts.
     pub(crate) fn may_have_changed(&self) -> bool {
         self.sent > 0
+            && self.hook.is_none()
             && self.result.as_ref().map_or(true, |done| done.change != v1::Change::Unchanged || done.recorded_use)
     }
 
@@ -257,6 +268,18 @@ pub(crate) struct ObjectId {
     pub(crate) name: String,
     pub(crate) uid: String,
     pub(crate) resource_version: String,
+}
+
+impl From<v1::ObjectRef> for ObjectId {
+    fn from(v1::ObjectRef { api_version, kind, namespace, name, uid, resource_version }: v1::ObjectRef) -> Self {
+        Self { api_version, kind, namespace, name, uid, resource_version }
+    }
+}
+
+impl From<ObjectId> for v1::ObjectRef {
+    fn from(ObjectId { api_version, kind, namespace, name, uid, resource_version }: ObjectId) -> Self {
+        Self { api_version, kind, namespace, name, uid, resource_version }
+    }
 }
 
 /// Object of the design that the plan has no step for (L6).
@@ -410,6 +433,26 @@ pub(crate) trait Actions: Send + Sync + 'static {
     /// Reports whether no cluster has a record of an earlier run of the design, so that no left-overs are expected.
     fn is_first_run(&self) -> bool {
         false
+    }
+
+    /// Runs the hooks that are no steps of the plan, if their event has come, and reports each.
+    fn recorded_hooks(
+        self: Arc<Self>,
+        _: Moment,
+        _: CancellationToken,
+        _: mpsc::UnboundedSender<RecordedHook>,
+    ) -> impl Future<Output = ()> + Send + 'static {
+        ready(())
+    }
+
+    /// Records in the clusters, which are in these states, what later runs need to know of the hooks. Returns warnings. The flag states
+    /// that the design has no objects beside those of the plan.
+    fn end_hooks(
+        self: Arc<Self>,
+        _: Clusters<v1::DeploymentState>,
+        _: bool,
+    ) -> impl Future<Output = Vec<String>> + Send + 'static {
+        ready(Vec::new())
     }
 
     /// Prunes the left-overs that depend on objects which the steps of an undeploy are about to remove.

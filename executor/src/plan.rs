@@ -1,5 +1,6 @@
 //! The plan as the executor uses it: verified, with names resolved to positions.
 
+mod hook;
 pub(crate) mod kind;
 mod order;
 pub(crate) mod outcome;
@@ -18,7 +19,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use switchyard_proto::{references, v1};
 
-pub(crate) use self::order::Node;
+pub(crate) use self::{hook::Hook, order::Node};
 use self::{
     relations::{Name, Relations},
     target::{AdapterIx, Adapters, ClusterIx, Clusters, StepIx, Steps, Target},
@@ -90,6 +91,8 @@ pub(crate) struct Options {
     pub(crate) take_over_managers: Vec<String>,
     pub(crate) roll_back_on_cancel: bool,
     pub(crate) keep_crds_in_use: bool,
+    pub(crate) hooks: v1::Hooks,
+    pub(crate) is_rollback: bool,
 }
 
 /// One step of a verified plan.
@@ -112,6 +115,7 @@ pub(crate) struct Step {
 pub(crate) enum Work {
     Direct(Direct),
     Adapter(Adapter),
+    Hook(Hook),
 }
 
 /// A component that an adapter carries out.
@@ -207,6 +211,11 @@ impl Head {
 }
 
 impl Direct {
+    /// Returns an object that is not linked to other steps yet.
+    pub(crate) fn new(clusters: Vec<ClusterIx>, manifest: Bytes, head: Head) -> Self {
+        Self { clusters, manifest, head, kind_by: None, namespace_by: None, refers_to: Vec::new(), has_pods: false }
+    }
+
     /// Reports whether the object belongs on a cluster.
     pub(crate) fn is_on(&self, cluster: ClusterIx) -> bool {
         self.clusters.binary_search(&cluster).is_ok()
@@ -241,20 +250,28 @@ impl Direct {
 /// install whole service meshes, which takes minutes.
 const ON_CLUSTER: Duration = Duration::from_secs(60);
 const THROUGH_ADAPTER: Duration = Duration::from_secs(600);
+/// Default time for a hook, as in Helm.
+const OF_HOOK: Duration = Duration::from_secs(300);
 
 impl Plan {
     /// Returns the targets of a step. A dry run calls no adapter and asks the clusters instead.
     pub(crate) fn targets(&self, step: &Step) -> Vec<Target> {
         match &step.work {
             Work::Adapter(adapter) if self.mode() == Mode::Execute => vec![Target::Adapter(adapter.address)],
-            Work::Direct(Direct { clusters, .. }) | Work::Adapter(Adapter { clusters, .. }) => {
-                clusters.iter().copied().map(Target::Cluster).collect()
-            }
+            _ => step.clusters().iter().copied().map(Target::Cluster).collect(),
         }
     }
 
     pub(crate) fn undeploys(&self) -> bool {
         self.operation == v1::Operation::Undeploy
+    }
+
+    pub(crate) fn deploys(&self) -> bool {
+        self.operation == v1::Operation::Deploy
+    }
+
+    pub(crate) fn tests(&self) -> bool {
+        self.operation == v1::Operation::Test
     }
 
     pub(crate) fn prunes(&self) -> bool {
@@ -288,11 +305,9 @@ impl Plan {
 
     /// Returns the clusters that a unit acts on: its own, or those of its adapter.
     pub(crate) fn clusters_of<'a>(&'a self, step: StepIx, target: &'a Target) -> &'a [ClusterIx] {
-        match (target, &self.steps[step].work) {
-            (Target::Cluster(cluster), _) => std::slice::from_ref(cluster),
-            (Target::Adapter(_), Work::Adapter(Adapter { clusters, .. }) | Work::Direct(Direct { clusters, .. })) => {
-                clusters
-            }
+        match target {
+            Target::Cluster(cluster) => std::slice::from_ref(cluster),
+            Target::Adapter(_) => self.steps[step].clusters(),
         }
     }
 
@@ -310,8 +325,7 @@ impl Plan {
 
     /// Reports whether the run reverts what it has changed once a component has failed (L9).
     pub(crate) fn rolls_back(&self) -> bool {
-        let deploys = self.operation != v1::Operation::Undeploy && self.mode() == Mode::Execute;
-        deploys && self.options.on_failure == v1::OnFailure::RollBack
+        self.deploys() && self.mode() == Mode::Execute && self.options.on_failure == v1::OnFailure::RollBack
     }
 
     /// Reports whether the run is rolled back if it is stopped in this way before it has reached its goal. A cluster whose lock is
@@ -323,13 +337,18 @@ impl Plan {
 
     /// Returns the manifests of the Secrets in the design.
     pub(crate) fn secrets(&self) -> Vec<Bytes> {
-        let secrets = self.steps.iter().filter_map(Step::object).filter(|object| object.head.is_secret());
+        let secrets = self.steps.iter().filter_map(Step::object_or_hook).filter(|object| object.head.is_secret());
         secrets.map(|object| object.manifest.clone()).collect()
     }
 
     /// Returns how long a step may take on one cluster.
     pub(crate) fn time_on_cluster(&self) -> Duration {
         self.options.step_timeout.unwrap_or(ON_CLUSTER)
+    }
+
+    /// Returns how long a hook may take on one cluster.
+    pub(crate) fn time_of_hook(&self) -> Duration {
+        self.options.step_timeout.unwrap_or(OF_HOOK)
     }
 
     /// Returns how long a step may take through an adapter.
@@ -349,7 +368,7 @@ impl Plan {
     pub(crate) fn served_kinds_on(&self, cluster: ClusterIx) -> impl Iterator<Item = (&str, &str)> {
         let direct = self.steps.iter().filter_map(|step| match &step.work {
             Work::Direct(direct) if direct.kind_by.is_none() => Some(direct),
-            Work::Direct(_) | Work::Adapter(_) => None,
+            Work::Direct(_) | Work::Adapter(_) | Work::Hook(_) => None,
         });
         let there = direct.filter(move |direct| direct.is_on(cluster));
         there.map(|direct| (direct.head.api_version.as_str(), direct.head.kind.as_str()))
@@ -374,8 +393,10 @@ impl Plan {
             let steps = self.steps.iter_enumerated();
             steps.filter_map(|(ix, step)| step.object().map(|object| (ix, object)))
         };
-        let kinds: BTreeMap<_, _> = objects().filter_map(|(ix, direct)| Some((direct.defines()?, ix))).collect();
-        let namespaces: BTreeMap<_, _> = objects()
+        // Of two steps with one object, the later counts.
+        let providers = || self.hooks().map(|(ix, hook)| (ix, &hook.object)).chain(objects());
+        let kinds: BTreeMap<_, _> = providers().filter_map(|(ix, direct)| Some((direct.defines()?, ix))).collect();
+        let namespaces: BTreeMap<_, _> = providers()
             .filter(|(_, direct)| direct.head.is_namespace())
             .map(|(ix, direct)| (direct.head.metadata.name.clone(), ix))
             .collect();
@@ -388,11 +409,13 @@ impl Plan {
             *clusters == object.clusters || object.clusters.iter().all(|it| clusters.binary_search(it).is_ok())
         };
         for step in &mut self.steps {
-            let (Work::Direct(direct) | Work::Adapter(Adapter { object: Some(direct), .. })) = &mut step.work else {
-                continue;
+            let (direct, is_hook) = match &mut step.work {
+                Work::Direct(direct) | Work::Adapter(Adapter { object: Some(direct), .. }) => (direct, false),
+                Work::Hook(hook) => (&mut hook.object, true),
+                Work::Adapter(_) => continue,
             };
             // An undeploy reverses the order, and its deletions are judged by what the clusters have.
-            let links = !by_name.is_empty() && self.operation != v1::Operation::Undeploy;
+            let links = !by_name.is_empty() && !is_hook && self.operation != v1::Operation::Undeploy;
             if let Some(manifest) = links.then(|| direct.with_relations()).flatten() {
                 let namespace = direct.head.metadata.namespace.as_ref().unwrap_or(&self.options.default_namespace);
                 let uses = references::of(direct.head.group(), &direct.head.kind, |key| manifest.get(key));
@@ -416,19 +439,28 @@ pub(crate) fn design_key<'a>(design: &'a v1::DesignRef, plan_id: &'a str) -> &'a
     [&design.id, &design.name].into_iter().find(|it| !it.is_empty()).map_or(plan_id, String::as_str)
 }
 
+impl Work {
+    /// Returns the clusters that it acts on.
+    pub(crate) fn clusters(&self) -> &[ClusterIx] {
+        match self {
+            Self::Direct(object) | Self::Hook(Hook { object, .. }) => &object.clusters,
+            Self::Adapter(adapter) => &adapter.clusters,
+        }
+    }
+}
+
 impl Step {
     /// Returns the clusters that the step acts on.
     pub(crate) fn clusters(&self) -> &[ClusterIx] {
-        match &self.work {
-            Work::Direct(Direct { clusters, .. }) | Work::Adapter(Adapter { clusters, .. }) => clusters,
-        }
+        self.work.clusters()
     }
 
-    /// Returns the object that the component describes, even if an adapter writes it.
+    /// Returns the object that the component describes, even if an adapter writes it. A hook has none that the design keeps.
     pub(crate) fn object(&self) -> Option<&Direct> {
         match &self.work {
             Work::Direct(direct) => Some(direct),
             Work::Adapter(adapter) => adapter.object.as_ref(),
+            Work::Hook(_) => None,
         }
     }
 
@@ -439,7 +471,7 @@ impl Step {
 
     pub(crate) fn route(&self) -> v1::Route {
         match self.work {
-            Work::Direct(_) => v1::Route::Direct,
+            Work::Direct(_) | Work::Hook(_) => v1::Route::Direct,
             Work::Adapter(_) => v1::Route::Adapter,
         }
     }

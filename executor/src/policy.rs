@@ -4,6 +4,7 @@ pub(crate) mod crd;
 pub(crate) mod deletion;
 pub(crate) mod diff;
 pub(crate) mod fields;
+pub(crate) mod hooks;
 pub(crate) mod managed_fields;
 pub(crate) mod ownership;
 pub mod proof;

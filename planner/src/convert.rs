@@ -60,6 +60,8 @@ pub struct Intake {
     /// The files that positions refer to, once the request is planned.
     pub(crate) origins: Origins,
     operation: Operation,
+    /// Whether the operation is a test, which is planned like a deployment of the test hooks.
+    tests: bool,
     dry_run: bool,
     clusters: Vec<String>,
     include_dependencies: bool,
@@ -115,8 +117,9 @@ impl Intake {
             strict,
         } = request;
         let mut mistakes = Mistakes::default();
+        let tests = operation == v1::Operation::Test as i32;
         let operation = match v1::Operation::try_from(operation) {
-            Ok(v1::Operation::Unspecified | v1::Operation::Deploy) => Operation::Deploy,
+            Ok(v1::Operation::Unspecified | v1::Operation::Deploy | v1::Operation::Test) => Operation::Deploy,
             Ok(v1::Operation::Undeploy) => Operation::Undeploy,
             Err(_) => {
                 mistakes.add("operation", format!("unknown operation {operation}"));
@@ -176,6 +179,7 @@ impl Intake {
                 strict,
                 origins: Origins::default(),
                 operation,
+                tests,
                 dry_run,
                 clusters,
                 include_dependencies,
@@ -204,7 +208,13 @@ impl Intake {
                 joined.add(&name, &content, self.limits.bytes, budget)?;
             }
         }
-        let extras = Extras { instance: self.instance.clone(), name: self.name.clone(), strict: self.strict, files };
+        let extras = Extras {
+            instance: self.instance.clone(),
+            name: self.name.clone(),
+            strict: self.strict,
+            tests: self.tests,
+            files,
+        };
         let mut origins = Origins::default();
         let planned = plan::plan_with(self.request(), extras, registries, budget, &mut origins);
         self.origins = origins;
@@ -287,6 +297,7 @@ impl Intake {
             steps,
         } = plan;
         let operation = match operation {
+            Operation::Deploy if self.tests => v1::Operation::Test,
             Operation::Deploy => v1::Operation::Deploy,
             Operation::Undeploy => v1::Operation::Undeploy,
         };
@@ -472,6 +483,7 @@ fn options(mut options: v1::RunOptions, mistakes: &mut Mistakes) -> v1::RunOptio
         ("options.existing", v1::Existing::try_from(options.existing).err()),
         ("options.prune", v1::Prune::try_from(options.prune).err()),
         ("options.on_failure", v1::OnFailure::try_from(options.on_failure).err()),
+        ("options.hooks", v1::Hooks::try_from(options.hooks).err()),
     ] {
         if let Some(prost::UnknownEnumValue(value)) = unknown {
             mistakes.add(field, format!("unknown value {value}"));
@@ -541,7 +553,12 @@ fn step(step: Step, clusters: &[String], values: &Values) -> v1::PlanStep {
         v1::Chart { url, version, namespace, values }
     });
     let component = v1::Component { name, kind, api_version, model, model_version, registrant, registrant_kind };
+    let hook_events = match &route {
+        v1::plan_step::Route::Direct(direct) => switchyard_proto::hooks::event_names(&id, &direct.manifest),
+        v1::plan_step::Route::Adapter(_) => Vec::new(),
+    };
     v1::PlanStep {
+        hook_events,
         id,
         component: Some(component),
         depends_on,

@@ -65,6 +65,7 @@ enum Unread<'t> {
 }
 
 /// A component of a design.
+#[derive(Clone)]
 pub struct Component<'t> {
     /// Its place in the document, and the generation.
     pub position: Position<'t>,
@@ -149,6 +150,11 @@ pub struct Layout {
 }
 
 impl<'t> Components<'t> {
+    /// Returns the manifests that have not been taken yet.
+    pub(crate) fn manifests(&self) -> &[Component<'t>] {
+        if let Unread::Manifests(objects) = &self.listed { objects.as_slice() } else { &[] }
+    }
+
     fn new(listed: Unread<'t>, context: fields::Context<'t>) -> Self {
         Self { listed, context, typos: Vec::new() }
     }

@@ -3,6 +3,7 @@
 //! Pure: no I/O, no clock, no randomness. The same request always gives the same plan (D7).
 
 mod draft;
+mod hooks;
 mod input;
 mod order;
 mod part;
@@ -305,6 +306,8 @@ pub(crate) struct Extras {
     pub(crate) name: String,
     /// Whether every typo is a problem.
     pub(crate) strict: bool,
+    /// Whether the plan has only the test hooks.
+    pub(crate) tests: bool,
     /// Files, which take the place of the request's source.
     pub(crate) files: Option<Joined>,
 }
@@ -318,11 +321,12 @@ pub(crate) fn plan_with(
     origins: &mut Origins,
 ) -> Result<Plan, Refusal> {
     let Request { source, operation, dry_run, clusters, charts, selection, default_namespace, limits } = request;
-    let Extras { instance, name, strict, mut files } = extras;
+    let Extras { instance, name, strict, tests, mut files } = extras;
     let mut wishes = Wishes {
         instance,
         name,
         strict,
+        tests,
         is_name_alone: files.as_ref().is_some_and(|files| files.origins.files().is_empty()),
         outer_id: None,
         operation,
@@ -353,6 +357,7 @@ struct Wishes {
     instance: String,
     name: String,
     strict: bool,
+    tests: bool,
     /// Whether the request has a list of files that is empty.
     is_name_alone: bool,
     outer_id: Option<String>,
@@ -446,11 +451,14 @@ fn planned(
     if !addresses.is_empty() && !wishes.dry_run {
         return Err(Refusal::Addresses(addresses));
     }
+    let hooks = hooks::take(&mut drafts.semantic, &mut edges, &wishes, budget)?;
     // After the selection, so that this order adds no component to it.
     uses::add(&drafts.semantic, &mut edges);
+    let early = hooks.early(&drafts.semantic, &edges, text);
     if are_manifests {
-        phases::add(&drafts.semantic, &mut edges);
+        phases::add(&drafts.semantic, &early, &mut edges);
     }
+    hooks.put_back(&mut drafts.semantic, &early, &mut edges);
     drafts.warn_of_addresses(&mut warnings);
     if wishes.charts {
         drafts.warn_of_charts(&wishes.default_namespace, &mut warnings);
@@ -517,9 +525,13 @@ impl Warning {
         match self.code {
             _ if self.field == INNER_ID && self.at == At::START => "OUTER_ID",
             Code::ValueSuspicious if self.is_of_unknown_key() => "UNKNOWN_KEY",
-            Code::ComponentsIgnored if self.field == Path::root().keys(manifests::HOOK).to_string() => "HOOK_LEFT_OUT",
+            Code::ComponentsIgnored if self.is_of_hook() => "HOOK_LEFT_OUT",
             code => code.as_str(),
         }
+    }
+
+    fn is_of_hook(&self) -> bool {
+        manifests::HOOKS.iter().any(|keys| self.field == Path::root().keys(keys).to_string())
     }
 
     fn is_of_unknown_key(&self) -> bool {

@@ -67,6 +67,7 @@ impl Planner {
                 "instance",
                 "allow_prune_all",
                 "files",
+                "hooks",
                 "name",
                 "strict",
             ]

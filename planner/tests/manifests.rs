@@ -165,13 +165,54 @@ async fn an_exported_object_is_what_was_deployed() {
 }
 
 #[tokio::test]
+async fn hooks_follow_each_other_around_the_other_objects() {
+    let mut server = Server::start(&[]).await;
+    let hook = |kind, name, events, weight| {
+        object("v1", kind, name, &format!("annotations: {{helm.sh/hook: '{events}', helm.sh/hook-weight: '{weight}'}}"))
+    };
+    let crd = |name: &str| object("apiextensions.k8s.io/v1", "CustomResourceDefinition", name, "");
+    let text = [
+        hook("Pod", "a", "pre-upgrade,post-upgrade,post-delete", "0"),
+        hook("ServiceAccount", "a", "pre-install,pre-delete", "x"),
+        hook("Pod", "z", "pre-install,pre-delete", "-1"),
+        hook("Pod", "z", "test", "0"),
+        config_map("a"),
+        object("v1", "Namespace", "default", ""),
+        format!("---\n# Source: app/crds/all.yaml\n{}", crd("early.x.io")),
+        format!("---\n# Source: app/templates/crd.yaml\n{}", crd("late.x.io")),
+    ];
+    let mut planned = async |operation: v1::Operation| {
+        let (_, steps) = server.planned(PlanRequest { operation: operation.into(), ..named(&text.concat()) }).await;
+        let step = |step: &v1::PlanStep| {
+            let v1::Component { kind, name, .. } = step.component.as_ref().unwrap();
+            format!(
+                "{}:{kind:.3}/{name}{}",
+                step.wave,
+                step.hook_events.iter().map(|it| format!("@{it}")).collect::<String>()
+            )
+        };
+        steps.iter().map(step).collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(
+        planned(v1::Operation::Deploy).await,
+        "0:Nam/default 0:Cus/early.x.io 0:Pod/z@test 1:Pod/z@pre-install 2:Ser/a@pre-install 3:Pod/a@pre-upgrade \
+         4:Cus/late.x.io 5:Con/a 6:Pod/a@post-upgrade"
+    );
+    assert_eq!(
+        planned(v1::Operation::Undeploy).await,
+        "0:Pod/z@pre-delete 1:Ser/a@pre-delete 2:Con/a 3:Cus/late.x.io 4:Pod/a@post-delete 5:Nam/default 5:Cus/early.x.io"
+    );
+    assert_eq!(planned(v1::Operation::Test).await, "0:Pod/z@test");
+}
+
+#[tokio::test]
 async fn problems_and_warnings_name_their_files() {
     let mut server = Server::start(&[]).await;
     let hook = |name, events| object("v1", "Pod", name, &format!("annotations: {{helm.sh/hook: '{events}'}}"));
     let copy = "metadata: {namespace: default, name: a}\nkind: ConfigMap\napiVersion: v1\n".to_owned();
-    let hooks = hook("t", "test") + &hook("i", "pre-install, pre-delete") + &hook("d", "post-delete,pre-rollback");
+    let hooks = hook("t", "tset") + &hook("i", "pre-install, pre-delete") + &hook("d", "post-delete,pre-rollbak");
     let (header, steps) = server.planned(of_files(&[("a", config_map("a")), ("b", copy), ("c", hooks)])).await;
-    assert_eq!(ids(&steps), ["ConfigMap/default/a", "Pod/default/i"]);
+    assert_eq!(ids(&steps), ["pre-install:Pod/default/i", "ConfigMap/default/a"]);
     assert_eq!(warned(&header), ["IDENTICAL_COPY b:1", "HOOK_LEFT_OUT c:2", "HOOK_LEFT_OUT c:10"]);
 
     let twice = of_files(&[("a", config_map("a")), ("b", config_map("b") + &config_map("a") + "data: {k: v}")]);

@@ -6,6 +6,8 @@
 mod comments;
 pub mod derived;
 pub mod digest;
+#[doc(hidden)]
+pub mod hooks;
 mod kept;
 mod redact;
 #[doc(hidden)]

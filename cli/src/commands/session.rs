@@ -1,4 +1,4 @@
-//! `diff`, `deploy` and `undeploy`, and what `rollback` shares with them: from the plan to the summary.
+//! `diff`, `deploy`, `undeploy` and `test`, and what `rollback` shares with them: from the plan to the summary.
 
 use std::io::IsTerminal as _;
 
@@ -26,6 +26,7 @@ pub(super) enum Task {
     Diff,
     Deploy(Approval),
     Undeploy(Approval),
+    Test,
 }
 
 /// What the command does with the plan.
@@ -111,14 +112,19 @@ impl Session<'_> {
         stop: &CancellationToken,
     ) -> Result<Exit, Error> {
         let input = &flags.input;
-        let undeploys = matches!(task, Task::Undeploy(_));
-        let files = match undeploys && input.files.is_empty() {
+        let (operation, verb) = match task {
+            Task::Diff | Task::Deploy(_) => (Operation::Deploy, "deploy"),
+            Task::Undeploy(_) => (Operation::Undeploy, "undeploy"),
+            Task::Test => (Operation::Test, "test"),
+        };
+        let files = match operation != Operation::Deploy && input.files.is_empty() {
             true if input.has_name() => Vec::new(),
-            true => return Err(Error::Usage("name what to undeploy, with --name or -f".into())),
+            true => return Err(Error::Usage(format!("name what to {verb}, with --name or -f"))),
             false => interruptible(stop, super::read(input)).await?,
         };
         let mode = match task {
             Task::Diff => Mode::Compare,
+            Task::Test => Mode::Run,
             Task::Deploy(approval) | Task::Undeploy(approval) => {
                 Mode::of(&approval, input.files.iter().any(|it| input::is_stdin(it)))?
             }
@@ -131,8 +137,8 @@ impl Session<'_> {
             let (clusters, namespace) = executor.destination(input)?;
             executor.connect(&clusters);
             let mut request = input.request(files, clusters, namespace);
+            request.set_operation(operation);
             flags.configure(&mut request, apply, remove);
-            request.set_operation(if undeploys { Operation::Undeploy } else { Operation::Deploy });
             let origin = Origin::Files { planner, request, is_by_name: input.files.is_empty() };
             let (labels, is_json) = (flags.labels.clone(), flags.output.is_json());
             Session { origin, executor: &executor, labels, is_json, screen, stop, report }.conduct(mode).await
@@ -215,6 +221,9 @@ impl Session<'_> {
         ended.and(written)?;
         let exit = Events(&events).exit(self.stop.is_cancelled());
         match self.origin {
+            _ if plan.header.operation() == Operation::Test && exit == Exit::Done => {
+                return Ok(tested(Events(&events), self.screen));
+            }
             Origin::Files { is_by_name: true, .. } if exit == Exit::Done => {
                 return Ok(removed_by_name(Events(&events), self.screen));
             }
@@ -245,11 +254,23 @@ fn note_left_overs(events: Events<'_>, screen: &Screen) {
     }
 }
 
+/// Judges a test, which would succeed just as well if the name or the namespace were wrong.
+fn tested(events: Events<'_>, screen: &Screen) -> Exit {
+    if events.results().next().is_some() {
+        return Exit::Done;
+    }
+    screen.note("no test hook was found; check --name and --namespace, or give the manifests with -f");
+    Exit::Failed
+}
+
 /// Judges an undeploy without files, which succeeds just as well if the name or the namespace is wrong.
 fn removed_by_name(events: Events<'_>, screen: &Screen) -> Exit {
     let is_of_another_copy = |reason: Option<&String>| reason.is_some_and(|it| it == "OTHER_INSTANCE");
     if events.left_overs().next().is_none() {
-        screen.note("nothing is deployed under this name; check --name and --instance. A design with an id needs -f");
+        if events.results().next().is_none() {
+            screen
+                .note("nothing is deployed under this name; check --name and --instance. A design with an id needs -f");
+        }
     } else if events.left_overs().all(|it| is_of_another_copy(it.kept.as_ref().map(|kept| &kept.reason))) {
         screen.note("nothing was deleted: the objects were deployed with another --namespace");
         return Exit::Failed;

@@ -49,6 +49,7 @@ fn look(action: Action) -> (Style, &'static str, &'static str) {
         Action::Unchanged => (PLAIN, "", "unchanged"),
         Action::Create => (GOOD, "+ create", "to create"),
         Action::Change => (WARY, "~ change", "to change"),
+        Action::Run => (WARY, "> run", "to run"),
         Action::LeftOver => (PLAIN, "  left over", "left over (--prune deletes them)"),
         Action::Keep => (PLAIN, "  keep", "kept"),
         Action::Unknown => (WARY, "? unknown", "unknown"),

@@ -13,7 +13,7 @@ use super::{
     Screen, json,
     text::{ALARM, BAD, FAINT, GOOD, WARY, elapsed, escape, paint, words},
 };
-use crate::events::{Labels, object_label, target_name};
+use crate::events::{Labels, hook_event, is_skipped, object_label, target_name};
 
 /// Number of waiting steps that are listed below the progress bar.
 const LISTED: usize = 6;
@@ -85,6 +85,14 @@ impl<'a> Live<'a> {
                 self.running.get_mut(&result.step_id).map(|targets| targets.remove(target_name(result)));
                 self.target(result, self.word(result));
             }
+            Event::RecordedHook(result) if result.outcome() == Outcome::Unspecified => {
+                let waits = (target_name(result).to_owned(), "the hook to complete".to_owned());
+                self.running.entry(result.step_id.clone()).or_default().extend([waits]);
+            }
+            Event::RecordedHook(result) => {
+                self.running.remove(&result.step_id);
+                self.target(result, self.word(result));
+            }
             Event::StepResult(result) => self.step(result),
             Event::LeftOver(left) => self.left_over(left),
             Event::Summary(_) => {}
@@ -136,7 +144,7 @@ impl<'a> Live<'a> {
             (Outcome::Succeeded, Change::Removed | Change::Absent) if is_check => (GOOD, "gone".into()),
             (Outcome::Succeeded, _) if is_check => (GOOD, "confirmed".into()),
             (Outcome::Succeeded, _) if result.recreated => (ALARM, "recreated".into()),
-            (outcome, change) => word(outcome, change, result.kept.as_ref()),
+            _ => word_of(result),
         }
     }
 
@@ -149,8 +157,9 @@ impl<'a> Live<'a> {
             Readiness::Unknown => paint(WARY, "  readiness unknown"),
         };
         // On a terminal, the few changes of a large deployment would scroll away.
-        if self.bar.is_none() || word.1 != "unchanged" {
-            let detail = format!("{}  {}", target_name(result), elapsed(result.elapsed));
+        if (self.bar.is_none() || word.1 != "unchanged") && !is_skipped(result) {
+            let event = hook_event(result).map(|event| format!("{event}  ")).unwrap_or_default();
+            let detail = format!("{event}{}  {}", target_name(result), elapsed(result.elapsed));
             self.line(word, self.labels.of(&result.step_id), &(paint(FAINT, &detail) + &readiness));
         }
     }
@@ -189,6 +198,14 @@ impl<'a> Live<'a> {
         if self.shows_results {
             self.screen.result(&format!("{} {}  {detail}", paint(style, &format!("{word:<11}")), escape(label)));
         }
+    }
+}
+
+/// Returns what happened to an object or a hook.
+pub(super) fn word_of(result: &TargetResult) -> (Style, String) {
+    match (hook_event(result), result.outcome()) {
+        (Some(_), Outcome::Succeeded) => (GOOD, "ran".into()),
+        (_, outcome) => word(outcome, result.change(), result.kept.as_ref()),
     }
 }
 

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     changes::without_cluster,
-    events::{Events, Labels, clusters_by_state, ending, object_label, target_name},
+    events::{Events, Labels, clusters_by_state, ending, hook_event, object_label, target_name},
 };
 
 /// Number of names in a line.
@@ -39,7 +39,7 @@ pub fn summary(steps: &[PlanStep], events: &[ExecuteResponse]) -> String {
 pub(super) fn warnings(events: Events<'_>, labels: &Labels) -> Vec<String> {
     let mut about = BTreeMap::<String, Vec<&str>>::new();
     let restored = events.steps().into_iter().flat_map(|step| &step.rolled_back);
-    for result in events.targets().chain(restored) {
+    for result in events.targets().chain(events.recorded_hooks()).chain(restored) {
         let altered = result.altered.iter().map(|it| format!("the cluster has set {} to {}", it.path, it.after));
         let altered = altered.filter(|_| events.started().is_some_and(|it| !it.dry_run));
         for text in result.warnings.iter().map(|text| without_cluster(text, target_name(result))).chain(altered) {
@@ -67,6 +67,7 @@ fn failures(events: Events<'_>, labels: &Labels) -> Vec<String> {
     }
     let mut lines = Vec::new();
     let mut add = |outcome, label: &str, error: Option<&Failure>, kept: Option<&KeptObject>| {
+        let logs = error.into_iter().flat_map(|it| &it.causes).filter(|it| it.reason == "ContainerLog");
         let error = error.map(|it| (&it.reason, &it.message));
         if let Some((reason, message)) = error.or(kept.map(|it| (&it.reason, &it.message))) {
             let (style, word) = word(outcome, Change::Unspecified, kept);
@@ -77,9 +78,13 @@ fn failures(events: Events<'_>, labels: &Labels) -> Vec<String> {
             };
             lines.push(format!("{}: {label}{rest} [{}]", paint(style, &word), escape(reason)));
         }
+        for log in logs {
+            lines.push(paint(FAINT, &format!("  end of the log of {}:", log.field)));
+            lines.extend(log.message.lines().map(|line| format!("  | {}", escape(line))));
+        }
     };
     // The verdict counts the cancelled steps, which all have the same message.
-    for result in events.targets().filter(|it| it.outcome() != Outcome::Cancelled) {
+    for result in events.results().filter(|it| it.outcome() != Outcome::Cancelled) {
         add(result.outcome(), labels.of(&result.step_id), result.error.as_ref(), result.kept.as_ref());
     }
     for result in &results {
@@ -123,7 +128,8 @@ fn verdict(events: Events<'_>) -> String {
     let by_id: HashMap<_, _> = results.iter().map(|it| (&it.step_id, *it)).collect();
     let mut counts = BTreeMap::<String, usize>::new();
     let mut count = |outcome, change, kept| *counts.entry(word(outcome, change, kept).1).or_default() += 1;
-    for target in events.targets() {
+    let is_hook_that_ran = |it: &&TargetResult| hook_event(it).is_some() && it.outcome() == Outcome::Succeeded;
+    for target in events.results().filter(|it| !is_hook_that_ran(it)) {
         let step = by_id.get(&target.step_id);
         let is_back = |it: &TargetResult| it.target == target.target && it.error.is_none() && it.kept.is_none();
         match step {
@@ -140,6 +146,11 @@ fn verdict(events: Events<'_>) -> String {
     results.iter().filter(|it| it.targets.is_empty()).for_each(|it| count(it.outcome(), Change::Unspecified, None));
     events.left_overs().for_each(|it| count(it.outcome(), it.change(), it.kept.as_ref()));
     let mut parts: Vec<_> = counts.iter().map(|(word, count)| format!("{count} {word}")).collect();
+    match events.results().filter(is_hook_that_ran).count() {
+        0 => {}
+        1 => parts.push("1 hook ran".into()),
+        hooks => parts.push(format!("{hooks} hooks ran")),
+    }
     parts.extend((summary.not_ready > 0).then(|| format!("{} not ready", summary.not_ready)));
     parts.extend(parts.is_empty().then(|| "nothing to do".to_owned()));
     let stopped = match summary.cancelled_by() {

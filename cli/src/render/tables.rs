@@ -28,7 +28,9 @@ pub fn plan(header: &PlanHeader, steps: &[PlanStep]) -> String {
             (declared, undeclared) if undeclared.is_empty() => declared,
             (declared, undeclared) => format!("{declared} ({undeclared})").trim().to_owned(),
         };
-        [step.wave.to_string(), labels.of(&step.id).to_owned(), targets, order]
+        let events =
+            if step.hook_events.is_empty() { String::new() } else { format!(" [{}]", step.hook_events.join(",")) };
+        [step.wave.to_string(), format!("{}{events}", labels.of(&step.id)), targets, order]
     });
     let drawings = header.set_aside.iter();
     let drawings =

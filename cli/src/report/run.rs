@@ -10,7 +10,10 @@ use switchyard_proto::v1::{
     StepResult, TargetResult, execute_response::Event,
 };
 
-use crate::{events::target_name, picture::Label};
+use crate::{
+    events::{is_skipped, target_name},
+    picture::Label,
+};
 
 /// The colour of a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,6 +57,7 @@ impl State {
     pub(super) fn of_target(result: &TargetResult) -> Self {
         match (result.outcome(), result.readiness()) {
             _ if result.error.as_ref().is_some_and(|it| it.reason == "NOT_AS_ASKED") => Self::DIFFERS,
+            _ if is_skipped(result) => Self::new("not run", Tone::Idle),
             (Outcome::Succeeded, Readiness::Progressing | Readiness::Stalled) => Self::NOT_READY,
             (Outcome::Succeeded, _) if result.standing() == Standing::AsAsked => Self::new("as planned", Tone::Good),
             (outcome, _) => Self::of(outcome),
@@ -152,7 +156,7 @@ impl<'a> Run<'a> {
                 self.warnings.extend(&resumed.warnings);
             }
             Event::StepProgress(_) => {}
-            Event::TargetResult(result) => {
+            Event::TargetResult(result) | Event::RecordedHook(result) => {
                 self.component(&result.step_id, "").units.insert(target_name(result), Unit { result, ended: at });
             }
             Event::StepResult(result) => {
@@ -233,7 +237,14 @@ impl Component<'_> {
             self.label = Label::of_component(self.id, result.component.as_ref());
         }
         let states = || self.units.values().map(|unit| State::of_target(unit.result));
-        if self.state == State::of(Outcome::Succeeded) {
+        // A recorded hook has no result as a step.
+        let hooks = self.units.values().filter(|unit| unit.result.hook.is_some());
+        let of_hook = hooks.map(|unit| State::of_target(unit.result)).min_by_key(|it| (it.tone == Tone::Good, it.tone));
+        if let Some(state) = of_hook.filter(|_| [State::NO_RESULT, State::of(Outcome::Succeeded)].contains(&self.state))
+        {
+            let has_run = states().any(|it| it.tone == Tone::Good) && state.tone == Tone::Idle;
+            self.state = if has_run { State::of(Outcome::Succeeded) } else { state };
+        } else if self.state == State::of(Outcome::Succeeded) {
             self.state =
                 states().filter(|it| it.tone == Tone::Good || *it == State::NOT_READY).max().unwrap_or(self.state);
         } else if states().any(|it| it == State::DIFFERS) && states().all(|it| it.tone != Tone::Bad) {

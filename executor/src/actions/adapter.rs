@@ -230,6 +230,7 @@ impl ByAdapter<'_> {
         let written = Written { is_unchanged: checked.change == Some(v1::Change::Unchanged), ..Written::default() };
         let is_required = self.cx.plan.options.require_ready;
         let awaited = Awaited {
+            is_hook: false,
             subject: subject.clone(),
             resource,
             design_id,

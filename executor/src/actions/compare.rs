@@ -70,6 +70,7 @@ impl Actions for Compare {
             Work::Direct(object) | Work::Adapter(Adapter { object: Some(object), .. }) => {
                 self.object(object, at, &order).await
             }
+            Work::Hook(hook) => Box::pin(self.direct.hooks_on(at).step(hook, &order)).await,
             Work::Adapter(Adapter { object: None, .. }) => {
                 let text = "cannot be compared: the component is not a Kubernetes object, and only its adapter knows its state";
                 unknown(Failure::new(Reason::KindUnknown, text))
@@ -135,7 +136,7 @@ fn would_fail(cx: &Context, head: &plan::Head, Observed { standing, diff, .. }: 
 
 /// Compares the object. This asks what a deployment asks, in the same order: whether the object is proven to be as planned,
 /// whether it is held back, whether it is another design's, and what the apply would change.
-async fn compare(mut task: Task<'_>) -> Result<Attempt, Verdict> {
+pub(super) async fn compare(mut task: Task<'_>) -> Result<Attempt, Verdict> {
     let seen = task.listed().await;
     if let Some(seen) = seen.filter(|seen| seen.is_proven && !seen.signs.is_paused) {
         return Ok(Left::listed(seen).into_attempt(&task));

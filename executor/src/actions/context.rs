@@ -2,7 +2,10 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use serde_json::Value;
@@ -47,6 +50,7 @@ pub(crate) struct Context {
     pub(super) recorder: Recorder,
     /// When each object was changed, in a run that waits for readiness; `None` for one that was as planned.
     pub(super) changed: Mutex<HashMap<(StepIx, ClusterIx), Option<Instant>>>,
+    pub(super) has_run_hooks: Clusters<AtomicBool>,
 }
 
 impl Context {
@@ -63,6 +67,7 @@ impl Context {
             earlier: Arc::default(),
             recorder: Recorder::default(),
             changed: Mutex::default(),
+            has_run_hooks: plan.clusters.iter().map(|_| AtomicBool::new(false)).collect(),
             plan,
             sites,
             secrets,
@@ -72,6 +77,11 @@ impl Context {
 
     pub(super) fn cluster(&self, at: ClusterIx) -> &Cluster {
         &self.sites[at].cluster
+    }
+
+    /// Reports whether a hook has run on a cluster. It may have changed or deleted anything since the objects were listed.
+    pub(super) fn is_after_a_hook(&self, at: ClusterIx) -> bool {
+        self.has_run_hooks[at].load(Ordering::Relaxed)
     }
 
     /// Returns the identity of an object as the design declares it.

@@ -13,7 +13,8 @@ use std::{
 use serde_json::Value;
 use switchyard_proto::v1::{self, Evidence};
 
-use self::{namespace::Namespaces, unit::Unit, writer::Writes};
+pub(super) use self::namespace::Namespaces;
+use self::{unit::Unit, writer::Writes};
 use super::{
     Attempt, Done,
     apply::{
@@ -65,8 +66,8 @@ impl Deploy {
         keep_design_version(&mut task).await;
         let unit =
             self.units.lock().expect("nothing panics while it holds the lock").entry(task.unit()).or_default().clone();
-        // The object that the caller observed is gone if an earlier attempt has deleted it to recreate it.
-        if !unit.has_deleted() {
+        // The object that the caller observed is gone if an earlier attempt has deleted it to recreate it. A hook may have too.
+        if !unit.has_deleted() && !task.cx.is_after_a_hook(task.at) {
             expected.bind(&mut task, unit.is_touched()).await?;
         }
         unit.touch(true);
@@ -104,7 +105,8 @@ impl Deploy {
                 && !step.depends_on.contains(before)
         };
         let may_have_changed = step.before().filter(|before| is_touched(*before)).any(|before| !is_only_used(&before));
-        order.attempt == 1 && order.lost_since.is_none() && step.chart.is_none() && !may_have_changed
+        let is_first = order.attempt == 1 && order.lost_since.is_none();
+        is_first && step.chart.is_none() && !may_have_changed && !cx.is_after_a_hook(*at)
     }
 
     /// Applies the object, completes the records on it, and waits for it.
@@ -146,7 +148,8 @@ impl Deploy {
             Verdict::Refused(missing)
                 if missing.reason == Reason::NamespaceNotFound && task.options().create_namespaces =>
             {
-                return Err(self.namespaces.create(task, missing).await);
+                let deadline = task.order.answer_deadline;
+                return Err(self.namespaces.create(task.cx, task.at, &task.subject, deadline, missing).await);
             }
             verdict => task.refine(verdict),
         };

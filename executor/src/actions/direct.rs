@@ -11,6 +11,7 @@ use super::{
     apply::{crd, protected},
     context::Context,
     expected::{Changed, Expectations},
+    hooks::Hooks,
     inventory::{
         Inventory, Seen, deadline_of,
         left_overs::{Dropped, LeftOvers},
@@ -42,6 +43,7 @@ pub(crate) struct Direct {
     pub(super) inventory: Inventory,
     pub(super) left_overs: LeftOvers,
     pub(super) expected: Expectations,
+    pub(super) hooks: Hooks,
 }
 
 impl Direct {
@@ -52,6 +54,7 @@ impl Direct {
             inventory: Inventory::new(&cx.plan, past, budget, has_expectations),
             left_overs: LeftOvers::new(&cx.plan),
             expected: Expectations::default(),
+            hooks: Hooks::new(&cx.plan),
             cx,
         }
     }
@@ -69,6 +72,7 @@ impl Direct {
     pub(crate) fn resume(&mut self, earlier: Arc<Earlier>, recorder: Recorder) {
         self.cx.state.resume(&earlier, recorder.clone());
         self.expected.resume(&earlier, &recorder);
+        self.hooks.resume(&earlier);
         (self.cx.earlier, self.cx.recorder) = (earlier, recorder);
     }
 

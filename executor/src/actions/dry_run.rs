@@ -7,12 +7,13 @@ mod schema;
 use std::sync::Arc;
 
 use switchyard_proto::v1;
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use self::schema::Schemas;
 use super::{
-    Actions, Attempt, Needs, Order, Progress, Search, chart::Charts, delete, direct::Direct, handover::NotAllowed,
-    ports, prune::Prune, task::Task,
+    Actions, Attempt, Moment, Needs, Order, Progress, RecordedHook, Search, chart::Charts, delete, direct::Direct,
+    handover::NotAllowed, ports, prune::Prune, task::Task,
 };
 use crate::{
     plan::{
@@ -95,6 +96,11 @@ impl Actions for DryRun {
         let Target::Cluster(at) = order.target else { unreachable!("a dry run has clusters as targets") };
         match &self.direct.cx.plan.steps[order.step].work {
             Work::Direct(object) => self.object((object, at), &order).await,
+            Work::Hook(hook) => {
+                let attempt = Box::pin(self.direct.hooks_on(at).step(hook, &order)).await;
+                self.direct.predict((order.step, at), attempt.result.is_err());
+                attempt
+            }
             Work::Adapter(adapter) => {
                 let mut attempt = self.for_adapter(adapter, at, &order).await;
                 let address = crate::clients::adapter::address(&adapter.host, adapter.port.into());
@@ -115,6 +121,15 @@ impl Actions for DryRun {
 
     async fn clear_up(self: Arc<Self>, progress: Progress) -> Needs {
         self.charts.clear_up(&progress).await
+    }
+
+    async fn recorded_hooks(
+        self: Arc<Self>,
+        moment: Moment,
+        stop: CancellationToken,
+        reports: mpsc::UnboundedSender<RecordedHook>,
+    ) {
+        self.direct.recorded_hooks(moment, stop, reports).await;
     }
 
     async fn before_steps(self: Arc<Self>, stop: CancellationToken) -> Search {

@@ -4,18 +4,19 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use switchyard_proto::v1;
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Actions, Attempt, Needs, Order, Progress, Search, adapter::ByAdapter, chart::Charts, delete::Deletions,
-    deploy::Deploy, direct::Direct, ports, prune::Prune, resumed, rights, task::Task,
+    Actions, Attempt, Moment, Needs, Order, Progress, RecordedHook, Search, adapter::ByAdapter, chart::Charts,
+    delete::Deletions, deploy::Deploy, direct::Direct, ports, prune::Prune, resumed, rights, task::Task,
 };
 use crate::{
     clients::adapter::Adapters,
     plan::{
         self, Work,
         removal::OwnRights,
-        target::{ClusterIx, StepIx, Target},
+        target::{ClusterIx, Clusters, StepIx, Target},
     },
     policy::{
         deletion::Kept,
@@ -35,33 +36,38 @@ pub(crate) struct Execute {
     deploy: Deploy,
     deletions: Deletions,
     adapters: Arc<Adapters>,
-    run_id: String,
     charts: Charts,
     is_first_run: bool,
 }
 
 impl Execute {
     pub(crate) fn new(
-        direct: Direct,
+        mut direct: Direct,
         adapters: Arc<Adapters>,
         run_id: String,
         charts: Charts,
         is_first_run: bool,
     ) -> Self {
         let (deploy, deletions) = (Deploy::new(&direct.cx), Deletions::default());
-        Self { direct, deploy, deletions, adapters, run_id, charts, is_first_run }
+        direct.hooks.run_id = run_id;
+        Self { direct, deploy, deletions, adapters, charts, is_first_run }
     }
 
     /// Returns the object of an order and its cluster, unless an adapter carries the order out.
     fn object(&self, order: &Order) -> Option<(&plan::Direct, ClusterIx)> {
         match (&self.direct.cx.plan.steps[order.step].work, order.target) {
             (Work::Direct(object), Target::Cluster(at)) => Some((object, at)),
-            (Work::Adapter(_) | Work::Direct(_), _) => None,
+            (Work::Adapter(_) | Work::Direct(_) | Work::Hook(_), _) => None,
         }
     }
 
     async fn directly(&self, what: (&plan::Direct, ClusterIx), order: &Order) -> Attempt {
         let Self { direct, deploy, .. } = self;
+        if direct.hooks.has_steps
+            && let Err(verdict) = Box::pin(direct.hooks_on(what.1).decision(order)).await
+        {
+            return Attempt::ended(verdict);
+        }
         let act = async |task: Task<'_>| match direct.cx.plan.undeploys() {
             true => Ok(Box::pin(self.delete(&task)).await),
             false => deploy.object(task, &direct.expected).await,
@@ -82,11 +88,11 @@ impl Execute {
     }
 
     async fn through_adapter(&self, work: &plan::Adapter, order: &Order) -> Attempt {
-        let Self { direct, adapters, run_id, .. } = self;
+        let Self { direct, adapters, .. } = self;
         if direct.cx.plan.undeploys() {
             join_all(work.clusters.iter().map(|&at| direct.search_before(at, order))).await;
         }
-        ByAdapter { cx: &direct.cx, adapters, run_id }.carry_out(work, order).await
+        ByAdapter { cx: &direct.cx, adapters, run_id: &direct.hooks.run_id }.carry_out(work, order).await
     }
 }
 
@@ -99,7 +105,10 @@ impl Actions for Execute {
         match (&self.direct.cx.plan.steps[order.step].work, order.target) {
             (Work::Direct(object), Target::Cluster(at)) => self.directly((object, at), &order).await,
             (Work::Adapter(work), _) => Box::pin(self.through_adapter(work, &order)).await,
-            (Work::Direct(_), Target::Adapter(_)) => unreachable!("direct steps have clusters as targets"),
+            (Work::Hook(hook), Target::Cluster(at)) => Box::pin(self.direct.hooks_on(at).step(hook, &order)).await,
+            (Work::Direct(_) | Work::Hook(_), Target::Adapter(_)) => {
+                unreachable!("direct steps have clusters as targets")
+            }
         }
     }
 
@@ -108,6 +117,9 @@ impl Actions for Execute {
             let text = "not rolled back: what an adapter has done cannot be reverted";
             return Attempt::ended(Verdict::Refused(Failure::new(Reason::Cancelled, text)));
         };
+        if let Some(failure) = self.direct.hooks.not_to_revert(what.1) {
+            return Attempt::ended(Verdict::Refused(failure.clone()));
+        }
         Box::pin(self.deploy.formers.roll_back(&self.direct, what, &order)).await
     }
 
@@ -140,6 +152,19 @@ impl Actions for Execute {
 
     fn is_first_run(&self) -> bool {
         self.is_first_run
+    }
+
+    async fn recorded_hooks(
+        self: Arc<Self>,
+        moment: Moment,
+        stop: CancellationToken,
+        reports: mpsc::UnboundedSender<RecordedHook>,
+    ) {
+        self.direct.recorded_hooks(moment, stop, reports).await;
+    }
+
+    async fn end_hooks(self: Arc<Self>, states: Clusters<v1::DeploymentState>, none_left: bool) -> Vec<String> {
+        self.direct.end_hooks(&states, none_left).await
     }
 
     async fn before_steps(self: Arc<Self>, stop: CancellationToken) -> Search {

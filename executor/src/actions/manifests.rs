@@ -87,7 +87,8 @@ impl Manifests {
         cluster: &'a Cluster,
         deadline: Instant,
     ) -> Option<&'a str> {
-        match object.kind_by {
+        // The cluster may have another version of a CRD that is a hook.
+        match object.kind_by.filter(|crd| self.plan.steps[*crd].hook().is_none()) {
             Some(crd) => self.crds.get(&crd).map(String::as_str),
             None => cluster.schema(&object.head.api_version, deadline).await,
         }
@@ -101,9 +102,10 @@ impl Manifests {
 }
 
 /// Returns the ids of the components that a step depends on. They are the same for a part of the design as for all of it, so that
-/// neither changes the object.
+/// neither changes the object. Hooks are not among them for the same reason.
 pub(super) fn depends_on(Plan { steps, .. }: &Plan, step: StepIx) -> Vec<&str> {
-    let planned = steps[step].depends_on.iter().map(|before| &steps[*before].id);
+    let planned =
+        steps[step].depends_on.iter().map(|before| &steps[*before]).filter(|it| it.hook().is_none()).map(|it| &it.id);
     let mut depends_on: Vec<_> = planned.chain(&steps[step].left_out).map(String::as_str).collect();
     depends_on.sort_unstable();
     depends_on

@@ -71,7 +71,8 @@ impl<'a> Prune<'a> {
     }
 
     /// Prunes the left-overs that have to go before the steps of an undeploy: those that depend on objects of the plan or mount its
-    /// claims, and those whose backend or operator may be in the plan.
+    /// claims, and those whose backend or operator may be in the plan. If recorded hooks run after the deletions, these are all
+    /// but the Namespaces of those hooks.
     pub(super) async fn before_steps(&self) -> Search {
         let plan = &self.cx.plan;
         let all = self.search_all().await.unwrap_or_default();
@@ -79,6 +80,12 @@ impl<'a> Prune<'a> {
         let claims = plan.steps.iter().filter_map(Step::object).filter(|it| it.head.kind == "PersistentVolumeClaim");
         let claims: HashSet<_> = claims.filter_map(|it| plan.name_of(it)).collect();
         let each = all.iter().map(|&(at, dropped)| {
+            if let Some(later) = self.direct.hooks_on(at).namespaces_for_later() {
+                let is_for_later = |it: &Labelled| it.kind.kind == "Namespace" && later.contains(&it.metadata.name);
+                return self
+                    .prune(at, dropped, dropped.objects.iter().filter(|it| !is_for_later(it)).collect())
+                    .boxed();
+            }
             let mut needed: HashSet<_> = plan.steps.iter().map(|step| step.id.clone()).collect();
             let mut first = Vec::new();
             for Wave { phase, objects } in

@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, time::SystemTime};
 
-use switchyard_proto::v1::Evidence;
+use switchyard_proto::{hooks::Phase, v1::Evidence};
 use tokio::time::Instant;
 
 use super::{
@@ -86,6 +86,7 @@ async fn until_ready(task: &Task<'_>, applied: &Applied, design_id: &str) -> Rea
         written,
         last_repair: &|| keeps_spec.then(|| last_other_change(cx, task.inventory, task.unit(), began)).flatten(),
         is_required: task.options().require_ready,
+        is_hook: false,
     };
     masked(readiness::until_ready(cluster, awaited, &order.stop, order.deadline).await)
 }
@@ -123,6 +124,8 @@ pub(super) fn last_other_change(
     for (ix, step) in cx.plan.steps.iter_enumerated() {
         if ix == own || step.before().any(|before| later.contains(&before)) {
             later.insert(ix);
+        } else if let Some(hook) = step.hook() {
+            last = last.max((hook.phase() <= Phase::Sync && cx.is_after_a_hook(at)).then_some(assumed));
         } else if step.clusters().contains(&at) {
             let is_create_only = || step.object().is_some_and(|it| Policy::of(&it.manifest).is_create_only);
             let stays = |seen: &Seen| seen.is_proven || seen.signs.is_paused || is_create_only();

@@ -291,7 +291,7 @@ impl Intake {
             return invalid("header.clusters", "cluster names must be unique and not empty");
         }
         if known::<v1::Operation>(header.operation, "header.operation")? == v1::Operation::Unspecified {
-            return invalid("header.operation", "must be deploy or undeploy");
+            return invalid("header.operation", "must be deploy, undeploy or test");
         }
         if let Some(stray) = self.access.keys().find(|name| !self.clusters.contains_key(*name)) {
             return stray_access(stray);
@@ -311,6 +311,9 @@ impl Intake {
         }
         let field = format!("steps[{}]", self.steps.len());
         bounds::check_step(&step, &field)?;
+        if self.restored.is_none() && !restore::dropped_hook_events(&step).is_empty() {
+            self.restored = Some(digest.clone());
+        }
         match encoded {
             Some(bytes) => digest.encoded_step(bytes),
             None => _ = digest.step(&step),
@@ -347,7 +350,7 @@ impl Intake {
         runs_after.retain(|ix| !declared.contains(ix));
         let work = match step.route {
             None => return invalid(format!("{field}.route"), "the step has neither a direct nor an adapter route"),
-            Some(Route::Direct(route)) => Work::Direct(direct(&self.clusters, route, &field)?),
+            Some(Route::Direct(route)) => Work::direct(&step.id, direct(&self.clusters, route, &field)?),
             Some(Route::Adapter(route)) => {
                 let clusters = &self.clusters;
                 Work::Adapter(adapter(header.dry_run, clusters, &mut self.adapters, route, step.object, &field)?)
@@ -417,7 +420,7 @@ impl Intake {
         let access = header.clusters.iter().map(|name| self.access.remove(name).unwrap_or(Source::Name)).collect();
         let operation = header.operation();
         let mut options = options(header.options.unwrap_or_default())?;
-        if header.partial {
+        if header.partial || operation == v1::Operation::Test {
             // The objects of the other components have no step, but they are not left over.
             options.prune = v1::Prune::Never;
         }
@@ -459,7 +462,7 @@ impl Intake {
                 return invalid("expect.step_id", format!("`{step_id}` is not a step of the plan"));
             };
             let Work::Direct(direct) = &plan.steps[step].work else {
-                return invalid("expect.step_id", format!("`{step_id}` is carried out by an adapter"));
+                return invalid("expect.step_id", format!("`{step_id}` is a hook, or is carried out by an adapter"));
             };
             let on = self.clusters.get(&cluster).copied().filter(|cluster| direct.is_on(*cluster));
             let Some(on) = on else {
@@ -581,15 +584,7 @@ fn object(
     }
     let manifest = serde_json::Value::from(object).to_string();
     let head = serde_json::from_str(&manifest).ok()?;
-    Some(Direct {
-        clusters: clusters.to_vec(),
-        manifest: Bytes::from(manifest),
-        head,
-        kind_by: None,
-        namespace_by: None,
-        refers_to: Vec::new(),
-        has_pods: false,
-    })
+    Some(Direct::new(clusters.to_vec(), Bytes::from(manifest), head))
 }
 
 fn direct(clusters: &HashMap<String, ClusterIx>, route: v1::DirectRoute, field: &str) -> Result<Direct, Error> {
@@ -610,15 +605,7 @@ fn direct(clusters: &HashMap<String, ClusterIx>, route: v1::DirectRoute, field: 
             return invalid(format!("{field}.manifest"), format!("{what} is empty"));
         }
     }
-    Ok(Direct {
-        clusters,
-        manifest: crate::policy::fields::without_placeholders(&head, Bytes::from(route.manifest)),
-        head,
-        kind_by: None,
-        namespace_by: None,
-        refers_to: Vec::new(),
-        has_pods: false,
-    })
+    Ok(Direct::new(clusters, crate::policy::fields::without_placeholders(&head, Bytes::from(route.manifest)), head))
 }
 
 fn check_managers(managers: &[String], field: &str) -> Result<(), Error> {
@@ -660,6 +647,8 @@ fn options(options: v1::RunOptions) -> Result<Options, Error> {
         take_over_managers: options.take_over_managers,
         roll_back_on_cancel: options.roll_back_on_cancel,
         keep_crds_in_use: options.keep_crds_in_use,
+        hooks: known(options.hooks, "header.options.hooks")?,
+        is_rollback: options.is_rollback,
         prune,
         allow_prune_all: options.allow_prune_all,
         prune_at_most: (options.prune_at_most > 0).then_some(options.prune_at_most as usize),

@@ -34,8 +34,9 @@ pub(super) async fn lock(
     }
     read_ahead(engine, plan, &clusters);
     let run = LastRun::begin(run_id, &plan.id, &plan.design.version, plan.operation, user_agent::executor());
-    let for_run =
-        ForRun { design, run, epoch, stop: engine.shutdown.token(), removes: plan.undeploys(), may_give_up, kinds };
+    let hooks = plan.records_hooks().then(|| plan.home_of_hooks().unwrap_or_default().to_owned());
+    let (stop, removes) = (engine.shutdown.token(), plan.undeploys());
+    let for_run = ForRun { design, run, epoch, stop, removes, may_give_up, kinds, hooks };
     Ok(locking.lock(for_run, &clusters.raw).await?)
 }
 

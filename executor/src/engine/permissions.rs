@@ -64,7 +64,7 @@ pub(super) fn of_plan<'a>(
     let verb = match operation {
         _ if dry_run => Verb::Compare,
         Operation::Undeploy => Verb::Undeploy,
-        Operation::Deploy | Operation::Unspecified => Verb::Deploy,
+        Operation::Deploy | Operation::Test | Operation::Unspecified => Verb::Deploy,
     };
     let needed = clusters
         .map(|(name, source)| context(name, source).map_or_else(Permission::use_kubeconfigs, |name| on(verb, name)));

@@ -101,7 +101,7 @@ impl Task {
         let ids = RunIds { run_id: run.id.clone(), trace_id: run.at_start.trace_id.clone() };
         let journal = run.journal.clone();
         let shutdown = engine.shutdown.clone();
-        let removes_all = plan.operation == v1::Operation::Undeploy && !plan.partial;
+        let (removes_all, tests) = (plan.undeploys() && !plan.partial, plan.tests());
         let has_successors = claim.as_ref().is_some_and(|claim| claim.history.role == Role::Server);
         let handover = Handover::of(&plan, has_successors);
         // Otherwise a failure of the store would look like a refusal to the caller, although objects were written.
@@ -122,7 +122,12 @@ impl Task {
                 // Released before the summary, so that a client can deploy again as soon as it has read that.
                 let release = async |ending: RunEnding| {
                     let within = shutdown.time_left().map_or(Duration::MAX, |left| left / 2);
-                    let leave = if run.journal.lost().is_some() { Leave::Unknown } else { leave(removes_all, &ending) };
+                    let leave = match run.journal.lost() {
+                        Some(_) => Leave::Unknown,
+                        // The Lease goes on to show the last deployment.
+                        None if tests => Leave::NotBegun,
+                        None => leave(removes_all, &ending),
+                    };
                     if matches!(leave, Leave::Ended(_)) {
                         locks.note(&ending.inventories, within / 2).await;
                     }

@@ -120,6 +120,8 @@ pub(crate) struct ForRun<'a> {
     pub(crate) may_give_up: bool,
     /// Kinds that the run may create, for each cluster.
     pub(crate) kinds: Vec<Kinds>,
+    /// Where the run records its hooks, if it does.
+    pub(crate) hooks: Option<String>,
 }
 
 /// Past of a design on a cluster, as far as it is known.
@@ -187,7 +189,7 @@ impl Locking {
     /// without a Lease if a webhook that does not answer keeps the Lease from being written: the webhook may be part of
     /// the design (case 286).
     pub(crate) async fn lock(&self, what: ForRun<'_>, clusters: &[Arc<Cluster>]) -> Result<Locks, Error> {
-        let ForRun { design, run, epoch, stop, removes, may_give_up, kinds } = what;
+        let ForRun { design, run, epoch, stop, removes, may_give_up, kinds, hooks } = what;
         let name = name_of(design);
         let claim = |kinds| Claim {
             namespace: self.namespace.clone(),
@@ -195,7 +197,7 @@ impl Locking {
             purpose: format!("one run of design {design} at a time"),
             holder: holder(&run.run, epoch),
             term: TIMES.term,
-            record: Some(Record { run: run.clone(), kinds }),
+            record: Some(Record { run: run.clone(), kinds, hooks: hooks.clone() }),
             left_behind: self.left_behind.clone(),
         };
         let claims: Vec<_> = clusters.iter().cloned().zip(kinds.into_iter().map(claim)).collect();

@@ -10,6 +10,7 @@ mod deletions;
 pub(crate) mod holdings;
 pub(crate) mod lease;
 pub(crate) mod listing;
+pub(crate) mod logs;
 pub(crate) mod look;
 pub(crate) mod look_back;
 pub(crate) mod metadata;

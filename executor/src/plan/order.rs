@@ -1,10 +1,12 @@
 //! The steps of a plan as the schedule sees them: what each waits for, and what holds it back.
 
+use switchyard_proto::hooks::{self, SYNC_WAVE};
+
 use super::{
     Plan, Step,
     kind::group,
     removal::{OwnRights, Phase},
-    target::{StepIx, Target},
+    target::{StepIx, Steps, Target},
 };
 
 /// One step of a plan, reduced to what determines the order.
@@ -46,11 +48,38 @@ impl Plan {
                 uses: if withholds { self.used_earlier(ix, false) } else { Vec::new() },
                 runs_after,
                 after_write,
-                phase: self.undeploys().then(|| self.phase(step, own)),
+                phase: (self.undeploys() && step.hook().is_none()).then(|| self.phase(step, own)),
                 is_prepared: self.is_prepared(step),
             }
         };
-        self.steps.iter_enumerated().map(node).collect()
+        let mut nodes: Vec<_> = self.steps.iter_enumerated().map(node).collect();
+        if self.deploys() && !self.compares {
+            self.separate_waves(&mut nodes);
+        }
+        nodes
+    }
+
+    /// Makes the order between Argo CD's waves as strict as a declared one. It is not planned as such, because an object that
+    /// stays would keep all earlier waves from being deleted.
+    ///
+    /// Of a large wave, only the first step follows the earlier wave, and the others follow that step.
+    fn separate_waves(&self, nodes: &mut [Node]) {
+        let waves: Steps<_> = self.steps.iter().map(Step::wave).collect();
+        if waves.iter().all(|wave| *wave == 0) {
+            return;
+        }
+        let is_barrier = |earlier: StepIx, later: StepIx| waves[earlier] < waves[later];
+        let has_barrier = |(ix, step): (StepIx, &Step)| step.runs_after.iter().any(|&earlier| is_barrier(earlier, ix));
+        let has_barrier: Steps<_> = self.steps.iter_enumerated().map(has_barrier).collect();
+        for (ix, node) in self.steps.keys().zip(nodes) {
+            let is_strict = |earlier: StepIx| is_barrier(earlier, ix) || has_barrier[earlier];
+            for edges in [&mut node.runs_after, &mut node.after_write] {
+                for earlier in edges.extract_if(.., |earlier| is_strict(*earlier)) {
+                    node.uses.retain(|used| *used != earlier);
+                    if is_barrier(earlier, ix) { &mut node.depends_on } else { &mut node.uses }.push(earlier);
+                }
+            }
+        }
     }
 
     /// Returns the nodes whose inverse order rolls a deployment back. What `is_created` is deleted, and the rest restored: a custom
@@ -98,8 +127,17 @@ impl Step {
             || ((head.group(), head.kind.as_str()) == ("apiregistration.k8s.io", "APIService") && is_its_api())
     }
 
+    /// Returns the wave of a manifest, as Argo CD reads it.
+    fn wave(&self) -> i32 {
+        let is_in_a_wave = self.hook().map_or_else(|| self.is_manifest(), |hook| hook.phase() == hooks::Phase::Sync);
+        let text = self.object_or_hook().filter(|_| is_in_a_wave).and_then(|it| str::from_utf8(&it.manifest).ok());
+        let manifest = text.filter(|text| text.contains(SYNC_WAVE)).and_then(|text| serde_json::from_str(text).ok());
+        let wave = |it: serde_json::Value| it["metadata"]["annotations"][SYNC_WAVE].as_str()?.parse().ok();
+        manifest.and_then(wave).unwrap_or_default()
+    }
+
     /// Reports whether the step was planned from a manifest. Its id shows that, which no client can drop.
-    fn is_manifest(&self) -> bool {
+    pub(crate) fn is_manifest(&self) -> bool {
         self.object().is_some_and(|it| {
             let (head, metadata) = (&it.head, &it.head.metadata);
             let namespace = metadata.namespace.as_deref().unwrap_or_default();

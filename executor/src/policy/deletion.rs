@@ -7,6 +7,7 @@
 //! [`State`] holds what a run has learned and done so far, and [`Judge`] collects the [`Facts`] about one object from it.
 
 mod copies;
+pub(crate) mod hook;
 mod judge;
 mod keep;
 mod pods;

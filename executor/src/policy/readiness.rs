@@ -57,11 +57,19 @@ pub(crate) struct Judge<'a> {
     /// Whether the kind has a status subresource.
     has_status: bool,
     hints: &'a Hints,
+    /// Whether only a Job or Pod that has completed counts.
+    must_complete: bool,
 }
 
 impl<'a> Judge<'a> {
     pub(crate) fn new(rules: &'a Rules, api_version: &str, kind: &str, has_status: bool) -> Self {
-        Self { rule: rules.find(api_version, kind), is_custom: is_custom(api_version), has_status, hints: Hints::NONE }
+        let (rule, is_custom) = (rules.find(api_version, kind), is_custom(api_version));
+        Self { rule, is_custom, has_status, hints: Hints::NONE, must_complete: false }
+    }
+
+    /// Returns the judge for the Job or Pod of a hook, which is not done while it runs or is suspended.
+    pub(crate) fn of_hooks() -> Self {
+        Self { rule: None, is_custom: false, has_status: true, hints: Hints::NONE, must_complete: true }
     }
 
     /// Reports whether the kind's definition could change a result.
@@ -113,6 +121,10 @@ impl<'a> Judge<'a> {
         };
         match (self.rule, general) {
             (Some(rule), general) => rule.judge(object, general),
+            (None, State::Ready) if self.must_complete && !has_ended(object) => match &object["status"]["phase"] {
+                phase if phase == "Succeeded" => State::Ready,
+                phase => State::Progressing(if phase.is_null() { "it is suspended" } else { "it is running" }.into()),
+            },
             // Nothing indicates that the kind has a controller that reports.
             (None, State::Silent | State::Unclear(_)) if !self.has_status && !self.expects_status() => State::Ready,
             (None, general) => general,

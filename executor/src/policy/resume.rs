@@ -79,6 +79,10 @@ pub(crate) struct Earlier {
     pub(crate) searched: Option<checkpoint::Searched>,
     /// Uids of the objects that the caller has observed; `None` for one that did not exist.
     pub(crate) expected: BTreeMap<(StepIx, ClusterIx), Option<String>>,
+    pub(crate) hooks: HashMap<ClusterIx, checkpoint::Hooks>,
+    pub(crate) hooks_done: Vec<(ClusterIx, checkpoint::HookDone)>,
+    /// Results of the hooks that are no steps.
+    pub(crate) recorded_hooks: Vec<(ClusterIx, v1::TargetResult)>,
     /// The step whose failure causes a rollback, if the plan asks for one. This and the following are found by the replay.
     pub(crate) failed: Option<StepIx>,
     /// Units without a result that may have been written.
@@ -211,6 +215,9 @@ impl Earlier {
                 }
                 Some(Event::StepResult(result)) => earlier.read_result(&names, result, since)?,
                 Some(Event::LeftOver(left_over)) => earlier.left_overs.push(left_over),
+                Some(Event::RecordedHook(result)) if result.outcome() != v1::Outcome::Unspecified => {
+                    earlier.recorded_hooks.push((names.cluster_of(&result)?.ok_or(Error::Event)?, result));
+                }
                 _ => {}
             }
         }
@@ -279,6 +286,8 @@ impl Earlier {
             Checkpoint::Fact(fact) => self.facts.push((names.cluster_at(fact.cluster)?, fact)),
             Checkpoint::Listed(listed) => _ = self.listed.entry(names.cluster_at(listed.cluster)?).or_insert(listed),
             Checkpoint::Pruning(pruning) => self.pruning.extend(pruning.objects),
+            Checkpoint::Hooks(hooks) => _ = self.hooks.insert(names.cluster_at(hooks.cluster)?, hooks),
+            Checkpoint::HookDone(done) => self.hooks_done.push((names.cluster_at(done.cluster)?, done)),
             Checkpoint::Searched(searched) => self.searched = Some(searched),
             Checkpoint::Expected(checkpoint::Expected { step, cluster, uid }) => {
                 self.expected.insert((names.step_at(step)?, names.cluster_at(cluster)?), uid);

@@ -9,6 +9,7 @@
 //! A run that another executor began is first replayed to the schedule from its record, and then goes on like any other.
 
 mod cut_short;
+mod hooks;
 mod progress;
 mod roll_back;
 
@@ -34,7 +35,7 @@ use self::{
     progress::{Phase, Wait},
 };
 use crate::{
-    actions::{Actions, Attempt, Need, Needs, Order, Progress, Search, Update},
+    actions::{Actions, Attempt, Moment, Need, Needs, Order, Progress, Search, Update},
     kubernetes::objects::lease::Inventory,
     plan::{
         Plan,
@@ -103,10 +104,14 @@ pub(crate) async fn run<F: Actions>(
     {
         driver.control(control);
     }
-    if driver.plan.undeploys() && driver.plan.prunes() {
+    let has_steps = !driver.plan.steps.is_empty();
+    if !has_steps {
+        driver.hooks(Moment::Start, &mut controls, journal).await;
+    }
+    if driver.plan.undeploys() && driver.plan.prunes() && driver.account.hooks.have_succeeded() {
         driver.search(driver.actions.clone().before_steps(driver.stop.clone()), &mut controls, journal).await;
     }
-    if driver.is_cancelled {
+    if driver.cancelled.is_cancelled() {
         driver.feed(Event::Cancel);
     }
     driver.feed(Event::Begin);
@@ -117,18 +122,25 @@ pub(crate) async fn run<F: Actions>(
         if recorder.commit(|| Checkpoint::RollingBack(failed.0)).await.is_err() {
             driver.abandoned.cancel();
         }
-        driver.begin_rollback(failed).await;
+        driver.turn_back(failed);
+        driver.hooks(Moment::BeforeRollback(driver.account.cluster_states()), &mut controls, journal).await;
+        driver.begin_rollback().await;
         drive(&mut driver, &mut updated, &mut controls, journal).await;
         if driver.begin_awaiting_restored() {
             drive(&mut driver, &mut updated, &mut controls, journal).await;
         }
+        driver.hooks(Moment::AfterRollback(driver.account.cluster_states()), &mut controls, journal).await;
         // After a rollback the plan says nothing about what is left over, so there is no search.
         driver.account.pruned_earlier(false);
     } else {
+        if !has_steps && verdict::decide(driver.account.facts()) == v1::Verdict::Succeeded {
+            driver.hooks(Moment::End, &mut controls, journal).await;
+        }
         let search = driver.actions.clone().left_overs(verdict::decide(driver.account.facts()), driver.stop.clone());
         driver.search(search, &mut controls, journal).await;
         driver.account.search_ended();
     }
+    driver.end_hooks(&mut controls).await;
     let verdict = verdict::decide(driver.account.facts());
     let left_overs = &driver.account.left_overs;
     before_summary(RunEnding {
@@ -259,8 +271,8 @@ struct Driver<F> {
     preparing: HashMap<(StepIx, Target), Wait>,
     /// Stops preparations, and interrupts the waits of attempts.
     stop: CancellationToken,
-    /// Whether a command from outside has stopped the run.
-    is_cancelled: bool,
+    /// Cancelled by a command from outside, and not by a failure.
+    cancelled: CancellationToken,
     /// Ends all work at once.
     abandoned: CancellationToken,
     /// Units that the run may have changed; recorded only if it may have to revert them.
@@ -298,7 +310,7 @@ impl<F: Actions> Driver<F> {
             units: HashMap::new(),
             preparing: HashMap::new(),
             stop,
-            is_cancelled: false,
+            cancelled: CancellationToken::new(),
             abandoned: CancellationToken::new(),
             changed: earlier.changed.clone(),
             stage: Stage::Forward,
@@ -377,7 +389,7 @@ impl<F: Actions> Driver<F> {
                 self.abandoned.cancel();
             }
         }
-        self.is_cancelled = true;
+        self.cancelled.cancel();
         self.stop.cancel();
         Some(Event::Cancel)
     }
@@ -455,7 +467,9 @@ impl<F: Actions> Driver<F> {
         unit.wait.attempt(attempt);
         let progress = Progress { step, target, updates: self.updates.clone() };
         let without = self.without(step, target);
-        let stop = self.stop.clone();
+        // A failure elsewhere must not start a rollback while a migration is running.
+        let is_hook = self.stage == Stage::Forward && self.plan.steps[step].hook().is_some();
+        let stop = if is_hook { self.cancelled.clone() } else { self.stop.clone() };
         let ended = progress.clone();
         let order = Order { step, target, attempt, lost_since, answer_deadline, deadline, without, progress, stop };
         let actions = self.actions.clone();
@@ -529,6 +543,7 @@ impl<F: Actions> Driver<F> {
         unit.end.checked = attempt.checked;
         unit.end.observed = attempt.observed;
         unit.end.kept = attempt.kept;
+        unit.end.hook = attempt.hook;
         unit.end.changed = unit.end.changed.or(attempt.changed);
         let (last, end) = match attempt.result {
             Ok(done) => (Ok(done), if holds_back { End::NotReady } else { End::Succeeded }),

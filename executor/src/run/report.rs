@@ -2,6 +2,7 @@
 
 mod account;
 mod causes;
+mod hooks;
 mod left_overs;
 mod rollback;
 mod states;
@@ -130,8 +131,7 @@ fn missing(need: &v1::PrerequisiteResult) -> Option<String> {
 }
 
 fn object(object: ObjectId) -> v1::ObjectRef {
-    let ObjectId { api_version, kind, namespace, name, uid, resource_version } = object;
-    v1::ObjectRef { api_version, kind, namespace, name, uid, resource_version }
+    object.into()
 }
 
 /// Returns the name of a target.

@@ -73,7 +73,7 @@ fn find_doubts(plan: &Plan, schedule: &Schedule, earlier: &mut Earlier) {
             if plan.rolls_back() && is_announced && was_attempted.get(&at) != Some(&true) {
                 earlier.changed.insert(at);
             }
-            let needs_checkpoint = plan.rolls_back() || matches!(at.1, Target::Adapter(_));
+            let needs_checkpoint = (plan.rolls_back() && step.hook().is_none()) || matches!(at.1, Target::Adapter(_));
             let may_be_written = if needs_checkpoint { is_announced } else { has_begun || !is_stopped };
             if !may_be_written || was_attempted.contains_key(&at) || earlier.steps.contains_key(&ix) {
                 continue;
@@ -125,7 +125,9 @@ pub(crate) fn conclude(
     let mut schedule = replay(&mut account, &unused_lanes(&plan), &[], &OwnRights::default());
     let rollback = earlier.rolling_back.or(earlier.failed.filter(|_| plan.rolls_back()));
     let lacks_prune = plan.prunes() && rollback.is_none() && earlier.searched.is_none();
-    let is_complete = account.has_all_results() && !lacks_prune;
+    // Only the cluster knows which tests there are.
+    let lacks_tests = plan.tests() && plan.steps.is_empty();
+    let is_complete = account.has_all_results() && !lacks_prune && !lacks_tests;
     if !is_complete {
         account.stopped(v1::CancelledBy::ExecutorLost, reason.to_owned());
         follow(&mut account, &mut schedule, Event::Cancel);
@@ -135,7 +137,9 @@ pub(crate) fn conclude(
         account.stopped_by_loss();
     }
     account.pruned_earlier(false);
-    let verdict = verdict::decide(Facts { gives_up, ..account.facts() });
+    let facts = account.facts();
+    let verdict =
+        verdict::decide(Facts { gives_up, cancelled_in_doubt: facts.cancelled_in_doubt || lacks_tests, ..facts });
     account.run_ended(verdict, false)
 }
 

@@ -1,7 +1,9 @@
 //! Reads Kubernetes manifests as the components of a design. Nothing in them is resolved or renamed.
 
 use std::borrow::Cow;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
+
+use switchyard_proto::hooks::{self, Role};
 
 use super::fields::{Context, Field, Location};
 use super::identity::{self, Identity};
@@ -14,8 +16,12 @@ use crate::problem::{Kind, Problem, Problems, quoted};
 
 /// Annotation with the objects that an object depends on, as kpt and Config Sync read it.
 pub(super) const DEPENDS_ON: &str = "config.kubernetes.io/depends-on";
-/// Keys of the annotation with the events at which Helm applies an object.
-pub(crate) const HOOK: Keys = &["metadata", "annotations", "helm.sh/hook"];
+/// Keys of the annotations that make an object a hook.
+pub(crate) const HOOKS: [Keys; 2] =
+    [&["metadata", "annotations", hooks::HELM], &["metadata", "annotations", hooks::ARGO_CD]];
+
+/// Number of hooks with one name that are numbered in their ids. Further ones have their position there.
+const MOST_OF_ONE_NAME: usize = 20;
 
 pub(super) const LAYOUT: Layout = Layout {
     depends_on: &["metadata", "annotations", DEPENDS_ON],
@@ -35,7 +41,7 @@ pub(crate) struct Reader<'r, 't> {
 }
 
 impl<'t> Reader<'_, 't> {
-    /// Returns the objects as a design without id and name, and the Helm hooks that it leaves out.
+    /// Returns the objects as a design without id and name, and the hooks that it leaves out.
     pub(crate) fn read(&mut self, documents: Vec<Node<'t>>) -> Result<(Design<'t>, Vec<Component<'t>>), Spent> {
         let mut objects = Vec::new();
         for document in documents {
@@ -44,16 +50,29 @@ impl<'t> Reader<'_, 't> {
                 None => self.flatten(document, &mut objects)?,
             }
         }
+        objects.iter_mut().for_each(name_if_generated);
         self.identify(&mut objects);
-        let hooks = objects.extract_if(.., |object| is_hook_to_leave_out(&object.configuration)).collect();
-        let ids: HashSet<_> = objects.iter().map(|object| object.id.text()).collect();
+        // The value says whether the object is ordinary. Hooks have an order of their own.
+        let mut ids = HashMap::new();
+        for object in &objects {
+            *ids.entry(object.id.text()).or_default() |= role(object) == Role::Ordinary;
+        }
+        let left_out = objects.extract_if(.., |object| matches!(role(object), Role::LeftOut(_))).collect();
+        let mut taken = HashSet::new();
         for object in &mut objects {
             object.depends_on = self.dependencies(object, &ids)?;
+            if let Role::Hook(hook) = role(object) {
+                // Helm runs any number of hooks with one name.
+                let numbered = (1..).map(|n| if n == 1 { object.id.to_string() } else { format!("{}#{n}", object.id) });
+                let id = numbered.take(MOST_OF_ONE_NAME).find(|id| taken.insert(id.clone()));
+                let id = id.unwrap_or_else(|| format!("{}#{}", object.id, object.at.offset()));
+                object.id.set(hooks::step_id(&hook.events, &id).into());
+            }
         }
         let context = Context { design: Cow::Borrowed(""), references: Default::default(), source: self.source };
         let components = Components::new(Unread::Manifests(objects.into_iter()), context);
         let none = || Cow::Borrowed("");
-        Ok((Design { id: none(), name: none(), version: none(), components, ignored: None }, hooks))
+        Ok((Design { id: none(), name: none(), version: none(), components, ignored: None }, left_out))
     }
 
     /// Adds an object, or the items of a list.
@@ -151,7 +170,7 @@ impl<'t> Reader<'_, 't> {
     fn dependencies(
         &mut self,
         object: &Component<'t>,
-        ids: &HashSet<Cow<'t, str>>,
+        ids: &HashMap<Cow<'t, str>, bool>,
     ) -> Result<Vec<Dependency<'t>>, Spent> {
         let mut found = Vec::new();
         let Some(node) = super::fields::find(&object.configuration, LAYOUT.depends_on) else { return Ok(found) };
@@ -181,8 +200,9 @@ impl<'t> Reader<'_, 't> {
                 }
             };
             let mut meant = namespaces.into_iter().map(|namespace| id(Identity { group, kind, namespace, name }));
-            match meant.find(|id| ids.contains(id.as_str())) {
-                Some(id) => found.push(Dependency { name: id.into(), index, at: node.at }),
+            match meant.find_map(|id| Some((*ids.get(id.as_str())?, id))) {
+                Some((true, id)) => found.push(Dependency { name: id.into(), index, at: node.at }),
+                Some((false, _)) => {}
                 None => self.problems.add(|| {
                     let message = format!(
                         "depends on {}, which is not among the manifests; correct the entry, add the object, or \
@@ -207,12 +227,29 @@ fn item_kind(map: &Map<'_>) -> Option<String> {
     (map.get("items").is_some() && (!is_named || kinds::is_list(group, kind))).then(|| item.to_owned())
 }
 
-/// Reports whether an object is a Helm hook that runs neither on install nor on upgrade.
-fn is_hook_to_leave_out(object: &Map<'_>) -> bool {
-    const EVENTS: [&str; 7] =
-        ["test", "test-success", "test-failure", "pre-delete", "post-delete", "pre-rollback", "post-rollback"];
-    let is_listed = |event: &str| EVENTS.iter().any(|listed| listed.eq_ignore_ascii_case(event.trim()));
-    super::fields::find(object, HOOK).and_then(Node::as_str).is_some_and(|events| events.split(',').all(is_listed))
+/// Returns an annotation of an object, if it is a string.
+pub(crate) fn annotation<'c>(object: &'c Component<'_>, key: &str) -> Option<&'c str> {
+    super::fields::find(&object.configuration, &["metadata", "annotations", key])?.as_str()
+}
+
+/// Returns whether an object is a hook. The components of a Meshery design never are, as in Meshery.
+pub(crate) fn role(object: &Component<'_>) -> Role {
+    if object.is_manifest() { Role::of(|key| annotation(object, key)) } else { Role::Ordinary }
+}
+
+/// Gives a hook that has only `generateName` a placeholder as its name. The executor replaces that in each run.
+fn name_if_generated(object: &mut Component<'_>) {
+    if !object.name.is_missing() || role(object) == Role::Ordinary {
+        return;
+    }
+    let metadata = object.configuration.map_mut("metadata");
+    let Some(prefix) = metadata.get("generateName").and_then(Node::as_str).filter(|it| !it.is_empty()) else { return };
+    // API servers cut the prefix like this, so that the name fits into a label.
+    let name = format!("{}xxxxx", &prefix[..prefix.floor_char_boundary(58)]);
+    let Some(prefix) = metadata.remove("generateName") else { return };
+    metadata.set("name", Node::string(prefix.at, name.clone()));
+    metadata.map_mut("annotations").set(hooks::GENERATE_NAME, prefix);
+    object.name.set(name.into());
 }
 
 /// Returns the id of an object's component.

@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 
 use super::{BadAddress, Code, SetAside, Warning, Warnings, is_map_or_nothing};
 use crate::budget::{Budget, Spent};
-use crate::design::{Component, Components, Harm, Location, Position, Renamed, Typo};
+use crate::design::{Component, Components, Harm, Location, Position, Renamed, Typo, manifests};
 use crate::document::{At, Map, Node, Path, Value};
 use crate::manifest::{self, Chosen, Identity, Rule};
 use crate::problem::{Kind, Problem, Problems, Subcode, quoted, shortened};
@@ -15,6 +15,7 @@ use crate::registry::{Chart, Found, Layers, NearMisses, Protocol, Registrant};
 use crate::route::{self, Route, Unusable};
 
 /// A component that is not a drawing, before it becomes a step.
+#[derive(Clone)]
 pub(super) struct Draft<'t, 'r> {
     pub(super) component: Component<'t>,
     /// Whether it has a `displayName`, which others can depend on (S9), and not only the name of its object.
@@ -182,7 +183,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
         let mut seen: HashMap<Identity<'_>, &Draft<'_, '_>> = HashMap::with_capacity(self.semantic.len());
         let mut copies = HashSet::new();
         for (index, draft) in self.semantic.iter().enumerate() {
-            let Some(identity) = draft.identity() else { continue };
+            let Some(identity) = draft.identity().filter(|_| !draft.is_hook()) else { continue };
             let mut entry = match seen.entry(identity) {
                 Entry::Vacant(entry) => {
                     entry.insert(draft);
@@ -283,6 +284,11 @@ impl<'t, 'r> Drafts<'t, 'r> {
 }
 
 impl Draft<'_, '_> {
+    pub(super) fn is_hook(&self) -> bool {
+        // Most ids have no colon, which is faster to see than the annotations.
+        self.component.id.contains(':') && manifests::role(&self.component).hook().is_some()
+    }
+
     /// Reports whether two components that describe the same object are identical.
     fn is_copy_of(&self, first: &Self) -> bool {
         fn texts<'c>(of: &'c Component<'_>) -> [&'c str; 5] {

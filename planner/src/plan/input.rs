@@ -1,6 +1,8 @@
 //! Decides whether the input is a Meshery design or Kubernetes manifests, and reads it.
 
-use super::{Code, Warning, Warnings, Wishes};
+use switchyard_proto::hooks::{Phase, Role};
+
+use super::{Code, Operation, Warning, Warnings, Wishes};
 use crate::budget::{Budget, Spent};
 use crate::design::{self, Design, foreign, manifests};
 use crate::document::{self, At, Doubt, Limits, Node, Stream, Text};
@@ -130,28 +132,36 @@ pub(super) fn of_manifests<'t>(
     warnings: &mut Warnings,
 ) -> Result<Option<Design<'t>>, Spent> {
     let (design, hooks) = reader.read(documents)?;
-    let has_objects = design.components.left() > 0;
+    let deploys = wishes.operation == Operation::Deploy && !wishes.tests;
+    let has_objects = design.components.manifests().iter().any(|object| match manifests::role(object) {
+        Role::Hook(hook) if deploys => hook.events[0].phase() <= Phase::Post,
+        _ => true,
+    });
     if has_objects && wishes.name.is_empty() {
         let message = Subcode::NameMissing.message("set `name` in the request (`--name` on the command line)");
         reader.problems.push(Problem::new(Kind::NotADesign, "", At::START, message));
         return Ok(None);
     }
     if !has_objects && !wishes.is_name_alone && reader.problems.is_empty() {
-        let found = match hooks.is_empty() {
+        let found = match hooks.is_empty() && design.components.left() == 0 {
             true => "the input has no objects, only comments, empty documents or empty lists",
-            false => "the input has no objects apart from Helm hooks that are left out",
+            false => "the input has no objects apart from hooks that a deployment does not run",
         };
         let message = format!("{found}; check the files, or the command that wrote them");
         reader.problems.push(Problem::new(Kind::NotADesign, "", At::START, message));
     }
     for hook in hooks {
         warnings.add(|| -> Warning {
+            let [of_helm, of_argo_cd] = manifests::HOOKS;
+            let keys = if manifests::role(&hook) == Role::LeftOut(of_helm[2]) { of_helm } else { of_argo_cd };
             let message = format!(
-                "{} {} is left out: it is a Helm hook for tests, deletion or rollback, and those are not run",
+                "{} {} is left out: its annotation `{}` is {}, which names an event that never comes",
                 shortened(&hook.kind),
-                quoted(&hook.name)
+                quoted(&hook.name),
+                keys[2],
+                quoted(manifests::annotation(&hook, keys[2]).unwrap_or_default())
             );
-            hook.warning(manifests::HOOK, Code::ComponentsIgnored, message)
+            hook.warning(keys, Code::ComponentsIgnored, message)
         });
     }
     Ok(Some(design))

@@ -212,6 +212,7 @@ fn candidates(semantic: &[Draft<'_, '_>], declared: &Graph) -> Vec<Candidate> {
     for (draft, number) in semantic.iter().zip(0..) {
         let Component { kind, api_version, configuration, .. } = &draft.component;
         match (manifest::group(api_version), &**kind) {
+            _ if draft.is_hook() => {}
             ("apiextensions.k8s.io", "CustomResourceDefinition") => {
                 let text = |keys: &[&str]| configuration.get("spec")?.get(keys).and_then(Node::as_str);
                 if let (Some(group), Some(kind)) = (text(&["group"]), text(&["names", "kind"])) {

@@ -2,9 +2,14 @@
 //!
 //! Manifests declare hardly any order. An operator needs its CRDs when it starts. A webhook, a policy or an aggregated API
 //! that is registered before its backend exists makes the API server refuse the rest, the backend included.
+//!
+//! Objects with Argo CD's `sync-wave` are ordered by that first, and each wave has the three phases.
+
+use switchyard_proto::hooks::SYNC_WAVE;
 
 use super::draft::Draft;
 use super::order::Edges;
+use crate::design::manifests::annotation;
 use crate::graph::{self, Graph};
 use crate::manifest;
 
@@ -18,8 +23,11 @@ enum Phase {
 /// Up to this number of components in one of two phases, each pair gets an edge.
 const FEW: usize = 4;
 
-/// Adds the undeclared edges between the phases.
-pub(super) fn add(semantic: &[Draft<'_, '_>], edges: &mut Edges) {
+/// The wave of a component, and its phase there.
+type Place = (i64, Phase);
+
+/// Adds the undeclared edges between waves and between phases. What is `early` comes before all waves.
+pub(super) fn add(semantic: &[Draft<'_, '_>], early: &[bool], edges: &mut Edges) {
     let phase =
         |Draft { component, .. }: &Draft<'_, '_>| match (manifest::group(&component.api_version), &*component.kind) {
             ("", "Namespace") | ("apiextensions.k8s.io", "CustomResourceDefinition") => Phase::First,
@@ -29,34 +37,47 @@ pub(super) fn add(semantic: &[Draft<'_, '_>], edges: &mut Edges) {
             }
             _ => Phase::Main,
         };
-    edges.implicit = with_phases(semantic.iter().map(phase).collect(), edges);
+    let wave = |draft: &Draft<'_, '_>| annotation(&draft.component, SYNC_WAVE)?.parse::<i32>().ok().map(i64::from);
+    let has_waves = semantic.iter().any(|draft| wave(draft).is_some_and(|wave| wave != 0));
+    let place = |(draft, is_early): (&Draft<'_, '_>, &bool)| match (wave(draft), phase(draft)) {
+        (_, phase) if *is_early => (i64::MIN, phase),
+        // A Namespace or CRD without a wave must not hold up objects of negative ones.
+        (None, Phase::First) if has_waves => (i64::MIN + 1, Phase::First),
+        (wave, phase) => (wave.unwrap_or_default(), phase),
+    };
+    edges.implicit = with_phases(semantic.iter().zip(early).map(place).collect(), edges);
 }
 
 /// Returns the undeclared edges with those between the phases. The existing order takes precedence: a component moves to the
-/// phase of the latest one before it.
+/// wave and phase of the latest one before it.
 ///
 /// Between large phases, one component is the link: it follows all others of the earlier phase and precedes all others of the
 /// later one. That keeps the number of edges linear. The link is never in the main phase, where others may need it to get ready.
-fn with_phases(mut phases: Vec<Phase>, Edges { declared, implicit }: &Edges) -> Graph {
+/// Between waves, it is the first of the later one.
+fn with_phases(mut places: Vec<Place>, Edges { declared, implicit }: &Edges) -> Graph {
     let all = Graph::new(declared.len(), declared.edges().chain(implicit.edges()));
-    let order = graph::order(&all.waves());
+    let mut order = graph::order(&all.waves());
     for &number in &order {
-        let latest = all.before(number).iter().map(|&before| phases[before as usize]).max();
-        phases[number as usize] = phases[number as usize].max(latest.unwrap_or(Phase::First));
+        let latest = all.before(number).iter().map(|&before| places[before as usize]).max();
+        places[number as usize] = places[number as usize].max(latest.unwrap_or((i64::MIN, Phase::First)));
     }
-    let members = |phase| order.iter().copied().filter(|&number| phases[number as usize] == phase).collect::<Vec<_>>();
-    let groups: Vec<_> =
-        [Phase::First, Phase::Main, Phase::Last].map(members).into_iter().filter(|it| !it.is_empty()).collect();
+    let place = |number: &u32| places[*number as usize];
+    order.sort_by_key(place);
     let mut added = Vec::new();
-    for pair in groups.windows(2) {
-        let (earlier, later) = (&pair[0], &pair[1]);
-        if earlier.len().min(later.len()) <= FEW {
-            added.extend(earlier.iter().flat_map(|&before| later.iter().map(move |&after| (before, after))));
-            continue;
+    // The members are in an order that respects all edges, so either end of a group can be the link.
+    let mut connect = |earlier: &[u32], later: &[u32], link: u32| match earlier.len().min(later.len()) <= FEW {
+        true => added.extend(earlier.iter().flat_map(|&before| later.iter().map(move |&after| (before, after)))),
+        false => added.extend(earlier.iter().map(|&it| (it, link)).chain(later.iter().map(|&it| (link, it)))),
+    };
+    let waves: Vec<_> = order.chunk_by(|one, other| place(one).0 == place(other).0).collect();
+    waves.windows(2).for_each(|pair| connect(pair[0], pair[1], pair[1][0]));
+    for wave in waves {
+        let phases: Vec<_> = wave.chunk_by(|one, other| place(one) == place(other)).collect();
+        for pair in phases.windows(2) {
+            let (earlier, later) = (pair[0], pair[1]);
+            let link = if place(&earlier[0]).1 == Phase::First { earlier[earlier.len() - 1] } else { later[0] };
+            connect(earlier, later, link);
         }
-        // The members are in an order that respects all edges, so either end of a phase can be the link.
-        let link = if phases[earlier[0] as usize] == Phase::First { earlier[earlier.len() - 1] } else { later[0] };
-        added.extend(earlier.iter().map(|&before| (before, link)).chain(later.iter().map(|&after| (link, after))));
     }
     added.retain(|&(before, after)| before != after && declared.before(after).binary_search(&before).is_err());
     Graph::new(declared.len(), implicit.edges().chain(added))
@@ -73,14 +94,16 @@ mod tests {
 
         #[test]
         fn phases_follow_each_other_with_few_edges_and_no_cycle(
-            phases in prop::collection::vec(prop::sample::select(vec![Phase::First, Phase::Main, Phase::Last]), 1..60),
+            phases in (1..4_i64).prop_flat_map(|waves| {
+                prop::collection::vec((0..waves, prop::sample::select(vec![Phase::First, Phase::Main, Phase::Last])), 1..60)
+            }),
             pairs in prop::collection::vec((0..60_u32, 0..60_u32), 0..12),
         ) {
             let size = phases.len();
             let pairs = pairs.into_iter().filter(|&(before, after)| after < before && (before as usize) < size);
             let edges = Edges { declared: Graph::new(size, pairs), implicit: Graph::new(size, []) };
             let implicit = with_phases(phases.clone(), &edges);
-            prop_assert!(implicit.edges().count() <= 2 * FEW * size);
+            prop_assert!(implicit.edges().count() <= 4 * FEW * size);
             let all = Graph::new(size, edges.declared.edges().chain(implicit.edges()));
             prop_assert_eq!(all.cycles(1).0, []);
             let waves = all.waves();

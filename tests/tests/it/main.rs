@@ -6,6 +6,7 @@ mod adapter;
 mod architecture;
 mod callers;
 mod carrier;
+mod charts;
 mod clients;
 mod command;
 mod compare;

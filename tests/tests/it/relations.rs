@@ -2,6 +2,7 @@
 
 mod deleting;
 mod histories;
+mod hooks;
 mod model;
 mod rollback;
 mod writing;

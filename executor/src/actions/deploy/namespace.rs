@@ -5,14 +5,17 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use tokio::{sync::OnceCell, time::timeout_at};
+use tokio::{
+    sync::OnceCell,
+    time::{Instant, timeout_at},
+};
 
 use crate::{
-    actions::task::{Task, namespace_of},
+    actions::{context::Context, task::namespace_of},
     kubernetes::objects::apply::{self, Patch},
     plan::target::ClusterIx,
     policy::responses::{
-        classify::{self, Verdict},
+        classify::{self, Subject, Verdict},
         failure::Failure,
     },
 };
@@ -21,18 +24,24 @@ type Creation = Arc<OnceCell<()>>;
 
 /// The namespaces that a run has created, by cluster and name.
 #[derive(Default)]
-pub(super) struct Namespaces(Mutex<BTreeMap<(ClusterIx, String), Creation>>);
+pub(in crate::actions) struct Namespaces(Mutex<BTreeMap<(ClusterIx, String), Creation>>);
 
 impl Namespaces {
     /// Creates the object's namespace, once for all objects that miss it, and asks for another attempt.
-    pub(super) async fn create(&self, task: &Task<'_>, missing: Failure) -> Verdict {
-        let Task { cx, cluster, at, order, subject, .. } = task;
-        let name = subject.namespace;
+    pub(in crate::actions) async fn create(
+        &self,
+        cx: &Context,
+        at: ClusterIx,
+        subject: &Subject<'_>,
+        deadline: Instant,
+        missing: Failure,
+    ) -> Verdict {
+        let (cluster, name) = (cx.cluster(at), subject.namespace);
         let cell = self
             .0
             .lock()
             .expect("nothing panics while it holds the lock")
-            .entry((*at, name.to_owned()))
+            .entry((at, name.to_owned()))
             .or_default()
             .clone();
         let create = || async {
@@ -48,10 +57,10 @@ impl Namespaces {
                 attempt: 1,
                 lost_since: None,
             };
-            apply::apply(cluster, &patch, order.answer_deadline).await.result.map(|_| ())
+            apply::apply(cluster, &patch, deadline).await.result.map(|_| ())
         };
         // A caller that waits for another one's request waits until its own deadline.
-        match timeout_at(order.answer_deadline, cell.get_or_try_init(create)).await.unwrap_or(Ok(&())) {
+        match timeout_at(deadline, cell.get_or_try_init(create)).await.unwrap_or(Ok(&())) {
             Ok(()) => classify::namespace_created(missing),
             Err(Verdict::Refused(failure)) => Verdict::Refused(Failure {
                 message: format!("{}; creating it failed: {}", missing.message, failure.message),

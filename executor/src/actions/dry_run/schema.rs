@@ -61,7 +61,7 @@ impl Schemas {
         let failure = missing.failure();
         let step = &cx.plan.steps[by];
         let component = &step.component.name;
-        let Some(definition) = step.object() else { return Attempt::ended(missing) };
+        let Some(definition) = step.object_or_hook() else { return Attempt::ended(missing) };
         let version = subject.api_version.rsplit('/').next().unwrap_or_default();
         let reading = self.schema(by, version, definition);
         let schema = match timeout_at(order.answer_deadline, reading).await {

@@ -167,7 +167,7 @@ impl Search<'_> {
         let lists = inventory.lists(cx, at, deadline).await;
         let mut recorded = match past {
             Some(Past::Kinds(recorded)) => recorded.clone(),
-            _ => lease::Inventory { kinds: plan.kinds_on(at).collect(), is_complete: None },
+            _ => lease::Inventory { kinds: plan.kinds_on(at).collect(), ..lease::Inventory::default() },
         };
         let is_lost = past == Some(&Past::Nothing) && (has_met || !lists.seen.is_empty() || !lists.others.is_empty());
         let searches_all = recorded.is_complete != Some(true) && (plan.prunes() || is_lost);
@@ -241,12 +241,22 @@ impl Search<'_> {
     }
 }
 
-/// Reports whether a labelled object is worth reporting. What controllers make with the labels of another object is not.
+/// Reports whether a labelled object is worth reporting. What controllers make with the labels of another object is not, and
+/// neither is a hook.
 fn is_left_over(cx: &Context, at: ClusterIx, object: Live<'_>) -> bool {
     let (instance, metadata) = (&cx.state.instance, object.metadata);
     let is_derived = !metadata.owner_references.is_empty()
         || (object.kind == "Endpoints" && !metadata.annotations.contains_key(COMPONENT_ID));
     let is_labelled = owner(metadata, &instance.id) == Owner::Ours && (instance.has_applied(metadata) || !is_derived);
     let is_recorded = || Tracking::of(&instance.id, metadata, &object.address()).is_some();
-    !metadata.name.is_empty() && (is_labelled || is_recorded()) && cx.state.step_of(at, object).is_none()
+    // It was an ordinary object when it was listed, and the hook may have taken it over since.
+    let has_name_of_hook = || {
+        let mut hooks = cx.plan.hooks().map(|(_, hook)| &hook.object).filter(|it| it.head.kind == object.kind);
+        let is_there = |it| metadata.namespace.is_empty() || cx.plan.namespace_of(it) == metadata.namespace;
+        hooks.any(|it| it.head.metadata.name == metadata.name && is_there(it))
+    };
+    !metadata.name.is_empty()
+        && (is_labelled || is_recorded())
+        && cx.state.step_of(at, object).is_none()
+        && !(object.is_hook() || (cx.plan.deploys() && has_name_of_hook()))
 }

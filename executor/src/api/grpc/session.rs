@@ -132,8 +132,8 @@ fn record_refusal(status: &Status, caller: Option<&Identity>) {
 
 /// Turns an accepted plan into one that is only compared with the clusters.
 fn comparison(mut accepted: Accepted) -> Result<Accepted, Status> {
-    if accepted.plan.operation == Operation::Undeploy {
-        let what = "the plan undeploys its design; Compare needs a plan that deploys it".to_owned();
+    if accepted.plan.operation != Operation::Deploy {
+        let what = "the plan undeploys or tests its design; Compare needs a plan that deploys it".to_owned();
         return Err(refuse::intake(&intake::Error::Invalid { field: "header.operation".into(), what }));
     }
     accepted.compare_only();

@@ -8,7 +8,7 @@ use serde::de::IgnoredAny;
 use switchyard_proto::v1::{self, execute_request::Part};
 
 use super::{Error, invalid};
-use crate::plan::{Adapter, Direct, Step, Work, target::ClusterIx};
+use crate::plan::{Step, Work, target::ClusterIx};
 
 /// Maximum number of steps.
 const MAX_STEPS: usize = 200_000;
@@ -58,16 +58,9 @@ pub(super) fn held_for_order<'a>(
     depends_on: usize,
     before: impl Iterator<Item = &'a [ClusterIx]>,
 ) -> usize {
-    let own = clusters(work);
+    let own = work.clusters();
     let awaited: usize = before.map(|earlier| if earlier == own { 1 } else { earlier.len() }).sum();
     own.len() * OF_A_UNIT + (depends_on + awaited * own.len()) * OF_AN_EDGE
-}
-
-/// Returns the clusters that a step works on or, through an adapter, checks.
-pub(super) fn clusters(work: &Work) -> &[ClusterIx] {
-    match work {
-        Work::Direct(Direct { clusters, .. }) | Work::Adapter(Adapter { clusters, .. }) => clusters,
-    }
 }
 
 pub(super) fn check_header(header: &v1::PlanHeader) -> Result<(), Error> {

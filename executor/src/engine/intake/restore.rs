@@ -1,10 +1,11 @@
-//! Computes the digest that a plan had before a client with the protos of the first release dropped the fields that it does not
+//! Computes the digest that a plan had before a client with the protos of an earlier release dropped the fields that it does not
 //! know. Only defaults and derived fields are restored, so a plan that lost anything else still does not match its id.
 
 use serde::Deserialize;
 use switchyard_proto::{
     derived,
     digest::PlanDigest,
+    hooks,
     v1::{self, plan_step::Route},
 };
 
@@ -31,8 +32,19 @@ pub(super) fn add_step(digest: &mut PlanDigest, step: &mut v1::PlanStep) {
     if received.is_none() {
         step.object = identity(step);
     }
+    let had = step.hook_events.len();
+    step.hook_events.extend(dropped_hook_events(step));
     digest.step(step);
+    step.hook_events.truncate(had);
     step.object = received;
+}
+
+/// Returns the events of a hook's step that has none.
+pub(super) fn dropped_hook_events(step: &v1::PlanStep) -> Vec<String> {
+    match &step.route {
+        Some(Route::Direct(route)) if step.hook_events.is_empty() => hooks::event_names(&step.id, &route.manifest),
+        _ => Vec::new(),
+    }
 }
 
 #[derive(Deserialize)]

@@ -169,7 +169,7 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
         return invalid(FIELD, "that run was a dry run, so its plan was never deployed; name a run that deployed");
     }
     if header.operation() != v1::Operation::Deploy {
-        return invalid(FIELD, "that run was an undeploy; name a run that deployed");
+        return invalid(FIELD, "that run was an undeploy or a test; name a run that deployed");
     }
     let prune: v1::Prune = known(stored.prune, "stored.prune")?;
     if header.partial && prune == v1::Prune::Delete {
@@ -191,6 +191,11 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
     options.force_conflicts = stored.force_conflicts.unwrap_or(options.force_conflicts);
     options.recreate_immutable = stored.recreate_immutable.unwrap_or(options.recreate_immutable);
     options.keep_crds_in_use = stored.keep_crds_in_use.unwrap_or(options.keep_crds_in_use);
+    options.is_rollback = stored.is_rollback.unwrap_or(options.is_rollback);
+    match known(stored.hooks, "stored.hooks")? {
+        v1::Hooks::Unspecified => {}
+        hooks => options.set_hooks(hooks),
+    }
     if let Some(wait) = stored.wait {
         (options.require_ready, options.wait_until_ready) = (wait, wait);
     }

@@ -21,8 +21,8 @@ use serde_json::{Value, json};
 use switchyard_proto::v1;
 use tokio::time::{Duration, Instant, sleep};
 
+use self::record::{HOOKS, KINDS, KINDS_COMPLETE, LAST_RUN, RUN_BEFORE};
 pub(crate) use self::record::{Inventory, Kinds, LastRun};
-use self::record::{KINDS, KINDS_COMPLETE, LAST_RUN, RUN_BEFORE};
 use super::{Cluster, object};
 use crate::{
     kubernetes::client::{Deadline, Reply, discovery::Resource},
@@ -86,6 +86,8 @@ pub(crate) struct Record {
     pub(crate) run: LastRun,
     /// Kinds that the run may create, without those that it only removes.
     pub(crate) kinds: Kinds,
+    /// Where the run records its hooks, if it does.
+    pub(crate) hooks: Option<String>,
 }
 
 /// State of the run when its Lease is released.
@@ -193,9 +195,12 @@ impl Claim {
             return Ok(reply);
         }
         let mut annotations = json!({ "switchyard.meshery.io/purpose": self.purpose });
-        if let Some(Record { run, kinds }) = &self.record {
+        if let Some(Record { run, kinds, hooks }) = &self.record {
             annotations[LAST_RUN] = run.to_string().into();
             annotations[KINDS] = kinds.to_string().into();
+            if let Some(hooks) = hooks {
+                annotations[HOOKS] = hooks.as_str().into();
+            }
         }
         let lease = json!({
             "apiVersion": API_VERSION,
@@ -226,12 +231,14 @@ impl Claim {
         taken: &Taken,
         deadline: &mut Deadline,
     ) -> Result<(), Error> {
-        let Some(Record { kinds, .. }) = &self.record else { return Ok(()) };
-        if taken.inventory.kinds.holds(kinds) {
+        let Some(Record { kinds, hooks, .. }) = &self.record else { return Ok(()) };
+        let hooks = hooks.as_ref().filter(|_| *hooks != taken.inventory.hooks);
+        if taken.inventory.kinds.holds(kinds) && hooks.is_none() {
             return Ok(());
         }
-        let reply =
-            self.patch(cluster, &[self.is_ours(), set(KINDS, &taken.inventory.kinds.and(kinds))], deadline).await?;
+        let mut changes = vec![self.is_ours(), set(KINDS, &taken.inventory.kinds.and(kinds))];
+        changes.extend(hooks.map(|hooks| set(HOOKS, hooks)));
+        let reply = self.patch(cluster, &changes, deadline).await?;
         if reply.status == StatusCode::OK { Ok(()) } else { Err(refusal(&reply)) }
     }
 
@@ -479,7 +486,8 @@ impl From<Lease> for Taken {
         let kinds = annotations.get(KINDS).map(|kinds| Kinds::parse(kinds)).unwrap_or_default();
         let before = annotations.get(RUN_BEFORE).and_then(|run| LastRun::parse(run)).map(Box::new);
         let is_complete = annotations.get(KINDS_COMPLETE).map(|text| text == "true");
-        Self { uid, resource_version, inventory: Inventory { kinds, is_complete }, before }
+        let hooks = annotations.get(HOOKS).cloned();
+        Self { uid, resource_version, inventory: Inventory { kinds, is_complete, hooks }, before }
     }
 }
 

@@ -11,7 +11,7 @@ use switchyard_proto::v1::Readiness;
 use tokio::time::{Duration, Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-pub(super) use self::context::Definitions;
+pub(super) use self::context::{Definitions, list};
 use super::{
     Cluster,
     object::{self, Found},
@@ -58,6 +58,8 @@ pub(crate) struct Awaited<'a> {
     pub(crate) written: Written,
     /// Whether the run fails unless the object is ready. A slow controller then gets all the time there is.
     pub(crate) is_required: bool,
+    /// Whether it is the Job or Pod of a hook, which has to complete.
+    pub(crate) is_hook: bool,
     /// Returns when the run has last changed, or is expected to change, something else that may repair the object.
     pub(crate) last_repair: &'a (dyn Fn() -> Option<Instant> + Send + Sync),
     /// Called now and then with the progress of a long wait.
@@ -77,7 +79,9 @@ impl Report {
 
     /// Returns the report on an object in `state`. `end` states when the wait ended, such as "after 5s". `cause` is what its pods
     /// show.
-    fn of(state: &State, end: &str, cause: Option<&str>) -> Self {
+    fn of(what: &Awaited<'_>, state: &State, end: &str, cause: Option<&str>) -> Self {
+        let (not_yet, never) =
+            if what.is_hook { ("has not completed", "has failed") } else { ("not ready", "it will not become ready") };
         let cause = cause.map(|cause| format!("; {cause}")).unwrap_or_default();
         let unknown = |why: &str| (Readiness::Unknown, format!("not known to be ready {end}: {why}"));
         let (readiness, note) = match state {
@@ -85,8 +89,8 @@ impl Report {
             State::Partial => {
                 (Readiness::Progressing, format!("not ready {end}: its status is good so far, but may be incomplete"))
             }
-            State::Progressing(why) => (Readiness::Progressing, format!("not ready {end}: {why}{cause}")),
-            State::Stalled(why) => (Readiness::Stalled, format!("it will not become ready: {why}{cause}")),
+            State::Progressing(why) => (Readiness::Progressing, format!("{not_yet} {end}: {why}{cause}")),
+            State::Stalled(why) => (Readiness::Stalled, format!("{never}: {why}{cause}")),
             State::Silent => {
                 unknown(&format!("no status was reported; check that its controller runs. If it has none, {RULE_HINT}"))
             }
@@ -115,7 +119,10 @@ pub(crate) async fn until_ready(
     stop: &CancellationToken,
     deadline: Instant,
 ) -> Report {
-    let judge = Judge::new(&cluster.rules, what.subject.api_version, what.subject.kind, what.resource.has_status);
+    let judge = match what.is_hook {
+        true => Judge::of_hooks(),
+        false => Judge::new(&cluster.rules, what.subject.api_version, what.subject.kind, what.resource.has_status),
+    };
     let hints = match judge.wants_hints() {
         true => stop.run_until_cancelled(Box::pin(context::hints(cluster, &what, deadline))).await,
         false => None,
@@ -293,7 +300,7 @@ impl Wait<'_> {
         let Some(seen) = self.latest.clone().filter(|it| expires(it)) else { return Report::unknown(DELETED.into()) };
         let last = self.stop.run_until_cancelled(context::last_state(self.cluster, self.what, &seen, self.deadline));
         match last.await.flatten().filter(has_ended) {
-            Some(last) => Report::of(&self.since.state(&last), "", self.cause.as_deref()),
+            Some(last) => Report::of(self.what, &self.since.state(&last), "", self.cause.as_deref()),
             None => Report::unknown(format!("{DELETED}, with no known result; raise its ttlSecondsAfterFinished")),
         }
     }
@@ -324,11 +331,11 @@ impl Wait<'_> {
     fn interim(&self, end: &str) -> Report {
         let State::Stalled(why) = &self.state else { return self.report(end) };
         let state = State::Progressing(format!("it has stalled, and other changes of the run may repair it: {why}"));
-        Report::of(&state, end, self.cause.as_deref())
+        Report::of(self.what, &state, end, self.cause.as_deref())
     }
 
     fn report(&self, end: &str) -> Report {
-        Report::of(&self.state, end, self.cause.as_deref())
+        Report::of(self.what, &self.state, end, self.cause.as_deref())
     }
 }
 

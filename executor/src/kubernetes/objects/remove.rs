@@ -111,6 +111,27 @@ pub(crate) async fn remove(
     log.outcome(what, result)
 }
 
+/// Removes an object that has been judged already, and waits until it is gone.
+pub(crate) async fn permitted(
+    cluster: &Cluster,
+    what: &Removal<'_>,
+    permit: &Permit,
+    deadline: Instant,
+) -> Result<Removed, Verdict> {
+    let mut log = Log::default();
+    log.judged.uid = permit.preconditions().0.to_owned();
+    let deleted = delete(cluster, what, permit, Storing::Yes, deadline, &mut log).await?;
+    conclude(
+        cluster,
+        what,
+        deleted.ok_or_else(|| classify::changed_meanwhile(&what.subject))?,
+        deadline,
+        || {},
+        &mut log,
+    )
+    .await
+}
+
 /// Removes the object in a dry run (S22).
 pub(crate) async fn rehearse(cluster: &Cluster, what: &Removal<'_>, deadline: Instant) -> Outcome {
     let mut log = Log::default();
@@ -195,7 +216,19 @@ async fn attempt(
             None => return Err(classify::changed_meanwhile(subject)),
         }
     };
-    let removed = Removed::new(Change::Removed, &log.judged.uid);
+    conclude(cluster, what, deleted, deadline, accepted, log).await
+}
+
+/// Waits for the end of a deletion, unless the response to the DELETE has shown it.
+async fn conclude(
+    cluster: &Cluster,
+    what: &Removal<'_>,
+    deleted: Deleted,
+    deadline: Instant,
+    accepted: impl FnOnce(),
+    log: &mut Log,
+) -> Result<Removed, Verdict> {
+    let (subject, removed) = (&what.subject, Removed::new(Change::Removed, &log.judged.uid));
     let version = match deleted {
         Deleted::Gone => return Ok(Removed { by_answer: true, ..removed }),
         Deleted::Recreated(other) => {

@@ -151,6 +151,17 @@ impl Judge<'_> {
             return Content::NoLoss;
         }
         let step = self.state.step_of(self.at, object);
+        if step.is_none() && object.is_record_of(self.instance()) {
+            return Content::NoLoss;
+        }
+        if step.is_none() && object.is_hook_of(self.instance()) {
+            return match object.kind {
+                "Job" | "Pod" => Content::NoLoss,
+                _ if self.is_asked_to_keep(object) => Content::Kept,
+                _ if self.removes_all() || self.state.is_rolling_back() => Content::LeftOver,
+                _ => Content::Kept,
+            };
+        }
         let had_its_turn =
             self.step.zip(step).is_some_and(|(own, its)| self.state.plan.steps[own].before().any(|it| it == its));
         let foreign = match deletes_foreign {

@@ -43,6 +43,27 @@ pub(crate) fn explain(workload: &Value, pods: &[Value]) -> Option<String> {
     explained.max().map(|(_, _, why)| why)
 }
 
+/// Returns the pod and the container whose log tells most about the Job or Pod with this uid: the newest that has failed, or else
+/// the newest that runs.
+pub(crate) fn to_blame<'p>(uid: &str, pods: &'p [Value]) -> Option<(&'p Value, &'p str)> {
+    let is_meant = |pod: &&Value| {
+        pod["metadata"]["uid"] == uid || list(&pod["metadata"]["ownerReferences"]).iter().any(|it| it["uid"] == uid)
+    };
+    let containers = pods.iter().filter(is_meant).flat_map(|pod| {
+        let all = list(&pod["status"]["initContainerStatuses"]).iter().chain(list(&pod["status"]["containerStatuses"]));
+        all.map(move |container| (pod, container))
+    });
+    let has_failed = |container: &Value| {
+        ["state", "lastState"]
+            .iter()
+            .any(|it| container[it]["terminated"]["exitCode"].as_i64().is_some_and(|it| it != 0))
+    };
+    let started = containers.filter(|(_, it)| has_failed(it) || it["state"]["running"].is_object());
+    let (pod, container) =
+        started.max_by_key(|(pod, it)| (has_failed(it), text(&pod["metadata"]["creationTimestamp"])))?;
+    Some((pod, text(&container["name"])))
+}
+
 /// Reports whether only events tell why the pods of a workload cannot be created. The others have a condition for that.
 pub(crate) fn needs_events(workload: &Value) -> bool {
     matches!(text(&workload["kind"]), "StatefulSet" | "DaemonSet" | "Job")

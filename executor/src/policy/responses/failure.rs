@@ -97,6 +97,7 @@ reasons! {
     NotReady "NOT_READY" RETRYABLE;
     NotAsAsked "NOT_AS_ASKED" FINAL;
     StillNeeded "STILL_NEEDED" RETRYABLE;
+    HookFailed "HOOK_FAILED" RETRYABLE;
 }
 
 impl Reason {

@@ -17,7 +17,7 @@ use crate::{
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Envelope {
-    #[prost(oneof = "Checkpoint", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
+    #[prost(oneof = "Checkpoint", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16")]
     pub(super) checkpoint: Option<Checkpoint>,
 }
 
@@ -61,6 +61,37 @@ pub(crate) enum Checkpoint {
     /// Committed with the first event, for each object that the caller has observed.
     #[prost(message, tag = "14")]
     Expected(Expected),
+    /// Committed before anything is written on a cluster, if the plan has hooks.
+    #[prost(message, tag = "15")]
+    Hooks(Hooks),
+    /// Committed when a hook has succeeded, before its object may be deleted.
+    #[prost(message, tag = "16")]
+    HookDone(HookDone),
+}
+
+/// Which hooks run on a cluster. [`hooks`](crate::policy::hooks) defines the numbers in it.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Hooks {
+    #[prost(uint32, tag = "1")]
+    pub(crate) cluster: u32,
+    #[prost(int32, tag = "2")]
+    pub(crate) occasion: i32,
+    #[prost(int32, tag = "3")]
+    pub(crate) cause: i32,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct HookDone {
+    #[prost(uint32, tag = "1")]
+    pub(crate) cluster: u32,
+    /// The run, the event and the hook, as on its object.
+    #[prost(string, tag = "2")]
+    pub(crate) run: String,
+    #[prost(message, required, tag = "3")]
+    pub(crate) object: v1::ObjectRef,
+    /// Whether the object is to be deleted after the other hooks of the event.
+    #[prost(bool, tag = "4")]
+    pub(crate) is_temporary: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -16,9 +16,14 @@ use crate::{
 };
 
 impl<F: Actions> Driver<F> {
-    /// Begins to revert what the run has changed.
-    pub(super) async fn begin_rollback(&mut self, failed: StepIx) {
+    /// Records that the run goes back because of a step. No cancel stops it from now on.
+    pub(super) fn turn_back(&mut self, failed: StepIx) {
         self.account.rolls_back(failed);
+        (self.stage, self.stop) = (Stage::Reverting, CancellationToken::new());
+    }
+
+    /// Begins to revert what the run has changed.
+    pub(super) async fn begin_rollback(&mut self) {
         let own = self.actions.clone().own_rights().await;
         let nodes = self.plan.nodes_to_revert(&own, |step| self.actions.has_created(step));
         self.begin(Stage::Reverting, &nodes);

@@ -142,6 +142,8 @@ fn plan(text: &str) -> Arc<Plan> {
             take_over_managers: Vec::new(),
             roll_back_on_cancel: false,
             keep_crds_in_use: false,
+            hooks: v1::Hooks::Unspecified,
+            is_rollback: false,
         },
         steps: steps.into(),
         traceparent: String::new(),

@@ -51,6 +51,7 @@ pub(crate) fn fit(event: Event) -> Event {
             keep_within(&mut result.prerequisites, MAX_EVENT / 4);
         }
         Event::TargetResult(_)
+        | Event::RecordedHook(_)
         | Event::StepStarted(_)
         | Event::StepProgress(_)
         | Event::LeftOver(_)
@@ -74,7 +75,7 @@ pub(crate) fn brief(mut event: Event) -> Event {
         }
     }
     match &mut event {
-        Event::TargetResult(target) => brief_target(target),
+        Event::TargetResult(target) | Event::RecordedHook(target) => brief_target(target),
         Event::StepResult(result) => {
             shorten(&mut result.error, MAX_REPEATED);
             result.targets.iter_mut().for_each(brief_target);

@@ -16,7 +16,9 @@ use tracing::Span;
 pub(crate) use self::resumed::without_rows;
 use super::{
     causes::{Causes, Stop},
-    duration, failure, is_not_ready,
+    duration, failure,
+    hooks::Hooks,
+    is_not_ready,
     left_overs::LeftOvers,
     missing, named, prerequisite,
     rollback::Rollback,
@@ -27,11 +29,11 @@ use super::{
     unit::UnitEnd,
 };
 use crate::{
-    actions::{Need, Needs, Search},
+    actions::{Need, Needs, RecordedHook, Search},
     plan::{
         Plan,
         outcome::UnitOutcome,
-        target::{ClusterIx, StepIx, Steps, Target},
+        target::{ClusterIx, Clusters, StepIx, Steps, Target},
     },
     policy::{
         responses::failure::Reason,
@@ -44,7 +46,7 @@ use crate::{
         },
         schedule::{Ending, Hold},
         state::{self, Mark},
-        verdict::{Counts, Facts, Prune},
+        verdict::{self, Counts, Facts, Prune},
     },
     telemetry::attributes,
 };
@@ -144,6 +146,7 @@ pub(crate) struct Account {
     states: States,
     pub(crate) left_overs: LeftOvers,
     pub(crate) rollback: Rollback,
+    pub(crate) hooks: Hooks,
 }
 
 impl Account {
@@ -161,6 +164,7 @@ impl Account {
             causes: Causes::new(plan.clone()),
             states: States::new(&plan),
             left_overs: LeftOvers::new(&earlier),
+            hooks: Hooks::new(&plan, &earlier),
             rollback: Rollback::new(plan.clone(), earlier.clone(), ids.run_id.clone()),
             plan,
             journal,
@@ -281,6 +285,7 @@ impl Account {
             self.left_overs.count_kept(kept.is_of_others());
         }
         match &mut unit.last {
+            Some(Ok(_)) if unit.hook.is_some() => {}
             Some(Ok(done)) => {
                 let first = done.object.as_ref().map_or(step, |object| self.first_writer(step, target, &object.uid));
                 if first != step {
@@ -306,6 +311,7 @@ impl Account {
     /// Takes the results of a unit, from this owner or an earlier one. The first `sent` are in the journal already.
     fn add_results(&mut self, step: StepIx, target: Target, outcome: UnitOutcome, results: Results, sent: usize) {
         let own = &results[0].1;
+        self.hooks.note(&self.plan.steps[step].component.name, own);
         let is_doubted = outcome == UnitOutcome::Cancelled && own.outcome() == v1::Outcome::Indeterminate;
         self.has_doubted |= is_doubted;
         if outcome == UnitOutcome::NotReady {
@@ -457,6 +463,10 @@ impl Account {
         }
     }
 
+    pub(crate) fn recorded_hook(&mut self, report: RecordedHook) {
+        self.hooks.report(&self.plan, report, &self.journal);
+    }
+
     /// Reports the objects of the design that are no longer in the plan.
     pub(crate) fn left_over(&mut self, search: Search) {
         self.left_overs.found(&self.plan, search, &self.journal);
@@ -474,7 +484,7 @@ impl Account {
     pub(crate) fn facts(&self) -> Facts {
         let rows = || self.ended.iter().flatten();
         Facts {
-            steps: Counts::of(rows().map(|row| row.outcome)),
+            steps: Counts::of(rows().map(|row| row.outcome).chain(self.hooks.outcomes())),
             stopped_by: self.causes.stop.as_ref().map(|stop| stop.by),
             cancelled_in_doubt: self.has_doubted,
             lacks_readiness: self.plan.options.require_ready && rows().any(|row| is_not_ready(row.readiness)),
@@ -483,20 +493,38 @@ impl Account {
         }
     }
 
+    /// Returns the state of each cluster, as far as the run has got.
+    pub(crate) fn cluster_states(&self) -> Clusters<v1::DeploymentState> {
+        let (marks, run) = self.marks(verdict::decide(self.facts()));
+        marks
+            .iter()
+            .map(|mark| if self.plan.tests() { Default::default() } else { state::of_cluster(*mark, run) })
+            .collect()
+    }
+
+    fn marks(&self, verdict: v1::Verdict) -> (Clusters<Option<Mark>>, state::Run) {
+        let (plan, has_succeeded) = (&self.plan, verdict == v1::Verdict::Succeeded);
+        let pending = (self.left_overs.prune(plan) == Prune::Pending && !has_succeeded).then(Mark::default);
+        let of_left_overs = plan.clusters.iter_enumerated().flat_map(|(at, name)| {
+            self.left_overs.marks.get(name).copied().into_iter().chain(pending).map(move |mark| (at, mark))
+        });
+        let run = state::Run {
+            undeploys: plan.undeploys(),
+            has_succeeded,
+            is_rolled_back: !self.rollback.because.is_empty(),
+        };
+        (self.states.marks(plan, of_left_overs.chain(self.hooks.marks())), run)
+    }
+
     /// Writes the summary, which is the last event. Every step must have ended. `is_first_run` means that the design had no
     /// Lease on any cluster.
     pub(crate) fn run_ended(self, verdict: v1::Verdict, is_first_run: bool) -> Finished {
-        let (Facts { steps: counts, stopped_by, prune, .. }, elapsed) = (self.facts(), self.elapsed());
-        let Self { plan, journal, earlier, ids, ended, left_overs, rollback, mut states, .. } = self;
-        let LeftOvers { total, kept, is_searched, mut warnings, marks, .. } = left_overs;
-        let has_succeeded = verdict == v1::Verdict::Succeeded;
-        for (at, name) in plan.clusters.iter_enumerated() {
-            let pending = (prune == Prune::Pending && !has_succeeded).then(Mark::default);
-            marks.get(name).copied().into_iter().chain(pending).for_each(|mark| states.add(at, mark));
-        }
-        let is_rolled_back = !rollback.because.is_empty();
-        let (state, clusters) =
-            states.decide(&plan, state::Run { undeploys: plan.undeploys(), has_succeeded, is_rolled_back });
+        let (Facts { steps: counts, stopped_by, .. }, elapsed) = (self.facts(), self.elapsed());
+        let (marks, run) = self.marks(verdict);
+        let Self { plan, journal, earlier, ids, ended, left_overs, hooks, .. } = self;
+        let LeftOvers { total, kept, is_searched, mut warnings, .. } = left_overs;
+        warnings.splice(..0, hooks.into_warnings(run.is_rolled_back));
+        let (state, clusters) = States::decide(&plan, &marks, run);
         // A prune or an undeploy does not rely on the absence of a Lease, which may have been lost.
         let may_have_left_overs = !(is_first_run || earlier.is_first_run) || plan.prunes() || plan.undeploys();
         if may_have_left_overs && !is_searched && plan.options.prune != v1::Prune::Never {

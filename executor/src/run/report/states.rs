@@ -82,32 +82,43 @@ impl States {
         for (&at, mark) in step.clusters().iter().zip(self.revertible.get_mut(&ix).into_iter().flatten()) {
             let target = target(plan, step, at);
             let result = results.and_then(|results| results.get(&target));
-            if result.is_some() || changed.binary_search(&target).is_ok() {
+            // What a hook did stays, and does not keep a cluster from counting as rolled back.
+            let is_of_hook = step.hook().is_some() && mark.effect == Effect::Changed;
+            if result.is_some() || changed.binary_search(&target).is_ok() || is_of_hook {
                 *mark = mark.reverted(result);
             }
         }
     }
 
+    /// Returns all marks of each cluster together, with these further ones.
+    pub(super) fn marks(&self, plan: &Plan, more: impl Iterator<Item = (ClusterIx, Mark)>) -> Clusters<Option<Mark>> {
+        let mut all = Self { revertible: HashMap::new(), settled: self.settled.clone() };
+        let revertible = self.revertible.iter().flat_map(|(ix, marks)| plan.steps[*ix].clusters().iter().zip(marks));
+        revertible.map(|(at, mark)| (*at, *mark)).chain(more).for_each(|(at, mark)| all.add(at, mark));
+        all.settled
+    }
+
     /// Returns the state of the run, and those of its clusters.
-    pub(super) fn decide(mut self, plan: &Plan, run: Run) -> (v1::DeploymentState, Vec<v1::ClusterState>) {
-        if plan.dry_run {
+    pub(super) fn decide(
+        plan: &Plan,
+        marks: &Clusters<Option<Mark>>,
+        run: Run,
+    ) -> (v1::DeploymentState, Vec<v1::ClusterState>) {
+        if plan.dry_run || plan.tests() {
             return Default::default();
-        }
-        for (ix, marks) in std::mem::take(&mut self.revertible) {
-            plan.steps[ix].clusters().iter().zip(marks).for_each(|(&at, mark)| self.add(at, mark));
         }
         let state = |(name, mark): (&String, &Option<Mark>)| v1::ClusterState {
             cluster: name.clone(),
             state: state::of_cluster(*mark, run).into(),
         };
-        let mut clusters: Vec<_> = plan.clusters.iter().zip(&self.settled).map(state).collect();
+        let mut clusters: Vec<_> = plan.clusters.iter().zip(marks).map(state).collect();
         if clusters.iter().map(Message::encoded_len).sum::<usize>() > MAX_STATES {
             let mut counts = HashMap::<i32, usize>::new();
             clusters.iter().for_each(|it| *counts.entry(it.state).or_default() += 1);
             clusters.sort_by_key(|it| counts[&it.state]);
             keep_within(&mut clusters, MAX_STATES);
         }
-        (state::of_run(&self.settled.raw, run), clusters)
+        (state::of_run(&marks.raw, run), clusters)
     }
 }
 

@@ -118,7 +118,7 @@ fn fulfilled_by(plan: &Plan, step: &Step, result: &v1::StepResult) -> Vec<String
             vec![plan.adapters[adapter.address].clone()]
         }
         Work::Adapter(_) => Vec::new(),
-        Work::Direct(_) => {
+        Work::Direct(_) | Work::Hook(_) => {
             let succeeded = result.targets.iter().filter(|target| target.outcome() == v1::Outcome::Succeeded);
             let clusters = succeeded.filter_map(|target| match &target.target {
                 Some(v1::target_result::Target::Cluster(cluster)) => Some(cluster.clone()),

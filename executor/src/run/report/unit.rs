@@ -35,24 +35,30 @@ pub(crate) struct UnitEnd {
     pub(crate) kept: Option<Box<Kept>>,
     /// What an attempt has changed before it failed.
     pub(crate) changed: Option<v1::Change>,
+    pub(crate) hook: Option<Box<v1::HookResult>>,
 }
 
 impl UnitEnd {
-    pub(super) fn into_results(self, plan: &Plan, step: StepIx, target: Target, outcome: v1::Outcome) -> Results {
-        let Self { sent, elapsed, warnings, checked, last, observed, kept, changed } = self;
-        let mut own = target_result(plan, step, target, outcome);
+    pub(super) fn into_results(mut self, plan: &Plan, step: StepIx, target: Target, outcome: v1::Outcome) -> Results {
+        let (mut own, checked) = (target_result(plan, step, target, outcome), std::mem::take(&mut self.checked));
+        self.fill(&mut own);
+        let checked = checked.into_iter().map(|seen| (Some(seen.cluster), of_checked(plan, step, seen)));
+        std::iter::once((target.cluster(), own)).chain(checked).collect()
+    }
+
+    pub(super) fn fill(self, own: &mut v1::TargetResult) {
+        let Self { sent, elapsed, warnings, last, observed, kept, changed, hook, .. } = self;
+        own.hook = hook.map(|hook| *hook).or(own.hook.take());
         (own.attempts, own.elapsed, own.warnings) = (sent, duration(elapsed), warnings);
         own.kept = kept.as_deref().map(kept_object);
         match last {
-            Some(Ok(done)) => set_done(&mut own, done),
+            Some(Ok(done)) => set_done(own, done),
             Some(Err(why)) => (own.error, own.change) = (Some(failure(&why)), changed.unwrap_or_default().into()),
             None => {}
         }
         if let Some(observed) = observed {
-            set_observed(&mut own, *observed);
+            set_observed(own, *observed);
         }
-        let checked = checked.into_iter().map(|seen| (Some(seen.cluster), of_checked(plan, step, seen)));
-        std::iter::once((target.cluster(), own)).chain(checked).collect()
     }
 }
 
@@ -72,7 +78,7 @@ fn of_checked(plan: &Plan, step: StepIx, seen: Checked) -> v1::TargetResult {
 
 fn set_done(result: &mut v1::TargetResult, done: Done) {
     result.change = done.change.into();
-    result.object = done.object.map(object);
+    result.object = done.object.map(object).or(result.object.take());
     result.diff_left_out = done.diff_left_out;
     result.diff = done.diff.into_iter().map(field_diff).collect();
     result.altered = done.altered.into_iter().map(field_diff).collect();

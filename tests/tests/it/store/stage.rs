@@ -229,7 +229,7 @@ impl App {
     }
 }
 
-async fn clusters() -> [&'static Cluster; 2] {
+pub(super) async fn clusters() -> [&'static Cluster; 2] {
     let sandbox = Sandbox::shared().await.unwrap();
     [sandbox.east(), sandbox.west()]
 }

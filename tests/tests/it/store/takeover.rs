@@ -15,7 +15,7 @@ use switchyard_tests::{
 use tonic::Code;
 
 use super::stage::{App, Stage, Store, TERM, begin, eventually, refused, resumed, within};
-use crate::command::User;
+use crate::{command::User, deletion::Api};
 
 /// Waits until the result of a component is stored.
 async fn stored(stage: &Stage, run_id: &str, component: &str) {
@@ -42,6 +42,35 @@ async fn restarted_executor_continues_its_run_with_default_settings() {
     assert_eq!(app.values().await, ["1"; 4]);
     let writes = [0, 1, 2, 3].map(|number| stage.proxies[0].applies(&format!("/map-{number}")));
     assert_eq!(writes, [1, 1, 2, 1], "only the write in flight is repeated");
+}
+
+#[tokio::test]
+async fn job_of_a_hook_is_waited_for_after_a_takeover_and_its_helpers_are_deleted() {
+    let mut stage = Stage::set(Store::Sqlite, 2, Some(TERM)).await.unwrap();
+    let app = App::new().await;
+    let hook = |name: &str, object| {
+        let mut hook = app.object(name, object);
+        hook["metadata"]["annotations"] =
+            json!({"helm.sh/hook": "pre-install", "helm.sh/hook-delete-policy": "hook-succeeded"});
+        hook
+    };
+    let pod = json!({"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]});
+    let job = hook("job", json!({"apiVersion": "batch/v1", "kind": "Job", "spec": {"template": {"spec": pod}}}));
+    let helper = hook("helper", json!({"apiVersion": "v1", "kind": "ServiceAccount"}));
+    let draft = app.on(&["east"]).apply("pre-install:helper", &[], &helper);
+    let draft = draft.apply("pre-install:job", &["pre-install:helper"], &job);
+    let (id, _execution) = stage.start(&draft.apply("map", &["pre-install:job"], &app.config_map("map", "1"))).await;
+    let api = Api::of(super::stage::clusters().await[0]).await;
+    eventually("the Job", async || api.has(&job).await).await;
+    stage.replace_owner(&id).await;
+    stage.proxies[0].wait_for(2, |seen| seen.path.ends_with("/jobs/job") && seen.method == "GET").await.unwrap();
+    assert!(api.has(&helper).await && !api.has(&app.config_map("map", "1")).await);
+    crate::charts::end_job(&api, &job, true).await;
+
+    let outcome = stage.watch(&id).await;
+    assert_eq!((outcome.verdict(), resumed(&outcome).len()), (Verdict::Succeeded, 1));
+    assert_eq!([stage.proxies[0].applies("/jobs/job"), stage.proxies[0].applies("/helper")], [1, 1]);
+    assert!(!api.has(&job).await && !api.has(&helper).await && api.has(&app.config_map("map", "1")).await);
 }
 
 #[tokio::test]

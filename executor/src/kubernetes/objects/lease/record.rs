@@ -12,6 +12,8 @@ use switchyard_proto::v1;
 pub(super) const KINDS: &str = "switchyard.dev/kinds";
 /// `true` once a search of all kinds has confirmed the list of kinds, `false` if the list is known to have been lost. Absent otherwise.
 pub(super) const KINDS_COMPLETE: &str = "switchyard.dev/kinds-complete";
+/// Present once the design has had hooks: the namespace of their record, or empty if that is the default namespace of a run.
+pub(super) const HOOKS: &str = "switchyard.dev/hooks";
 /// The current run, or else the last one.
 pub(super) const LAST_RUN: &str = "switchyard.dev/last-run";
 /// The run before that one.
@@ -32,11 +34,13 @@ pub(crate) struct Inventory {
     pub(crate) kinds: Kinds,
     /// `None` if that was never checked. A Lease that was lost and created again looks like that of a new design.
     pub(crate) is_complete: Option<bool>,
+    /// The value of [`HOOKS`].
+    pub(crate) hooks: Option<String>,
 }
 
 impl Inventory {
     pub(crate) fn and(&self, kinds: &Kinds) -> Self {
-        Self { kinds: self.kinds.and(kinds), is_complete: self.is_complete }
+        Self { kinds: self.kinds.and(kinds), is_complete: self.is_complete, hooks: self.hooks.clone() }
     }
 }
 

@@ -139,7 +139,7 @@ async fn read(
 }
 
 /// Returns the first objects of a core kind that match a selector.
-async fn list(
+pub(in crate::kubernetes::objects) async fn list(
     cluster: &Cluster,
     [kind, plural]: [&str; 2],
     namespace: &str,

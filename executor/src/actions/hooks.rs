@@ -1,0 +1,223 @@
+//! Runs hooks: those that are steps of the plan, and those that an earlier run has recorded in the cluster.
+//!
+//! Which of them run is decided once for each cluster, before anything is written there.
+
+mod record;
+mod recorded;
+mod run;
+mod situation;
+
+use std::sync::{Mutex, OnceLock};
+
+use futures::future::join_all;
+use switchyard_proto::{
+    hooks::Phase,
+    v1::{self, DeploymentState},
+};
+use tokio::{sync::OnceCell, time::Instant};
+
+pub(crate) use self::recorded::{Moment, RecordedHook};
+use self::{record::Stored, run::Run};
+use super::{Attempt, Done, ObjectId, Order, deploy::Namespaces, direct::Direct};
+use crate::{
+    kubernetes::locks::Past,
+    plan::{
+        Hook, Plan, Step,
+        target::{ClusterIx, Clusters},
+    },
+    policy::{
+        hooks::{Decision, Occasion, Record},
+        responses::{classify::Verdict, failure::Failure},
+        resume::{Checkpoint, Earlier, checkpoint},
+    },
+};
+
+/// What a run knows of its hooks.
+pub(super) struct Hooks {
+    /// Whether the plan has steps that are hooks.
+    pub(super) has_steps: bool,
+    /// Empty in a run that writes nothing.
+    pub(super) run_id: String,
+    home: OnceLock<Option<String>>,
+    clusters: Clusters<OnCluster>,
+    namespaces: Namespaces,
+}
+
+#[derive(Default)]
+struct OnCluster {
+    /// The record as the run has found it.
+    stored: OnceCell<Stored>,
+    decision: OnceCell<Decision>,
+    /// Set once the record says that a run is under way.
+    announced: OnceCell<()>,
+    /// Objects of hooks that have succeeded, to be deleted once the others of their event have ended.
+    temporary: Mutex<Vec<ObjectId>>,
+    /// Why the cluster is not rolled back: a hook before that has failed.
+    not_to_revert: OnceLock<Failure>,
+}
+
+/// The hooks of a run on one cluster.
+#[derive(Clone, Copy)]
+pub(super) struct There<'a> {
+    direct: &'a Direct,
+    plan: &'a Plan,
+    at: ClusterIx,
+    state: &'a OnCluster,
+}
+
+impl Hooks {
+    pub(super) fn new(plan: &Plan) -> Self {
+        Self {
+            has_steps: plan.hooks().next().is_some(),
+            run_id: String::new(),
+            home: OnceLock::new(),
+            clusters: plan.clusters.iter().map(|_| OnCluster::default()).collect(),
+            namespaces: Namespaces::default(),
+        }
+    }
+
+    /// Continues from what earlier owners of the run have decided and done.
+    pub(super) fn resume(&mut self, earlier: &Earlier) {
+        for (&at, hooks) in &earlier.hooks {
+            let decision = hooks.occasion.try_into().ok().zip(hooks.cause.try_into().ok());
+            let decision = decision.map(|(occasion, cause)| Decision { occasion, cause });
+            self.clusters[at].decision = OnceCell::new_with(decision);
+        }
+        for (at, done) in earlier.hooks_done.iter().filter(|(_, done)| done.is_temporary) {
+            let temporary = self.clusters[*at].temporary.get_mut().expect("nothing panics while it holds the lock");
+            temporary.push(done.object.clone().into());
+        }
+    }
+
+    pub(super) fn not_to_revert(&self, at: ClusterIx) -> Option<&Failure> {
+        self.clusters[at].not_to_revert.get()
+    }
+}
+
+impl Direct {
+    pub(super) fn hooks_on(&self, at: ClusterIx) -> There<'_> {
+        There { direct: self, plan: &self.cx.plan, at, state: &self.hooks.clusters[at] }
+    }
+
+    /// Ends the work on hooks, and records what the next run needs. Returns warnings. `none_left` states that the design has no
+    /// objects beside those of the plan.
+    pub(super) async fn end_hooks(&self, states: &Clusters<DeploymentState>, none_left: bool) -> Vec<String> {
+        let concerned = states.iter_enumerated().filter(|(at, _)| self.hooks_on(*at).may_have_record());
+        join_all(concerned.map(|(at, state)| Box::pin(self.hooks_on(at).end(*state, none_left)))).await.concat()
+    }
+}
+
+impl<'a> There<'a> {
+    fn deadline(self) -> Instant {
+        Instant::now() + self.plan.time_on_cluster() / 2
+    }
+
+    fn cluster_name(self) -> &'a str {
+        &self.plan.clusters[self.at]
+    }
+
+    /// Reports whether the cluster may have a record. Most designs have no hooks, and the Lease spares them the request.
+    fn may_have_record(self) -> bool {
+        let by_lease = match self.direct.inventory.past(self.at) {
+            Some(Past::Kinds(inventory)) => inventory.hooks.is_some(),
+            Some(Past::Nothing) => false,
+            Some(Past::Unknown) | None => true,
+        };
+        let is_by_name = self.plan.steps.is_empty() && !self.plan.deploys();
+        self.direct.hooks.has_steps || is_by_name || (by_lease && self.plan.steps.iter().take(1).all(Step::is_manifest))
+    }
+
+    /// Returns which hooks run. The first call decides that, so it has to come before the first write.
+    pub(super) async fn decision(self, order: &Order) -> Result<Decision, Verdict> {
+        let decide = async || {
+            let decision = self.decide(order).await?;
+            let (cluster, occasion, cause) = (self.at.0.into(), decision.occasion.into(), decision.cause.into());
+            let commit =
+                self.direct.cx.recorder.commit(|| Checkpoint::Hooks(checkpoint::Hooks { cluster, occasion, cause }));
+            commit.await.map_err(Verdict::Refused)?;
+            self.announce(decision).await;
+            Ok(decision)
+        };
+        self.state.decision.get_or_try_init(|| Box::pin(decide())).await.copied()
+    }
+
+    /// Records that a deployment is under way, so that the next run knows if this one is killed. That fails as long as the namespace
+    /// does not exist, and is then tried again before each hook.
+    async fn announce(self, decision: Decision) {
+        let Ok(stored) = self.stored().await else { return };
+        let is_recorded = self.plan.records_hooks() || (self.plan.deploys() && stored.record().is_some());
+        if !self.plan.dry_run && is_recorded && (decision.runs() || decision.installs()) {
+            let record = || Record::unfinished(stored.record(), &Record::of(self.plan, self.at), decision);
+            self.state.announced.get_or_try_init(async || self.write(&record()).await).await.ok();
+        }
+    }
+
+    /// Makes an attempt at the step of a hook.
+    pub(super) async fn step(self, hook: &Hook, order: &Order) -> Attempt {
+        let decision = match self.decision(order).await {
+            Ok(decision) => decision,
+            Err(verdict) => return Attempt { hook: Some(Box::default()), ..Attempt::ended(verdict) },
+        };
+        let because = decision.because(&hook.events);
+        let mut attempt = match decision.event(&hook.events).filter(|_| decision.runs()) {
+            None => skipped(because),
+            Some(event) => {
+                self.announce(decision).await;
+                let (id, is_repeated) =
+                    (&self.plan.steps[order.step].id, decision.occasion == Occasion::RepeatedInstall);
+                let run =
+                    Run { there: self, hook, id, event, because, is_repeated, order: Some(order), stop: &order.stop };
+                Box::pin(run.attempt()).await
+            }
+        };
+        let follows = |(step, other): (_, &Hook)| {
+            step > order.step && other.phase() == hook.phase() && other.object.is_on(self.at)
+        };
+        let is_over = match &attempt.result {
+            Ok(_) => hook.phase() != Phase::Sync && !self.plan.hooks().any(follows),
+            Err(verdict) => matches!(verdict, Verdict::Refused(_)),
+        };
+        if is_over {
+            attempt.warnings.extend(Box::pin(self.delete_temporary()).await);
+        }
+        attempt
+    }
+
+    async fn end(self, state: DeploymentState, none_left: bool) -> Vec<String> {
+        let (plan, mut warnings) = (self.plan, self.delete_temporary().await);
+        let is_done = matches!(state, DeploymentState::Deployed | DeploymentState::Undeployed);
+        // A plan without steps that does not prune has only looked for left-overs.
+        let replaces_all = !plan.partial && (!plan.steps.is_empty() || plan.prunes() || none_left);
+        let result = match self.state.decision.get() {
+            _ if plan.dry_run => return warnings,
+            Some(decision) if plan.records_hooks() => self.record_end(*decision, state).await,
+            _ if is_done && replaces_all && !plan.records_hooks() => self.remove().await,
+            _ => Ok(()),
+        };
+        // After a failure, the record says so already, or its namespace may not exist.
+        if let (Err(verdict), true) = (result, is_done) {
+            let effect = match plan.records_hooks() {
+                true => "so hooks run in every deployment, and not in an undeploy or a test without files",
+                false => "so later runs may use the hooks of an earlier version",
+            };
+            let (cluster, why) = (self.cluster_name(), &verdict.failure().message);
+            warnings.push(format!("the record of the hooks on cluster {cluster} cannot be written, {effect}: {why}"));
+        }
+        warnings
+    }
+
+    async fn record_end(self, decision: Decision, state: DeploymentState) -> Result<(), Verdict> {
+        let before = self.stored().await?.record();
+        match Record::after(before, &Record::of(self.plan, self.at), decision, state) {
+            Some(record) if before == Some(&record) && !self.state.announced.initialized() => Ok(()),
+            Some(record) => self.write(&record).await,
+            None => self.remove().await,
+        }
+    }
+}
+
+/// Returns the result of a hook that does not run.
+fn skipped(because: &str) -> Attempt {
+    let hook = Some(Box::new(v1::HookResult { event: String::new(), because: because.into() }));
+    Attempt { hook, ..Attempt::done(Done::new(v1::Change::Unchanged, None), 0) }
+}

@@ -1,0 +1,142 @@
+//! Reads and writes the record of a deployment's hooks: a Secret beside its objects, since hooks may hold secret values.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+use tokio::time::{Duration, Instant, sleep};
+
+use super::There;
+use crate::{
+    kubernetes::{
+        client::discovery::Resource,
+        locks::Past,
+        objects::{
+            apply::{self, Patch},
+            look::Place,
+            object::{self, Bare, Found, METADATA_ONLY},
+        },
+    },
+    policy::{
+        deletion::hook::RECORD_OF,
+        hooks::Record,
+        responses::{
+            classify::{Subject, Verdict},
+            failure::{Failure, Reason},
+        },
+    },
+};
+
+/// Time for a write. It also comes at the end of a run whose cluster does not answer any more.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Number of attempts at a write, and the pause between them.
+const TRIES: u32 = 3;
+const PAUSE: Duration = Duration::from_millis(300);
+
+pub(super) enum Stored {
+    Absent,
+    There(Record),
+    /// The credentials may not read it.
+    Forbidden,
+}
+
+impl Stored {
+    pub(super) fn record(&self) -> Option<&Record> {
+        if let Self::There(record) = self { Some(record) } else { None }
+    }
+}
+
+impl<'a> There<'a> {
+    /// Returns the namespace of the record. Only a full deployment knows where its objects are, so others follow the Lease.
+    pub(super) fn home(self) -> &'a str {
+        let planned = || self.direct.hooks.home.get_or_init(|| self.plan.home_of_hooks().map(String::from)).as_deref();
+        let home = match self.direct.inventory.past(self.at) {
+            Some(Past::Kinds(inventory)) if !self.plan.records_hooks() => inventory.hooks.as_deref().or_else(planned),
+            _ => planned(),
+        };
+        home.filter(|home| !home.is_empty()).unwrap_or(&self.plan.options.default_namespace)
+    }
+
+    fn record_name(self) -> String {
+        format!("switchyard-hooks-{}", hex::encode(&Sha256::digest(&self.plan.design.id)[..8]))
+    }
+
+    fn place<'n>(self, name: &'n str) -> Place<'n>
+    where
+        'a: 'n,
+    {
+        let resource = Resource { plural: "secrets".into(), namespaced: true, has_status: false };
+        Place { subject: Subject::new(self.cluster_name(), "v1", "Secret", self.home(), name), resource }
+    }
+
+    /// Returns the record as it was before the run.
+    pub(super) async fn stored(self) -> Result<&'a Stored, Verdict> {
+        self.state.stored.get_or_try_init(|| Box::pin(self.read())).await
+    }
+
+    async fn read(self) -> Result<Stored, Verdict> {
+        let (cluster, name) = (self.direct.cx.cluster(self.at), self.record_name());
+        let Place { subject, resource } = self.place(&name);
+        let secret: Value = match object::read(cluster, &subject, &resource, "application/json", self.deadline()).await
+        {
+            Ok(Found::There(secret)) => secret,
+            Ok(Found::NotThere) => return Ok(Stored::Absent),
+            Err(Verdict::Refused(failure)) if failure.reason == Reason::Forbidden => return Ok(Stored::Forbidden),
+            Err(verdict) => return Err(verdict),
+        };
+        let bytes = secret["data"]["record"].as_str().and_then(|text| STANDARD.decode(text).ok());
+        bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).map(Stored::There).ok_or_else(|| {
+            let (namespace, cluster) = (subject.namespace, subject.cluster);
+            let text = format!(
+                "the record of the hooks on cluster {cluster} is damaged; delete it (kubectl delete secret -n {namespace} \
+                 {name}), and deploy again"
+            );
+            Verdict::Refused(Failure::new(Reason::UnexpectedAnswer, text))
+        })
+    }
+
+    pub(super) async fn write(self, record: &Record) -> Result<(), Verdict> {
+        let (cx, name) = (&self.direct.cx, self.record_name());
+        let Place { subject, resource } = self.place(&name);
+        let manifest = json!({
+            "apiVersion": "v1",
+            "kind": "Secret",
+            "type": "switchyard.dev/hooks",
+            "metadata": {
+                "name": name,
+                "labels": {RECORD_OF: self.plan.design.id, "app.kubernetes.io/managed-by": "switchyard"},
+            },
+            "data": {"record": STANDARD.encode(json!(record).to_string())},
+        });
+        let mut patch = Patch {
+            subject,
+            resource: &resource,
+            manifest: manifest.to_string().into(),
+            known_version: None,
+            manager: &cx.manager,
+            force: true,
+            attempt: 1,
+            lost_since: None,
+        };
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            match apply::apply(cx.cluster(self.at), &patch, deadline).await.result {
+                Err(Verdict::Again { .. }) if patch.attempt < TRIES => sleep(PAUSE).await,
+                result => return result.map(drop),
+            }
+            patch.attempt += 1;
+        }
+    }
+
+    pub(super) async fn remove(self) -> Result<(), Verdict> {
+        let (cluster, name) = (self.direct.cx.cluster(self.at), self.record_name());
+        let (place, deadline) = (self.place(&name), Instant::now() + TIMEOUT);
+        let was_found = self.state.stored.get().is_some_and(|stored| stored.record().is_some());
+        match object::read(cluster, &place.subject, &place.resource, METADATA_ONLY, deadline).await {
+            Ok(Found::There(Bare { metadata })) => self.delete(&place, &metadata.uid, b"{}", deadline).await,
+            Ok(Found::NotThere) => Ok(()),
+            // Credentials without rights to Secrets have written no record either.
+            Err(Verdict::Refused(failure)) if failure.reason == Reason::Forbidden && !was_found => Ok(()),
+            Err(verdict) => Err(verdict),
+        }
+    }
+}

@@ -1,0 +1,366 @@
+//! Runs one hook on one cluster: replaces its object, waits until a Job or Pod has completed, and deletes it as its policy says.
+
+use std::sync::{OnceLock, atomic::Ordering};
+
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+use switchyard_proto::{
+    hooks::{self, Event, Phase},
+    v1::{self, Evidence, Readiness},
+};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::{There, skipped};
+use crate::{
+    actions::{
+        Attempt, Done, ObjectId, Order, Ready,
+        manifests::without_records,
+        task::{done, unchanged},
+    },
+    kubernetes::objects::{
+        Change, Cluster,
+        apply::{self, Applied, Patch},
+        definition, logs,
+        look::{Place, Unseen},
+        object::{self, Found},
+        readiness::{self, Awaited},
+        remove::{self, Removal},
+    },
+    mask::Secrets,
+    plan::Hook,
+    policy::{
+        deletion::{
+            Live, Permit,
+            hook::{self, Facts, Kind, Present, RUN, Treatment},
+        },
+        fields::{self, Policy},
+        ownership::{Owner, owner},
+        proof::DESIGN_LABEL,
+        readiness::Written,
+        responses::{
+            classify::{self, Subject, Verdict},
+            failure::{Failure, Reason, capped},
+        },
+        resume::{Checkpoint, checkpoint::HookDone},
+    },
+    wire::Metadata,
+};
+
+/// One hook at one event.
+pub(super) struct Run<'a> {
+    pub(super) there: There<'a>,
+    pub(super) hook: &'a Hook,
+    /// Id of its step, in this plan or an earlier one.
+    pub(super) id: &'a str,
+    pub(super) event: Event,
+    pub(super) because: &'a str,
+    /// Whether it runs for an install after one that has left objects.
+    pub(super) is_repeated: bool,
+    /// `None` if it is no step of the plan.
+    pub(super) order: Option<&'a Order>,
+    pub(super) stop: &'a CancellationToken,
+}
+
+impl Run<'_> {
+    /// Makes one attempt. A further one, also by the run's next owner, finds the object of this one and only waits for it.
+    pub(super) async fn attempt(&self) -> Attempt {
+        let hook = Some(Box::new(v1::HookResult { event: self.event.name().into(), because: self.because.into() }));
+        let mut log = Attempt { hook, ..Attempt::nothing_to_revert() };
+        match self.carry_out(&mut log).await {
+            Ok(Ok(done)) => Attempt { result: Ok(done), ..log },
+            Ok(Err(why)) => skipped(why),
+            Err(verdict) => Attempt { result: Err(verdict), ..log },
+        }
+    }
+
+    fn cluster(&self) -> &Cluster {
+        self.there.direct.cx.cluster(self.there.at)
+    }
+
+    /// The inner error is why the hook does not run after all. `log` gets what was sent and changed.
+    async fn carry_out(&self, log: &mut Attempt) -> Result<Result<Done, &'static str>, Verdict> {
+        let (There { direct, plan, at, .. }, cluster) = (self.there, self.cluster());
+        let (cx, object) = (&direct.cx, &self.hook.object);
+        let run = format!("{} {} {}", direct.hooks.run_id, self.event.name(), self.id);
+        if let Some((_, earlier)) = cx.earlier.hooks_done.iter().find(|(on, done)| *on == at && done.run == run) {
+            return Ok(Ok(Done::new(v1::Change::Created, Some(earlier.object.clone().into()))));
+        }
+        let stands_in = self.order.is_some() && self.event.phase() == Phase::Pre && plan.has_ordinary(object, at);
+        let manifest = self.manifest(&run, stands_in && !object.head.runs_to_an_end());
+        let name = manifest["metadata"]["name"].as_str().unwrap_or_default();
+        let subject = Subject { name, ..cx.subject(object, cluster) };
+        let place = match cluster.locate(&subject, self.there.deadline()).await {
+            Ok(place) => place,
+            // The run may still create the kind.
+            Err(Unseen::NotServed) if plan.dry_run => return Ok(Ok(Done::new(v1::Change::Created, None))),
+            Err(Unseen::NotServed) => return Err(self.refine(classify::kind_unknown(&subject, None, None), &subject)),
+            Err(Unseen::Unreadable(verdict)) => return Err(verdict),
+        };
+        let read = object::read(cluster, &place.subject, &place.resource, "application/json", self.there.deadline());
+        let live: Option<Value> = match read.await {
+            Ok(Found::There(live)) => Some(live),
+            Ok(Found::NotThere) => None,
+            Err(Verdict::Refused(_)) if plan.compares => None,
+            Err(verdict) => return Err(verdict),
+        };
+        let metadata = live.as_ref().map(Metadata::of);
+        let as_live = |metadata| Live { api_version: subject.api_version, kind: subject.kind, plural: "", metadata };
+        let declared = Metadata::of(&manifest);
+        let facts = Facts {
+            kind: Kind::of(subject.api_version, subject.kind),
+            deletes_before: self.hook.spec.deletes_before,
+            is_kept: metadata.iter().chain([&declared]).any(|it| as_live(it).is_kept()),
+            stands_in,
+            spares_ordinary: self.event.phase() != Phase::Pre || self.order.is_none(),
+            is_repeated: self.is_repeated,
+            takes_over: plan.options.existing == v1::Existing::TakeOver,
+        };
+        let present = live.as_ref().zip(metadata.as_ref()).map(|(live, metadata)| Present {
+            whose: as_live(metadata).whose(&cx.state.instance, &run),
+            is_held: fields::is_held(live) || Policy::of(&object.manifest).is_create_only,
+        });
+        let treatment = hook::treatment(facts, present);
+        let patch = Patch {
+            subject: place.subject.clone(),
+            resource: &place.resource,
+            manifest: manifest.to_string().into(),
+            known_version: None,
+            manager: &cx.manager,
+            force: true,
+            attempt: self.order.map_or(1, |order| order.attempt),
+            lost_since: None,
+        };
+        let (metadata, deadline) = (metadata.unwrap_or_default(), Instant::now() + plan.time_of_hook());
+        let applied = match treatment {
+            Treatment::Leave(why) => return Ok(Err(why)),
+            Treatment::Refuse => return Err(self.refusal(&place.subject, &metadata)),
+            _ if plan.dry_run => {
+                let is_new = live.is_none() || treatment == Treatment::Replace;
+                return self.rehearse(&patch, is_new).await.map(Ok);
+            }
+            Treatment::Await => {
+                let body = live.unwrap_or_default().to_string().into();
+                Applied { change: Change::Created, body, ..unchanged(metadata) }
+            }
+            Treatment::Replace => {
+                log.sent += 1;
+                self.there.delete(&place, &metadata.uid, &object.manifest, deadline).await?;
+                log.changed = Some(v1::Change::Removed);
+                self.write(&patch, log).await?
+            }
+            Treatment::Apply => self.write(&patch, log).await?,
+        };
+        cx.has_run_hooks[at].store(true, Ordering::Relaxed);
+        let is_new = applied.change == Change::Created && treatment != Treatment::Await;
+        let may_delete = hook::may_delete_after(facts, is_new, object.head.is_definition());
+        self.conclude(&place, applied, (run, may_delete), deadline, log).await.map(Ok)
+    }
+
+    /// Returns the object as it is sent. One that `stands_in` for an ordinary object is not marked as a hook, or a later run would
+    /// take the ordinary object for one.
+    fn manifest(&self, run: &str, stands_in: bool) -> Value {
+        let mut manifest: Value =
+            serde_json::from_slice(&without_records(&self.hook.object.manifest)).unwrap_or_default();
+        let metadata = &mut manifest["metadata"];
+        if metadata["labels"].is_object() {
+            metadata["labels"][DESIGN_LABEL] = self.there.plan.design.id.as_str().into();
+        }
+        let Some(annotations) = metadata["annotations"].as_object_mut() else { return manifest };
+        annotations.insert(RUN.into(), run.into());
+        annotations.retain(|key, _| !stands_in || !(key.starts_with(hooks::HELM) || key.starts_with(hooks::ARGO_CD)));
+        if let Some(Value::String(prefix)) = annotations.remove(hooks::GENERATE_NAME) {
+            // The name follows from the run, so that another attempt creates no second object.
+            let suffix = hex::encode(Sha256::digest(run));
+            if !self.there.plan.dry_run {
+                metadata["name"] = format!("{}{}", &prefix[..prefix.floor_char_boundary(55)], &suffix[..8]).into();
+            }
+            metadata["generateName"] = prefix.into();
+        }
+        manifest
+    }
+
+    fn refine(&self, verdict: Verdict, subject: &Subject<'_>) -> Verdict {
+        match self.order {
+            Some(order) => self.there.direct.cx.refine(verdict, subject, &self.hook.object, order),
+            None => verdict,
+        }
+    }
+
+    fn refusal(&self, subject: &Subject<'_>, present: &Metadata) -> Verdict {
+        let (reason, whose) = match owner(present, &self.there.plan.design.id) {
+            Owner::Design(other) => (Reason::OwnedByDesign, format!("belongs to design {other}")),
+            _ => (Reason::NotOurs, "is no hook, and was not deployed with this design".to_owned()),
+        };
+        let text = format!(
+            "{} exists and {whose}, so the hook does not replace it; rename the hook, delete the object, or set `existing` to \
+             EXISTING_TAKE_OVER",
+            classify::name(subject)
+        );
+        Verdict::Refused(Failure::new(reason, capped(&text)))
+    }
+
+    /// Has the API server validate the object. Any other refusal may be due to what the run has not created yet.
+    async fn rehearse(&self, patch: &Patch<'_>, is_new: bool) -> Result<Done, Verdict> {
+        if !self.there.plan.compares && self.hook.object.kind_by.is_none() {
+            match apply::validate_as_new(self.cluster(), patch, self.there.deadline()).await {
+                Err(verdict) if verdict.failure().reason == Reason::Invalid => return Err(verdict),
+                Ok(()) | Err(_) => {}
+            }
+        }
+        let change = if is_new { Change::Created } else { Change::Configured };
+        let applied = Applied { change, namespace: patch.subject.namespace.to_owned(), ..Applied::default() };
+        Ok(done(&patch.subject, applied, Evidence::Read))
+    }
+
+    async fn write(&self, patch: &Patch<'_>, log: &mut Attempt) -> Result<Applied, Verdict> {
+        let (There { direct, plan, at, .. }, deadline) = (self.there, self.there.deadline());
+        log.sent += 1;
+        let outcome = apply::apply(self.cluster(), patch, deadline).await;
+        log.warnings.extend(outcome.warnings);
+        match outcome.result {
+            Err(Verdict::Refused(missing))
+                if missing.reason == Reason::NamespaceNotFound && plan.options.create_namespaces =>
+            {
+                Err(direct.hooks.namespaces.create(&direct.cx, at, &patch.subject, deadline, missing).await)
+            }
+            result => result.map_err(|verdict| self.refine(verdict, &patch.subject)),
+        }
+    }
+
+    /// Waits for the hook, and applies its delete policy if it `may_delete`.
+    async fn conclude(
+        &self,
+        place: &Place<'_>,
+        applied: Applied,
+        (run, may_delete): (String, bool),
+        deadline: Instant,
+        log: &mut Attempt,
+    ) -> Result<Done, Verdict> {
+        let (There { direct, at, state, .. }, object) = (self.there, &self.hook.object);
+        let temporary = || state.temporary.lock().expect("nothing panics while it holds the lock");
+        log.changed = Some(applied.change.into());
+        self.order.iter().for_each(|order| order.progress.written());
+        let ended = match object.head.is_definition() {
+            true => {
+                let Subject { api_version, name, .. } = place.subject;
+                definition::served(self.cluster(), api_version, name, &object.manifest, self.stop, deadline).await
+            }
+            false if object.head.runs_to_an_end() => self.until_completed(place, &applied, deadline).await,
+            false => Ok(()),
+        };
+        let done = done(&place.subject, applied, Evidence::Written);
+        let id = done.object.clone().unwrap_or_default();
+        match ended {
+            Ok(()) => {
+                let is_temporary = may_delete && self.hook.spec.deletes_on_success;
+                let ended = HookDone { cluster: at.0.into(), run, object: id.clone().into(), is_temporary };
+                direct.cx.recorder.commit(|| Checkpoint::HookDone(ended)).await.map_err(Verdict::Unknown)?;
+                temporary().extend(is_temporary.then_some(id));
+                Ok(done)
+            }
+            Err(verdict) => {
+                match verdict {
+                    Verdict::Refused(_) => {
+                        temporary().extend(Some(id).filter(|_| may_delete && self.hook.spec.deletes_on_failure))
+                    }
+                    // It may still need the hooks before it.
+                    _ => temporary().clear(),
+                }
+                Err(verdict)
+            }
+        }
+    }
+
+    async fn until_completed(&self, place: &Place<'_>, applied: &Applied, deadline: Instant) -> Result<(), Verdict> {
+        let (There { direct, plan, state, .. }, cluster) = (self.there, self.cluster());
+        let secrets = || {
+            let recorded = state.stored.get().and_then(|it| it.record()).into_iter().flat_map(|it| &it.hooks);
+            let recorded = recorded.filter_map(|it| serde_json::from_str(&it.manifest).ok());
+            recorded
+                .map(|it| Secrets::of_value(&it))
+                .fold(cluster.secrets_around(&self.hook.object.manifest), Secrets::and)
+        };
+        let awaited = Awaited {
+            subject: place.subject.clone(),
+            resource: &place.resource,
+            design_id: &direct.cx.plan.design.id,
+            written: Written { object: serde_json::from_slice(&applied.body).ok(), listed: None, is_unchanged: false },
+            is_required: true,
+            is_hook: true,
+            last_repair: &|| None,
+            report: &|report| {
+                let Ready { readiness, note } = Ready::masked(report, &secrets());
+                let note = note.map(|note| format!("the hook, which {note}"));
+                self.order.iter().for_each(|order| order.progress.waiting(Ready { readiness, note: note.clone() }));
+            },
+        };
+        let report = readiness::until_ready(cluster, awaited, self.stop, deadline).await;
+        if report.readiness == Readiness::Ready {
+            return Ok(());
+        }
+        let Ready { readiness, note } = Ready::masked(report, &secrets());
+        let (hook, note) =
+            (format!("{}, a {} hook,", classify::name(&place.subject), self.event.name()), note.unwrap_or_default());
+        let text = match readiness {
+            Readiness::Stalled => format!("{hook} {note}"),
+            Readiness::Unknown => {
+                let text = capped(&format!("{hook} has no known result: {note}"));
+                return Err(Verdict::Unknown(Failure::new(Reason::HookFailed, text)));
+            }
+            _ if self.stop.is_cancelled() => {
+                let text = capped(&format!("{hook} was started, and the run was stopped before it had completed"));
+                return Err(Verdict::Unknown(Failure::new(Reason::Cancelled, text)));
+            }
+            _ => format!("{hook} {note}; if it needs more than {:.0?}, raise the timeout", plan.time_of_hook()),
+        };
+        let causes = logs::end(cluster, &place.subject, &applied.uid, secrets()).await.into_iter().collect();
+        Err(Verdict::Refused(Failure { causes, ..Failure::new(Reason::HookFailed, capped(&text)) }))
+    }
+}
+
+impl There<'_> {
+    /// Deletes the object with this uid, and waits until it is gone.
+    pub(super) async fn delete(
+        self,
+        place: &Place<'_>,
+        uid: &str,
+        manifest: &[u8],
+        deadline: Instant,
+    ) -> Result<(), Verdict> {
+        let cx = &self.direct.cx;
+        let removal = Removal {
+            subject: place.subject.clone(),
+            resource: &place.resource,
+            judge: cx.judge(self.at, None),
+            manifest,
+            everywhere: &cx.everywhere,
+            attempt: 1,
+            lost_before: false,
+            first_seen: &OnceLock::new(),
+            // A cancel between a deletion and the creation that follows would leave no object at all.
+            stop: &CancellationToken::new(),
+        };
+        Box::pin(remove::permitted(cx.cluster(self.at), &removal, &Permit::of_hook(uid), deadline)).await.map(drop)
+    }
+
+    /// Deletes the hooks whose policies ask for that, the last one first. Returns a warning for each that stays.
+    pub(super) async fn delete_temporary(self) -> Vec<String> {
+        let objects =
+            std::mem::take(&mut *self.state.temporary.lock().expect("nothing panics while it holds the lock"));
+        let (cluster, deadline) = (self.direct.cx.cluster(self.at), Instant::now() + self.plan.time_on_cluster());
+        let mut warnings = Vec::new();
+        for ObjectId { api_version, kind, namespace, name, uid, .. } in objects.iter().rev() {
+            let subject = Subject::new(&cluster.name, api_version, kind, namespace, name);
+            let deleted = match cluster.locate(&subject, deadline).await {
+                Ok(place) => self.delete(&place, uid, b"{}", deadline).await,
+                Err(Unseen::NotServed) => Ok(()),
+                Err(Unseen::Unreadable(verdict)) => Err(verdict),
+            };
+            warnings.extend(
+                deleted.err().map(|it| format!("a hook was not deleted after it had run: {}", it.failure().message)),
+            );
+        }
+        warnings
+    }
+}

@@ -1,0 +1,128 @@
+//! Finds out what the decision about hooks depends on: whether the deployment is on the cluster, and whether the run changes it.
+
+use futures::{FutureExt as _, StreamExt as _, stream};
+use switchyard_proto::v1;
+
+use super::{There, record::Stored};
+use crate::{
+    actions::{Order, compare::compare, task::Task},
+    kubernetes::{
+        locks::Past,
+        objects::{
+            look::Unseen,
+            object::{self, Bare, Found, METADATA_ONLY},
+        },
+    },
+    plan::{self, Step, Work, target::StepIx},
+    policy::{
+        deletion::{self, Live},
+        hooks::{self, Cause, Decision, Facts, Record},
+        responses::classify::Verdict,
+    },
+};
+
+/// Number of concurrent requests.
+const AT_ONCE: usize = 16;
+
+impl There<'_> {
+    pub(super) async fn decide(self, order: &Order) -> Result<Decision, Verdict> {
+        let Self { plan, direct, at, .. } = self;
+        // An unchanged deployment needs both the record and the lists.
+        let lists = direct.inventory.seen(&direct.cx, (order.step, at), crate::actions::inventory::deadline_of(order));
+        let (stored, _) = tokio::join!(self.stored(), async { if plan.deploys() { lists.await } else { None } });
+        let stored = stored?;
+        let mut record = stored.record().cloned();
+        // An undeploy that could not delete the record has deleted the Lease.
+        let is_certain =
+            record.as_ref().is_some_and(|it| it.installed) && direct.inventory.past(at) != Some(&Past::Nothing);
+        let is_there = is_certain || plan.tests() || self.is_there().await?;
+        record.iter_mut().for_each(|record| record.installed &= is_there);
+        let digest = Record::of(plan, at).digest;
+        let decision = hooks::decide(Facts {
+            operation: plan.operation,
+            hooks: plan.options.hooks,
+            is_rollback: plan.options.is_rollback,
+            record: record.as_ref(),
+            is_there,
+            // Whoever may only look at objects is told about those.
+            digest: (!(plan.compares && matches!(stored, Stored::Forbidden))).then_some(&digest),
+        });
+        let has_hook = || plan.hooks().any(|(_, hook)| hook.object.is_on(at) && decision.event(&hook.events).is_some());
+        if decision.cause == Cause::NothingChanges && has_hook() && self.changes(order).await {
+            return Ok(Decision { cause: Cause::ObjectChanges, ..decision });
+        }
+        Ok(decision)
+    }
+
+    /// Reports whether one of the plan's objects shows that the deployment is there. They are read one by one, since those of
+    /// another tool have no label to list them by.
+    async fn is_there(self) -> Result<bool, Verdict> {
+        let objects = self.plan.steps.iter().filter_map(Step::object_or_hook).filter(|it| it.is_on(self.at));
+        // A custom resource cannot exist before its CRD, and looking for the kind would take longer than all the rest.
+        let telling = objects.filter(|it| it.kind_by.is_none() && !it.head.is_definition() && !it.head.is_namespace());
+        let reads: Vec<_> = telling.map(|object| self.shows_deployment(object).boxed()).collect();
+        let mut reads = stream::iter(reads).buffer_unordered(AT_ONCE);
+        while let Some(shows) = reads.next().await {
+            if shows? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn shows_deployment(self, object: &plan::Direct) -> Result<bool, Verdict> {
+        let (cx, deadline) = (&self.direct.cx, self.deadline());
+        let cluster = cx.cluster(self.at);
+        let place = match cluster.locate(&cx.subject(object, cluster), deadline).await {
+            Ok(place) => place,
+            Err(Unseen::Unreadable(again @ Verdict::Again { .. })) => return Err(again),
+            Err(_) => return Ok(false),
+        };
+        match object::read(cluster, &place.subject, &place.resource, METADATA_ONLY, deadline).await {
+            Ok(Found::There(Bare { metadata })) => {
+                let (api_version, kind, plural) =
+                    (place.subject.api_version, place.subject.kind, &place.resource.plural);
+                Ok(hooks::shows_deployment(Live { api_version, kind, plural, metadata: &metadata }, &cx.state.instance))
+            }
+            // The object's own step reports a refusal.
+            Ok(Found::NotThere) | Err(Verdict::Refused(_)) => Ok(false),
+            Err(verdict) => Err(verdict),
+        }
+    }
+
+    /// Reports whether the run changes an object, or may. Only those that the lists do not prove to be as planned cost a request.
+    async fn changes(self, order: &Order) -> bool {
+        let Self { plan, direct, at, .. } = self;
+        let comparisons = plan.steps.iter_enumerated().filter_map(|(step, planned)| match &planned.work {
+            Work::Direct(object) if object.is_on(at) => {
+                let is_proven = direct.inventory.seen_before((step, at)).is_some_and(|seen| seen.is_proven);
+                (!is_proven).then(|| self.differs(step, object, order).boxed())
+            }
+            _ => None,
+        });
+        let comparisons: Vec<_> = comparisons.collect();
+        if stream::iter(comparisons).buffer_unordered(AT_ONCE).any(std::future::ready).await {
+            return true;
+        }
+        let is_deleted = |live: Live<'_>| {
+            let decision = direct.cx.judge(at, None).decide(live, None);
+            matches!(decision, deletion::Decision::Delete(_) | deletion::Decision::ListContents)
+        };
+        plan.options.prune == v1::Prune::Delete
+            && direct.dropped(at, self.deadline()).await.objects.iter().any(|it| is_deleted(it.live()))
+    }
+
+    async fn differs(self, step: StepIx, object: &plan::Direct, order: &Order) -> bool {
+        let order = Order {
+            step,
+            attempt: 1,
+            lost_since: None,
+            without: Vec::new(),
+            progress: order.progress.clone(),
+            stop: order.stop.clone(),
+            ..*order
+        };
+        let compared = self.direct.attempt((object, self.at), &order, async |task: Task<'_>| compare(task).await);
+        compared.await.result.is_err()
+    }
+}

@@ -1,0 +1,97 @@
+//! The hooks of a plan: objects that are created at an event of a run, and that the run does not keep as planned.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use switchyard_proto::hooks::{self, Event, Phase};
+
+use super::{
+    Direct, Head, Plan, Step, Work,
+    target::{ClusterIx, StepIx},
+};
+
+/// A hook, as a step of the plan or from the record of an earlier run.
+#[derive(Debug)]
+pub(crate) struct Hook {
+    pub(crate) object: Direct,
+    /// Those of its events at which this step runs it.
+    pub(crate) events: Vec<Event>,
+    pub(crate) spec: hooks::Hook,
+}
+
+impl Work {
+    /// Returns the work of a direct step with this id.
+    pub(crate) fn direct(id: &str, object: Direct) -> Self {
+        match hooks::of_step(id, &object.manifest) {
+            Some((events, spec)) => Self::Hook(Hook { object, events, spec }),
+            None => Self::Direct(object),
+        }
+    }
+}
+
+impl Hook {
+    /// Reads a recorded manifest; `None` if it is no hook.
+    pub(crate) fn recorded(manifest: Bytes, at: ClusterIx) -> Option<Self> {
+        let (spec, head) = (hooks::Hook::of_manifest(&manifest)?, serde_json::from_slice(&manifest).ok()?);
+        Some(Self { object: Direct::new(vec![at], manifest, head), events: spec.events.clone(), spec })
+    }
+
+    pub(crate) fn phase(&self) -> Phase {
+        self.events[0].phase()
+    }
+}
+
+impl Head {
+    /// Reports whether a hook of this kind is waited for until it has completed.
+    pub(crate) fn runs_to_an_end(&self) -> bool {
+        matches!((self.group(), self.kind.as_str()), ("batch", "Job") | ("", "Pod"))
+    }
+}
+
+impl Step {
+    pub(crate) fn hook(&self) -> Option<&Hook> {
+        if let Work::Hook(hook) = &self.work { Some(hook) } else { None }
+    }
+
+    /// Returns the object of the step, also if that is a hook.
+    pub(crate) fn object_or_hook(&self) -> Option<&Direct> {
+        self.object().or_else(|| self.hook().map(|hook| &hook.object))
+    }
+}
+
+impl Plan {
+    pub(crate) fn hooks(&self) -> impl Iterator<Item = (StepIx, &Hook)> {
+        self.steps.iter_enumerated().filter_map(|(ix, step)| Some((ix, step.hook()?)))
+    }
+
+    /// Reports whether the plan has an object that is no hook, with the name of this one.
+    pub(crate) fn has_ordinary(&self, object: &Direct, at: ClusterIx) -> bool {
+        let is_same = |other: &&Direct| {
+            (&other.head.metadata.name, &other.head.kind) == (&object.head.metadata.name, &object.head.kind)
+                && (other.head.group(), self.namespace_of(other)) == (object.head.group(), self.namespace_of(object))
+        };
+        self.steps.iter().filter_map(Step::object).filter(is_same).any(|other| other.is_on(at))
+    }
+
+    /// Reports whether the plan is a full deployment with hooks, and so decides what is recorded of them.
+    pub(crate) fn records_hooks(&self) -> bool {
+        self.deploys() && !self.partial && self.hooks().next().is_some()
+    }
+
+    /// Returns the namespace for the record of the hooks, unless that is the default namespace. The record may hold secrets of the
+    /// application, so it is never in a namespace that has none of its objects.
+    pub(crate) fn home_of_hooks(&self) -> Option<&str> {
+        fn count<'a>(objects: impl Iterator<Item = &'a Direct>) -> BTreeMap<&'a str, usize> {
+            let mut counts = BTreeMap::new();
+            let namespaces = objects.filter_map(|object| object.head.metadata.namespace.as_deref());
+            namespaces.for_each(|namespace| *counts.entry(namespace).or_default() += 1);
+            counts
+        }
+        let mut counts = count(self.steps.iter().filter_map(Step::object));
+        if counts.is_empty() {
+            counts = count(self.hooks().map(|(_, hook)| &hook.object));
+        }
+        let is_default = counts.contains_key(self.options.default_namespace.as_str());
+        counts.into_iter().max_by_key(|(_, count)| *count).map(|(namespace, _)| namespace).filter(|_| !is_default)
+    }
+}

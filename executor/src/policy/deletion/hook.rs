@@ -1,0 +1,201 @@
+//! Decides what becomes of the object that has the name of a hook, before the hook runs and after it.
+//!
+//! Helm deletes whatever has the name. Here, nothing is deleted that holds data, is asked to be kept, or belongs to others.
+
+use switchyard_proto::{
+    derived,
+    hooks::{self, Role},
+};
+
+use super::{Live, Permit, keep::Occasion};
+use crate::{
+    plan::kind::group,
+    policy::ownership::{COMPONENT_ID, Instance, Owner, owner},
+};
+
+/// Annotation with the run, the event and the step that a hook's object was written for.
+pub(crate) const RUN: &str = "switchyard.dev/hook-run";
+/// Label of the Secret with the record of a design's hooks. Its value is the design's id.
+pub(crate) const RECORD_OF: &str = "switchyard.dev/hooks-of";
+/// Annotation of the ordinary objects of a Helm release.
+pub(crate) const HELM_RELEASE: &str = "meta.helm.sh/release-name";
+
+/// What is known of a hook.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Facts {
+    pub(crate) kind: Kind,
+    pub(crate) deletes_before: bool,
+    /// Whether the manifest or the live object has a keep annotation.
+    pub(crate) is_kept: bool,
+    /// Whether the plan has an ordinary object with its name, which the run applies afterwards.
+    pub(crate) stands_in: bool,
+    /// Whether an ordinary object with its name is to stay as it is.
+    pub(crate) spares_ordinary: bool,
+    /// Whether it is repeated for an install whose objects may use what it created the first time.
+    pub(crate) is_repeated: bool,
+    pub(crate) takes_over: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// A Job or Pod. It runs only when it is created.
+    Task,
+    /// A Namespace, a CRD, a claim or a volume.
+    Data,
+    Secret,
+    Other,
+}
+
+/// The object that has the hook's name.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Present {
+    pub(crate) whose: Whose,
+    /// Whether it is paused or create-only.
+    pub(crate) is_held: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Whose {
+    /// This run has written it for this hook.
+    ThisRun,
+    /// A hook of the design, or of no design.
+    Hook,
+    /// An ordinary object of the design, or of the Helm release that it replaces.
+    Ordinary,
+    Others,
+}
+
+/// What running a hook begins with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Treatment {
+    /// The object is created, or applied to the present one.
+    Apply,
+    /// The present object is deleted first.
+    Replace,
+    /// It has been written already.
+    Await,
+    /// The hook does not run, for this reason.
+    Leave(&'static str),
+    Refuse,
+}
+
+impl Kind {
+    pub(crate) fn of(api_version: &str, kind: &str) -> Self {
+        match (group(api_version), kind) {
+            ("batch", "Job") | ("", "Pod") => Self::Task,
+            ("", "Namespace" | "PersistentVolumeClaim" | "PersistentVolume") => Self::Data,
+            ("apiextensions.k8s.io", "CustomResourceDefinition") => Self::Data,
+            ("", "Secret") => Self::Secret,
+            _ => Self::Other,
+        }
+    }
+}
+
+pub(crate) fn treatment(facts: Facts, present: Option<Present>) -> Treatment {
+    let Some(Present { whose, is_held }) = present else { return Treatment::Apply };
+    match (whose, facts.kind) {
+        (Whose::ThisRun, _) => Treatment::Await,
+        _ if is_held => Treatment::Leave("its object is paused or create-only"),
+        (Whose::Others, _) if facts.stands_in => Treatment::Leave("an object of others has its name"),
+        (Whose::Others, Kind::Data) => Treatment::Leave("it exists already"),
+        (Whose::Others, _) if !facts.takes_over => Treatment::Refuse,
+        (Whose::Ordinary, _) if facts.spares_ordinary => Treatment::Leave("an ordinary object has its name"),
+        (_, Kind::Task) => Treatment::Replace,
+        (_, Kind::Secret) if facts.is_repeated => Treatment::Leave("the objects of the unfinished install may use it"),
+        (_, Kind::Secret | Kind::Other) if facts.deletes_before && !facts.is_kept && !facts.stands_in => {
+            Treatment::Replace
+        }
+        _ => Treatment::Apply,
+    }
+}
+
+/// Reports whether the hook's delete policy applies once it has run. `is_new` states whether the run has created the object.
+pub(crate) fn may_delete_after(facts: Facts, is_new: bool, is_definition: bool) -> bool {
+    match facts.kind {
+        Kind::Task => true,
+        _ if facts.is_kept || facts.stands_in || is_definition => false,
+        Kind::Data => is_new,
+        Kind::Secret | Kind::Other => true,
+    }
+}
+
+impl Permit {
+    /// Returns the permit for the object of a hook that this module lets go, or for the record of the hooks.
+    pub(crate) fn of_hook(uid: &str) -> Self {
+        Self { uid: uid.to_owned(), resource_version: None }
+    }
+}
+
+impl Live<'_> {
+    fn annotation(&self, key: &str) -> Option<&str> {
+        self.metadata.annotations.get(key).map(String::as_str)
+    }
+
+    /// Reports whether the object was deployed from the manifest of a hook: as one or, by an earlier release, as an ordinary object.
+    pub(crate) fn is_hook(&self) -> bool {
+        let is_of_manifest = |id: &str| {
+            let (metadata, group) = (self.metadata, group(self.api_version));
+            // The id has a namespace if the planner did not know that the kind is cluster-scoped.
+            id == derived::manifest_id(group, self.kind, &metadata.namespace, &metadata.name)
+                || (id.starts_with(self.kind) && id.ends_with(&format!("/{}", metadata.name)))
+                || hooks::split_id(id).is_some()
+        };
+        Role::of(|key| self.annotation(key)) != Role::Ordinary
+            && self.annotation(COMPONENT_ID).is_none_or(is_of_manifest)
+    }
+
+    pub(super) fn is_hook_of(&self, instance: &Instance) -> bool {
+        owner(self.metadata, &instance.id) == Owner::Ours && self.is_hook()
+    }
+
+    pub(crate) fn is_record_of(&self, instance: &Instance) -> bool {
+        self.metadata.labels.get(RECORD_OF) == Some(&instance.id)
+    }
+
+    /// Reports whether the object has a keep annotation of any tool.
+    pub(crate) fn is_kept(&self) -> bool {
+        self.keep(Occasion { is_dropped: true, undeploys: true }).is_some()
+    }
+
+    /// Returns whose the object is, to the hook that has its name. `run` is the value of [`RUN`] for that hook.
+    pub(crate) fn whose(&self, instance: &Instance, run: &str) -> Whose {
+        match owner(self.metadata, &instance.id) {
+            Owner::Ours if self.annotation(RUN) == Some(run) => Whose::ThisRun,
+            Owner::Ours | Owner::Nobody if self.is_hook() => Whose::Hook,
+            Owner::Ours => Whose::Ordinary,
+            Owner::Nobody if self.annotation(HELM_RELEASE).is_some() => Whose::Ordinary,
+            Owner::Nobody | Owner::Design(_) => Whose::Others,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{prelude::*, sample::select, test_runner::RngSeed};
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 4096, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn hook_loses_nothing_and_its_job_always_runs_anew(
+            kind in select(vec![Kind::Task, Kind::Data, Kind::Secret, Kind::Other]),
+            whose in select(vec![Whose::ThisRun, Whose::Hook, Whose::Ordinary, Whose::Others]),
+            [deletes_before, is_kept, stands_in, spares_ordinary, is_repeated, takes_over, is_held] in any::<[bool; 7]>(),
+        ) {
+            let facts = Facts { kind, deletes_before, is_kept, stands_in, spares_ordinary, is_repeated, takes_over };
+            let treated = treatment(facts, Some(Present { whose, is_held }));
+            if matches!(treated, Treatment::Apply | Treatment::Replace) {
+                prop_assert!(!is_held && whose != Whose::ThisRun && (whose != Whose::Others || takes_over));
+                prop_assert!(!(kind == Kind::Secret && is_repeated) && !(whose == Whose::Ordinary && spares_ordinary));
+            }
+            if kind != Kind::Task && (treated == Treatment::Replace || may_delete_after(facts, false, false)) {
+                prop_assert!(kind != Kind::Data && !is_kept && !stands_in);
+            }
+            if kind == Kind::Task && whose == Whose::Hook && !is_held {
+                prop_assert_eq!(treated, Treatment::Replace);
+            }
+        }
+    }
+}

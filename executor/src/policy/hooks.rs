@@ -1,0 +1,256 @@
+//! Decides for one cluster which event a run is, whether its hooks run, and what is recorded for the next run. Pure.
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use switchyard_proto::{
+    hooks::{Event, Phase},
+    references::is_workload,
+    v1::{self, DeploymentState},
+};
+
+use super::{
+    deletion::{Live, hook::HELM_RELEASE},
+    ownership::{Instance, Owner, owner, tracking::Tracking},
+};
+use crate::plan::{Plan, kind::group, target::ClusterIx};
+
+/// What a cluster keeps of a deployment's hooks. This is a stored format, so fields may only be added.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Record {
+    /// Whether the deployment has ever succeeded there, or was there before its hooks were recorded.
+    pub(crate) installed: bool,
+    /// Whether the last run has not succeeded, or has not ended.
+    pub(crate) unfinished: bool,
+    /// Digest of the upgrade hooks of the last run that has succeeded.
+    pub(crate) digest: String,
+    /// Its hooks for runs that have no manifests: those for rollback, deletion and tests.
+    pub(crate) hooks: Vec<Recorded>,
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Recorded {
+    pub(crate) id: String,
+    /// The object as JSON.
+    pub(crate) manifest: String,
+}
+
+/// What a run is to a cluster. The numbers are stored in checkpoints.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+pub(crate) enum Occasion {
+    Install = 0,
+    /// An install after one that has left objects.
+    RepeatedInstall = 1,
+    Upgrade = 2,
+    Rollback = 3,
+    Delete = 4,
+    Test = 5,
+}
+
+/// Why the hooks of the occasion run, or do not. The numbers are stored in checkpoints.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+pub(crate) enum Cause {
+    Asked = 0,
+    NotInstalled = 1,
+    Unfinished = 2,
+    HookChanged = 3,
+    ObjectChanges = 4,
+    NothingChanges = 5,
+    NotDeployed = 6,
+    TurnedOff = 7,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Decision {
+    pub(crate) occasion: Occasion,
+    pub(crate) cause: Cause,
+}
+
+/// What the decision depends on, but for changes of objects.
+#[derive(Clone, Copy)]
+pub(crate) struct Facts<'a> {
+    pub(crate) operation: v1::Operation,
+    pub(crate) hooks: v1::Hooks,
+    pub(crate) is_rollback: bool,
+    /// `None` if there is none, or it may not be read.
+    pub(crate) record: Option<&'a Record>,
+    /// Whether objects show that the deployment is there.
+    pub(crate) is_there: bool,
+    /// Digest of the plan's upgrade hooks; `None` if it says nothing.
+    pub(crate) digest: Option<&'a str>,
+}
+
+/// Returns the decision. With [`Cause::NothingChanges`], it holds only if no object changes either.
+pub(crate) fn decide(Facts { operation, hooks, is_rollback, record, is_there, digest }: Facts<'_>) -> Decision {
+    let occasion = match (operation, record.map(|record| record.installed), is_there) {
+        (v1::Operation::Undeploy, ..) => Occasion::Delete,
+        (v1::Operation::Test, ..) => Occasion::Test,
+        (_, Some(false), true) => Occasion::RepeatedInstall,
+        (_, Some(false) | None, false) => Occasion::Install,
+        _ if is_rollback => Occasion::Rollback,
+        _ => Occasion::Upgrade,
+    };
+    let cause = match occasion {
+        _ if hooks == v1::Hooks::Never => Cause::TurnedOff,
+        Occasion::Install | Occasion::RepeatedInstall => Cause::NotInstalled,
+        Occasion::Delete if record.is_none() && !is_there => Cause::NotDeployed,
+        Occasion::Delete | Occasion::Test => Cause::Asked,
+        _ if hooks == v1::Hooks::Always => Cause::Asked,
+        _ if record.is_some_and(|record| record.unfinished) => Cause::Unfinished,
+        _ if digest.is_some_and(|digest| record.is_none_or(|record| record.digest != digest)) => Cause::HookChanged,
+        _ => Cause::NothingChanges,
+    };
+    Decision { occasion, cause }
+}
+
+impl Decision {
+    pub(crate) fn runs(self) -> bool {
+        !matches!(self.cause, Cause::NothingChanges | Cause::NotDeployed | Cause::TurnedOff)
+    }
+
+    pub(crate) fn installs(self) -> bool {
+        matches!(self.occasion, Occasion::Install | Occasion::RepeatedInstall)
+    }
+
+    /// Returns the one of a hook's events that the run is.
+    pub(crate) fn event(self, of_hook: &[Event]) -> Option<Event> {
+        let events: &[Event] = match self.occasion {
+            Occasion::Install | Occasion::RepeatedInstall => &[Event::PreInstall, Event::Sync, Event::PostInstall],
+            Occasion::Upgrade => &[Event::PreUpgrade, Event::Sync, Event::PostUpgrade],
+            Occasion::Rollback => &[Event::PreRollback, Event::PostRollback],
+            Occasion::Delete => &[Event::PreDelete, Event::PostDelete],
+            Occasion::Test => &[Event::Test],
+        };
+        of_hook.iter().copied().find(|event| events.contains(event))
+    }
+
+    /// Returns why a hook with these events runs, or does not.
+    pub(crate) fn because(self, of_hook: &[Event]) -> &'static str {
+        match (self.event(of_hook), self.occasion, self.cause) {
+            (None, Occasion::Install | Occasion::RepeatedInstall, _) => "it is not for an install",
+            (None, Occasion::Rollback, _) => "it is not for a rollback",
+            (None, ..) => "it is not for an upgrade",
+            (_, Occasion::Delete, Cause::Asked) => "the deployment is removed",
+            (_, _, Cause::Asked) => "the run asks for it",
+            (_, _, Cause::NotInstalled) => "the deployment has never succeeded there",
+            (_, _, Cause::Unfinished) => "the last run did not succeed",
+            (_, _, Cause::HookChanged) => "a hook is new or has changed",
+            (_, _, Cause::ObjectChanges) => "an object changes",
+            (_, _, Cause::NothingChanges) => "nothing changes",
+            (_, _, Cause::NotDeployed) => "nothing is deployed there",
+            (_, _, Cause::TurnedOff) => "hooks are turned off",
+        }
+    }
+}
+
+impl Record {
+    /// Returns the record of a plan that has succeeded on a cluster.
+    pub(crate) fn of(plan: &Plan, at: ClusterIx) -> Self {
+        let (mut digest, mut hooks) = (Sha256::new(), Vec::new());
+        let upgrade = Decision { occasion: Occasion::Upgrade, cause: Cause::Asked };
+        for (step, hook) in plan.hooks().filter(|(_, hook)| hook.object.is_on(at)) {
+            if upgrade.event(&hook.events).is_some() {
+                digest.update(&hook.object.manifest);
+            }
+            let is_for_later = |event: &Event| {
+                event.phase() > Phase::Post || matches!(event, Event::PreRollback | Event::PostRollback)
+            };
+            // A hook may have several steps, and one of them has its first event.
+            if hook.events[0] == hook.spec.events[0] && hook.spec.events.iter().any(is_for_later) {
+                let manifest = String::from_utf8_lossy(&hook.object.manifest).into_owned();
+                hooks.push(Recorded { id: plan.steps[step].id.clone(), manifest });
+            }
+        }
+        Self { installed: true, unfinished: false, digest: hex::encode(digest.finalize()), hooks }
+    }
+
+    /// Returns the record of a run that has not succeeded so far. `planned` is what its success would record. The hooks stay those of
+    /// the last version that has worked, if there is one.
+    pub(crate) fn unfinished(before: Option<&Self>, planned: &Self, decision: Decision) -> Self {
+        let installed = !decision.installs();
+        Self { installed, unfinished: true, ..before.filter(|_| installed).unwrap_or(planned).clone() }
+    }
+
+    /// Returns the record after a deployment that has left a cluster in this state; `None` if there is to be none.
+    pub(crate) fn after(
+        before: Option<&Self>,
+        planned: &Self,
+        decision: Decision,
+        state: DeploymentState,
+    ) -> Option<Self> {
+        match state {
+            DeploymentState::Deployed => Some(planned.clone()),
+            DeploymentState::Untouched | DeploymentState::RolledBack if decision.occasion == Occasion::Install => None,
+            _ => Some(Self::unfinished(before, planned, decision)),
+        }
+    }
+}
+
+/// Reports whether an object of the plan shows that the deployment is there, whichever tool has made it. What outlives an undeploy
+/// shows nothing: Namespaces, CRDs, kept objects and hooks.
+pub(crate) fn shows_deployment(object: Live<'_>, instance: &Instance) -> bool {
+    let metadata = object.metadata;
+    let is_ordinary = !object.has_contents() && !object.is_kept() && !object.is_terminating();
+    match owner(metadata, &instance.id) {
+        // Earlier releases deployed hooks as ordinary objects, and only they gave them a tracking annotation.
+        Owner::Ours => match Tracking::on(metadata) {
+            Some(tracking) => {
+                let is_own =
+                    !metadata.namespace.is_empty() || tracking.default_namespaces.contains(&instance.default_namespace);
+                is_own && is_ordinary
+            }
+            None => is_ordinary && !metadata.annotations.contains_key(super::deletion::hook::RUN),
+        },
+        Owner::Nobody => {
+            let is_of_helm = metadata.annotations.contains_key(HELM_RELEASE);
+            is_ordinary && !object.is_hook() && (is_of_helm || is_workload(group(object.api_version), object.kind))
+        }
+        Owner::Design(_) => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{prelude::*, sample::select, test_runner::RngSeed};
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 2048, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+
+        /// Each run has the version of its hooks, and the state in which it ends; `None` if it is killed.
+        #[test]
+        fn install_is_repeated_until_it_succeeds_and_no_failure_is_forgotten(
+            is_adopted in any::<bool>(),
+            runs in prop::collection::vec((0..2_u8, prop::option::of(select(vec![
+                DeploymentState::Deployed,
+                DeploymentState::PartlyChanged,
+                DeploymentState::RolledBack,
+                DeploymentState::Untouched,
+            ]))), 1..8),
+        ) {
+            let (mut record, mut is_there, mut is_installed) = (None::<Record>, is_adopted, is_adopted);
+            let mut last_success = None;
+            for (version, end) in runs {
+                let planned = Record { installed: true, digest: version.to_string(), ..Record::default() };
+                let decision = decide(Facts {
+                    operation: v1::Operation::Deploy,
+                    hooks: v1::Hooks::Unspecified,
+                    is_rollback: false,
+                    record: record.as_ref(),
+                    is_there,
+                    digest: Some(&planned.digest),
+                });
+                prop_assert_eq!(decision.installs(), !is_installed);
+                prop_assert_eq!(decision.runs(), last_success != Some(version));
+                record = match end {
+                    Some(state) => Record::after(record.as_ref(), &planned, decision, state),
+                    None => Some(Record::unfinished(record.as_ref(), &planned, decision)),
+                };
+                is_there |= !matches!(end, Some(DeploymentState::RolledBack | DeploymentState::Untouched));
+                last_success = (end == Some(DeploymentState::Deployed)).then_some(version);
+                is_installed |= last_success.is_some();
+            }
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! Waits for the work on hooks that is no step of the schedule.
+
+use std::pin::pin;
+
+use tokio::sync::mpsc;
+
+use super::{Control, Driver};
+use crate::{
+    actions::{Actions, Moment},
+    run::journal::Journal,
+};
+
+impl<F: Actions> Driver<F> {
+    /// Runs the recorded hooks whose event has come, and reports each as it starts and ends.
+    pub(super) async fn hooks(&mut self, moment: Moment, controls: &mut mpsc::Receiver<Control>, journal: &Journal) {
+        let (sender, mut reports) = mpsc::unbounded_channel();
+        let mut work = pin!(self.actions.clone().recorded_hooks(moment, self.stop.clone(), sender));
+        let abandoned = self.abandoned.clone();
+        loop {
+            tokio::select! {
+                biased;
+                Some(control) = controls.recv() => drop(self.control(control)),
+                Some(report) = reports.recv() => {
+                    self.account.recorded_hook(report);
+                    journal.publish();
+                }
+                () = abandoned.cancelled() => break,
+                () = &mut work => break,
+            }
+        }
+        while let Ok(report) = reports.try_recv() {
+            self.account.recorded_hook(report);
+        }
+        self.account.hooks.abandon_running(&self.plan, journal);
+    }
+
+    /// Has the clusters record what later runs need to know of the hooks.
+    pub(super) async fn end_hooks(&mut self, controls: &mut mpsc::Receiver<Control>) {
+        let (states, none_left) = (self.account.cluster_states(), self.account.left_overs.none_left());
+        let mut work = pin!(self.actions.clone().end_hooks(states, none_left));
+        while !self.abandoned.is_cancelled() {
+            tokio::select! {
+                biased;
+                warnings = &mut work => return self.account.hooks.warnings.extend(warnings),
+                // There is nothing left for a cancel to stop.
+                Some(control) = controls.recv() => if matches!(control, Control::Abandon) { return },
+            }
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! Gives each hook its steps, and puts them before and after the other objects, one after the other.
+//!
+//! A deployment has the hooks of all events: which of them run is decided for each cluster, and the executor records the others for
+//! later runs.
+
+use switchyard_proto::hooks::{self, Event, Hook, Phase};
+
+use super::draft::Draft;
+use super::order::Edges;
+use super::{Operation, Wishes};
+use crate::budget::{Budget, Spent};
+use crate::design::{Component, manifests};
+use crate::document::{Node, Text, Value};
+use crate::graph::Graph;
+
+/// Memory of a further step of a hook, without its object.
+const STEP: usize = 2_500;
+
+/// The steps of hooks, while the other objects are ordered.
+#[derive(Default)]
+pub(super) struct Hooks<'t, 'r> {
+    /// Those that come before the other objects, and after them, in the direction of a deployment.
+    front: Vec<Step<'t, 'r>>,
+    back: Vec<Step<'t, 'r>>,
+    /// Those that the plan only carries.
+    unordered: Vec<Step<'t, 'r>>,
+    undeploys: bool,
+}
+
+struct Step<'t, 'r> {
+    draft: Draft<'t, 'r>,
+    hook: Hook,
+    /// The other objects that it depends on, and its Namespace and CRD.
+    needs: Vec<u32>,
+}
+
+/// Takes the hooks out of the components and their edges. Only those that run among the other objects stay. A test keeps nothing.
+pub(super) fn take<'t, 'r>(
+    semantic: &mut Vec<Draft<'t, 'r>>,
+    edges: &mut Edges,
+    wishes: &Wishes,
+    budget: &Budget,
+) -> Result<Hooks<'t, 'r>, Spent> {
+    let mut taken = Hooks { undeploys: wishes.operation == Operation::Undeploy, ..Hooks::default() };
+    if !wishes.tests && !semantic.iter().any(Draft::is_hook) {
+        return Ok(taken);
+    }
+    let drafts = std::mem::take(semantic);
+    let (mut stays, mut numbers) = (Vec::new(), Vec::new());
+    for (mut draft, number) in drafts.into_iter().zip(0..) {
+        numbers.push(semantic.len() as u32);
+        let Some(hook) = manifests::role(&draft.component).hook() else {
+            stays.push(!wishes.tests);
+            semantic.extend(Some(draft).filter(|_| !wishes.tests));
+            continue;
+        };
+        let needs = [edges.declared.before(number), edges.implicit.before(number)].concat();
+        let id = hooks::split_id(&draft.component.id).map(|(_, rest)| rest.to_owned()).unwrap_or_default();
+        let groups = groups(&hook.events, wishes);
+        let bytes = STEP + draft.component.configuration.iter().map(|entry| size(&entry.node)).sum::<usize>();
+        budget.spend(groups.len() * bytes)?;
+        stays.push(groups.iter().any(|events| events[0] == Event::Sync));
+        for events in groups {
+            draft.component.id.set(hooks::step_id(events, &id).into());
+            let step = Step { draft: draft.clone(), hook: hook.clone(), needs: needs.clone() };
+            match events[0].phase() {
+                Phase::Sync => semantic.push(step.draft),
+                Phase::Pre => taken.front.push(step),
+                Phase::Post => taken.back.push(step),
+                Phase::PostDelete if taken.undeploys => taken.front.push(step),
+                Phase::PreDelete if taken.undeploys => taken.back.push(step),
+                _ if wishes.tests => taken.front.push(step),
+                _ => taken.unordered.push(step),
+            }
+        }
+    }
+    *edges = Edges { declared: edges.declared.within(&stays), implicit: edges.implicit.within(&stays) };
+    for chain in [&mut taken.front, &mut taken.back] {
+        chain.sort_by(|one, other| one.rank().cmp(&other.rank()));
+        if taken.undeploys {
+            chain.reverse();
+        }
+        for step in chain {
+            step.needs = step.needs.iter().filter(|&&it| stays[it as usize]).map(|&it| numbers[it as usize]).collect();
+        }
+    }
+    Ok(taken)
+}
+
+/// Returns the events of each step that a hook has in the plan.
+fn groups<'e>(events: &'e [Event], wishes: &Wishes) -> Vec<&'e [Event]> {
+    let deploys = wishes.operation == Operation::Deploy && !wishes.tests;
+    let is_wanted = |events: &&[Event]| match events[0].phase() {
+        Phase::PreDelete | Phase::PostDelete => wishes.operation == Operation::Undeploy,
+        Phase::Test => wishes.tests,
+        _ => deploys,
+    };
+    let groups: Vec<_> = events.chunk_by(|one, other| one.phase() == other.phase()).filter(is_wanted).collect();
+    if groups.is_empty() && deploys { vec![events] } else { groups }
+}
+
+/// Returns the memory of a copy of a node.
+fn size(node: &Node<'_>) -> usize {
+    2 * size_of::<Node<'_>>()
+        + match &node.value {
+            Value::String(text) => text.len(),
+            Value::List(items) => items.iter().map(size).sum(),
+            Value::Map(map) => map.iter().map(|entry| entry.key.len() + size(&entry.node)).sum(),
+            _ => 0,
+        }
+}
+
+impl Step<'_, '_> {
+    fn rank(&self) -> impl Ord {
+        self.hook.rank(&self.draft.component.kind, &self.draft.name)
+    }
+}
+
+impl<'t, 'r> Hooks<'t, 'r> {
+    /// Returns for each of the other objects whether it has to be there before the first hook: a hook needs it, or it is in the
+    /// `crds` folder of a chart.
+    pub(super) fn early(&self, semantic: &[Draft<'_, '_>], edges: &Edges, text: Option<Text<'_>>) -> Vec<bool> {
+        let mut early = vec![false; semantic.len()];
+        if self.front.is_empty() {
+            return early;
+        }
+        // `helm template` names the source of what follows in such a comment.
+        let text = text.map_or("", Text::as_str);
+        let sources: Vec<_> = text.match_indices("# Source: ").map(|(at, _)| at).collect();
+        let is_of_crds = |Component { at, kind, .. }: &Component<'_>| {
+            let source = sources[..sources.partition_point(|&source| source < at.offset())].last();
+            let line = source.and_then(|&source| text[source..].lines().next()).unwrap_or_default();
+            &**kind == "CustomResourceDefinition" && line.contains("/crds/") && !line.contains("/templates/")
+        };
+        let crds = semantic.iter().zip(0..).filter(|(draft, _)| is_of_crds(&draft.component)).map(|(_, it)| it);
+        let mut open: Vec<u32> = self.front.iter().flat_map(|step| &step.needs).copied().chain(crds).collect();
+        while let Some(number) = open.pop() {
+            if !std::mem::replace(&mut early[number as usize], true) {
+                open.extend(edges.declared.before(number).iter().chain(edges.implicit.before(number)));
+            }
+        }
+        early
+    }
+
+    /// Adds the steps of the hooks. Each depends on the one before, so one that fails withholds all that follows.
+    pub(super) fn put_back(self, semantic: &mut Vec<Draft<'t, 'r>>, early: &[bool], edges: &mut Edges) {
+        let Self { front, back, unordered, .. } = self;
+        if front.is_empty() && back.is_empty() && unordered.is_empty() {
+            return;
+        }
+        let others = 0..semantic.len() as u32;
+        let fronts = others.end..others.end + front.len() as u32;
+        let backs = fronts.end..fronts.end + back.len() as u32;
+        let mut declared: Vec<_> = (fronts.start + 1..backs.end).map(|number| (number - 1, number)).collect();
+        let mut implicit = Vec::new();
+        for other in others {
+            match (fronts.is_empty(), early[other as usize]) {
+                (true, _) => {}
+                // Credentials that may not write a Namespace may still work in it.
+                (false, true) => implicit.push((other, fronts.start)),
+                (false, false) => declared.push((fronts.end - 1, other)),
+            }
+            declared.extend((!backs.is_empty()).then_some((other, backs.start)));
+        }
+        semantic.extend(front.into_iter().chain(back).chain(unordered).map(|step| step.draft));
+        edges.declared = Graph::new(semantic.len(), edges.declared.edges().chain(declared));
+        edges.implicit = Graph::new(semantic.len(), edges.implicit.edges().chain(implicit));
+    }
+}
