@@ -1,5 +1,7 @@
 //! The command line, and the request that it stands for.
 
+mod chart;
+
 use std::{path::PathBuf, time::Duration};
 
 use clap::{
@@ -10,9 +12,10 @@ use switchyard_executor::{AddressPattern, RunLock};
 use switchyard_proto::v1::{self, PlanRequest, RunOptions};
 use switchyard_service::config::duration;
 
+pub(crate) use self::chart::Chart;
 use crate::token::TokenFile;
 
-/// Deploys Kubernetes manifests and Meshery designs to one or more clusters.
+/// Deploys Kubernetes manifests, Helm charts, kustomize folders and Meshery designs to one or more clusters.
 #[derive(Debug, clap::Parser)]
 #[command(name = "switchyard", version, after_help = AFTER_HELP)]
 pub(crate) struct Args {
@@ -24,7 +27,8 @@ const AFTER_HELP: &str = "\
 Examples:
   switchyard deploy -f shop.yaml
   switchyard deploy -f manifests/ --name monitoring --context east,west --prune --yes
-  helm template web ./chart | switchyard diff -f - --name web
+  switchyard deploy --name db --chart oci://registry.example/postgresql --values prod.yaml --wait
+  switchyard diff --name shop -k overlays/prod
   switchyard runs --name monitoring
   switchyard rollback --to 3f2a91c0
 
@@ -133,9 +137,12 @@ pub(crate) struct Input {
     /// File, folder (read recursively) or - for standard input; can be repeated
     #[arg(short, long = "filename", value_name = "PATH")]
     pub(crate) files: Vec<PathBuf>,
-    /// Name of the deployment, like that of a Helm release; required for manifests
+    /// Folder or URL that kustomize builds; can be repeated
+    #[arg(short, long, value_name = "FOLDER")]
+    pub(crate) kustomize: Vec<PathBuf>,
+    /// Name of the deployment, like that of a Helm release; required for manifests and charts
     #[arg(long)]
-    name: Option<String>,
+    pub(crate) name: Option<String>,
     /// Name of a further copy of the same design
     #[arg(long, value_name = "NAME")]
     instance: Option<String>,
@@ -148,6 +155,8 @@ pub(crate) struct Input {
     /// Refuse keys that look misspelled or misplaced, instead of warning
     #[arg(long)]
     strict: bool,
+    #[command(flatten)]
+    pub(crate) chart: Chart,
     /// Only these components, by name or id
     #[arg(long, value_name = "COMPONENT", value_delimiter = ',', help_heading = "Selection")]
     only: Vec<String>,
@@ -258,6 +267,9 @@ pub(crate) struct Apply {
     /// Take over the fields of these field managers, such as helm or kubectl-edit; what the files do not have is removed
     #[arg(long, value_name = "MANAGER", value_delimiter = ',')]
     take_over_managers: Vec<String>,
+    /// Take over the Helm release of this name, with its values unless others are given, and then remove Helm's record of it
+    #[arg(long, conflicts_with_all = ["only", "except", "instance"], help_heading = "Chart")]
+    pub(crate) from_helm: bool,
     /// Delete and create objects in which an immutable field changes, except volumes, claims and their owners, Namespaces and CRDs
     #[arg(long)]
     recreate_immutable: bool,
@@ -649,6 +661,15 @@ impl Input {
         self.name.is_some()
     }
 
+    /// Reports whether nothing is named to be read or rendered.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.files.is_empty() && self.kustomize.is_empty() && self.chart.reference.is_none()
+    }
+
+    pub(crate) fn takes_stdin(&self) -> bool {
+        self.files.iter().chain(&self.chart.values).any(|path| path.as_os_str() == "-")
+    }
+
     /// Returns the request to deploy `files` with the default options.
     pub(crate) fn request(&self, files: Vec<v1::File>, clusters: Vec<String>, namespace: String) -> PlanRequest {
         let list = |text: &str| text.split(',').map(str::to_owned).collect();
@@ -683,7 +704,7 @@ impl Run {
     /// Sets the options of a request. Every field is named, so that a new option cannot be left without a flag.
     pub(crate) fn configure(&self, request: &mut PlanRequest, apply: &Apply, remove: &Remove) {
         // Without files, everything that was deployed under the name is a left-over.
-        let is_by_name = self.input.files.is_empty() && request.operation() != v1::Operation::Test;
+        let is_by_name = self.input.is_empty() && request.operation() != v1::Operation::Test;
         let existing = match self.existing {
             _ if apply.take_ownership => v1::Existing::TakeOver,
             Existing::Refuse => v1::Existing::Refuse,
@@ -700,6 +721,10 @@ impl Run {
         };
         // The planner refuses a timeout that is too long, and names the limit.
         let longest = prost_types::Duration { seconds: i64::MAX, nanos: 0 };
+        let mut managers = apply.take_over_managers.clone();
+        if apply.from_helm && !managers.iter().any(|it| it == "helm") {
+            managers.push("helm".into());
+        }
         request.include_dependencies = apply.include_dependencies || remove.remove_dependencies;
         request.options = Some(RunOptions {
             step_timeout: self.timeout.map(|timeout| timeout.try_into().unwrap_or(longest)),
@@ -721,7 +746,7 @@ impl Run {
             require_ready: apply.wait || apply.rollback_on_failure,
             allow_prune_all: self.allow_prune_all || is_by_name,
             recreate_immutable: apply.recreate_immutable,
-            take_over_managers: apply.take_over_managers.clone(),
+            take_over_managers: managers,
             roll_back_on_cancel: apply.rollback_on_cancel || apply.rollback_on_failure,
             keep_crds_in_use: apply.keep_crds_in_use,
             hooks: self.hooks.option().unwrap_or_default().into(),

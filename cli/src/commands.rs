@@ -1,5 +1,8 @@
 //! The subcommands.
 
+mod calls;
+mod chart;
+mod from_helm;
 mod rollback;
 mod runs;
 mod session;
@@ -11,9 +14,10 @@ use tokio_util::sync::CancellationToken;
 use self::session::{Session, Task};
 use crate::{
     args::{self, Apply, Args, Command, PlanFormat, Remove},
+    chart::{Chart, Release},
     connect::{self, Executor, Planner},
     error::{Error, Exit},
-    input, picture,
+    input, kustomize, picture,
     plan::{self, Plan, Refusal},
     render::{self, Screen, json},
 };
@@ -92,18 +96,46 @@ async fn interruptible<T>(stop: &CancellationToken, work: impl Future<Output = R
     stop.run_until_cancelled(work).await.unwrap_or(Err(Error::Interrupted))
 }
 
+/// Reads the files of the input, and builds its kustomize folders.
 async fn read(input: &args::Input) -> Result<Vec<v1::File>, Error> {
-    if input.files.is_empty() {
-        return Err(Error::Usage("name the input with -f FILE, -f FOLDER or -f -".into()));
+    if input.is_empty() {
+        return Err(Error::Usage("name the input with -f FILE, -f FOLDER, -f -, -k FOLDER or --chart CHART".into()));
     }
-    let paths = input.files.clone();
-    tokio::task::spawn_blocking(move || input::read(&paths)).await.map_err(|error| Error::System(error.into()))?
+    let (folders, paths): (Vec<_>, Vec<_>) =
+        input.files.iter().cloned().partition(|it| kustomize::is_kustomization(it));
+    let read = tokio::task::spawn_blocking(move || input::read(&paths));
+    let mut files = read.await.map_err(|error| Error::System(error.into()))??;
+    for folder in folders.iter().chain(&input.kustomize) {
+        files.push(kustomize::build(folder).await?);
+    }
+    Ok(files)
+}
+
+fn files_of(request: &PlanRequest) -> &[v1::File] {
+    match request.design.as_ref().and_then(|design| design.source.as_ref()) {
+        Some(v1::design::Source::Files(files)) => &files.files,
+        _ => &[],
+    }
+}
+
+fn with_files(request: &PlanRequest, files: Vec<v1::File>) -> PlanRequest {
+    let design = v1::Design { source: Some(v1::design::Source::Files(v1::Files { files })) };
+    PlanRequest { design: Some(design), ..request.clone() }
 }
 
 /// Plans without a kubeconfig, and without the name that manifests need for a deployment.
 async fn plan_only(input: &args::Input, is_json: bool, screen: &Screen) -> Result<Plan, Error> {
     let clusters = if input.contexts.is_empty() { vec![PLACEHOLDER.into()] } else { input.contexts.clone() };
-    let mut request = input.request(read(input).await?, clusters, input.namespace.clone().unwrap_or_default());
+    let files = match crate::chart::named(input)? {
+        Some(reference) => {
+            let or_placeholder = |name: &Option<String>| name.as_deref().unwrap_or(PLACEHOLDER).to_owned();
+            let (name, namespace) = (or_placeholder(&input.name), or_placeholder(&input.namespace));
+            let chart = Chart::fetch(reference, &input.chart, None, None).await?;
+            chart.render(&Release { name, namespace, ..Release::default() }).await?
+        }
+        None => read(input).await?,
+    };
+    let mut request = input.request(files, clusters, input.namespace.clone().unwrap_or_default());
     let planner = connect::planner(input).await?;
     let mut planned = plan::plan(&planner, request.clone()).await;
     if matches!(&planned, Err(Refusal::Problems(problems)) if problems.iter().any(|it| it.code == "DESIGN_NAME_MISSING"))
@@ -125,10 +157,7 @@ fn show_findings(
     is_json: bool,
     screen: &Screen,
 ) -> Result<Plan, Error> {
-    let files = match request.design.as_ref().and_then(|design| design.source.as_ref()) {
-        Some(v1::design::Source::Files(files)) => &files.files[..],
-        _ => &[],
-    };
+    let files = files_of(request);
     match planned {
         Ok(plan) => {
             plan.header.warnings.iter().for_each(|warning| screen.note(&render::warning(warning, files)));

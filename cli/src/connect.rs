@@ -33,7 +33,7 @@ type Transport = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, 
 pub(crate) type Client = ExecutorServiceClient<Transport>;
 
 /// The executor's name for the cluster in whose pod it runs.
-const IN_CLUSTER: &str = "in-cluster";
+pub(crate) const IN_CLUSTER: &str = "in-cluster";
 const NAMESPACE_OF_POD: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
 
 pub(crate) enum Planner {
@@ -159,6 +159,11 @@ impl Executor {
         }
     }
 
+    /// Returns a client for a cluster of the executor in this process.
+    pub(crate) async fn cluster(&self, context: &str) -> Result<kube::Client, String> {
+        self.embedded.as_ref().ok_or("only the server of --executor reaches it")?.client(context).await
+    }
+
     /// Waits until an executor in this process has released its locks, and returns how the command has `ended`.
     pub(crate) async fn finish<T>(self, ended: Result<T, Error>) -> Result<T, Error> {
         let Some(embedded) = self.embedded else { return ended };
@@ -173,7 +178,7 @@ impl Executor {
     }
 }
 
-fn find_kubeconfig(flag: Option<&Path>) -> Result<Option<PathBuf>, Error> {
+pub(crate) fn find_kubeconfig(flag: Option<&Path>) -> Result<Option<PathBuf>, Error> {
     if let Some(path) = flag {
         // Unlike one in KUBECONFIG, this file must exist.
         path.metadata().map_err(|source| Error::Unreadable { path: path.to_owned(), source })?;

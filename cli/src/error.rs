@@ -6,8 +6,8 @@ use switchyard_service::status::ExtendedReason;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-/// Exit codes. Scripts depend on them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Exit codes. Scripts depend on them. Of several runs, the highest counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Exit {
     Done = 0,
     Differs = 1,
@@ -28,6 +28,12 @@ pub(crate) enum Error {
     /// The problems themselves have been shown.
     #[error("the input has {0} problem{s}; nothing was changed", s = if *.0 == 1 { "" } else { "s" })]
     Problems(usize),
+    /// What helm or kustomize has said, in any number of lines.
+    #[error("{what}")]
+    Program { what: String, said: String },
+    /// The state of a cluster does not allow the command.
+    #[error("{0}; nothing was changed")]
+    Cluster(String),
     #[error("cannot connect to {url}: {cause}")]
     Unreachable { url: String, cause: String },
     #[error("{}", .0.message())]
@@ -81,10 +87,11 @@ impl Error {
 
     pub(crate) fn exit(&self) -> Exit {
         match self {
-            Self::Usage(_) | Self::Unreadable { .. } | Self::Problems(_) => Exit::Invalid,
+            Self::Usage(_) | Self::Unreadable { .. } | Self::Problems(_) | Self::Program { .. } => Exit::Invalid,
             Self::Refused(status) if status.code() == Code::InvalidArgument => Exit::Invalid,
             Self::Unreachable { .. }
             | Self::Refused(_)
+            | Self::Cluster(_)
             | Self::Store(_)
             | Self::Declined
             | Self::Outdated

@@ -40,13 +40,21 @@ pub(crate) fn read(paths: &[PathBuf]) -> Result<Vec<File>, Error> {
         read.map_err(|source| Error::Unreadable { path, source })?;
         let too_large = || Error::Usage(format!("with {name}, the input exceeds 256 MiB; split it into deployments"));
         room = room.checked_sub(content.len()).ok_or_else(too_large)?;
-        files.push(File { name, content: content.into() });
+        files.push(File { name, content: content.into(), keep: false });
     }
     Ok(files)
 }
 
-pub(crate) fn is_stdin(path: &Path) -> bool {
+fn is_stdin(path: &Path) -> bool {
     path == Path::new("-")
+}
+
+/// Returns the content of one file, or of standard input.
+pub(crate) fn content(path: &Path) -> Result<Vec<u8>, Error> {
+    if path.is_dir() {
+        return Err(Error::Unreadable { path: path.to_owned(), source: io::ErrorKind::IsADirectory.into() });
+    }
+    Ok(read(&[path.to_owned()])?.into_iter().flat_map(|file| file.content).collect())
 }
 
 fn expand(path: &Path) -> Result<Vec<PathBuf>, Error> {

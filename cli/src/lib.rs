@@ -3,13 +3,16 @@
 mod approval;
 mod args;
 mod changes;
+mod chart;
 mod commands;
 mod connect;
 mod error;
 mod events;
 mod history;
 mod input;
+mod kustomize;
 mod plan;
+mod program;
 mod run;
 mod store;
 mod token;

@@ -13,6 +13,6 @@ mod text;
 pub use self::{changes::changes, findings::refusal, live::Live, screen::Screen, summary::summary, tables::plan};
 pub(crate) use self::{
     changes::question,
-    findings::{caution, error, problem, remark, valid, warning},
+    findings::{caution, error, problem, quotation, remark, valid, warning},
     tables::runs,
 };

@@ -74,6 +74,13 @@ fn default_url() -> Result<String, String> {
     Ok(format!("sqlite://{path}"))
 }
 
+/// Returns the folder of the default store, where the command keeps other state too. Only its user may enter it.
+pub(crate) fn state_folder() -> io::Result<PathBuf> {
+    let folder = folder(env::var_os("XDG_STATE_HOME"), env::var_os("HOME"));
+    let folder = folder.ok_or_else(|| io::Error::other("neither XDG_STATE_HOME nor HOME is an absolute path"))?;
+    DirBuilder::new().recursive(true).mode(0o700).create(&folder).map(|()| folder)
+}
+
 /// Follows the XDG Base Directory Specification, which ignores relative paths.
 fn folder(state_home: Option<OsString>, home: Option<OsString>) -> Option<PathBuf> {
     let absolute = |path: Option<OsString>| path.map(PathBuf::from).filter(|path| path.is_absolute());

@@ -204,7 +204,8 @@ impl Intake {
         let mut files = None;
         if let Design::Files(given) = &mut self.design {
             let joined = files.insert(Joined::with_capacity(given.iter().map(|file| file.content.len() + 1).sum()));
-            for v1::File { name, content } in std::mem::take(given) {
+            for v1::File { name, content, keep } in std::mem::take(given) {
+                joined.keeps = keep;
                 joined.add(&name, &content, self.limits.bytes, budget)?;
             }
         }

@@ -15,6 +15,8 @@ pub(crate) struct Joined {
     pub(crate) origins: Origins,
     /// Problems of the files that could not be decoded.
     pub(crate) problems: Problems,
+    /// Whether the objects in the files that are added next are never deleted.
+    pub(crate) keeps: bool,
     lines: usize,
 }
 
@@ -28,6 +30,7 @@ pub(crate) struct Origin {
     pub(crate) name: String,
     pub(crate) range: Range<usize>,
     lines_before: usize,
+    keeps: bool,
 }
 
 impl Joined {
@@ -71,7 +74,12 @@ impl Joined {
 
     fn push(&mut self, name: String, text: &str) {
         let start = self.text.len();
-        self.origins.0.push(Origin { name, range: start..start + text.len(), lines_before: self.lines });
+        self.origins.0.push(Origin {
+            name,
+            range: start..start + text.len(),
+            lines_before: self.lines,
+            keeps: self.keeps,
+        });
         self.text.push_str(text);
         self.text.push('\n');
         self.lines += memchr::memchr_iter(b'\n', text.as_bytes()).count() + 1;
@@ -81,7 +89,7 @@ impl Joined {
 impl Origins {
     /// Returns the origins of a text that is one whole file.
     pub(crate) fn one(name: String) -> Self {
-        Self(vec![Origin { name, range: 0..usize::MAX, lines_before: 0 }])
+        Self(vec![Origin { name, range: 0..usize::MAX, lines_before: 0, keeps: false }])
     }
 
     pub(crate) fn files(&self) -> &[Origin] {
@@ -95,6 +103,11 @@ impl Origins {
     /// Returns the name of the file that contains a position; empty if there are no files.
     pub(crate) fn name(&self, at: At) -> &str {
         self.of(at).map_or("", |file| &file.name)
+    }
+
+    /// Reports whether the objects in the file that contains a position are never deleted.
+    pub(crate) fn keeps(&self, at: At) -> bool {
+        self.of(at).is_some_and(|file| file.keeps)
     }
 
     /// Converts the line and column of a position in the whole text to those in its file.

@@ -8,6 +8,7 @@ mod clean;
 mod exported;
 mod marks;
 mod name;
+pub(crate) mod repair;
 mod same;
 mod values;
 mod versions;

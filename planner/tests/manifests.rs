@@ -12,9 +12,11 @@ use switchyard_proto::v1::{self, PlanRequest, plan_response::Part};
 use tonic::Code;
 
 fn of_files<C: AsRef<[u8]>>(files: &[(&str, C)]) -> PlanRequest {
-    let files = files
-        .iter()
-        .map(|(name, content)| v1::File { name: (*name).into(), content: content.as_ref().to_vec().into() });
+    let files = files.iter().map(|(name, content)| v1::File {
+        name: (*name).into(),
+        content: content.as_ref().to_vec().into(),
+        keep: false,
+    });
     let source = Some(v1::design::Source::Files(v1::Files { files: files.collect() }));
     PlanRequest { design: Some(v1::Design { source }), ..named("") }
 }
@@ -137,6 +139,56 @@ async fn manifests_arrive_as_kubectl_reads_them_whatever_the_registry_says() {
     });
     assert_eq!((&manifest(&steps[0])["spec"], &manifest(&steps[0])["items"]), (&spec, &json!([1])));
     assert_eq!(manifest(&steps[1])["metadata"]["name"], "system:a.b");
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn merge_keys_comments_and_the_last_line_are_read_as_by_kubectl() {
+    let mut server = Server::start(&[]).await;
+    let head = "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: a\n  labels: &a {k: a, l: a}\n  annotations: &b {k: b}\ndata:\n";
+    for (data, expected) in [
+        ("  k: own\n  <<: *a\n  l: own\n", json!({"k": "a", "l": "own"})),
+        ("  <<: *a\n  <<: *b\n", json!({"k": "b", "l": "a"})),
+        ("  <<: [*a, *b]\n", json!({"k": "a", "l": "a"})),
+        ("  k: \"x\"# why\n  l: 'y\"# text'#é\n", json!({"k": "x", "l": "y\"# text"})),
+        ("  k: |\n    line", json!({"k": "line\n"})),
+        ("  k: |-\n    line", json!({"k": "line"})),
+    ] {
+        let (_, steps) = server.planned(named(&format!("{head}{data}"))).await;
+        assert_eq!(manifest(&steps[0])["data"], expected, "{data}");
+    }
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn what_only_server_side_apply_refuses_is_corrected_if_its_meaning_is_certain() {
+    let mut server = Server::start(&[]).await;
+    let pod = |container: &str| named(&object("v1", "Pod", "a", &format!("spec:\n  containers:\n  - {container}\n")));
+    for (container, expected, field) in [
+        (
+            "env: [{name: A, value: x}, {name: B}, {name: A, value: z}]",
+            json!({"env": [{"name": "B"}, {"name": "A", "value": "z"}]}),
+            "env[2]",
+        ),
+        (
+            "ports: [{containerPort: 53}, {containerPort: 53, protocol: UDP}, {containerPort: 53}]",
+            json!({"ports": [{"containerPort": 53, "protocol": "UDP"}, {"containerPort": 53}]}),
+            "ports[2]",
+        ),
+        ("resources: {limits: {cpu: null, memory: 1}}", json!({"resources": {"limits": {"memory": 1}}}), "limits.cpu"),
+        ("env: [{name: A, value: 80}]", json!({"env": [{"name": "A", "value": 80}]}), "env[0].value"),
+    ] {
+        let (header, steps) = server.planned(pod(container)).await;
+        assert_eq!(manifest(&steps[0])["spec"]["containers"][0], expected);
+        assert_are(&warned(&header), &[("VALUE_SUSPICIOUS", "")]);
+        assert!(header.warnings[0].message.contains(field), "{:?}", header.warnings);
+    }
+    for (container, hint) in [
+        ("env: [{name: A, value: x}, {name: A, value: $(A)z}]", "give it another name"),
+        ("ports: [{containerPort: 80, name: a}, {containerPort: 80, protocol: TCP, name: b}]", "merge the two"),
+    ] {
+        assert_are(&problems(&mut server, pod(container)).await, &[("DUPLICATE_KEY", hint)]);
+    }
     server.stop().await;
 }
 

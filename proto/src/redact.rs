@@ -180,7 +180,7 @@ mod tests {
         for text in shown {
             assert!(!text.contains(CANARY), "{text}");
         }
-        let file = File { name: "a.yaml".into(), content: CANARY.into() };
+        let file = File { name: "a.yaml".into(), content: CANARY.into(), keep: false };
         assert_eq!(format!("{file:?}"), r#"File { name: "a.yaml", content: 10 bytes }"#);
     }
 

@@ -34,9 +34,9 @@ pub(super) async fn run(flags: &args::Rollback, screen: &Screen, stop: &Cancella
         }
         let mut labels = flags.labels.clone();
         labels.push((history::ROLLBACK_TO.into(), run.run_id.clone()));
-        let origin = Origin::Run(flags.stored(run.run_id), header);
+        let origins = vec![Origin::Run(flags.stored(run.run_id), header)];
         let is_json = flags.output.is_json();
-        Session { origin, executor: &executor, labels, is_json, screen, stop, report }.conduct(mode).await
+        Session { executor: &executor, labels, is_json, screen, stop }.conduct(origins, report, mode).await
     };
     let ended = ended.await;
     executor.finish(ended).await

@@ -3,24 +3,27 @@
 use std::io::IsTerminal as _;
 
 use switchyard_proto::v1::{
-    ExecuteResponse, Expectation, Operation, Outcome, PlanHeader, PlanRequest, RunOptions, StoredPlan,
+    ExecuteResponse, Expectation, OnFailure, Operation, Outcome, PlanHeader, PlanRequest, RunOptions, StoredPlan,
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{interruptible, runs::ReportFile};
+use super::{calls::Calls, chart::Rendered, interruptible, runs::ReportFile};
 use crate::{
     approval::{self, Terminal},
     args::{self, Apply, Approval, Remove},
     changes::Changes,
+    chart::{self, Chart},
     connect::{self, Executor, Planner},
     error::{Error, Exit},
     events::Events,
-    input,
     plan::{self, Plan, Refusal},
     render::{self, Live, Screen},
     run::{self, Call, Source},
     store::Need,
 };
+
+const NOT_WITH_A_SERVER: &str = "helm cannot see the clusters of --executor, so a chart would generate its passwords anew; leave out \
+                                 --executor, or pipe `helm template` to `-f -` if the chart needs nothing from a cluster";
 
 pub(super) enum Task {
     Diff,
@@ -38,24 +41,33 @@ pub(super) enum Mode {
 }
 
 /// Where the plan comes from.
-pub(super) enum Origin {
+pub(super) enum Origin<'a> {
     Files {
-        planner: Planner,
+        planner: &'a Planner,
         request: PlanRequest,
         is_by_name: bool,
+        chart: Option<Rendered<'a>>,
     },
     /// An earlier run, and the header of its plan.
     Run(StoredPlan, PlanHeader),
 }
 
 pub(super) struct Session<'a> {
-    pub(super) origin: Origin,
     pub(super) executor: &'a Executor,
     pub(super) labels: Vec<(String, String)>,
     pub(super) is_json: bool,
     pub(super) screen: &'a Screen,
     pub(super) stop: &'a CancellationToken,
-    pub(super) report: Option<ReportFile>,
+}
+
+/// One plan of the command. There are several if a chart renders differently for its clusters.
+struct Part<'a> {
+    origin: Origin<'a>,
+    plan: Plan,
+    report: Option<ReportFile>,
+    /// The preview that was approved, if any.
+    preview: Vec<ExecuteResponse>,
+    withholds_prune: bool,
 }
 
 impl Mode {
@@ -68,7 +80,7 @@ impl Mode {
     }
 }
 
-impl Origin {
+impl Origin<'_> {
     /// Returns the first plan, and shows what the planner has found.
     async fn plan(&mut self, dry_run: bool, is_json: bool, screen: &Screen) -> Result<Plan, Error> {
         match self {
@@ -117,17 +129,27 @@ impl Session<'_> {
             Task::Undeploy(_) => (Operation::Undeploy, "undeploy"),
             Task::Test => (Operation::Test, "test"),
         };
-        let files = match operation != Operation::Deploy && input.files.is_empty() {
-            true if input.has_name() => Vec::new(),
-            true => return Err(Error::Usage(format!("name what to {verb}, with --name or -f"))),
-            false => interruptible(stop, super::read(input)).await?,
+        let reference = chart::named(input)?;
+        let usage = |text: &str| Err(Error::Usage(text.into()));
+        let files = match reference {
+            Some(_) if !input.has_name() => {
+                return usage("name the deployment with --name; the chart sees it as the name of its release");
+            }
+            Some(_) if flags.executor.url.is_some() => return usage(NOT_WITH_A_SERVER),
+            Some(_) => Vec::new(),
+            None if apply.from_helm => {
+                return usage("--from-helm needs the chart of the release; name it with --chart");
+            }
+            None if operation == Operation::Deploy || !input.is_empty() => {
+                interruptible(stop, super::read(input)).await?
+            }
+            None if input.has_name() => Vec::new(),
+            None => return usage(&format!("name what to {verb}, with --name or -f")),
         };
         let mode = match task {
             Task::Diff => Mode::Compare,
             Task::Test => Mode::Run,
-            Task::Deploy(approval) | Task::Undeploy(approval) => {
-                Mode::of(&approval, input.files.iter().any(|it| input::is_stdin(it)))?
-            }
+            Task::Deploy(approval) | Task::Undeploy(approval) => Mode::of(&approval, input.takes_stdin())?,
         };
         let report = flags.report.as_deref().map(ReportFile::prepare).transpose()?;
         let planner = interruptible(stop, connect::planner(input)).await?;
@@ -139,59 +161,136 @@ impl Session<'_> {
             let mut request = input.request(files, clusters, namespace);
             request.set_operation(operation);
             flags.configure(&mut request, apply, remove);
-            let origin = Origin::Files { planner, request, is_by_name: input.files.is_empty() };
-            let (labels, is_json) = (flags.labels.clone(), flags.output.is_json());
-            Session { origin, executor: &executor, labels, is_json, screen, stop, report }.conduct(mode).await
+            let (labels, is_json, planner) = (flags.labels.clone(), flags.output.is_json(), &planner);
+            let session = Session { executor: &executor, labels, is_json, screen, stop };
+            let Some(reference) = reference else {
+                let origin = Origin::Files { planner, request, is_by_name: input.is_empty(), chart: None };
+                return session.conduct(vec![origin], report, mode).await;
+            };
+            let kubeconfig = connect::find_kubeconfig(flags.executor.kubeconfig.as_deref())?;
+            let fetch = Chart::fetch(reference, &input.chart, flags.executor.helm.as_deref(), kubeconfig);
+            let chart = interruptible(stop, fetch).await?;
+            request.dry_run = matches!(mode, Mode::Compare | Mode::DryRun);
+            let calls = Calls { planner, executor: &executor, is_json, screen, stop };
+            let requests = super::chart::requests(calls, (&chart, &input.chart), request, apply.from_helm);
+            let origin = |(request, chart)| Origin::Files { planner, request, is_by_name: false, chart: Some(chart) };
+            let origins = interruptible(stop, requests).await?.into_iter().map(origin).collect();
+            session.conduct(origins, report, mode).await
         };
         let ended = ended.await;
         executor.finish(ended).await
     }
 
-    pub(super) async fn conduct(mut self, mode: Mode) -> Result<Exit, Error> {
-        let (is_json, dry_run) = (self.is_json, !matches!(mode, Mode::Run | Mode::Compare));
-        let plan = interruptible(self.stop, self.origin.plan(dry_run, is_json, self.screen)).await?;
-        let terminal = match mode {
-            Mode::Ask(terminal) => terminal,
-            Mode::Run => return self.execute(&plan, &[], Vec::new()).await,
-            Mode::DryRun | Mode::Compare => {
-                let compares = matches!(mode, Mode::Compare);
-                let events = self.preview(&plan, compares, is_json).await?;
-                if !is_json {
-                    self.screen.result(&render::changes(&plan.steps, &events));
-                }
-                self.report.map(|report| report.write(&plan.steps, &[], &events)).transpose()?;
-                return Ok(match compares {
-                    true => Changes::new(&plan.steps, Events(&events)).exit(),
-                    false => Events(&events).exit(false),
-                });
-            }
-        };
+    pub(super) async fn conduct(
+        &self,
+        origins: Vec<Origin<'_>>,
+        report: Option<ReportFile>,
+        mode: Mode,
+    ) -> Result<Exit, Error> {
+        let dry_run = !matches!(mode, Mode::Run | Mode::Compare);
+        let mut reports = report.map(|it| it.for_runs(origins.len())).transpose()?.into_iter().flatten();
+        let mut parts = Vec::new();
+        for mut origin in origins {
+            let plan = interruptible(self.stop, origin.plan(dry_run, self.is_json, self.screen)).await?;
+            parts.push(Part { origin, plan, report: reports.next(), preview: Vec::new(), withholds_prune: false });
+        }
+        if parts.len() > 1 {
+            let clusters: Vec<_> = parts.iter().map(|part| part.plan.header.clusters.join(", ")).collect();
+            let text =
+                format!("the chart renders differently, so each of these has its own run: {}", clusters.join("; "));
+            self.screen.note(&render::remark(&text));
+        }
+        match mode {
+            Mode::Ask(terminal) => self.ask(&mut parts, terminal).await?,
+            Mode::Run => {}
+            Mode::DryRun | Mode::Compare => return self.show(parts, matches!(mode, Mode::Compare)).await,
+        }
+        self.execute_in_turn(parts).await
+    }
 
-        let preview = self.preview(&plan, false, false).await?;
-        let shown = render::changes(&plan.steps, &preview);
-        // Nobody may be asked about a preview that went into a file.
-        match is_json || !std::io::stdout().is_terminal() {
-            true => self.screen.note(&shown),
-            false => self.screen.result(&shown),
-        }
-        if Changes::new(&plan.steps, Events(&preview)).needs_approval() {
-            interruptible(self.stop, terminal.ask(&render::question(&plan.header), self.screen)).await?;
-        }
-        let deletions = approval::deletions(Events(&preview));
-        if plan.header.operation() == Operation::Undeploy || !deletions.is_empty() {
-            let again = self.preview(&plan, false, false).await?;
-            if !approval::deletions(Events(&again)).is_subset(&deletions) {
-                return Err(Error::Outdated);
+    async fn show(&self, parts: Vec<Part<'_>>, compares: bool) -> Result<Exit, Error> {
+        let mut exit = Exit::Done;
+        for Part { plan, report, .. } in parts {
+            let events = self.preview(&plan, compares, self.is_json).await?;
+            if !self.is_json {
+                self.screen.result(&render::changes(&plan.steps, &events));
             }
-        }
-        let (plan, withholds_prune) = self.origin.approved(Events(&preview)).await?;
-        let screen = self.screen;
-        let exit = self.execute(&plan, &preview, approval::expectations(Events(&preview))).await?;
-        if withholds_prune && exit == Exit::Done {
-            screen.note("nothing was pruned, because the preview could not; run the command again");
-            return Ok(Exit::Failed);
+            report.map(|report| report.write(&plan.steps, &[], &events)).transpose()?;
+            exit = exit.max(match compares {
+                true => Changes::new(&plan.steps, Events(&events)).exit(),
+                false => Events(&events).exit(false),
+            });
         }
         Ok(exit)
+    }
+
+    /// Shows the previews and asks once. Each part then has the plan that was approved.
+    async fn ask(&self, parts: &mut [Part<'_>], terminal: Terminal) -> Result<(), Error> {
+        for Part { plan, preview, .. } in &mut *parts {
+            *preview = self.preview(plan, false, false).await?;
+            let shown = render::changes(&plan.steps, preview);
+            // Nobody may be asked about a preview that went into a file.
+            match self.is_json || !std::io::stdout().is_terminal() {
+                true => self.screen.note(&shown),
+                false => self.screen.result(&shown),
+            }
+        }
+        let needs_approval = |part: &&Part<'_>| {
+            Changes::new(&part.plan.steps, Events(&part.preview)).needs_approval()
+                || matches!(&part.origin, Origin::Files { chart: Some(chart), .. } if chart.takes_over())
+        };
+        if let Some(part) = parts.iter().find(needs_approval) {
+            let clusters = parts.iter().flat_map(|part| part.plan.header.clusters.clone()).collect();
+            let question = render::question(&PlanHeader { clusters, ..part.plan.header.clone() });
+            interruptible(self.stop, terminal.ask(&question, self.screen)).await?;
+        }
+        for Part { origin, plan, preview, withholds_prune, .. } in parts {
+            let deletions = approval::deletions(Events(preview));
+            if plan.header.operation() == Operation::Undeploy || !deletions.is_empty() {
+                let again = self.preview(plan, false, false).await?;
+                if !approval::deletions(Events(&again)).is_subset(&deletions) {
+                    return Err(Error::Outdated);
+                }
+            }
+            (*plan, *withholds_prune) = origin.approved(Events(preview)).await?;
+        }
+        Ok(())
+    }
+
+    /// Executes one plan after the other, and stops where a single run would.
+    async fn execute_in_turn(&self, parts: Vec<Part<'_>>) -> Result<Exit, Error> {
+        let (mut exit, mut succeeded, mut left) = (None, Vec::new(), Vec::new());
+        for part in parts {
+            let header = &part.plan.header;
+            let clusters = header.clusters.join(", ");
+            let stops = header
+                .options
+                .as_ref()
+                .is_some_and(|it| matches!(it.on_failure(), OnFailure::Stop | OnFailure::RollBack));
+            if exit.is_some_and(|exit| self.stop.is_cancelled() || (stops && exit != Exit::Done)) {
+                left.push(clusters);
+                continue;
+            }
+            let ended = match self.execute(part).await {
+                Ok(ended) => ended,
+                Err(error) if exit.is_none() => return Err(error),
+                // The exit code of a refusal would claim that nothing was written.
+                Err(error) => {
+                    self.screen.note(&format!("{}: {}", render::remark(&clusters), render::error(&error)));
+                    error.exit().max(Exit::Failed)
+                }
+            };
+            succeeded.extend((ended == Exit::Done).then_some(clusters));
+            exit = exit.max(Some(ended));
+        }
+        if !left.is_empty() {
+            self.screen.note(&render::remark(&format!("nothing was started on {}", left.join(", "))));
+            exit = exit.max(self.stop.is_cancelled().then_some(Exit::Interrupted));
+        }
+        if exit != Some(Exit::Done) && !succeeded.is_empty() {
+            self.screen.note(&render::remark(&format!("the run on {} has succeeded, and stays", succeeded.join(", "))));
+        }
+        Ok(exit.unwrap_or(Exit::Done))
     }
 
     /// Does a dry run or a comparison.
@@ -202,33 +301,37 @@ impl Session<'_> {
         if self.stop.is_cancelled() { Err(Error::Interrupted) } else { Ok(live.finish()) }
     }
 
-    async fn execute(
-        self,
-        plan: &Plan,
-        preview: &[ExecuteResponse],
-        expectations: Vec<Expectation>,
-    ) -> Result<Exit, Error> {
+    async fn execute(&self, Part { origin, plan, report, preview, withholds_prune }: Part<'_>) -> Result<Exit, Error> {
+        if let Origin::Files { chart: Some(chart), .. } = &origin {
+            chart.before().await?;
+        }
         let is_json = self.is_json;
         let mut live = Live::new(&plan.steps, self.screen).json(is_json);
-        let source = self.source(plan, false, expectations);
+        let source = self.source(&plan, false, approval::expectations(Events(&preview)));
         let ended = run::follow(self.executor, source, (self.screen, self.stop), |event| live.show(event)).await;
         let events = live.finish();
         if !is_json && ended.is_ok() {
             self.screen.result(&render::summary(&plan.steps, &events));
         }
-        let report = self.report.filter(|_| !events.is_empty());
-        let written = report.map(|report| report.write(&plan.steps, preview, &events)).transpose();
+        let report = report.filter(|_| !events.is_empty());
+        let written = report.map(|report| report.write(&plan.steps, &preview, &events)).transpose();
         ended.and(written)?;
-        let exit = Events(&events).exit(self.stop.is_cancelled());
-        match self.origin {
-            _ if plan.header.operation() == Operation::Test && exit == Exit::Done => {
-                return Ok(tested(Events(&events), self.screen));
+        let (events, operation) = (Events(&events), plan.header.operation());
+        let exit = match (origin, events.exit(self.stop.is_cancelled())) {
+            (_, Exit::Done) if operation == Operation::Test => tested(events, self.screen),
+            (Origin::Files { is_by_name: true, .. }, Exit::Done) => removed_by_name(events, self.screen),
+            (Origin::Files { chart: Some(chart), .. }, Exit::Done) if operation == Operation::Deploy => {
+                chart.after(events).await
             }
-            Origin::Files { is_by_name: true, .. } if exit == Exit::Done => {
-                return Ok(removed_by_name(Events(&events), self.screen));
+            (Origin::Files { .. }, exit) => exit,
+            (Origin::Run(..), exit) => {
+                note_left_overs(events, self.screen);
+                exit
             }
-            Origin::Files { .. } => {}
-            Origin::Run(..) => note_left_overs(Events(&events), self.screen),
+        };
+        if withholds_prune && exit == Exit::Done {
+            self.screen.note("nothing was pruned, because the preview could not; run the command again");
+            return Ok(Exit::Failed);
         }
         Ok(exit)
     }

@@ -11,7 +11,12 @@ use super::text::{ALARM, GOOD, WARY, escape, is_unsafe, paint};
 use crate::error::Error;
 
 pub(crate) fn problem(problem: &Problem, files: &[File]) -> String {
-    let hint = if problem.code == "DESIGN_NAME_MISSING" { "name the deployment with --name" } else { &problem.hint };
+    let hint = match &problem.message {
+        _ if problem.code == "DESIGN_NAME_MISSING" => "name the deployment with --name",
+        text if text.contains("`kustomize build`") => "-k FOLDER does that",
+        text if text.contains("`helm template`") => "--chart CHART --values FILE does that",
+        _ => &problem.hint,
+    };
     finding(Level::ERROR, [&problem.code, &problem.message, &problem.field, hint], (&problem.at, &problem.files), files)
 }
 
@@ -43,8 +48,18 @@ pub(crate) fn remark(text: &str) -> String {
     escape(text)
 }
 
+/// Returns the text of another program, indented.
+pub(crate) fn quotation(text: &str) -> String {
+    let lines = text.trim_end().lines().map(|line| format!("    {}", escape(&line.replace('\t', "    "))));
+    lines.map(|line| line.trim_end().to_owned()).collect::<Vec<_>>().join("\n")
+}
+
 pub(crate) fn error(error: &Error) -> String {
-    let text = if let Error::Refused(status) = error { refusal(status) } else { escape(&error.to_string()) };
+    let text = match error {
+        Error::Refused(status) => refusal(status),
+        Error::Program { what, said } if !said.is_empty() => format!("{}:\n{}", escape(what), quotation(said)),
+        _ => escape(&error.to_string()),
+    };
     let hint = error.hint().map(|hint| format!("\nhelp: {hint}")).unwrap_or_default();
     format!("{}: {text}{hint}", paint(ALARM, "error"))
 }
@@ -137,7 +152,7 @@ mod tests {
         let (at, files) = (vec![Position { line, column }], vec!["a.yaml".into()]);
         let found =
             Problem { code: "X".into(), message: "m".into(), field: field.into(), at, files, ..Problem::default() };
-        let rendered = problem(&found, &[File { name: "a.yaml".into(), content: text.to_owned().into() }]);
+        let rendered = problem(&found, &[File { name: "a.yaml".into(), content: text.to_owned().into(), keep: false }]);
         anstream::adapter::strip_str(&rendered).to_string()
     }
 

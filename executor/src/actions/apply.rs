@@ -45,6 +45,9 @@ pub(super) trait Writer {
     /// Takes over the fields of `live` that make the object invalid, and applies it, which removes them.
     async fn clear(&mut self, task: &Task<'_>, force: bool, live: Value) -> Outcome<Self::Applied>;
 
+    /// Empties fields of `live` with the operations of a JSON patch, and applies the object.
+    async fn empty(&mut self, task: &Task<'_>, force: bool, live: Value, edits: Vec<Value>) -> Outcome<Self::Applied>;
+
     /// Deletes `live`, and creates the object again.
     async fn recreate(&mut self, task: &Task<'_>, live: Value) -> Outcome<Self::Applied>;
 }
@@ -107,6 +110,18 @@ async fn get_past<W: Writer>(
             }
             Err(verdict) => outcome.result = Err(verdict),
         }
+    }
+    // A refusal lists only its first causes.
+    while let Some(failure) = refusal::of(&outcome, Reason::Invalid)
+        && let Some(warning) = refusal::drop_nulls(task, &failure).await
+    {
+        outcome.warnings.push(warning);
+        outcome = after(outcome.warnings, writer.send(task, force).await);
+    }
+    if let Some(failure) = refusal::of(&outcome, Reason::Invalid)
+        && let Some((live, edits)) = refusal::to_empty(task, &failure).await
+    {
+        outcome = after(outcome.warnings, writer.empty(task, force, live, edits).await);
     }
     if let Some(failure) = refusal::of(&outcome, Reason::Invalid)
         && let Some(live) = refusal::to_clear(task, &failure).await

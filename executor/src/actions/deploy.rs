@@ -1,7 +1,6 @@
 //! Deploys a step's object to a cluster: leaves it if it is as planned, and else applies it and waits for it.
 
 mod complete;
-mod namespace;
 mod unit;
 mod writer;
 
@@ -13,7 +12,6 @@ use std::{
 use serde_json::Value;
 use switchyard_proto::v1::{self, Evidence};
 
-pub(super) use self::namespace::Namespaces;
 use self::{unit::Unit, writer::Writes};
 use super::{
     Attempt, Done,
@@ -24,6 +22,7 @@ use super::{
     context::Context,
     diff,
     expected::Expectations,
+    namespaces::Namespaces,
     rollback::Formers,
     task::{Task, after_lost_response, done},
     wait,

@@ -11,7 +11,7 @@ use super::{
     apply::{crd, protected},
     context::Context,
     expected::{Changed, Expectations},
-    hooks::Hooks,
+    hook_state::Hooks,
     inventory::{
         Inventory, Seen, deadline_of,
         left_overs::{Dropped, LeftOvers},
@@ -146,6 +146,7 @@ impl Direct {
     ) -> Task<'a> {
         let cx = &self.cx;
         Task {
+            without_nulls: std::sync::Mutex::default(),
             cx,
             inventory: &self.inventory,
             cluster: cx.cluster(at),

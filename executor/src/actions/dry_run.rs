@@ -50,7 +50,7 @@ impl DryRun {
         let direct = &self.direct;
         let act = async |task: Task<'_>| {
             if !direct.cx.plan.undeploys() {
-                return object::deploy(task).await;
+                return object::deploy(task, &self.schemas).await;
             }
             direct.search_before(task.at, order).await;
             Ok(delete::dry_run(&task).await)
@@ -67,6 +67,9 @@ impl DryRun {
             }
             _ => attempt,
         };
+        if attempt.result.as_ref().is_ok_and(|done| done.change == v1::Change::Configured) {
+            self.schemas.note_change((order.step, what.1));
+        }
         // What a dry run cannot determine may succeed, so the deletions that would follow are shown.
         direct
             .predict((order.step, what.1), matches!(attempt.result, Err(Verdict::Refused(_) | Verdict::Again { .. })));

@@ -7,18 +7,16 @@ mod recorded;
 mod run;
 mod situation;
 
-use std::sync::{Mutex, OnceLock};
-
 use futures::future::join_all;
 use switchyard_proto::{
     hooks::Phase,
     v1::{self, DeploymentState},
 };
-use tokio::{sync::OnceCell, time::Instant};
+use tokio::time::Instant;
 
 pub(crate) use self::recorded::{Moment, RecordedHook};
-use self::{record::Stored, run::Run};
-use super::{Attempt, Done, ObjectId, Order, deploy::Namespaces, direct::Direct};
+use self::run::Run;
+use super::{Attempt, Done, Order, direct::Direct, hook_state::OnCluster};
 use crate::{
     kubernetes::locks::Past,
     plan::{
@@ -27,34 +25,10 @@ use crate::{
     },
     policy::{
         hooks::{Decision, Occasion, Record},
-        responses::{classify::Verdict, failure::Failure},
-        resume::{Checkpoint, Earlier, checkpoint},
+        responses::classify::Verdict,
+        resume::{Checkpoint, checkpoint},
     },
 };
-
-/// What a run knows of its hooks.
-pub(super) struct Hooks {
-    /// Whether the plan has steps that are hooks.
-    pub(super) has_steps: bool,
-    /// Empty in a run that writes nothing.
-    pub(super) run_id: String,
-    home: OnceLock<Option<String>>,
-    clusters: Clusters<OnCluster>,
-    namespaces: Namespaces,
-}
-
-#[derive(Default)]
-struct OnCluster {
-    /// The record as the run has found it.
-    stored: OnceCell<Stored>,
-    decision: OnceCell<Decision>,
-    /// Set once the record says that a run is under way.
-    announced: OnceCell<()>,
-    /// Objects of hooks that have succeeded, to be deleted once the others of their event have ended.
-    temporary: Mutex<Vec<ObjectId>>,
-    /// Why the cluster is not rolled back: a hook before that has failed.
-    not_to_revert: OnceLock<Failure>,
-}
 
 /// The hooks of a run on one cluster.
 #[derive(Clone, Copy)]
@@ -63,35 +37,6 @@ pub(super) struct There<'a> {
     plan: &'a Plan,
     at: ClusterIx,
     state: &'a OnCluster,
-}
-
-impl Hooks {
-    pub(super) fn new(plan: &Plan) -> Self {
-        Self {
-            has_steps: plan.hooks().next().is_some(),
-            run_id: String::new(),
-            home: OnceLock::new(),
-            clusters: plan.clusters.iter().map(|_| OnCluster::default()).collect(),
-            namespaces: Namespaces::default(),
-        }
-    }
-
-    /// Continues from what earlier owners of the run have decided and done.
-    pub(super) fn resume(&mut self, earlier: &Earlier) {
-        for (&at, hooks) in &earlier.hooks {
-            let decision = hooks.occasion.try_into().ok().zip(hooks.cause.try_into().ok());
-            let decision = decision.map(|(occasion, cause)| Decision { occasion, cause });
-            self.clusters[at].decision = OnceCell::new_with(decision);
-        }
-        for (at, done) in earlier.hooks_done.iter().filter(|(_, done)| done.is_temporary) {
-            let temporary = self.clusters[*at].temporary.get_mut().expect("nothing panics while it holds the lock");
-            temporary.push(done.object.clone().into());
-        }
-    }
-
-    pub(super) fn not_to_revert(&self, at: ClusterIx) -> Option<&Failure> {
-        self.clusters[at].not_to_revert.get()
-    }
 }
 
 impl Direct {

@@ -1,6 +1,6 @@
 //! One attempt at one object on one cluster: what is known of the object, and the requests that are built from that.
 
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock};
 
 use bytes::Bytes;
 use serde_json::Value;
@@ -55,6 +55,8 @@ pub(super) struct Task<'a> {
     pub(super) policy: Policy,
     /// The object as JSON, as it is sent. [`Task::manifest`] prepares it, which an object that is left as it is never needs.
     pub(super) manifest: OnceCell<Bytes>,
+    /// What is sent instead, once the API server has refused nulls in the manifest.
+    pub(super) without_nulls: Mutex<Option<Bytes>>,
     /// The object before the write, if a list has shown it.
     pub(super) seen: Option<&'a Seen>,
     /// The design's tracking annotation before the write, if the object has one and that is known.
@@ -159,6 +161,9 @@ impl<'a> Task<'a> {
     /// Returns the object as it is sent. It has no digest annotation if the schema of its kind on the cluster is unknown.
     pub(super) async fn manifest(&self) -> Bytes {
         let Self { cx, object, order, cluster, .. } = self;
+        if let Some(manifest) = self.without_nulls.lock().expect("nothing panics while it holds the lock").clone() {
+            return manifest;
+        }
         let prepare = async || {
             let stamp = if self.is_of_an_adapter() { None } else { cx.manifests.stamp(order.step, object) };
             let Some(stamp) = stamp else { return object.manifest.clone() };

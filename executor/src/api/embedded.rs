@@ -25,8 +25,16 @@ use crate::{
         addresses::Reach,
         helm,
     },
-    engine::{self, Engine, callers::Callers, history::Role, preflight::Ahead},
-    kubernetes::client::{access::Access, plugin::User},
+    engine::{
+        self, Engine,
+        callers::Callers,
+        history::Role,
+        preflight::{self, Ahead},
+    },
+    kubernetes::client::{
+        access::{Access, Source},
+        plugin::User,
+    },
 };
 
 /// Settings of an [`Embedded`] executor. The defaults are those of the flags in [`Flags`](crate::Flags).
@@ -161,6 +169,18 @@ impl Embedded {
     /// failures are reported by that run. Contexts with an exec plugin are left to it. Needs a Tokio runtime.
     pub fn connect(&self, contexts: &[String]) {
         self.ahead.begin(&self.engine, contexts);
+    }
+
+    /// Returns a client for a context, with the credentials that a run has.
+    ///
+    /// # Errors
+    ///
+    /// Returns why the cluster cannot be used.
+    #[doc(hidden)]
+    pub async fn client(&self, context: &str) -> Result<kube::Client, String> {
+        let id = uuid::Uuid::new_v4().to_string();
+        let connection = preflight::check(&self.engine, (context, &Source::Name), &id, None, false).await;
+        connection.map(|it| it.watching()).map_err(|error| error.to_string())
     }
 
     /// Returns the `current-context` of the first file of the kubeconfig that sets one.

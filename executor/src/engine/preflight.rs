@@ -329,7 +329,7 @@ fn for_caller(engine: &Engine, error: client::access::Error) -> client::access::
     }
 }
 
-async fn check(
+pub(crate) async fn check(
     engine: &Engine,
     (name, source): (&str, &Source),
     run_id: &str,

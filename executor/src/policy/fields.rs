@@ -2,6 +2,7 @@
 //!
 //! Deploy, dry run, comparison and the proof of "unchanged" all ask here, so they agree.
 
+pub(crate) mod empty;
 pub(crate) mod filled;
 pub(crate) mod ignore;
 pub(crate) mod others;

@@ -51,6 +51,7 @@ impl<'t> Reader<'_, 't> {
             }
         }
         objects.iter_mut().for_each(name_if_generated);
+        objects.iter_mut().filter(|object| self.origins.keeps(object.at)).for_each(keep);
         self.identify(&mut objects);
         // The value says whether the object is ordinary. Hooks have an order of their own.
         let mut ids = HashMap::new();
@@ -235,6 +236,17 @@ pub(crate) fn annotation<'c>(object: &'c Component<'_>, key: &str) -> Option<&'c
 /// Returns whether an object is a hook. The components of a Meshery design never are, as in Meshery.
 pub(crate) fn role(object: &Component<'_>) -> Role {
     if object.is_manifest() { Role::of(|key| annotation(object, key)) } else { Role::Ordinary }
+}
+
+/// Marks an object as one that is never deleted, unless it says otherwise. Malformed metadata is left for its own problem.
+fn keep(object: &mut Component<'_>) {
+    const KEEP: &str = "switchyard.dev/keep";
+    let metadata = object.configuration.get("metadata").and_then(Node::as_map);
+    let has_place =
+        metadata.is_some_and(|it| it.get("annotations").is_none_or(|it| it.is_null() || it.as_map().is_some()));
+    if has_place && annotation(object, KEEP).is_none() {
+        object.configuration.map_mut("metadata").map_mut("annotations").set(KEEP, Node::string(At::START, "true"));
+    }
 }
 
 /// Gives a hook that has only `generateName` a placeholder as its name. The executor replaces that in each run.

@@ -3,6 +3,8 @@
 //! Go's reader (`sigs.k8s.io/yaml`) follows YAML 1.1. Where the two versions read one text as different values, the meaning is
 //! ambiguous and the text is refused. Text that Go refuses is refused too, because nothing else could read the design.
 
+use granit_parser::{ErrorKind, Parser};
+
 /// A scalar inside `[…]` or `{…}`.
 #[derive(Clone, Copy)]
 pub(super) struct Flow {
@@ -71,6 +73,31 @@ pub(super) fn prologue(source: &str) -> Option<(usize, &'static str)> {
 pub(super) fn is_anchor(name: &str, rest: &str) -> bool {
     let known = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
     name.bytes().all(known) && (rest.is_empty() || rest.starts_with([' ', '\t', '\r', '\n', ',', ']', '}']))
+}
+
+/// Reports whether a text may have a comment without a space before it, as in `"x"# note`.
+pub(super) fn may_have_attached_comment(source: &str) -> bool {
+    memchr::memchr_iter(b'#', source.as_bytes())
+        .any(|at| source[..at].ends_with(['"', '\'', ']', '}', '|', '>', '-', '+']))
+}
+
+/// Returns the text with spaces in place of such comments, which Go accepts and the parser does not; `None` if it has none.
+pub(super) fn without_attached_comments(source: &str) -> Option<String> {
+    /// Bytes that are parsed at most. The parser stops at each such comment, and has to start again.
+    const EFFORT: usize = 4 << 20;
+    let first = |text: &str| {
+        let error = Parser::new_from_str(text).find_map(Result::err)?;
+        let at = error.marker().byte_offset().filter(|_| matches!(error.kind(), ErrorKind::CommentNotSeparated))?;
+        let start = at + text.get(at..)?.find('#')?;
+        Some(start..text[start..].find(['\r', '\n']).map_or(text.len(), |length| start + length))
+    };
+    let mut copy: Option<String> = None;
+    for _ in 0..=EFFORT / source.len().max(1 << 10) {
+        let text = copy.as_deref().or(may_have_attached_comment(source).then_some(source));
+        let Some(comment) = text.and_then(first) else { break };
+        copy.get_or_insert_with(|| source.into()).replace_range(comment.clone(), &" ".repeat(comment.len()));
+    }
+    copy
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use super::yaml::{self, Dialect};
-use super::{Doubt, Entry, Limits, Node, Value, read_within, scalar};
+use super::{Doubt, Entry, Limits, Node, Value, dialect, read_within, scalar};
 use crate::budget::{Budget, Spent};
 use crate::problem::{Problem, Problems};
 use crate::text::{At, Text};
@@ -56,15 +56,18 @@ impl<'t> Stream<'t> {
                 continue;
             }
             let is_yaml = !looks_like_json || is_flow || read.2.is_some();
-            let differs = |node: &Node<'_>| is_manifest(node) && (!read.1.is_empty() || has_word(node, part));
-            let read = if is_yaml && read.0.as_ref().is_some_and(differs) {
-                let (_, _, doubt) = read;
+            let differs = match &read.0 {
+                Some(node) => is_manifest(node) && (!read.1.is_empty() || has_word(node, part) || has_sign(part)),
+                None => dialect::may_have_attached_comment(part),
+            };
+            let mut read = read;
+            if is_yaml && differs {
                 budget.rewind(before);
                 let (node, problems, _) = as_yaml(part, Dialect::Kubectl, limits, budget);
-                (node, problems, doubt)
-            } else {
-                read
-            };
+                if read.0.is_some() || node.as_ref().is_some_and(is_manifest) {
+                    read = (node, problems, read.2);
+                }
+            }
             self.is_whole = start == 0 && part.len() == range.len() && !is_flow;
             self.add(read, start, budget)?;
         }
@@ -115,6 +118,13 @@ fn has_word(node: &Node<'_>, source: &str) -> bool {
         Value::Map(map) => map.iter().any(|entry| scalar::word(&entry.key).is_some() || has_word(&entry.node, source)),
         _ => false,
     }
+}
+
+/// Reports whether a text may have a merge key, or end in a block scalar without a line break.
+fn has_sign(source: &str) -> bool {
+    let mut merges = memchr::memmem::find_iter(source.as_bytes(), "<<");
+    merges.any(|at| source[at + 2..].trim_start_matches(' ').starts_with(':'))
+        || (!source.ends_with('\n') && source.contains(['|', '>']))
 }
 
 /// Reports whether the first key of a text that starts with a bracket has double quotes, unlike most YAML in flow style.

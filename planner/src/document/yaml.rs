@@ -2,7 +2,7 @@
 //! value.
 
 use std::borrow::Cow;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -21,7 +21,8 @@ use crate::text::{At, Text};
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Dialect {
     Design,
-    /// `yes`, `no`, `on` and `off` are booleans, and a key may be repeated with the same value, as Helm charts often do.
+    /// `yes`, `no`, `on` and `off` are booleans, and a key may be repeated with the same value, as Helm charts often do. `<<`
+    /// overwrites the keys before it and may be repeated, a comment needs no space before it, and the last line has a line break.
     Kubectl,
 }
 
@@ -48,7 +49,12 @@ pub(super) fn read_as<'t>(
         document: None,
     };
     reader.builder.allows_repeats = dialect == Dialect::Kubectl;
-    let end = reader.run(text);
+    let end = match dialect {
+        Dialect::Kubectl if let Some(copy) = dialect::without_attached_comments(text.as_str()) => {
+            reader.run(&copy, |text| Cow::Owned(text.into_owned()))
+        }
+        Dialect::Kubectl | Dialect::Design => reader.run(text.as_str(), |text| text),
+    };
     let mut problems = reader.builder.problems;
     match end {
         Ok(()) => {
@@ -78,8 +84,8 @@ struct Reader<'t, 'l> {
 struct Open {
     /// 0 for none.
     anchor: usize,
-    /// Whether it contains the merge key `<<`.
-    merges: bool,
+    /// Number of its merge keys `<<`.
+    merges: usize,
     /// Whether it is in flow style, or inside a value that is.
     flow: bool,
 }
@@ -99,21 +105,23 @@ struct Size {
 
 /// The merge key.
 const MERGE: &str = "<<";
+/// Start of the numbered keys that stand for further merge keys of a map, since a tree has each key once.
+const FURTHER_MERGE: &str = "<< <<";
 
 impl<'t> Reader<'t, '_> {
-    fn run(&mut self, text: Text<'t>) -> Result<()> {
+    /// `keep` makes a part of `source` last as long as the tree.
+    fn run<'s>(&mut self, source: &'s str, keep: fn(Cow<'s, str>) -> Cow<'t, str>) -> Result<()> {
         // The builder checks the depth itself and has the better message. The parser's limits are a safety net.
         let options = granit_parser::options! {
             emit_comments: false,
-            // Both as in Go's reader.
-            block_scalar_eof_without_line_feed: true,
+            // Both as in Go's reader. kubectl ends each line with a line break before that reader gets it.
+            block_scalar_eof_without_line_feed: self.dialect == Dialect::Design,
             bom_inside_document_as_content: true,
             // Needed to check their names.
             emit_anchor_events: true,
             flow_nesting_limit: self.limits.depth + 1,
             block_nesting_limit: self.limits.depth + 1,
         };
-        let source = text.as_str();
         if let Some((offset, what)) = dialect::prologue(source) {
             return Err(self.wrong(At::new(offset), what));
         }
@@ -122,10 +130,14 @@ impl<'t> Reader<'t, '_> {
             let at = at(&span.start);
             match event {
                 Event::Scalar(text, style, anchor, tag) => {
-                    let key = self.builder.key_is_due();
+                    let (key, mut text) = (self.builder.key_is_due(), keep(text));
                     if key && style == ScalarStyle::Plain && tag.is_none() && text == MERGE {
                         // A quoted `<<` is an ordinary key. Maps that contain both are not distinguished.
-                        self.open.last_mut().expect("a key is inside a map").merges = true;
+                        let merges = &mut self.open.last_mut().expect("a key is inside a map").merges;
+                        if *merges > 0 && self.dialect == Dialect::Kubectl {
+                            text = format!("{FURTHER_MERGE}{merges}").into();
+                        }
+                        *merges += 1;
                     }
                     if self.in_brackets() {
                         let end = self::at(&span.end).offset();
@@ -173,7 +185,7 @@ impl<'t> Reader<'t, '_> {
                 Event::SequenceEnd | Event::MappingEnd => {
                     let node = self.builder.close();
                     let Open { anchor, merges, .. } = self.open.pop().expect("events of a parser are balanced");
-                    let node = if merges { self.merged(node)? } else { node };
+                    let node = if merges > 0 { self.merged(node)? } else { node };
                     self.finished(node, anchor)?;
                 }
                 _ => {}
@@ -192,7 +204,7 @@ impl<'t> Reader<'t, '_> {
         }
         self.builder.open(at, map)?;
         let flow = self.in_brackets() || matches!(source.as_bytes().get(at.offset()), Some(b'{' | b'['));
-        self.open.push(Open { anchor, merges: false, flow });
+        self.open.push(Open { anchor, merges: 0, flow });
         Ok(())
     }
 
@@ -309,26 +321,39 @@ impl<'t> Reader<'t, '_> {
         size
     }
 
-    /// Merges the maps under `<<` into the map that contains it. Its own entries take precedence, then those of the first map.
+    /// Merges the maps under `<<` into the map that contains it. Its own entries take precedence, then those of the first map. For
+    /// kubectl, only the entries after `<<` take precedence.
     fn merged(&self, node: Node<'t>) -> Result<Node<'t>> {
-        let Value::Map(mut map) = node.value else { return Ok(node) };
-        let Some(merge) = map.remove(MERGE) else { return Ok(Node::new(node.at, Value::Map(map))) };
-        let sources = match merge.value {
-            Value::List(list) => list,
-            value => vec![Node::new(merge.at, value)],
-        };
-        let mut held: HashSet<Cow<'t, str>> = map.iter().map(|entry| entry.key.clone()).collect();
-        for source in sources {
-            let Value::Map(Map(entries)) = source.value else {
-                return Err(self.wrong(source.at, "`<<` takes a map or a list of maps"));
+        let Value::Map(Map(written)) = node.value else { return Ok(node) };
+        let is_merge = |entry: &Entry<'_>| entry.key == MERGE || entry.key.starts_with(FURTHER_MERGE);
+        let (merges, mut map): (Vec<_>, Vec<_>) = written.into_iter().enumerate().partition(|(_, it)| is_merge(it));
+        let mut held: HashMap<Cow<'t, str>, usize> =
+            map.iter().enumerate().map(|(index, (_, entry))| (entry.key.clone(), index)).collect();
+        for (place, Entry { node: merge, .. }) in merges {
+            let sources = match merge.value {
+                Value::List(list) => list,
+                value => vec![Node::new(merge.at, value)],
             };
-            if map.0.len() + entries.len() > self.limits.keys {
-                let message = format!("with `<<` merged, a map has more than {} keys", self.limits.keys);
-                return Err(Box::new(Problem::new(Kind::LimitExceeded, self.builder.path(), source.at, message)));
+            for source in sources {
+                let Value::Map(Map(entries)) = source.value else {
+                    return Err(self.wrong(source.at, "`<<` takes a map or a list of maps"));
+                };
+                if map.len() + entries.len() > self.limits.keys {
+                    let message = format!("with `<<` merged, a map has more than {} keys", self.limits.keys);
+                    return Err(Box::new(Problem::new(Kind::LimitExceeded, self.builder.path(), source.at, message)));
+                }
+                for entry in entries {
+                    match *held.entry(entry.key.clone()).or_insert(map.len()) {
+                        index if index == map.len() => map.push((place, entry)),
+                        index if self.dialect == Dialect::Kubectl && map[index].0 < place => {
+                            map[index] = (place, entry)
+                        }
+                        _ => {}
+                    }
+                }
             }
-            map.0.extend(entries.into_iter().filter(|entry| held.insert(entry.key.clone())));
         }
-        Ok(Node::new(node.at, Value::Map(map)))
+        Ok(Node::new(node.at, Value::Map(Map(map.into_iter().map(|(_, entry)| entry).collect()))))
     }
 
     fn wrong(&self, at: At, what: &str) -> Box<Problem> {

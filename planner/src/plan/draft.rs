@@ -554,6 +554,24 @@ impl<'t> Check<'t, '_, '_> {
             self.warnings.add(|| Warning { at, ..warning(self.component) });
         }
         self.warnings.leave_out(more);
+        if self.component.is_manifest() {
+            self.repair();
+        }
+    }
+
+    fn repair(&mut self) {
+        let Component { configuration, api_version, kind, .. } = &mut *self.component;
+        for found in manifest::repair::repair(configuration, api_version, kind) {
+            let manifest::repair::Finding { path, at, message, conflicts_with } = found;
+            match conflicts_with {
+                Some(earlier) => self.problems.push(
+                    Problem::new(Kind::DuplicateKey, path, at, message).repeats(earlier).of(self.component.subject()),
+                ),
+                None => self
+                    .warnings
+                    .add(|| Warning { at, ..self.component.warning_at(path, Code::ValueSuspicious, message) }),
+            }
+        }
     }
 
     /// Warns of fields that an adapter loses. An adapter called with ProcessOAM builds the object from `metadata` and `spec` and

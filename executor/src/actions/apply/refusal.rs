@@ -5,7 +5,7 @@
 
 use std::sync::OnceLock;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::{
     actions::{pods, task::Task},
@@ -17,7 +17,7 @@ use crate::{
     },
     plan::relations::is_custom,
     policy::{
-        fields::{self, filled},
+        fields::{self, empty, filled},
         ownership::{is_of_a_design, manager_in, managers},
         responses::{
             classify::{self, Verdict},
@@ -60,9 +60,14 @@ pub(super) async fn to_clear(task: &Task<'_>, invalid: &Failure) -> Option<Value
         return None;
     }
     let live = task.read().await.ok()??;
-    let stays_with_another = matches!(task.treatment(&Metadata::of(&live)), Treatment::Share(_) | Treatment::Refuse(_));
     let is_obstructed = task.cx.taken().is_in(&live) || stale_strategy(task, &live).is_some();
-    if !is_obstructed || fields::is_paused(&live) || stays_with_another {
+    if is_obstructed { if_valid_as_new(task, live).await } else { None }
+}
+
+/// Returns the object if the run may write it, and the manifest alone is valid.
+async fn if_valid_as_new(task: &Task<'_>, live: Value) -> Option<Value> {
+    let stays_with_another = matches!(task.treatment(&Metadata::of(&live)), Treatment::Share(_) | Treatment::Refuse(_));
+    if fields::is_paused(&live) || stays_with_another {
         return None;
     }
     match validate_as_new(task, std::slice::from_ref(&live)).await {
@@ -70,6 +75,33 @@ pub(super) async fn to_clear(task: &Task<'_>, invalid: &Failure) -> Option<Value
         Err(verdict) if verdict.failure().reason != Reason::Forbidden => None,
         Ok(()) | Err(_) => Some(live),
     }
+}
+
+/// Takes the nulls that make a custom resource `invalid` out of what the task sends. Returns a warning if there were any.
+pub(super) async fn drop_nulls(task: &Task<'_>, invalid: &Failure) -> Option<String> {
+    let mut manifest = custom_resource(task).await?;
+    let fields = empty::drop_nulls(&mut manifest, &invalid.causes);
+    fields.first()?;
+    *task.without_nulls.lock().expect("nothing panics while it holds the lock") = Some(manifest.to_string().into());
+    Some(capped(&format!("null was left out, because the schema does not allow it in {}", fields.join(", "))))
+}
+
+/// Returns the object and the operations of a JSON patch for it, if it is `invalid` only because an apply cannot empty a field.
+pub(super) async fn to_empty(task: &Task<'_>, invalid: &Failure) -> Option<(Value, Vec<Value>)> {
+    let manifest = custom_resource(task).await?;
+    let mut places = empty::refused(&manifest, &invalid.causes);
+    places.first()?;
+    let live = task.read().await.ok()??;
+    places.retain(|it| live.pointer(&it.pointer).is_some_and(|held| Some(held) != manifest.pointer(&it.pointer)));
+    places.first()?;
+    let replace =
+        |it: &empty::Place| json!({"op": "replace", "path": it.pointer, "value": manifest.pointer(&it.pointer)});
+    Some((if_valid_as_new(task, live).await?, places.iter().map(replace).collect()))
+}
+
+async fn custom_resource(task: &Task<'_>) -> Option<Value> {
+    let is_meant = is_custom(task.subject.api_version) && !task.is_of_an_adapter();
+    if is_meant { serde_json::from_slice(&task.manifest().await).ok() } else { None }
 }
 
 pub(in crate::actions) fn stale_strategy(task: &Task<'_>, live: &Value) -> Option<Value> {

@@ -75,6 +75,16 @@ impl Writer for Writes {
         take_over(task, &task.patch(force).await, live).await
     }
 
+    async fn empty(&mut self, task: &Task<'_>, force: bool, live: Value, edits: Vec<Value>) -> Outcome<Applied> {
+        let (patch, version) = (task.patch(force).await, Metadata::of(&live).resource_version);
+        self.sent += 1;
+        if !apply::edit(task.cluster, &patch, edits, &version, task.order.answer_deadline).await {
+            return failed(classify::changed_meanwhile(&task.subject));
+        }
+        let Outcome { result, warnings } = self.send(task, force).await;
+        Outcome { result: result.map(|applied| Applied { change: Change::Configured, ..applied }), warnings }
+    }
+
     async fn recreate(&mut self, task: &Task<'_>, live: Value) -> Outcome<Applied> {
         let Task { cluster, order, .. } = task;
         let uid = Metadata::of(&live).uid;

@@ -7,7 +7,7 @@
 use serde_json::Value;
 use switchyard_proto::v1::Evidence;
 
-use super::request;
+use super::{request, schema::Schemas};
 use crate::{
     actions::{
         Attempt, Done, Observed,
@@ -64,12 +64,11 @@ impl Writer for NoWrites {
 
     /// This takes several writes, so no single dry run shows it, and the object is compared field by field.
     async fn clear(&mut self, task: &Task<'_>, _: bool, live: Value) -> Outcome<Rehearsed> {
-        let applied = Applied { change: Change::Configured, ..unchanged(Metadata::of(&live)) };
-        let diff = diff::by_field(task, &live);
-        Outcome {
-            result: Ok(Rehearsed { applied, diff, before: Some(live), ..Rehearsed::default() }),
-            warnings: Vec::new(),
-        }
+        Outcome { result: Ok(by_field(task, live)), warnings: Vec::new() }
+    }
+
+    async fn empty(&mut self, task: &Task<'_>, force: bool, live: Value, _: Vec<Value>) -> Outcome<Rehearsed> {
+        self.clear(task, force, live).await
     }
 
     async fn recreate(&mut self, task: &Task<'_>, live: Value) -> Outcome<Rehearsed> {
@@ -78,8 +77,13 @@ impl Writer for NoWrites {
     }
 }
 
+fn by_field(task: &Task<'_>, live: Value) -> Rehearsed {
+    let applied = Applied { change: Change::Configured, ..unchanged(Metadata::of(&live)) };
+    Rehearsed { applied, diff: diff::by_field(task, &live), before: Some(live), ..Rehearsed::default() }
+}
+
 /// Finds out what deploying the object would do.
-pub(super) async fn deploy(mut task: Task<'_>) -> Result<Attempt, Verdict> {
+pub(super) async fn deploy(mut task: Task<'_>, schemas: &Schemas) -> Result<Attempt, Verdict> {
     if let Some(left) = hold::look(&mut task).await?.map(|left| *left).or_else(|| task.proven().map(Left::listed)) {
         return Ok(left.into_attempt(&task));
     }
@@ -99,6 +103,15 @@ pub(super) async fn deploy(mut task: Task<'_>) -> Result<Attempt, Verdict> {
             let tried = try_elsewhere(task).await.unwrap_or_else(|| failed(Verdict::Unknown(missing)));
             warnings.extend(tried.warnings);
             tried.result
+        }
+        Err(Verdict::Refused(invalid))
+            if invalid.reason == Reason::Invalid
+                && let Some(checked) = Box::pin(schemas.check_if_redefined(task)).await =>
+        {
+            warnings.push(checked?);
+            let namespace = task.subject.namespace.to_owned();
+            let applied = Applied { change: Change::Created, namespace, ..Applied::default() };
+            Ok(task.read().await?.map_or(Rehearsed { applied, ..Rehearsed::default() }, |live| by_field(task, live)))
         }
         result => result,
     };

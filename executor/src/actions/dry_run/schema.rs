@@ -1,20 +1,24 @@
 //! Dry runs of objects whose kind the cluster does not serve yet, because the design contains its CRD.
-//! They are checked against the CRD's own schema. The cluster is only asked whether the namespace exists.
+//! They are checked against the CRD's own schema. The cluster is only asked whether the namespace exists. The same schema decides on
+//! an object that the cluster refuses while the run would change its CRD.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashSet},
     sync::{Arc, Mutex},
 };
 
 use serde_json::Value;
 use switchyard_proto::v1::Evidence;
-use tokio::{sync::OnceCell, time::timeout_at};
+use tokio::{
+    sync::OnceCell,
+    time::{Instant, timeout_at},
+};
 
 use crate::{
     actions::{
         Attempt, Order,
         context::Context,
-        task::{done, namespace_of},
+        task::{Task, done, namespace_of},
     },
     kubernetes::objects::{
         Change, Cluster,
@@ -40,11 +44,40 @@ const NAMED: usize = 3;
 type Read = Result<Arc<Schema>, Unusable>;
 type Once = Arc<OnceCell<Read>>;
 
-/// The schemas of the plan's CRDs, by step and version. Each is read once.
+const NOT_CHECKED: &str = "its validation rules (x-kubernetes-validations) and admission were not checked";
+
+/// The schemas of the plan's CRDs.
 #[derive(Default)]
-pub(super) struct Schemas(Mutex<BTreeMap<(StepIx, String), Once>>);
+pub(super) struct Schemas {
+    /// By step and version. Each is read once.
+    read: Mutex<BTreeMap<(StepIx, String), Once>>,
+    changed: Mutex<HashSet<(StepIx, ClusterIx)>>,
+}
 
 impl Schemas {
+    /// Notes that a step would change its object on a cluster.
+    pub(super) fn note_change(&self, unit: (StepIx, ClusterIx)) {
+        self.changed.lock().expect("nothing panics while it holds the lock").insert(unit);
+    }
+
+    /// Checks an object against the CRD in the design, if the run would change that CRD. Returns a note if the object matches.
+    pub(super) async fn check_if_redefined(&self, task: &Task<'_>) -> Option<Result<String, Verdict>> {
+        let is_changed = |by: &StepIx| {
+            self.changed.lock().expect("nothing panics while it holds the lock").contains(&(*by, task.at))
+        };
+        let by = task.object.kind_by.filter(is_changed)?;
+        let (step, deadline) = (&task.cx.plan.steps[by], task.order.answer_deadline);
+        let version = task.subject.api_version.rsplit('/').next()?;
+        let schema = timeout_at(deadline, self.schema(by, version, step.object_or_hook()?)).await.ok()?.ok()?;
+        let (causes, component) = (judge(schema, task.object, deadline).await?, &step.component.name);
+        Some(match causes.is_empty() {
+            true => Ok(format!(
+                "as checked against the schema of component {component}, which the run changes; {NOT_CHECKED}"
+            )),
+            false => Err(does_not_match(&task.subject, component, causes)),
+        })
+    }
+
     /// Checks an object whose kind is `missing` against the CRD in the design.
     pub(super) async fn check(
         &self,
@@ -80,19 +113,15 @@ impl Schemas {
         if let Some(verdict) = without_namespace(cx, cluster, &subject, object, order).await {
             return Attempt::ended(verdict);
         }
-        let (judge, manifest) = (schema, object.manifest.clone());
-        let judged = tokio::task::spawn_blocking(move || {
-            serde_json::from_slice::<Value>(&manifest).map(|it| judge.judge(&it)).unwrap_or_default()
-        });
-        let Ok(Ok(causes)) = timeout_at(order.answer_deadline, judged).await else { return Attempt::ended(missing) };
+        let Some(causes) = judge(schema, object, order.answer_deadline).await else { return Attempt::ended(missing) };
         if !causes.is_empty() {
             return Attempt::ended(does_not_match(&subject, component, causes));
         }
         let applied =
             Applied { change: Change::Created, namespace: subject.namespace.to_owned(), ..Applied::default() };
         let note = format!(
-            "as checked against the schema of component {component}, because kind {} does not exist before the run; its \
-             validation rules (x-kubernetes-validations) and admission were not checked",
+            "as checked against the schema of component {component}, because kind {} does not exist before the run; \
+             {NOT_CHECKED}",
             subject.kind
         );
         Attempt { warnings: vec![note], ..Attempt::done(done(&subject, applied, Evidence::Written), 0) }
@@ -100,7 +129,7 @@ impl Schemas {
 
     async fn schema(&self, by: StepIx, version: &str, definition: &plan::Direct) -> Read {
         let cell = {
-            let mut schemas = self.0.lock().expect("nothing panics while it holds the lock");
+            let mut schemas = self.read.lock().expect("nothing panics while it holds the lock");
             schemas.entry((by, version.to_owned())).or_default().clone()
         };
         let read = || async {
@@ -111,6 +140,15 @@ impl Schemas {
         };
         cell.get_or_init(read).await.clone()
     }
+}
+
+/// Returns what is wrong with an object; `None` if that takes too long.
+async fn judge(schema: Arc<Schema>, object: &plan::Direct, deadline: Instant) -> Option<Vec<Cause>> {
+    let manifest = object.manifest.clone();
+    let judged = tokio::task::spawn_blocking(move || {
+        serde_json::from_slice::<Value>(&manifest).map(|it| schema.judge(&it)).unwrap_or_default()
+    });
+    timeout_at(deadline, judged).await.ok()?.ok()
 }
 
 /// Returns the verdict if the object's namespace would not exist in the run. None if it would, or if that is

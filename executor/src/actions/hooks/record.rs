@@ -7,6 +7,7 @@ use tokio::time::{Duration, Instant, sleep};
 
 use super::There;
 use crate::{
+    actions::hook_state::Stored,
     kubernetes::{
         client::discovery::Resource,
         locks::Past,
@@ -31,19 +32,6 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of attempts at a write, and the pause between them.
 const TRIES: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(300);
-
-pub(super) enum Stored {
-    Absent,
-    There(Record),
-    /// The credentials may not read it.
-    Forbidden,
-}
-
-impl Stored {
-    pub(super) fn record(&self) -> Option<&Record> {
-        if let Self::There(record) = self { Some(record) } else { None }
-    }
-}
 
 impl<'a> There<'a> {
     /// Returns the namespace of the record. Only a full deployment knows where its objects are, so others follow the Lease.

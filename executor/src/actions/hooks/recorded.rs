@@ -15,9 +15,9 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, field::Empty};
 
-use super::{There, record::Stored, run::Run};
+use super::{There, run::Run};
 use crate::{
-    actions::{Attempt, ObjectId, direct::Direct},
+    actions::{Attempt, ObjectId, direct::Direct, hook_state::Stored},
     kubernetes::locks::Past,
     plan::{
         Hook,

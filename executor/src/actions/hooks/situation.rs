@@ -3,9 +3,9 @@
 use futures::{FutureExt as _, StreamExt as _, stream};
 use switchyard_proto::v1;
 
-use super::{There, record::Stored};
+use super::There;
 use crate::{
-    actions::{Order, compare::compare, task::Task},
+    actions::{Order, compare::compare, hook_state::Stored, task::Task},
     kubernetes::{
         locks::Past,
         objects::{

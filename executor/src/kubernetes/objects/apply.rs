@@ -127,10 +127,21 @@ pub(crate) async fn set_owners(
     resource_version: &str,
     deadline: Instant,
 ) -> bool {
-    let patch = serde_json::json!([
-        managed_fields::patch(owners),
-        {"op": "replace", "path": "/metadata/resourceVersion", "value": resource_version},
-    ]);
+    edit(cluster, what, vec![managed_fields::patch(owners)], resource_version, deadline).await
+}
+
+/// Sends the operations of a JSON patch. Reports whether that succeeded; it does not if the object has another resource version by
+/// now.
+pub(crate) async fn edit(
+    cluster: &Cluster,
+    what: &Patch<'_>,
+    mut operations: Vec<Value>,
+    resource_version: &str,
+    deadline: Instant,
+) -> bool {
+    operations
+        .push(serde_json::json!({"op": "replace", "path": "/metadata/resourceVersion", "value": resource_version}));
+    let patch = Value::from(operations);
     let path = format!("{}?fieldManager={}", object::path(&what.subject, what.resource), what.manager);
     let request = Request::patch(path).header(header::CONTENT_TYPE, "application/json-patch+json");
     let Ok(request) = request.body(Body::from(Bytes::from(patch.to_string()))) else { return false };

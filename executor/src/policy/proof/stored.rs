@@ -63,7 +63,7 @@ impl Rules {
             ("apiGroup", text) => parent == "subjects" && text == "",
             ("annotations" | "labels", Value::Object(map)) => parent == "metadata" && map.is_empty(),
             ("data" | "nodeSelector", Value::Object(map)) => self.drops_empty && map.is_empty(),
-            ("args" | "command" | "envFrom" | "tolerations", Value::Array(list)) => self.drops_empty && list.is_empty(),
+            (_, Value::Array(list)) => self.drops_empty && list.is_empty(),
             _ => false,
         }
     }
@@ -88,6 +88,13 @@ impl Rules {
             ("subjects", "apiGroup") => held == RBAC && holder["kind"] != "ServiceAccount",
             ("volumeClaimTemplates", "kind") => held == "PersistentVolumeClaim",
             ("volumeClaimTemplates", "status") => *held == serde_json::json!({"phase": "Pending"}),
+            ("strategy" | "updateStrategy", "type") => held == "RollingUpdate",
+            ("strategy" | "updateStrategy", "rollingUpdate") => held.as_object().is_some_and(|update| {
+                update.iter().all(|(key, it)| self.fills_in(Field { parent: name, name: key }, held, it))
+            }),
+            ("rollingUpdate", "maxSurge") => held == "25%" || held == 0,
+            ("rollingUpdate", "maxUnavailable") => held == "25%" || held == 1,
+            ("rollingUpdate", "partition") => held == 0,
             ("spec", "volumeMode") => held == "Filesystem",
             ("metadata", "creationTimestamp") => held.is_null(),
             _ => false,

@@ -360,7 +360,7 @@ fn stored_in_another_form(stage: &Stage) -> Vec<Value> {
         }],
         "affinity": null, "hostAliases": [], "hostIPC": false, "hostNetwork": false, "hostPID": false, "imagePullSecrets": [],
         "initContainers": [], "nodeSelector": {}, "priorityClassName": "", "tolerations": [], "topologySpreadConstraints": [],
-        "volumes": [],
+        "volumes": [], "securityContext": {"fsGroup": 1, "sysctls": [], "supplementalGroups": [], "seLinuxOptions": {}},
     });
     let filled = json!({
         "containers": [{
@@ -387,8 +387,17 @@ fn stored_in_another_form(stage: &Stage) -> Vec<Value> {
     let policy = json!({"podSelector": {}, "ingress": [{"ports": [{"port": 80}]}]});
     let binding = json!({"roleRef": {"kind": "Role", "name": "a"}, "subjects": subjects});
     vec![
-        workload("Deployment", empty, json!({"paused": false, "minReadySeconds": 0})),
-        workload("StatefulSet", filled, json!({"volumeClaimTemplates": [{"metadata": {"name": "c"}, "spec": claim}]})),
+        workload("DaemonSet", empty.clone(), json!({"updateStrategy": {}})),
+        workload(
+            "Deployment",
+            empty,
+            json!({"paused": false, "minReadySeconds": 0, "strategy": {"rollingUpdate": {}}}),
+        ),
+        workload(
+            "StatefulSet",
+            filled,
+            json!({"volumeClaimTemplates": [{"metadata": {"name": "c"}, "spec": claim}], "updateStrategy": {"rollingUpdate": {}}}),
+        ),
         object("v1", "ConfigMap", json!({"data": {}})),
         object("v1", "Service", json!({"spec": {"clusterIP": "None", "ports": [], "publishNotReadyAddresses": false}})),
         object("v1", "ResourceQuota", json!({"spec": {"hard": {"count/jobs.batch": 1000}}})),

@@ -1,6 +1,6 @@
 //! The order of writes, and writes that must not happen.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use switchyard_proto::v1::Verdict;
 use switchyard_tests::fault::{Canned, Fault, Proxy, Rule};
 
@@ -146,4 +146,34 @@ async fn run_is_refused_if_a_quota_refuses_its_lease() {
     let config = case.object("ConfigMap", "c");
     case.run("deploy", &[&config]).await.ends(3, &[]).notes(&["ResourceQuota few"]);
     assert!(!case.api.has(&config).await);
+}
+
+#[tokio::test]
+async fn preview_and_run_agree_on_new_fields_nulls_and_emptied_values_of_a_custom_resource() {
+    let case = Case::new("empty-values").await;
+    let mut fields = json!({
+        "budget": {"type": "object", "properties": {"least": {"type": "integer"}}},
+        "tags": {"type": "array", "items": {"type": "string"}, "x-kubernetes-list-type": "set"},
+        "free": {"type": "string", "nullable": true},
+    });
+    let widget = |spec: Value| with(&case.object("Widget", "w"), "spec", spec);
+    let mut crd = case.crd(fields.clone());
+    for (spec, stored) in [
+        (json!({"tags": null, "free": null}), json!({"free": null})),
+        (json!({"budget": {"least": 1}, "tags": ["a"]}), Value::Null),
+        (json!({"budget": {}, "tags": []}), Value::Null),
+        (json!({"budget": null, "tier": "gold"}), json!({"tier": "gold"})),
+    ] {
+        if spec["tier"].is_string() {
+            fields["tier"] = json!({"type": "string"});
+            crd = case.crd(fields.clone());
+            let wrong = widget(json!({"tier": 1}));
+            case.run("deploy --dry-run", &[&crd, &wrong]).await.ends(4, &["does not match the schema"]);
+        }
+        let wanted = widget(spec.clone());
+        case.run("deploy --dry-run", &[&crd, &wanted]).await.ends(0, &[" to c"]);
+        case.run("deploy", &[&crd, &wanted]).await.ends(0, &[]);
+        assert_eq!(case.live(&wanted).await["spec"], if stored.is_null() { spec } else { stored });
+        case.run("deploy", &[&crd, &wanted]).await.ends(0, &["2 unchanged"]);
+    }
 }

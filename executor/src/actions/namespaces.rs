@@ -24,11 +24,11 @@ type Creation = Arc<OnceCell<()>>;
 
 /// The namespaces that a run has created, by cluster and name.
 #[derive(Default)]
-pub(in crate::actions) struct Namespaces(Mutex<BTreeMap<(ClusterIx, String), Creation>>);
+pub(super) struct Namespaces(Mutex<BTreeMap<(ClusterIx, String), Creation>>);
 
 impl Namespaces {
     /// Creates the object's namespace, once for all objects that miss it, and asks for another attempt.
-    pub(in crate::actions) async fn create(
+    pub(super) async fn create(
         &self,
         cx: &Context,
         at: ClusterIx,

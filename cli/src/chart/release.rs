@@ -1,0 +1,77 @@
+//! Helm's record of a release: one Secret or ConfigMap for each revision.
+
+use std::{env, time::Duration};
+
+use http::{Method, Request, header::ACCEPT};
+use serde_json::Value;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(crate) struct Record {
+    client: kube::Client,
+    collection: String,
+    /// The oldest first.
+    revisions: Vec<Revision>,
+}
+
+struct Revision {
+    number: u64,
+    status: String,
+    object: String,
+}
+
+impl Record {
+    /// Returns `None` if there is no such release, or it was uninstalled. The planner must have accepted both names, since they go
+    /// into a URL.
+    pub(crate) async fn read(client: kube::Client, namespace: &str, name: &str) -> Result<Option<Self>, String> {
+        let in_config_maps = env::var("HELM_DRIVER").is_ok_and(|driver| driver.starts_with("configmap"));
+        let collection =
+            format!("/api/v1/namespaces/{namespace}/{}", if in_config_maps { "configmaps" } else { "secrets" });
+        let list = send(&client, Method::GET, format!("{collection}?labelSelector=owner%3Dhelm,name%3D{name}")).await?;
+        let revision = |item: &Value| {
+            let (metadata, labels) = (&item["metadata"], &item["metadata"]["labels"]);
+            let (number, status) = (labels["version"].as_str()?.parse().ok()?, labels["status"].as_str()?.to_owned());
+            Some(Revision { number, status, object: metadata["name"].as_str()?.to_owned() })
+        };
+        let mut revisions: Vec<_> = list["items"].as_array().into_iter().flatten().filter_map(revision).collect();
+        revisions.sort_by_key(|it| it.number);
+        let is_there = revisions.last().is_some_and(|it| it.status != "uninstalled");
+        Ok(is_there.then_some(Self { client, collection, revisions }))
+    }
+
+    /// Returns the status of the release if helm is working on it, or was interrupted.
+    pub(crate) fn unfinished(&self) -> Option<&str> {
+        self.revisions
+            .last()
+            .map(|it| it.status.as_str())
+            .filter(|it| it.starts_with("pending") || *it == "uninstalling")
+    }
+
+    /// Returns the revision from which `helm upgrade` would go on.
+    pub(crate) fn current(&self) -> u64 {
+        let deployed = self.revisions.iter().rfind(|it| it.status == "deployed");
+        deployed.or(self.revisions.last()).map_or(0, |it| it.number)
+    }
+
+    /// Deletes the revisions that were read. The newest goes last, so the release stays whole if this fails.
+    pub(crate) async fn remove(&self) -> Result<(), String> {
+        for revision in &self.revisions {
+            send(&self.client, Method::DELETE, format!("{}/{}", self.collection, revision.object)).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns null for what is not found.
+async fn send(client: &kube::Client, method: Method, path: String) -> Result<Value, String> {
+    let as_what = if method == Method::GET { "PartialObjectMetadataList" } else { "PartialObjectMetadata" };
+    let accept = format!("application/json;as={as_what};g=meta.k8s.io;v=v1,application/json");
+    let request = Request::builder().method(method).uri(path).header(ACCEPT, accept).body(Vec::new());
+    match tokio::time::timeout(TIMEOUT, client.request(request.map_err(|error| error.to_string())?)).await {
+        Ok(Ok(value)) => Ok(value),
+        Ok(Err(kube::Error::Api(status))) if status.code == 404 => Ok(Value::Null),
+        Ok(Err(kube::Error::Api(status))) => Err(status.message),
+        Ok(Err(error)) => Err(error.to_string()),
+        Err(_) => Err("the cluster has not answered in time".into()),
+    }
+}

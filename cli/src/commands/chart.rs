@@ -1,0 +1,164 @@
+//! Renders a chart for each cluster, and gives the clusters with equal output one request.
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use switchyard_proto::v1::{self, File, Operation, PlanRequest, RunOptions};
+
+use super::{calls::Calls, from_helm::Takeover, with_files};
+use crate::{
+    args,
+    chart::{Chart, Release, release::Record},
+    error::{Error, Exit},
+    events::Events,
+    render,
+};
+
+/// Number of clusters that are rendered at once. Each takes a process.
+const AT_ONCE: usize = 8;
+
+/// What follows from a chart for the clusters of one plan.
+pub(super) struct Rendered<'a> {
+    calls: Calls<'a>,
+    chart: &'a Chart,
+    clusters: Vec<OnCluster>,
+}
+
+struct OnCluster {
+    release: Release,
+    /// Rendered ahead for an install, which always shows them.
+    notes: Option<String>,
+    takeover: Option<Takeover>,
+}
+
+/// Returns the requests that deploy the chart. `request` has all but the files.
+pub(super) async fn requests<'a>(
+    calls: Calls<'a>,
+    (chart, flags): (&'a Chart, &args::Chart),
+    request: PlanRequest,
+    from_helm: bool,
+) -> Result<Vec<(PlanRequest, Rendered<'a>)>, Error> {
+    let deployed = deployed(calls, &request).await?;
+    let each = stream::iter(&request.clusters).map(async |context| {
+        let mut release = Release {
+            name: request.name.clone(),
+            namespace: request.options.as_ref().map(|it| it.default_namespace.clone()).unwrap_or_default(),
+            context: Some(context.clone()),
+            is_upgrade: deployed.contains(context),
+            values: None,
+        };
+        let mut takeover = None;
+        if from_helm {
+            takeover = Takeover::begin(calls, chart, &mut release, flags.has_values()).await?;
+        } else if !release.is_upgrade && request.instance.is_empty() {
+            refuse_release_of_helm(calls, &release, context).await?;
+        }
+        let installs = !release.is_upgrade && !request.dry_run && request.operation() == Operation::Deploy;
+        let notes = async { if installs { chart.notes(&release).await.ok() } else { None } };
+        let (files, notes) = tokio::join!(chart.render(&release), notes);
+        let files = files?;
+        if let Some(takeover) = &mut takeover {
+            takeover.find_dropped(calls, on_clusters(&request, &files, vec![context.clone()])).await?;
+        }
+        Ok::<_, Error>((files, OnCluster { release, notes, takeover }))
+    });
+    let mut groups: Vec<(Vec<File>, Vec<OnCluster>)> = Vec::new();
+    for (files, cluster) in each.buffered(AT_ONCE).try_collect::<Vec<_>>().await? {
+        match groups.iter_mut().find(|(known, _)| *known == files) {
+            Some((_, clusters)) => clusters.push(cluster),
+            None => groups.push((files, vec![cluster])),
+        }
+    }
+    let group = |(files, clusters): (Vec<File>, Vec<OnCluster>)| {
+        let contexts = clusters.iter().filter_map(|it| it.release.context.clone()).collect();
+        (on_clusters(&request, &files, contexts), Rendered { calls, chart, clusters })
+    };
+    Ok(groups.into_iter().map(group).collect())
+}
+
+/// Returns the request for some of its clusters. Components that are placed on none of them are left out.
+fn on_clusters(all: &PlanRequest, files: &[File], clusters: Vec<String>) -> PlanRequest {
+    let mut request = PlanRequest { clusters, ..with_files(all, files.to_vec()) };
+    for placement in &mut request.placements {
+        // A cluster that the command does not have at all is a mistake, which the planner reports.
+        placement.clusters.retain(|it| request.clusters.contains(it) || !all.clusters.contains(it));
+    }
+    request.except.extend(request.placements.extract_if(.., |it| it.clusters.is_empty()).flat_map(|it| it.components));
+    request
+}
+
+/// Returns the clusters on which the chart is upgraded: those with an object of the deployment that an undeploy or a failed hook
+/// would not have left behind. Beside a plan without files, every object is a left-over.
+async fn deployed(calls: Calls<'_>, request: &PlanRequest) -> Result<Vec<String>, Error> {
+    let default_namespace = request.options.as_ref().map(|it| it.default_namespace.clone()).unwrap_or_default();
+    let options = RunOptions { default_namespace, prune: v1::Prune::Report.into(), ..RunOptions::default() };
+    let mut search = PlanRequest { options: Some(options), dry_run: false, ..with_files(request, Vec::new()) };
+    (search.only, search.except, search.placements) = Default::default();
+    (search.with_dependencies, search.with_dependents) = (false, false);
+    search.set_operation(Operation::Deploy);
+    let events = calls.events(&search, true).await?;
+    let is_telling = |it: &&v1::LeftOver| {
+        let kind = it.object.as_ref().map_or("", |it| &it.kind);
+        let is_elsewhere = |reason: &str| ["KEEP_ANNOTATION", "OTHER_INSTANCE", "COPY"].contains(&reason);
+        !matches!(kind, "Namespace" | "CustomResourceDefinition")
+            && !it.kept.as_ref().is_some_and(|it| is_elsewhere(&it.reason))
+    };
+    Ok(Events(&events).left_overs().filter(is_telling).map(|it| it.cluster.clone()).collect())
+}
+
+/// Deploying over a release would replace its values with the defaults, and leave two tools in charge.
+async fn refuse_release_of_helm(calls: Calls<'_>, release: &Release, context: &str) -> Result<(), Error> {
+    let Release { name, namespace, .. } = release;
+    let record = async { Record::read(calls.executor.cluster(context).await?, namespace, name).await };
+    match record.await {
+        Ok(Some(_)) => Err(Error::Cluster(format!(
+            "{name} is a Helm release in namespace {namespace} of cluster {context}; `switchyard deploy --from-helm` takes it over"
+        ))),
+        // Credentials that may not list Secrets could not use helm either.
+        Ok(None) | Err(_) => Ok(()),
+    }
+}
+
+impl Rendered<'_> {
+    pub(super) fn takes_over(&self) -> bool {
+        self.clusters.iter().any(|it| it.takeover.is_some())
+    }
+
+    /// Does what has to come before the run.
+    pub(super) async fn before(&self) -> Result<(), Error> {
+        for takeover in self.clusters.iter().filter_map(|it| it.takeover.as_ref()) {
+            takeover.adopt_dropped(self.calls).await?;
+        }
+        Ok(())
+    }
+
+    /// Ends a deployment that has succeeded.
+    pub(super) async fn after(&self, events: Events<'_>) -> Exit {
+        let Calls { screen, stop, is_json, .. } = self.calls;
+        let has_changed = events.results().any(|it| it.change() != v1::Change::Unchanged);
+        let (mut exit, mut shown) = (Exit::Done, Vec::new());
+        for OnCluster { release, notes, takeover } in &self.clusters {
+            if let Some(takeover) = takeover {
+                exit = exit.max(takeover.end(screen).await);
+            }
+            let notes = match notes {
+                Some(notes) => Some(Ok(notes.clone())),
+                None if has_changed => stop.run_until_cancelled(self.chart.notes(release)).await,
+                None => None,
+            };
+            match notes {
+                Some(Ok(notes)) if !notes.trim().is_empty() && !shown.contains(&notes) => {
+                    let context = render::remark(release.context.as_deref().unwrap_or_default());
+                    let text = format!("\nNotes of the chart for {context}:\n{}", render::quotation(&notes));
+                    if is_json {
+                        screen.note(&text)
+                    } else {
+                        screen.result(&text)
+                    }
+                    shown.push(notes);
+                }
+                Some(Err(error)) => screen.note(&render::caution(&format!("the notes are not shown: {error}"))),
+                Some(Ok(_)) | None => {}
+            }
+        }
+        exit
+    }
+}

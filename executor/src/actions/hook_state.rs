@@ -1,0 +1,84 @@
+//! What a run remembers of its hooks.
+
+use std::sync::{Mutex, OnceLock};
+
+use tokio::sync::OnceCell;
+
+use super::{ObjectId, namespaces::Namespaces};
+use crate::{
+    plan::{
+        Plan,
+        target::{ClusterIx, Clusters},
+    },
+    policy::{
+        hooks::{Decision, Record},
+        responses::failure::Failure,
+        resume::Earlier,
+    },
+};
+
+/// What a run knows of its hooks.
+pub(super) struct Hooks {
+    /// Whether the plan has steps that are hooks.
+    pub(super) has_steps: bool,
+    /// Empty in a run that writes nothing.
+    pub(super) run_id: String,
+    pub(super) home: OnceLock<Option<String>>,
+    pub(super) clusters: Clusters<OnCluster>,
+    pub(super) namespaces: Namespaces,
+}
+
+#[derive(Default)]
+pub(super) struct OnCluster {
+    /// The record as the run has found it.
+    pub(super) stored: OnceCell<Stored>,
+    pub(super) decision: OnceCell<Decision>,
+    /// Set once the record says that a run is under way.
+    pub(super) announced: OnceCell<()>,
+    /// Objects of hooks that have succeeded, to be deleted once the others of their event have ended.
+    pub(super) temporary: Mutex<Vec<ObjectId>>,
+    /// Why the cluster is not rolled back: a hook before that has failed.
+    pub(super) not_to_revert: OnceLock<Failure>,
+}
+
+pub(super) enum Stored {
+    Absent,
+    There(Record),
+    /// The credentials may not read it.
+    Forbidden,
+}
+
+impl Stored {
+    pub(super) fn record(&self) -> Option<&Record> {
+        if let Self::There(record) = self { Some(record) } else { None }
+    }
+}
+
+impl Hooks {
+    pub(super) fn new(plan: &Plan) -> Self {
+        Self {
+            has_steps: plan.hooks().next().is_some(),
+            run_id: String::new(),
+            home: OnceLock::new(),
+            clusters: plan.clusters.iter().map(|_| OnCluster::default()).collect(),
+            namespaces: Namespaces::default(),
+        }
+    }
+
+    /// Continues from what earlier owners of the run have decided and done.
+    pub(super) fn resume(&mut self, earlier: &Earlier) {
+        for (&at, hooks) in &earlier.hooks {
+            let decision = hooks.occasion.try_into().ok().zip(hooks.cause.try_into().ok());
+            let decision = decision.map(|(occasion, cause)| Decision { occasion, cause });
+            self.clusters[at].decision = OnceCell::new_with(decision);
+        }
+        for (at, done) in earlier.hooks_done.iter().filter(|(_, done)| done.is_temporary) {
+            let temporary = self.clusters[*at].temporary.get_mut().expect("nothing panics while it holds the lock");
+            temporary.push(done.object.clone().into());
+        }
+    }
+
+    pub(super) fn not_to_revert(&self, at: ClusterIx) -> Option<&Failure> {
+        self.clusters[at].not_to_revert.get()
+    }
+}
