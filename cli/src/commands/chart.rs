@@ -36,13 +36,14 @@ pub(super) async fn requests<'a>(
     request: PlanRequest,
     from_helm: bool,
 ) -> Result<Vec<(PlanRequest, Rendered<'a>)>, Error> {
-    let deployed = deployed(calls, &request).await?;
+    let found = objects(calls, &request).await?;
     let each = stream::iter(&request.clusters).map(async |context| {
+        let there = || found.iter().filter(|it| it.cluster == *context);
         let mut release = Release {
             name: request.name.clone(),
             namespace: request.options.as_ref().map(|it| it.default_namespace.clone()).unwrap_or_default(),
             context: Some(context.clone()),
-            is_upgrade: deployed.contains(context),
+            is_upgrade: there().any(shows_deployment),
             values: None,
         };
         let mut takeover = None;
@@ -56,7 +57,8 @@ pub(super) async fn requests<'a>(
         let (files, notes) = tokio::join!(chart.render(&release), notes);
         let files = files?;
         if let Some(takeover) = &mut takeover {
-            takeover.find_dropped(calls, on_clusters(&request, &files, vec![context.clone()])).await?;
+            let ours: Vec<_> = there().filter_map(|it| it.object.as_ref()).collect();
+            takeover.find_dropped(calls, on_clusters(&request, &files, vec![context.clone()]), &ours).await?;
         }
         Ok::<_, Error>((files, OnCluster { release, notes, takeover }))
     });
@@ -85,23 +87,23 @@ fn on_clusters(all: &PlanRequest, files: &[File], clusters: Vec<String>) -> Plan
     request
 }
 
-/// Returns the clusters on which the chart is upgraded: those with an object of the deployment that an undeploy or a failed hook
-/// would not have left behind. Beside a plan without files, every object is a left-over.
-async fn deployed(calls: Calls<'_>, request: &PlanRequest) -> Result<Vec<String>, Error> {
+/// Returns the objects that the deployment has. Beside a plan without files, every one is a left-over.
+async fn objects(calls: Calls<'_>, request: &PlanRequest) -> Result<Vec<v1::LeftOver>, Error> {
     let default_namespace = request.options.as_ref().map(|it| it.default_namespace.clone()).unwrap_or_default();
     let options = RunOptions { default_namespace, prune: v1::Prune::Report.into(), ..RunOptions::default() };
     let mut search = PlanRequest { options: Some(options), dry_run: false, ..with_files(request, Vec::new()) };
     (search.only, search.except, search.placements) = Default::default();
     (search.with_dependencies, search.with_dependents) = (false, false);
     search.set_operation(Operation::Deploy);
-    let events = calls.events(&search, true).await?;
-    let is_telling = |it: &&v1::LeftOver| {
-        let kind = it.object.as_ref().map_or("", |it| &it.kind);
-        let is_elsewhere = |reason: &str| ["KEEP_ANNOTATION", "OTHER_INSTANCE", "COPY"].contains(&reason);
-        !matches!(kind, "Namespace" | "CustomResourceDefinition")
-            && !it.kept.as_ref().is_some_and(|it| is_elsewhere(&it.reason))
-    };
-    Ok(Events(&events).left_overs().filter(is_telling).map(|it| it.cluster.clone()).collect())
+    Ok(Events(&calls.events(&search, true).await?).left_overs().cloned().collect())
+}
+
+/// Reports whether an object makes the run an upgrade: an undeploy or a failed hook would not have left it behind.
+fn shows_deployment(found: &v1::LeftOver) -> bool {
+    let kind = found.object.as_ref().map_or("", |it| &it.kind);
+    let reason = found.kept.as_ref().map_or("", |it| &it.reason);
+    !matches!(kind, "Namespace" | "CustomResourceDefinition")
+        && !matches!(reason, "KEEP_ANNOTATION" | "OTHER_INSTANCE" | "COPY")
 }
 
 /// Deploying over a release would replace its values with the defaults, and leave two tools in charge.

@@ -1,15 +1,15 @@
 //! `--from-helm`: takes over a release of Helm on one cluster.
 
 use std::{
+    collections::HashSet,
     fs,
     io::{self, Write as _},
     path::PathBuf,
 };
 
-use serde_json::json;
-use switchyard_proto::v1::{self, Change, File, Outcome, PlanRequest, PlanStep, RunOptions, TargetResult};
+use switchyard_proto::v1::{self, Change, File, ObjectRef, Outcome, PlanRequest, RunOptions, TargetResult};
 
-use super::{calls::Calls, files_of, with_files};
+use super::{calls::Calls, with_files};
 use crate::{
     chart::{Chart, Release, output, release::Record},
     error::{Error, Exit},
@@ -26,7 +26,7 @@ pub(super) struct Takeover {
     /// The values that the release was installed with, as YAML; `None` if it has none.
     values: Option<Vec<u8>>,
     manifest: Vec<File>,
-    /// Marks the objects that the new version lacks as those of the deployment.
+    /// Deploys the objects that the new version lacks as the release has them, which makes them those of the deployment.
     dropped: Option<PlanRequest>,
 }
 
@@ -68,49 +68,57 @@ impl Takeover {
         Ok(Some(Self { record, release: release.clone(), label, values, manifest, dropped: None }))
     }
 
-    /// Finds the objects that the release has and `new` lacks, and names them.
-    pub(super) async fn find_dropped(&mut self, calls: Calls<'_>, mut new: PlanRequest) -> Result<(), Error> {
+    /// Finds the objects that the release has and `new` lacks, and names them. `ours` are the objects that the deployment has already.
+    pub(super) async fn find_dropped(
+        &mut self,
+        calls: Calls<'_>,
+        mut new: PlanRequest,
+        ours: &[&ObjectRef],
+    ) -> Result<(), Error> {
+        // A release may consist of hooks alone.
+        if self.manifest.iter().all(|file| file.content.trim_ascii().is_empty()) {
+            return Ok(());
+        }
         let options = RunOptions {
             default_namespace: self.release.namespace.clone(),
+            force_conflicts: new.options.as_ref().is_some_and(|it| it.force_conflicts),
             prune: v1::Prune::Never.into(),
             hooks: v1::Hooks::Never.into(),
             ..RunOptions::default()
         };
         (new.options, new.dry_run, new.strict, new.include_dependencies) = (Some(options), true, false, false);
         (new.except, new.placements) = Default::default();
-        // A release may consist of hooks alone.
-        let is_empty = self.manifest.iter().all(|file| file.content.trim_ascii().is_empty());
-        let mut old =
-            if is_empty { Vec::new() } else { calls.plan(&with_files(&new, self.manifest.clone())).await?.steps };
-        let staying = calls.plan(&new).await?.steps;
-        old.retain(|step| staying.iter().all(|it| it.id != step.id));
-        if old.is_empty() {
+        let staying: HashSet<_> = calls.plan(&new).await?.steps.into_iter().map(|step| step.id).collect();
+        let mut old = with_files(&new, self.manifest.clone());
+        if calls.plan(&old).await?.steps.iter().all(|step| staying.contains(&step.id)) {
             return Ok(());
         }
-        // With the new version beside them, the plan is a partial one, which nobody can prune by or mistake for a version.
-        let files = files_of(&new).iter().cloned().chain(old.iter().filter_map(identity)).collect();
-        let mut request =
-            PlanRequest { only: old.into_iter().map(|step| step.id).collect(), ..with_files(&new, files) };
-        let tried = calls.events(&request, false).await?;
-        let mut there = Vec::new();
-        for result in Events(&tried).targets() {
-            match (result.outcome(), result.change(), &result.error) {
-                (Outcome::Succeeded, Change::Created, _) => {}
-                (Outcome::Succeeded, ..) => there.push(result),
-                // A name alone is not enough to create most objects.
-                (.., Some(error)) if ["INVALID", "KIND_UNKNOWN", "NAMESPACE_NOT_FOUND"].contains(&&*error.reason) => {}
+        let tried = calls.events(&old, false).await?;
+        // An earlier attempt may have written a newer version of such an object.
+        let is_ours = |it: &ObjectRef| {
+            ours.iter().any(|own| (&own.kind, &own.namespace, &own.name) == (&it.kind, &it.namespace, &it.name))
+        };
+        let (mut dropped, mut common) = (Vec::new(), None);
+        for result in Events(&tried).targets().filter(|it| !it.object.as_ref().is_some_and(is_ours)) {
+            match (staying.contains(&result.step_id), result.outcome(), &result.error) {
+                _ if result.change() == Change::Created => {}
+                (true, Outcome::Succeeded, _) => common = common.or(Some(result)),
+                (true, ..) => {}
+                (false, Outcome::Succeeded, _) => dropped.push(result),
+                (.., Some(error)) if ["KIND_UNKNOWN", "NAMESPACE_NOT_FOUND"].contains(&&*error.reason) => {}
                 _ => return Err(self.not_adopted(result)),
             }
         }
-        if !there.is_empty() {
-            let names: Vec<_> = there.iter().map(|it| object_label(it.object.as_ref())).collect();
+        if !dropped.is_empty() {
+            let names: Vec<_> = dropped.iter().map(|it| object_label(it.object.as_ref())).collect();
             calls.screen.note(&render::remark(&format!(
                 "the {} has objects that this version lacks; they become left-overs, which --prune deletes: {}",
                 self.label,
                 names.join(", ")
             )));
-            (request.only, request.dry_run) = (there.iter().map(|it| it.step_id.clone()).collect(), false);
-            self.dropped = Some(request);
+            // A run prunes only what an earlier one has deployed together with one of its own objects.
+            (old.only, old.dry_run) = (dropped.into_iter().chain(common).map(|it| it.step_id.clone()).collect(), false);
+            self.dropped = Some(old);
         }
         Ok(())
     }
@@ -164,14 +172,4 @@ impl Takeover {
         let (mut file, path) = tempfile::Builder::new().prefix(&prefix).suffix(".yaml").tempfile_in(folder)?.keep()?;
         file.write_all(values).and_then(|()| file.sync_all()).map(|()| path)
     }
-}
-
-/// Returns a manifest that only names the object of a step. Applying it adds the marks of the deployment and changes nothing else.
-fn identity(step: &PlanStep) -> Option<File> {
-    let v1::ObjectIdentity { api_version, kind, namespace, name } = step.object.as_ref()?;
-    let mut manifest = json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": name}});
-    if !namespace.is_empty() {
-        manifest["metadata"]["namespace"] = namespace.as_str().into();
-    }
-    Some(File { name: step.id.clone(), content: manifest.to_string().into(), keep: false })
 }

@@ -2,10 +2,10 @@
 //!
 //! Deploy, dry run, comparison and the proof of "unchanged" all ask here, so they agree.
 
-pub(crate) mod empty;
 pub(crate) mod filled;
 pub(crate) mod ignore;
 pub(crate) mod others;
+pub(crate) mod refused;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 

@@ -1,8 +1,35 @@
 //! Helm charts and kustomize folders as the input of the command.
 
+mod input;
+mod judge;
+
 use serde_json::{Value, json};
 
-use crate::deletion::{Api, path};
+use switchyard_tests::sandbox::{Tool, Toolbox};
+
+use crate::{
+    command::User,
+    deletion::{Api, path},
+};
+
+impl User {
+    /// Puts a program on the user's `PATH`.
+    async fn install(&self, tool: Tool, name: &str) {
+        let path = self.folder.path().join("bin").join(name);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::remove_file(&path).ok();
+        std::os::unix::fs::symlink(Toolbox::get(&[tool]).await.unwrap().path(tool).unwrap(), path).unwrap();
+    }
+
+    /// Writes the chart in the folder `chart`, or changes files of it.
+    fn chart(&self, files: &[(&str, &str)]) {
+        for (name, text) in [("Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\n")].iter().chain(files) {
+            let path = self.folder.path().join("chart").join(name);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, text).unwrap();
+        }
+    }
+}
 
 /// Ends a Job on a cluster without controllers.
 pub(crate) async fn end_job(api: &Api, job: &Value, has_succeeded: bool) {

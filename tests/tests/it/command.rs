@@ -72,7 +72,10 @@ impl User {
         shell.args(["-c", line]).current_dir(self.folder.path()).kill_on_drop(true).env_clear();
         shell.env("HOME", self.folder.path()).env("TERM", "xterm").env("SHELL", "/bin/sh");
         shell.env("XDG_STATE_HOME", self.folder.path().join("state"));
-        shell.env("PATH", format!("{}:/usr/bin:/bin", program.parent().unwrap().display()));
+        shell.env(
+            "PATH",
+            format!("{}:{}/bin:/usr/bin:/bin", program.parent().unwrap().display(), self.folder.path().display()),
+        );
         shell
     }
 

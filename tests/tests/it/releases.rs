@@ -114,6 +114,12 @@ async fn plan_survives_a_client_that_drops_unknown_fields_unless_it_is_altered()
     }
 
     let dropped = async |request| passed_on::<one::PlanHeader, one::PlanStep>(&client.plan(request).await.unwrap());
+    let hook =
+        with(&object("ConfigMap", "survives", ""), "metadata annotations", json!({"helm.sh/hook": "pre-install"}));
+    let design = Some(v1::Design { source: Some(v1::design::Source::Document(hook.to_string())) });
+    let of_hook = v1::PlanRequest { design, name: "survives".into(), ..direct.dry() };
+    assert_eq!(client.plan(of_hook.clone()).await.unwrap().steps[0].hook_events, ["pre-install"]);
+    assert_eq!(run(dropped(of_hook).await).await.unwrap().verdict(), Verdict::Succeeded);
     let mut altered = dropped(direct.dry()).await;
     altered.steps[0].wave += 1;
     let of_instance = v1::PlanRequest { instance: "x".into(), ..direct.dry() };

@@ -17,7 +17,7 @@ use crate::{
     },
     plan::relations::is_custom,
     policy::{
-        fields::{self, empty, filled},
+        fields::{self, filled, refused},
         ownership::{is_of_a_design, manager_in, managers},
         responses::{
             classify::{self, Verdict},
@@ -80,7 +80,7 @@ async fn if_valid_as_new(task: &Task<'_>, live: Value) -> Option<Value> {
 /// Takes the nulls that make a custom resource `invalid` out of what the task sends. Returns a warning if there were any.
 pub(super) async fn drop_nulls(task: &Task<'_>, invalid: &Failure) -> Option<String> {
     let mut manifest = custom_resource(task).await?;
-    let fields = empty::drop_nulls(&mut manifest, &invalid.causes);
+    let fields = refused::drop_nulls(&mut manifest, &invalid.causes);
     fields.first()?;
     *task.without_nulls.lock().expect("nothing panics while it holds the lock") = Some(manifest.to_string().into());
     Some(capped(&format!("null was left out, because the schema does not allow it in {}", fields.join(", "))))
@@ -89,13 +89,12 @@ pub(super) async fn drop_nulls(task: &Task<'_>, invalid: &Failure) -> Option<Str
 /// Returns the object and the operations of a JSON patch for it, if it is `invalid` only because an apply cannot empty a field.
 pub(super) async fn to_empty(task: &Task<'_>, invalid: &Failure) -> Option<(Value, Vec<Value>)> {
     let manifest = custom_resource(task).await?;
-    let mut places = empty::refused(&manifest, &invalid.causes);
+    let mut places = refused::empty(&manifest, &invalid.causes);
     places.first()?;
     let live = task.read().await.ok()??;
-    places.retain(|it| live.pointer(&it.pointer).is_some_and(|held| Some(held) != manifest.pointer(&it.pointer)));
+    places.retain(|it| live.pointer(it).is_some_and(|held| Some(held) != manifest.pointer(it)));
     places.first()?;
-    let replace =
-        |it: &empty::Place| json!({"op": "replace", "path": it.pointer, "value": manifest.pointer(&it.pointer)});
+    let replace = |it: &String| json!({"op": "replace", "path": it, "value": manifest.pointer(it)});
     Some((if_valid_as_new(task, live).await?, places.iter().map(replace).collect()))
 }
 

@@ -34,7 +34,7 @@ use crate::{
             Live, Permit,
             hook::{self, Facts, Kind, Present, RUN, Treatment},
         },
-        fields::{self, Policy},
+        fields::{self, Policy, refused},
         ownership::{Owner, owner},
         proof::DESIGN_LABEL,
         readiness::Written,
@@ -204,6 +204,8 @@ impl Run<'_> {
     async fn rehearse(&self, patch: &Patch<'_>, is_new: bool) -> Result<Done, Verdict> {
         if !self.there.plan.compares && self.hook.object.kind_by.is_none() {
             match apply::validate_as_new(self.cluster(), patch, self.there.deadline()).await {
+                // The run leaves those out.
+                Err(verdict) if verdict.failure().message.contains("unknown field") => {}
                 Err(verdict) if verdict.failure().reason == Reason::Invalid => return Err(verdict),
                 Ok(()) | Err(_) => {}
             }
@@ -216,7 +218,21 @@ impl Run<'_> {
     async fn write(&self, patch: &Patch<'_>, log: &mut Attempt) -> Result<Applied, Verdict> {
         let (There { direct, plan, at, .. }, deadline) = (self.there, self.there.deadline());
         log.sent += 1;
-        let outcome = apply::apply(self.cluster(), patch, deadline).await;
+        let mut outcome = apply::apply(self.cluster(), patch, deadline).await;
+        // Helm creates hooks without strict validation, and nobody can correct a hook that was recorded for the undeploy.
+        let mut manifest = None;
+        while let Err(Verdict::Refused(Failure { reason: Reason::Invalid, causes, .. })) = &outcome.result {
+            let manifest = manifest.get_or_insert_with(|| serde_json::from_slice(&patch.manifest).unwrap_or_default());
+            let dropped = [refused::drop_unknown(manifest, causes), refused::drop_nulls(manifest, causes)].concat();
+            if dropped.is_empty() {
+                break;
+            }
+            log.warnings
+                .push(capped(&format!("left out, because the schema does not allow it: {}", dropped.join(", "))));
+            log.sent += 1;
+            let patch = Patch { manifest: manifest.to_string().into(), ..patch.clone() };
+            outcome = apply::apply(self.cluster(), &patch, deadline).await;
+        }
         log.warnings.extend(outcome.warnings);
         match outcome.result {
             Err(Verdict::Refused(missing))

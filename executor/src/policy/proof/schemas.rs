@@ -17,6 +17,10 @@ const KEY: &str = r#""openAPIV3Schema":"#;
 /// The key of the hash is random and never leaves the process, so nobody can construct a collision.
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 
+/// The hashes of `"properties": {}`, which an API server does not store.
+static NO_PROPERTIES: LazyLock<(u64, u64)> =
+    LazyLock::new(|| (Hashed::of(b's', "properties").0, Hashed::of(b'm', 0_u64).0));
+
 /// Returns the JSON with a string in place of each schema. `None` if a schema has a null or a float, which prove nothing.
 pub(crate) fn hashed(json: &str) -> Option<String> {
     let (mut short, mut rest) = (String::new(), json);
@@ -81,7 +85,9 @@ impl<'de> Visitor<'de> for Hashing {
         // A sum does not depend on the order of the keys.
         let mut sum = 0_u64;
         while let Some((Hashed(key), Hashed(value))) = entries.next_entry()? {
-            sum = sum.wrapping_add(Hashed::of(b'e', (key, value)).0);
+            if (key, value) != *NO_PROPERTIES {
+                sum = sum.wrapping_add(Hashed::of(b'e', (key, value)).0);
+            }
         }
         Ok(Hashed::of(b'm', sum))
     }

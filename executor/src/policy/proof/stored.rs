@@ -9,8 +9,15 @@ use crate::plan::{kind::group, quantity};
 /// Groups with pod templates. Their kinds take an empty list for none; a NetworkPolicy gets a new generation for it.
 const WORKLOADS: [&str; 3] = ["", "apps", "batch"];
 /// Other groups that no CustomResourceDefinition can have. Custom resources are stored as they are written.
-const OTHERS: [&str; 6] =
-    ["admissionregistration.k8s.io", "apiextensions.k8s.io", "autoscaling", "networking.k8s.io", "policy", RBAC];
+const OTHERS: [&str; 7] = [
+    "admissionregistration.k8s.io",
+    "apiextensions.k8s.io",
+    "autoscaling",
+    "networking.k8s.io",
+    "policy",
+    RBAC,
+    "scheduling.k8s.io",
+];
 const RBAC: &str = "rbac.authorization.k8s.io";
 
 /// Lists of a pod that are merged by key. Nobody owns an empty one.
@@ -56,7 +63,9 @@ impl Rules {
         match (name, sent) {
             (_, Value::Null) => true,
             ("hostIPC" | "hostNetwork" | "hostPID" | "readOnly" | "stdin" | "tty", Value::Bool(false)) => true,
-            ("paused" | "preserveUnknownFields" | "publishNotReadyAddresses", Value::Bool(false)) => true,
+            ("globalDefault" | "paused" | "preserveUnknownFields" | "publishNotReadyAddresses", Value::Bool(false)) => {
+                true
+            }
             ("hostPort" | "initialDelaySeconds" | "minReadySeconds", number) => number.as_u64() == Some(0),
             ("priorityClassName" | "subPath", text) => text == "",
             ("value", text) => matches!(parent, "env" | "tolerations") && text == "",
@@ -109,8 +118,14 @@ impl Rules {
         match sent {
             Value::String(text) => is_quantity && is_spelling_of(text),
             Value::Number(number) => is_quantity && is_spelling_of(&number.to_string()),
-            Value::Null if name == "resources" => held.as_object().is_some_and(|map| map.is_empty()),
-            Value::Null => name == "creationTimestamp" && held.is_null(),
+            // A null is the same as no value, so it gets the default.
+            Value::Null => match (name, held) {
+                ("creationTimestamp" | "rules", held) => held.is_null(),
+                ("metadata" | "resources", Value::Object(map)) => map.values().all(Value::is_null),
+                ("replicas", held) => held == 1,
+                ("imagePullPolicy", held) => held == "IfNotPresent" || held == "Always",
+                _ => false,
+            },
             _ => false,
         }
     }

@@ -15,6 +15,7 @@ mod provided;
 mod refusals;
 mod unanswered;
 
+pub(crate) use self::fields::UNKNOWN as UNKNOWN_FIELD;
 use std::time::Duration;
 
 use http::StatusCode;

@@ -158,7 +158,7 @@ async fn turn(who: Contestant, application: &Application) -> anyhow::Result<Figu
 }
 
 /// Pauses until the control plane takes less than a fifth of a core. After new CRDs, it works on their schemas for seconds.
-async fn until_idle(control_plane: &ControlPlane) {
+pub(super) async fn until_idle(control_plane: &ControlPlane) {
     let pids = control_plane.pids();
     for _ in 0..PAUSES {
         let before = Clock::of(&pids);
@@ -171,7 +171,7 @@ async fn until_idle(control_plane: &ControlPlane) {
 
 /// Returns the number of PATCHes so far, dry runs included. Those of `status` are the API server's own, and those of
 /// Leases are Switchyard's lock.
-async fn patches(cluster: &Cluster) -> anyhow::Result<f64> {
+pub(super) async fn patches(cluster: &Cluster) -> anyhow::Result<f64> {
     let metrics = cluster.metrics().await?;
     let of = |verb| metrics.sum("apiserver_request_total", &[("verb", verb), ("subresource", "")]);
     Ok(of("APPLY") + of("PATCH") - metrics.requests("PATCH", "leases") as f64)

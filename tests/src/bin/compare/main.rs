@@ -18,6 +18,7 @@ use clap::Parser as _;
 mod apps;
 mod bound;
 mod callers;
+mod charts;
 mod command;
 mod contestant;
 mod distance;
@@ -75,6 +76,8 @@ pub(crate) enum Part {
 pub(crate) enum Named {
     /// The command beside kubectl, Helm and Flux for the applications in a folder, as whole processes.
     Apps(apps::Args),
+    /// Helm charts, beside helm.
+    Charts(charts::Args),
     /// Reviews for each repeated call, and refusals beside a caller that is at its limit.
     Callers(callers::Args),
     /// Three executors on PostgreSQL under load and with kills; fails if a run is lost or memory grows.
@@ -141,6 +144,10 @@ async fn run(args: Args) -> anyhow::Result<()> {
     }
     if let Some(Named::Apps(apps)) = &args.named {
         println!("{}written to {}", apps::measure(apps, &out).await?, out.display());
+        return Ok(());
+    }
+    if let Some(Named::Charts(charts)) = &args.named {
+        println!("{}written to {}", charts::measure(charts, &out).await?, out.display());
         return Ok(());
     }
     if let Some(Named::Callers(callers)) = &args.named {

@@ -5,7 +5,10 @@ use std::{path::PathBuf, process::Command};
 use switchyard_tests::sandbox::{ControlPlane, Tool, Toolbox};
 
 use super::User;
-use crate::world::heavy;
+use crate::{
+    deletion::{Api, object},
+    world::heavy,
+};
 
 #[tokio::test]
 #[ignore = "needs the corpus: SWITCHYARD_CORPUS names its folder"]
@@ -38,5 +41,40 @@ async fn published_applications_deploy_in_one_go_and_leave_nothing() {
             user.run(&format!("switchyard undeploy {name} {undeploy} -y --timeout 5m")).await.ends(0, &["deleted"]);
             assert_eq!(labelled(), "", "{}", path.display());
         }
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs the corpus: SWITCHYARD_CORPUS names its folder"]
+async fn published_applications_with_hooks_are_upgraded_and_rolled_back() {
+    let _turn = heavy().await;
+    let folder =
+        PathBuf::from(std::env::var_os("SWITCHYARD_CORPUS").expect("SWITCHYARD_CORPUS is set")).join("upgrades");
+    let control_plane = ControlPlane::builder().controller_manager().scheduler().kwok().start().await.unwrap();
+    let (user, api) = (User::new(&control_plane.kubeconfig().to_string()), Api::of(control_plane.first()).await);
+    for (name, namespace) in
+        [("ingress-nginx", "nginx"), ("cert-manager", "certm"), ("kyverno", "kyverno"), ("cloudnative-pg", "other")]
+    {
+        api.restore(&object("Namespace", namespace, "")).await.unwrap();
+        let run = async |arguments: &str, version: &str| {
+            let file = folder.join(name).join(version).with_extension("yaml");
+            user.run(&format!("switchyard {arguments} --name {name} -n {namespace} -f '{}'", file.display())).await
+        };
+        let installed = run("deploy -y --wait", "old").await;
+        let first = installed.ends(0, &["created"]).out.lines().find_map(|line| line.strip_prefix("run ")).unwrap();
+        run("diff", "old").await.ends(0, &["nothing to change"]);
+        run("diff", "new").await.ends(1, &["to change"]);
+        run("deploy -y --wait --prune", "new").await.ends(0, &["configured"]);
+        let again = run("deploy -y -o json", "new").await;
+        assert!(
+            again.ends(0, &["EVIDENCE_LISTED"]).out.lines().all(|line| !line.contains("EVIDENCE_WRITTEN")),
+            "{}",
+            again.out
+        );
+        user.run(&format!("switchyard rollback -y --prune --to {first}")).await.ends(0, &["configured"]);
+        run("diff --prune", "old").await.ends(0, &["nothing to change"]);
+        user.run(&format!("switchyard undeploy -y --name {name} -n {namespace}")).await.ends(0, &["deleted"]);
+        let left = api.send("GET", "/apis/apps/v1/deployments", &serde_json::Value::Null).await.unwrap();
+        assert_eq!(left["items"].as_array().unwrap().len(), 0, "{name}");
     }
 }

@@ -356,7 +356,7 @@ fn stored_in_another_form(stage: &Stage) -> Vec<Value> {
     let empty = json!({
         "containers": [{
             "name": "a", "image": "a:1", "args": [], "command": [], "env": [], "envFrom": [], "ports": [], "volumeMounts": [],
-            "resources": null, "stdin": false, "tty": false,
+            "resources": null, "imagePullPolicy": null, "stdin": false, "tty": false,
         }],
         "affinity": null, "hostAliases": [], "hostIPC": false, "hostNetwork": false, "hostPID": false, "imagePullSecrets": [],
         "initContainers": [], "nodeSelector": {}, "priorityClassName": "", "tolerations": [], "topologySpreadConstraints": [],
@@ -385,13 +385,15 @@ fn stored_in_another_form(stage: &Stage) -> Vec<Value> {
     let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1024Mi"}}});
     let subjects = json!([{"kind": "User", "name": "a"}, {"kind": "ServiceAccount", "name": "a", "apiGroup": ""}]);
     let policy = json!({"podSelector": {}, "ingress": [{"ports": [{"port": 80}]}]});
+    let job =
+        json!({"metadata": null, "spec": {"restartPolicy": "Never", "containers": [{"name": "a", "image": "a"}]}});
     let binding = json!({"roleRef": {"kind": "Role", "name": "a"}, "subjects": subjects});
     vec![
         workload("DaemonSet", empty.clone(), json!({"updateStrategy": {}})),
         workload(
             "Deployment",
             empty,
-            json!({"paused": false, "minReadySeconds": 0, "strategy": {"rollingUpdate": {}}}),
+            json!({"paused": false, "replicas": null, "minReadySeconds": 0, "strategy": {"rollingUpdate": {}}}),
         ),
         workload(
             "StatefulSet",
@@ -399,6 +401,12 @@ fn stored_in_another_form(stage: &Stage) -> Vec<Value> {
             json!({"volumeClaimTemplates": [{"metadata": {"name": "c"}, "spec": claim}], "updateStrategy": {"rollingUpdate": {}}}),
         ),
         object("v1", "ConfigMap", json!({"data": {}})),
+        object("rbac.authorization.k8s.io/v1", "Role", json!({"rules": null})),
+        object(
+            "batch/v1",
+            "CronJob",
+            json!({"spec": {"schedule": "0 0 1 1 *", "jobTemplate": {"spec": {"template": job}}}}),
+        ),
         object("v1", "Service", json!({"spec": {"clusterIP": "None", "ports": [], "publishNotReadyAddresses": false}})),
         object("v1", "ResourceQuota", json!({"spec": {"hard": {"count/jobs.batch": 1000}}})),
         object("networking.k8s.io/v1", "NetworkPolicy", json!({"spec": policy})),

@@ -277,3 +277,32 @@ async fn credentials_without_rights_to_secrets_run_hooks_each_time_and_are_told_
         .ends(0, &["nothing to change"]);
     case.run(&format!("undeploy {flags}"), &objects).await.ends(0, &["1 deleted"]);
 }
+
+#[tokio::test]
+async fn unknown_field_does_not_keep_a_recorded_hook_from_running() {
+    let case = Case::new("hooks-unknown-field").await;
+    let mut job = hook(&case.job("farewell", "v1"), "pre-delete");
+    job["spec"]["template"]["spec"]["containers"][0]["imagePolicy"] = "Always".into();
+    case.run("deploy", &[&case.config("app", "1"), &job]).await.ends(0, &[]);
+    case.run("undeploy --dry-run", &[]).await.ends(0, &["> run Job"]);
+    case.run("undeploy", &[])
+        .await
+        .ends(0, &["ran Job", "left out, because the schema does not allow it", "1 deleted"]);
+}
+
+#[tokio::test]
+async fn hooks_that_an_earlier_release_deployed_as_objects_are_neither_pruned_nor_installed_again() {
+    let case = Case::new("hooks-legacy").await;
+    let secret = |key: &str| with(&case.object("Secret", "key"), "stringData key", key);
+    case.run("deploy", &[&secret("first"), &case.job("migrate", "v1"), &case.config("app", "1")]).await.ends(0, &[]);
+    for (object, events) in [(secret(""), "pre-install"), (case.job("migrate", "v1"), PRE)] {
+        case.api.edit(&object, json!({"annotations": {"helm.sh/hook": events}})).await;
+    }
+    let first = case.live(&secret("")).await;
+
+    let hooks = [hook(&secret("second"), "pre-install"), hook(&case.job("migrate", "v2"), PRE)];
+    let ran = case.run("deploy --prune", &[&hooks[0], &hooks[1], &case.config("app", "2")]).await;
+
+    ran.ends(0, &["pre-upgrade", "1 hook ran"]);
+    assert_eq!(case.live(&secret("")).await, first);
+}

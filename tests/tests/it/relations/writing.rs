@@ -153,7 +153,7 @@ async fn preview_and_run_agree_on_new_fields_nulls_and_emptied_values_of_a_custo
     let case = Case::new("empty-values").await;
     let mut fields = json!({
         "budget": {"type": "object", "properties": {"least": {"type": "integer"}}},
-        "tags": {"type": "array", "items": {"type": "string"}, "x-kubernetes-list-type": "set"},
+        "tags": {"type": "array", "items": {"type": "string"}},
         "free": {"type": "string", "nullable": true},
     });
     let widget = |spec: Value| with(&case.object("Widget", "w"), "spec", spec);

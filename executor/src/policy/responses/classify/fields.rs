@@ -3,7 +3,7 @@
 use crate::policy::responses::failure::Cause;
 
 /// The API server's words for a field that the schema does not have.
-pub(super) const UNKNOWN: &str = "field not declared in schema";
+pub(crate) const UNKNOWN: &str = "field not declared in schema";
 
 /// Returns the fields that a message names; none if it is about something else. `text` is masked already.
 ///

@@ -1,0 +1,275 @@
+//! `--chart`, `--from-helm` and `-k`.
+
+use serde_json::{Value, json};
+use switchyard_tests::{
+    chart::{Chart, Host, definition},
+    sandbox::{ControlPlane, Tool},
+};
+
+use crate::{
+    command::{User, config_map},
+    deletion::{Api, object, path, with},
+    world::{World, heavy},
+};
+
+const PASSWORD: &str = r#"{{- $old := lookup "v1" "Secret" .Release.Namespace "password" }}
+apiVersion: v1
+kind: Secret
+metadata: {name: password}
+data: {password: {{ if $old }}{{ $old.data.password }}{{ else }}{{ randAlphaNum 20 | b64enc }}{{ end }} }
+"#;
+const SEEN: &str = r#"apiVersion: v1
+kind: ConfigMap
+metadata: {name: seen}
+data:
+  values: {{ toJson .Values | quote }}
+  release: "{{ .Release.Name }} {{ .Release.IsInstall }} {{ .Release.IsUpgrade }}"
+  cluster: "{{ .Capabilities.KubeVersion.Version }} {{ .Capabilities.APIVersions.Has "policy/v1beta1" }}"
+"#;
+const WEB: &str = "apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec:
+  replicas: 0
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec: {containers: [{name: web, image: {{ .Values.image | default \"default\" }} }]}
+";
+
+/// A user with helm, whose deployment and namespace have the name `id`.
+struct Case {
+    user: User,
+    api: Api,
+    id: String,
+}
+
+impl Case {
+    async fn new(test: &str, helm: Tool) -> Self {
+        let cluster = World::shared().await.cluster();
+        let (user, id) = User::of(cluster, test).await;
+        user.install(helm, "helm").await;
+        user.install(Tool::Kubectl, "kubectl").await;
+        Self { user, api: Api::of(cluster).await, id }
+    }
+
+    async fn run(&self, arguments: &str) -> crate::command::Ran {
+        self.user.run(&format!("switchyard {arguments} --name {}", self.id)).await
+    }
+
+    async fn get(&self, kind: &str, name: &str) -> Option<Value> {
+        self.api.get(&with(&object(kind, name, &self.id), "metadata namespace", &*self.id)).await
+    }
+}
+
+async fn chart_sees_its_cluster(helm: Tool) {
+    let case = Case::new("chart", helm).await;
+    let group = format!("{}.example", case.id);
+    let widget = format!(
+        "{{{{ if .Capabilities.APIVersions.Has \"{group}/v1\" }}}}\n{}\n{{{{ end }}}}",
+        object("Widget", "asked", &case.id)
+    );
+    let mut crd = definition(&group);
+    case.user.chart(&[
+        ("crds/widgets.yaml", &crd.to_string()),
+        ("templates/password.yaml", PASSWORD),
+        ("templates/seen.yaml", SEEN),
+        ("templates/asked.yaml", &widget),
+        ("templates/plain.yaml", &object("Widget", "plain", &case.id).to_string()),
+        ("templates/NOTES.txt", "Welcome to {{ .Release.Name }}\x1b[2J"),
+    ]);
+    let installed = case.run("deploy -y --chart chart").await;
+    installed.ends(0, &["5 created", &format!("Welcome to {}\\u{{1b}}", case.id)]);
+    let (password, seen) =
+        (case.get("Secret", "password").await.unwrap(), case.get("ConfigMap", "seen").await.unwrap());
+    let version = case.api.send("GET", "/version", &Value::Null).await.unwrap()["gitVersion"].take();
+    assert_eq!(seen["data"]["cluster"], format!("{} false", version.as_str().unwrap()));
+    assert_eq!(seen["data"]["release"], format!("{} true false", case.id));
+
+    crd["spec"]["names"]["shortNames"] = json!([case.id]);
+    case.user.chart(&[("crds/widgets.yaml", &crd.to_string())]);
+    case.run("deploy -y -f chart").await.ends(0, &["configured CustomResourceDefinition", "2 configured", "Welcome"]);
+    assert_eq!(case.get("ConfigMap", "seen").await.unwrap()["data"]["release"], format!("{} false true", case.id));
+    assert_eq!(case.get("Secret", "password").await.unwrap(), password);
+    case.run("diff --chart chart").await.ends(0, &["nothing to change"]);
+
+    case.user.chart(&[("templates/seen.yaml", "apiVersion: v1\nkind: ConfigMap\n")]);
+    case.run("validate --chart chart").await.ends(2, &[]).notes(&["shop/templates/seen.yaml (rendered)"]);
+    case.user.chart(&[("templates/seen.yaml", "{{ fail .Values.token }}")]);
+    let failed = case.run("deploy -y --chart chart --set token=canary-value").await;
+    failed.ends(2, &[]).notes(&["helm cannot render the chart chart for cluster", "shop/templates/seen.yaml:1", "***"]);
+
+    case.user.run("kubectl annotate secret password helm.sh/resource-policy=keep").await.ends(0, &[]);
+    case.run("undeploy -y").await.ends(0, &["3 deleted, 2 kept"]);
+    assert!(case.api.has(&crd).await);
+    case.user.chart(&[("templates/seen.yaml", SEEN)]);
+    case.run("deploy -y --chart chart").await.ends(0, &["3 created"]);
+    assert_eq!(case.get("ConfigMap", "seen").await.unwrap()["data"]["release"], format!("{} true false", case.id));
+    assert_eq!(case.get("Secret", "password").await.unwrap()["data"], password["data"]);
+    case.api.delete(&crd).await;
+}
+
+#[tokio::test]
+async fn chart_sees_its_cluster_with_helm_4() {
+    chart_sees_its_cluster(Tool::Helm).await;
+}
+
+#[tokio::test]
+async fn chart_sees_its_cluster_with_helm_3() {
+    chart_sees_its_cluster(Tool::Helm3).await;
+}
+
+#[tokio::test]
+async fn values_are_those_that_helm_would_have_and_no_argument_of_it() {
+    let case = Case::new("chart-values", Tool::Helm).await;
+    case.user.chart(&[("templates/seen.yaml", SEEN), ("values.yaml", "gone: 1\nstays: 1\nlist: [x, y, z]")]);
+    case.user.write("a.yaml", "file: canary-file\nitems: [{a: 1}, {b: 2}]\nlater: 1");
+    case.user.write("logging", "#!/bin/sh\necho \"$@\" >> arguments\nexec helm \"$@\"\n");
+    let flags = r"--values a.yaml --values - --set 'a\.b.c=canary\,set,n=1000000,z=007,gone=null,on=TRUE,e=' --set 'items[1].c=canary=x,list={1,canary}' --set-string s=5 --set-file f=a.yaml";
+    let theirs = case.user.run(&format!("echo 'later: 2' | helm template chart {flags}")).await;
+    let theirs: String =
+        serde_json::from_str(theirs.ends(0, &[]).out.lines().find_map(|it| it.strip_prefix("  values: ")).unwrap())
+            .unwrap();
+
+    let line = format!(
+        "chmod +x logging; echo 'later: 2' | switchyard deploy -y --name a --helm ./logging --chart chart {flags}"
+    );
+    let ours = case.user.run(&line.replace("--name a", &format!("--name {}", case.id))).await;
+
+    assert!(!ours.ends(0, &[]).out.contains("canary") && !ours.err.contains("canary"));
+    assert_eq!(case.get("ConfigMap", "seen").await.unwrap()["data"]["values"], theirs);
+    let arguments = std::fs::read_to_string(case.user.folder.path().join("arguments")).unwrap();
+    assert!(arguments.contains("template") && !arguments.contains("canary"), "{arguments}");
+}
+
+#[tokio::test]
+async fn chart_is_downloaded_once() {
+    let (case, cluster) = (Case::new("chart-url", Tool::Helm).await, World::shared().await.cluster());
+    let host = Host::start(cluster.authority()).await.unwrap();
+    let url = host
+        .serve(&Chart::new("remote").config_map("remote", "a").file("templates/NOTES.txt", "From afar"))
+        .await
+        .unwrap();
+    case.user.write("authority.pem", cluster.authority().certificate());
+    let line = format!("SSL_CERT_FILE=authority.pem switchyard deploy -y --name {} --chart", case.id);
+    case.user.run(&format!("{line} {url}")).await.ends(0, &["1 created", "From afar"]);
+    assert_eq!(host.asked(url.rsplit('/').next().unwrap()), 1);
+    case.user.run(&format!("{line} {url}.gone")).await.ends(2, &[]).notes(&["helm cannot download the chart", "404"]);
+}
+
+#[tokio::test]
+async fn wrong_input_says_what_to_type() {
+    let case = Case::new("chart-usage", Tool::Helm).await;
+    case.user.chart(&[("templates/none.yaml", "{{ if false }}a: b{{ end }}")]);
+    case.user.write("kustomization.yaml", "resources: []");
+    for (line, advice) in [
+        ("switchyard deploy -y --chart chart", "--name"),
+        ("switchyard deploy -y --name a --chart chart -f values.yaml", "after --values"),
+        ("switchyard deploy -y --name a -f a.yaml --set a=b", "need --chart"),
+        ("switchyard deploy -y --name a -f kustomization.yaml --from-helm", "name it with --chart"),
+        ("switchyard deploy -y --name a --chart ./nothing", "does not exist"),
+        ("switchyard deploy -y --name a --chart chart --set a", "KEY=VALUE"),
+        ("switchyard deploy -y --name a --chart chart --prune --allow-prune-all", "1 problem"),
+        ("switchyard deploy -y --name a --chart chart --executor localhost:1 --context a", "leave out --executor"),
+        ("switchyard validate -f kustomization.yaml", "-k FOLDER"),
+        ("s=$(command -v switchyard); PATH=/nothing $s validate --chart chart", "https://helm.sh/docs/intro/install"),
+        ("s=$(command -v switchyard); PATH=/nothing $s validate -k .", "neither is on PATH"),
+    ] {
+        case.user.run(line).await.ends(2, &[]).notes(&[advice]);
+    }
+}
+
+#[tokio::test]
+async fn kustomize_folder_is_built() {
+    let case = Case::new("kustomize", Tool::Helm).await;
+    std::fs::create_dir(case.user.folder.path().join("overlay")).unwrap();
+    case.user.write("overlay/a.yaml", &config_map("a", "1"));
+    case.user.write("overlay/kustomization.yaml", "resources: [a.yaml]\nnamePrefix: prod-\n");
+    case.run("deploy -y -k overlay").await.ends(0, &["/prod-a", "1 created"]);
+    case.run("diff -f overlay").await.ends(0, &["nothing to change"]);
+    case.user.write("overlay/kustomization.yaml", "resources: [gone.yaml]\n");
+    case.run("deploy -y --prune -k overlay").await.ends(2, &[]).notes(&["cannot build overlay", "gone.yaml"]);
+}
+
+async fn release_is_taken_over(helm: Tool) {
+    let case = Case::new("from-helm", helm).await;
+    let (dropped, deleted) = (config_map("dropped", "1"), config_map("deleted", "1"));
+    let mut files = vec![("templates/web.yaml", WEB), ("templates/password.yaml", PASSWORD)];
+    files.extend([("templates/dropped.yaml", &*dropped), ("templates/deleted.yaml", &*deleted)]);
+    case.user.chart(&files);
+    case.run("deploy -y --chart chart --from-helm").await.ends(3, &[]).notes(&["there is no Helm release"]);
+    case.user
+        .run(&format!("helm install {0} chart && helm upgrade {0} chart --set image=mine", case.id))
+        .await
+        .ends(0, &[]);
+    case.api.delete(&with(&object("ConfigMap", "deleted", ""), "metadata namespace", &*case.id)).await;
+    let (web, password) = (case.get("Deployment", "web").await.unwrap(), case.get("Secret", "password").await.unwrap());
+    let is_listed = async || case.user.run("helm list --short").await.ends(0, &[]).out.contains(&case.id);
+
+    let wrong = config_map("wrong", "1") + "nonsense: 1\n";
+    case.user.chart(&[("templates/dropped.yaml", ""), ("templates/deleted.yaml", &wrong)]);
+    case.run("deploy -y --chart chart").await.ends(3, &[]).notes(&["--from-helm"]);
+    case.run("deploy --dry-run --chart chart --from-helm").await.notes(&["become left-overs", "/dropped"]);
+    assert!(case.get("ConfigMap", "dropped").await.unwrap()["metadata"]["labels"]["design.meshery.io/id"].is_null());
+    let line = format!("switchyard deploy --chart chart --from-helm --name {}", case.id);
+    let mut asking = case.user.on_terminal(&line).await;
+    asking.until("[y/N]").await;
+    asking.types("y\n").await;
+    asking.end().await.ends(4, &["nonsense"]);
+    assert!(is_listed().await);
+    case.user.chart(&[("templates/deleted.yaml", "")]);
+    let taken = case.run("deploy -y --chart chart --from-helm").await;
+
+    taken.ends(0, &["left over"]).notes(&["is taken over"]);
+    assert!(!is_listed().await && case.get("ConfigMap", "deleted").await.is_none());
+    let now = case.get("Deployment", "web").await.unwrap();
+    assert_eq!((&now["spec"], &now["metadata"]["uid"]), (&web["spec"], &web["metadata"]["uid"]));
+    assert!(now["metadata"]["managedFields"].as_array().unwrap().iter().all(|it| it["manager"] != "helm"));
+    assert_eq!(case.get("Secret", "password").await.unwrap()["data"], password["data"]);
+    assert_eq!(case.get("ConfigMap", "dropped").await.unwrap()["data"]["mode"], "1");
+    case.run("deploy -y --chart chart --from-helm").await.ends(3, &[]).notes(&["has been taken over already"]);
+    let saved = taken.err.split_once("the values of the release are in ").unwrap().1.split(';').next().unwrap();
+    case.run(&format!("deploy -y --chart chart --prune --values {saved}")).await.ends(0, &["2 unchanged", "1 deleted"]);
+}
+
+#[tokio::test]
+async fn release_of_helm_4_is_taken_over() {
+    release_is_taken_over(Tool::Helm).await;
+}
+
+#[tokio::test]
+async fn release_of_helm_3_is_taken_over() {
+    release_is_taken_over(Tool::Helm3).await;
+}
+
+#[tokio::test]
+async fn clusters_with_other_output_get_their_own_run_after_one_question() {
+    let _turn = heavy().await;
+    let control_plane = ControlPlane::builder().cluster("east").cluster("west").start().await.unwrap();
+    let user = User::new(&control_plane.kubeconfig().to_string());
+    user.install(Tool::Helm, "helm").await;
+    let deploy = "switchyard deploy --name shop --chart chart --context east,west";
+    let runs = |out: &str| out.lines().filter(|line| line.starts_with("succeeded in")).count();
+    user.chart(&[("templates/web.yaml", WEB)]);
+    assert_eq!(runs(&user.run(&format!("{deploy} -y")).await.ends(0, &["2 created"]).out), 1);
+
+    user.chart(&[("templates/password.yaml", PASSWORD)]);
+    let mut asking = user.on_terminal(&format!("NO_COLOR=1 {deploy} --report run.html")).await;
+    let preview = asking.until("to east, west?").await;
+    assert_eq!(preview.matches("+ create").count(), 2, "{preview}");
+    asking.types("y\n").await;
+    let ended = asking.end().await;
+    assert_eq!((ended.ends(0, &[]).out.matches("succeeded in").count(), ended.out.matches("[y/N]").count()), (2, 1));
+    assert!(["run.html", "run-2.html"].iter().all(|name| user.folder.path().join(name).exists()));
+    user.run(&deploy.replace("deploy", "diff")).await.ends(0, &["nothing to change"]);
+
+    let web = with(&object("Deployment", "web", ""), "metadata namespace", "default");
+    let [east, west] = [0, 1].map(|ix| &control_plane.clusters()[ix]);
+    let edit = json!([{"op": "replace", "path": "/spec/template/spec/containers/0/image", "value": "hotfix"}]);
+    Api::of(east).await.patch(&web, &edit).await.unwrap();
+    let stopped = user.run(&format!("{deploy} -y --set image=new --on-failure stop")).await;
+    stopped.ends(4, &["CONFLICT"]).notes(&["nothing was started on west"]);
+    user.run(&format!("{deploy} -y --set image=new")).await.ends(4, &[]).notes(&["the run on west has succeeded"]);
+    let live = Api::of(west).await.send("GET", &path(&web), &Value::Null).await.unwrap();
+    assert_eq!(live["spec"]["template"]["spec"]["containers"][0]["image"], "new");
+}

@@ -1,0 +1,170 @@
+//! Random charts go through their life with helm on one cluster and with the command on another, and both clusters have to agree.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use serde_json::{Value, json};
+use switchyard_tests::sandbox::{Cluster, ControlPlane, Tool};
+
+use super::end_job;
+use crate::{
+    command::User,
+    deletion::{Api, seeds, text, with},
+    dice::Dice,
+    world::{LIMIT, heavy},
+};
+
+const EVENTS: [&str; 9] = [
+    "pre-install",
+    "post-install",
+    "pre-upgrade",
+    "post-upgrade",
+    "pre-rollback",
+    "post-rollback",
+    "pre-delete",
+    "post-delete",
+    "test",
+];
+/// With the others, Helm fails if the object of an earlier run is there, and we replace it.
+const POLICIES: [&str; 6] = [
+    "",
+    "before-hook-creation",
+    "hook-succeeded",
+    "hook-succeeded,hook-failed",
+    "before-hook-creation,hook-succeeded",
+    "before-hook-creation,hook-failed",
+];
+
+fn object(name: &str, is_job: bool, annotations: Value) -> String {
+    let metadata = json!({"name": name, "labels": {"version": "v{{ .Values.version }}"}, "annotations": annotations});
+    let pod = json!({"restartPolicy": "Never", "containers": [{"name": "c", "image": "i:{{ .Values.version }}"}]});
+    match is_job {
+        true => {
+            json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": {"template": {"spec": pod}}})
+        }
+        false => json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}),
+    }
+    .to_string()
+}
+
+fn hook(dice: &mut Dice, name: &str, events: &[&str], is_job: bool) -> String {
+    let mut annotations = json!({"helm.sh/hook": events.join(",")});
+    if dice.percent(70) {
+        annotations["helm.sh/hook-weight"] = (*dice.one_of(&["-10", "-1", "0", "2", "10"])).into();
+    }
+    if let Some(policy) = Some(*dice.one_of(&POLICIES)).filter(|it| !it.is_empty()) {
+        annotations["helm.sh/hook-delete-policy"] = policy.into();
+    }
+    object(name, is_job, annotations)
+}
+
+/// Returns templates with two hooks for each event at least. Version 1 has an object that the others lack, and a hook of version 3 fails.
+fn templates(dice: &mut Dice) -> Vec<(String, String)> {
+    let only_in =
+        |version: u8, text: String| format!("{{{{ if eq (int .Values.version) {version} }}}}\n{text}\n{{{{ end }}}}");
+    let event = *dice.one_of(&["pre-upgrade", "post-upgrade"]);
+    let mut texts = vec![
+        object("app", false, json!({})),
+        only_in(1, object("dropped", false, json!({}))),
+        only_in(3, hook(dice, "hook-m-fails", &[event], true)),
+    ];
+    for (number, event) in EVENTS.iter().enumerate() {
+        let mut events: Vec<_> =
+            EVENTS.iter().filter(|_| dice.percent(15)).chain([event, &EVENTS[(number + 1) % 9]]).copied().collect();
+        events.sort_unstable();
+        events.dedup();
+        let (name, is_job) = (format!("hook-{}{number}", dice.one_of(&["a", "z"])), dice.percent(35));
+        texts.push(hook(dice, &name, &events, is_job));
+    }
+    texts.into_iter().enumerate().map(|(number, text)| (format!("templates/{number}.yaml"), text)).collect()
+}
+
+async fn list(api: &Api, path: &str) -> Vec<Value> {
+    api.send("GET", path, &Value::Null).await.unwrap()["items"].as_array().unwrap().clone()
+}
+
+async fn run_jobs(cluster: &Cluster) {
+    let api = Api::of(cluster).await;
+    loop {
+        for job in list(&api, "/apis/batch/v1/jobs").await.iter().filter(|it| it["status"]["conditions"].is_null()) {
+            let job = with(&with(job, "apiVersion", "batch/v1"), "kind", "Job");
+            end_job(&api, &job, job["metadata"]["name"] != "hook-m-fails").await;
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Returns the version of each object, and the order in which hooks were created and the application was written.
+async fn seen(cluster: &Cluster, namespace: &str) -> (BTreeMap<String, String>, Vec<String>) {
+    let (api, mark) = (Api::of(cluster).await, uuid::Uuid::new_v4().to_string());
+    let mut objects = list(&api, &format!("/apis/batch/v1/namespaces/{namespace}/jobs")).await;
+    objects.extend(list(&api, &format!("/api/v1/namespaces/{namespace}/configmaps?mark={mark}")).await);
+    let version =
+        |it: &Value| (text(&it["metadata"]["name"]).to_owned(), text(&it["metadata"]["labels"]["version"]).to_owned());
+    cluster.audit_has(LIMIT, |event| event.uri.contains(&mark)).await.unwrap();
+    let writes = cluster.audit().unwrap().into_iter().filter(|it| it.is_write() && !it.uri.contains("dryRun"));
+    let mut order: Vec<_> = writes
+        .filter_map(|event| Some((event.code(), event.object.filter(|it| it.namespace == namespace)?.name)))
+        .filter(|(code, name)| (name.starts_with("hook-") && *code == 201) || (name == "app" && *code < 300))
+        .map(|(_, name)| name)
+        .collect();
+    order.dedup_by(|one, other| one == other && one == "app");
+    (objects.iter().map(version).collect(), order)
+}
+
+async fn agree(seeds: std::ops::Range<u64>) {
+    let _turn = heavy().await;
+    let control_plane = ControlPlane::builder().cluster("theirs").cluster("ours").audit().start().await.unwrap();
+    let [theirs, ours] = ["theirs", "ours"].map(|name| control_plane.cluster(name).unwrap());
+    tokio::select! {
+        _ = async { tokio::join!(run_jobs(theirs), run_jobs(ours)) } => {}
+        () = compare(&control_plane, [theirs, ours], seeds) => {}
+    }
+}
+
+async fn compare(control_plane: &ControlPlane, [theirs, ours]: [&Cluster; 2], seeds: std::ops::Range<u64>) {
+    for seed in seeds {
+        let user = User::new(&control_plane.kubeconfig().to_string());
+        user.install(if seed % 2 == 0 { Tool::Helm } else { Tool::Helm3 }, "helm").await;
+        let templates = templates(&mut Dice(seed));
+        user.chart(&templates.iter().map(|(name, text)| (&**name, &**text)).collect::<Vec<_>>());
+        let (namespace, mut first) = (format!("seed-{seed}"), String::new());
+        let (place, deploy) = (format!("--name shop -n {namespace} --context ours"), "deploy -y --prune --chart chart");
+        for (helm, switchyard, succeeds) in [
+            (
+                "install shop chart --create-namespace --set version=1",
+                format!("{deploy} {place} --create-namespace --set version=1"),
+                true,
+            ),
+            ("upgrade shop chart --set version=2", format!("{deploy} {place} --set version=2"), true),
+            ("upgrade shop chart --set version=3", format!("{deploy} {place} --set version=3"), false),
+            ("rollback shop 1", "rollback -y --prune --to FIRST".into(), true),
+            ("test shop", format!("test {place}"), true),
+            ("uninstall shop", format!("undeploy -y {place}"), true),
+        ] {
+            let lines = [
+                format!("helm {helm} -n {namespace} --kube-context theirs"),
+                format!("switchyard {}", switchyard.replace("FIRST", &first)),
+            ];
+            let (by_helm, by_us) = tokio::join!(user.run(&lines[0]), user.run(&lines[1]));
+            let told = format!("seed {seed}, {helm}\n{by_helm:?}\n{}{}\n{templates:#?}", by_us.out, by_us.err);
+            assert_eq!((by_helm.code == 0, by_us.code), (succeeds, if succeeds { 0 } else { 4 }), "{told}");
+            let expected = seen(theirs, &namespace).await;
+            assert!(expected.1.len() >= 5, "{expected:?}");
+            assert_eq!(seen(ours, &namespace).await, expected, "{told}");
+            if first.is_empty() {
+                first = by_us.out.lines().find_map(|line| line.strip_prefix("run ")).unwrap().into();
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn objects_and_the_order_of_hooks_are_those_of_helm() {
+    agree(0..2).await;
+}
+
+#[tokio::test]
+#[ignore = "takes minutes; SWITCHYARD_HISTORIES chooses the seeds"]
+async fn objects_and_the_order_of_hooks_are_those_of_helm_for_many_charts() {
+    agree(seeds().unwrap_or(2..8)).await;
+}
