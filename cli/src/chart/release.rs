@@ -1,7 +1,8 @@
-//! Helm's record of a release: one Secret or ConfigMap for each revision.
+//! What a cluster has of a release: Helm's record, which is one Secret or ConfigMap for each revision, or objects of a deployment.
 
 use std::{env, time::Duration};
 
+use futures::future::try_join_all;
 use http::{Method, Request, header::ACCEPT};
 use serde_json::Value;
 
@@ -60,6 +61,14 @@ impl Record {
         }
         Ok(())
     }
+}
+
+/// Reports whether a namespace has an object of a design, among the kinds that nearly every chart has; `None` if that is not known.
+pub(crate) async fn has_labelled(client: kube::Client, namespace: &str, design: &str) -> Option<bool> {
+    let query = format!("labelSelector=design.meshery.io/id%3D{design}&resourceVersion=0");
+    let list = |kind| send(&client, Method::GET, format!("/api/v1/namespaces/{namespace}/{kind}?{query}"));
+    let lists = try_join_all(["configmaps", "secrets", "serviceaccounts", "services"].map(list)).await.ok()?;
+    Some(lists.iter().any(|list| !list["items"][0].is_null()))
 }
 
 /// Returns null for what is not found.

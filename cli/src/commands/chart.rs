@@ -1,12 +1,15 @@
 //! Renders a chart for each cluster, and gives the clusters with equal output one request.
 
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{StreamExt as _, TryStreamExt as _, future::join_all, stream};
 use switchyard_proto::v1::{self, File, Operation, PlanRequest, RunOptions};
 
 use super::{calls::Calls, from_helm::Takeover, with_files};
 use crate::{
     args,
-    chart::{Chart, Release, release::Record},
+    chart::{
+        Chart, Release,
+        release::{self, Record},
+    },
     error::{Error, Exit},
     events::Events,
     render,
@@ -89,13 +92,35 @@ fn on_clusters(all: &PlanRequest, files: &[File], clusters: Vec<String>) -> Plan
 
 /// Returns the objects that the deployment has. Beside a plan without files, every one is a left-over.
 async fn objects(calls: Calls<'_>, request: &PlanRequest) -> Result<Vec<v1::LeftOver>, Error> {
-    let default_namespace = request.options.as_ref().map(|it| it.default_namespace.clone()).unwrap_or_default();
-    let options = RunOptions { default_namespace, prune: v1::Prune::Report.into(), ..RunOptions::default() };
+    let namespace = request.options.as_ref().map_or("", |it| &it.default_namespace);
+    let options =
+        RunOptions { default_namespace: namespace.into(), prune: v1::Prune::Report.into(), ..RunOptions::default() };
     let mut search = PlanRequest { options: Some(options), dry_run: false, ..with_files(request, Vec::new()) };
     (search.only, search.except, search.placements) = Default::default();
     (search.with_dependencies, search.with_dependents) = (false, false);
     search.set_operation(Operation::Deploy);
-    Ok(Events(&calls.events(&search, true).await?).left_overs().cloned().collect())
+    let id = calls.plan(&search).await?.header.design.unwrap_or_default().id;
+    let events = calls.events(&search, true).await?;
+    let mut found: Vec<_> = Events(&events).left_overs().cloned().collect();
+    // That search has only looked at the kinds in the Lease, which may be lost or unreadable. Searching all kinds takes longer than
+    // most installs, so it needs a sign that there is something to find.
+    let is_incomplete = Events(&events).summary().is_some_and(|it| !it.warnings.is_empty());
+    let empty = request
+        .clusters
+        .iter()
+        .filter(|context| !found.iter().any(|it| it.cluster == **context && shows_deployment(it)));
+    let doubts = join_all(empty.map(async |context| {
+        let is_labelled =
+            async { release::has_labelled(calls.executor.cluster(context).await.ok()?, namespace, &id).await };
+        (is_incomplete || is_labelled.await.unwrap_or(true)).then(|| context.clone())
+    }));
+    search.clusters = doubts.await.into_iter().flatten().collect();
+    if !search.clusters.is_empty() {
+        let options = search.options.get_or_insert_default();
+        (options.prune, options.allow_prune_all) = (v1::Prune::Delete.into(), true);
+        found.extend(Events(&calls.events(&search, true).await?).left_overs().cloned());
+    }
+    Ok(found)
 }
 
 /// Reports whether an object makes the run an upgrade: an undeploy or a failed hook would not have left it behind.
@@ -125,9 +150,10 @@ impl Rendered<'_> {
     }
 
     /// Does what has to come before the run.
-    pub(super) async fn before(&self) -> Result<(), Error> {
+    pub(super) async fn before(&self, expectations: &mut Vec<v1::Expectation>) -> Result<(), Error> {
         for takeover in self.clusters.iter().filter_map(|it| it.takeover.as_ref()) {
             takeover.adopt_dropped(self.calls).await?;
+            expectations.retain(|it| !takeover.writes(it));
         }
         Ok(())
     }

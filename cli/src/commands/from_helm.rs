@@ -7,7 +7,9 @@ use std::{
     path::PathBuf,
 };
 
-use switchyard_proto::v1::{self, Change, File, ObjectRef, Outcome, PlanRequest, RunOptions, TargetResult};
+use switchyard_proto::v1::{
+    self, Change, Expectation, File, ObjectRef, Outcome, PlanRequest, RunOptions, TargetResult,
+};
 
 use super::{calls::Calls, with_files};
 use crate::{
@@ -130,6 +132,11 @@ impl Takeover {
             .targets()
             .find(|it| it.outcome() != Outcome::Succeeded)
             .map_or(Ok(()), |it| Err(self.not_adopted(it)))
+    }
+
+    /// Reports whether the adoption writes an object, which is then no longer as a preview has observed it.
+    pub(super) fn writes(&self, Expectation { step_id, cluster, .. }: &Expectation) -> bool {
+        self.dropped.as_ref().is_some_and(|it| it.clusters.contains(cluster) && it.only.contains(step_id))
     }
 
     fn not_adopted(&self, result: &TargetResult) -> Error {

@@ -302,12 +302,13 @@ impl Session<'_> {
     }
 
     async fn execute(&self, Part { origin, plan, report, preview, withholds_prune }: Part<'_>) -> Result<Exit, Error> {
+        let mut expectations = approval::expectations(Events(&preview));
         if let Origin::Files { chart: Some(chart), .. } = &origin {
-            chart.before().await?;
+            chart.before(&mut expectations).await?;
         }
         let is_json = self.is_json;
         let mut live = Live::new(&plan.steps, self.screen).json(is_json);
-        let source = self.source(&plan, false, approval::expectations(Events(&preview)));
+        let source = self.source(&plan, false, expectations);
         let ended = run::follow(self.executor, source, (self.screen, self.stop), |event| live.show(event)).await;
         let events = live.finish();
         if !is_json && ended.is_ok() {

@@ -120,6 +120,23 @@ async fn chart_sees_its_cluster_with_helm_3() {
 }
 
 #[tokio::test]
+async fn upgrade_is_told_from_an_install_without_the_lease() {
+    let (mut case, cluster) = (Case::new("chart-no-lease", Tool::Helm).await, World::shared().await.cluster());
+    let is_upgrade = async |case: &Case, flags: &str| {
+        case.user.chart(&[("templates/seen.yaml", SEEN)]);
+        case.run(&format!("deploy -y --chart chart -n {} {flags}", case.id)).await.ends(0, &[]);
+        case.get("ConfigMap", "seen").await.unwrap()["data"]["release"] == format!("{} false true", case.id)
+    };
+    // No Lease is written, so the second run finds none.
+    assert!(!is_upgrade(&case, "--run-lock process").await && is_upgrade(&case, "").await);
+
+    case = Case::new("chart-restricted", Tool::Helm).await;
+    cluster.grant_in(&case.id, &case.id, &["*"], "", &["configmaps"]).await.unwrap();
+    case.user.write(".kube/config", &cluster.kubeconfig_for(&case.id, &[]).unwrap().to_string());
+    assert!(!is_upgrade(&case, "").await && is_upgrade(&case, "").await);
+}
+
+#[tokio::test]
 async fn values_are_those_that_helm_would_have_and_no_argument_of_it() {
     let case = Case::new("chart-values", Tool::Helm).await;
     case.user.chart(&[("templates/seen.yaml", SEEN), ("values.yaml", "gone: 1\nstays: 1\nlist: [x, y, z]")]);
