@@ -188,7 +188,8 @@ mod tests {
             let treated = treatment(facts, Some(Present { whose, is_held }));
             if matches!(treated, Treatment::Apply | Treatment::Replace) {
                 prop_assert!(!is_held && whose != Whose::ThisRun && (whose != Whose::Others || takes_over));
-                prop_assert!(!(kind == Kind::Secret && is_repeated) && !(whose == Whose::Ordinary && spares_ordinary));
+                prop_assert!(!(kind == Kind::Secret && is_repeated));
+                prop_assert!(!(whose == Whose::Ordinary && spares_ordinary));
             }
             if kind != Kind::Task && (treated == Treatment::Replace || may_delete_after(facts, false, false)) {
                 prop_assert!(kind != Kind::Data && !is_kept && !stands_in);

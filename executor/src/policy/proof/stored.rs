@@ -115,7 +115,14 @@ impl Rules {
         let is_quantity = matches!(parent, "limits" | "requests" | "hard" | "capacity")
             || matches!((parent, name), ("emptyDir", "sizeLimit") | ("resourceFieldRef", "divisor"));
         let is_spelling_of = |text: &str| quantity::canonical(text).is_some_and(|stored| *held == stored);
+        let is_default_text = || match name {
+            "imagePullPolicy" => held == "IfNotPresent" || held == "Always",
+            "externalTrafficPolicy" => held == "Cluster",
+            "podManagementPolicy" => held == "OrderedReady",
+            _ => false,
+        };
         match sent {
+            Value::String(text) if text.is_empty() => is_default_text(),
             Value::String(text) => is_quantity && is_spelling_of(text),
             Value::Number(number) => is_quantity && is_spelling_of(&number.to_string()),
             // A null is the same as no value, so it gets the default.
@@ -123,8 +130,8 @@ impl Rules {
                 ("creationTimestamp" | "rules", held) => held.is_null(),
                 ("metadata" | "resources", Value::Object(map)) => map.values().all(Value::is_null),
                 ("replicas", held) => held == 1,
-                ("imagePullPolicy", held) => held == "IfNotPresent" || held == "Always",
-                _ => false,
+                ("rollingUpdate", held) => self.fills_in(Field { parent, name }, sent, held),
+                _ => is_default_text(),
             },
             _ => false,
         }

@@ -393,12 +393,12 @@ fn stored_in_another_form(stage: &Stage) -> Vec<Value> {
         workload(
             "Deployment",
             empty,
-            json!({"paused": false, "replicas": null, "minReadySeconds": 0, "strategy": {"rollingUpdate": {}}}),
+            json!({"paused": false, "replicas": null, "minReadySeconds": 0, "strategy": {"rollingUpdate": null}}),
         ),
         workload(
             "StatefulSet",
             filled,
-            json!({"volumeClaimTemplates": [{"metadata": {"name": "c"}, "spec": claim}], "updateStrategy": {"rollingUpdate": {}}}),
+            json!({"volumeClaimTemplates": [{"metadata": {"name": "c"}, "spec": claim}], "updateStrategy": {"rollingUpdate": {}}, "podManagementPolicy": ""}),
         ),
         object("v1", "ConfigMap", json!({"data": {}})),
         object("rbac.authorization.k8s.io/v1", "Role", json!({"rules": null})),
