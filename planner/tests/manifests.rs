@@ -163,7 +163,9 @@ async fn merge_keys_comments_and_the_last_line_are_read_as_by_kubectl() {
 #[tokio::test]
 async fn what_only_server_side_apply_refuses_is_corrected_if_its_meaning_is_certain() {
     let mut server = Server::start(&[]).await;
-    let pod = |container: &str| named(&object("v1", "Pod", "a", &format!("spec:\n  containers:\n  - {container}\n")));
+    let pod = |container: &str| {
+        named(&format!("apiVersion: v1\nkind: Pod\nmetadata: {{name: a}}\nspec:\n  containers:\n  - {container}\n"))
+    };
     for (container, expected, field) in [
         (
             "env: [{name: A, value: x}, {name: B}, {name: A, value: z}]",
