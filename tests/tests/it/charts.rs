@@ -14,7 +14,7 @@ use crate::{
 
 impl User {
     /// Puts a program on the user's `PATH`.
-    async fn install(&self, tool: Tool, name: &str) {
+    pub(crate) async fn install(&self, tool: Tool, name: &str) {
         let path = self.folder.path().join("bin").join(name);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::remove_file(&path).ok();

@@ -52,6 +52,9 @@ async fn published_applications_with_hooks_are_upgraded_and_rolled_back() {
         PathBuf::from(std::env::var_os("SWITCHYARD_CORPUS").expect("SWITCHYARD_CORPUS is set")).join("upgrades");
     let control_plane = ControlPlane::builder().controller_manager().scheduler().kwok().start().await.unwrap();
     let (user, api) = (User::new(&control_plane.kubeconfig().to_string()), Api::of(control_plane.first()).await);
+    let nodes = api.send("GET", "/api/v1/nodes", &serde_json::Value::Null).await.unwrap();
+    let node = object("Node", nodes["items"][0]["metadata"]["name"].as_str().unwrap(), "");
+    api.edit(&node, serde_json::json!({"labels": {"kubernetes.io/os": "linux"}})).await;
     for (name, namespace) in
         [("ingress-nginx", "nginx"), ("cert-manager", "certm"), ("kyverno", "kyverno"), ("cloudnative-pg", "other")]
     {

@@ -1,6 +1,6 @@
 //! The page on moving from kubectl or Helm, followed with the real tools.
 
-use switchyard_tests::sandbox::{Tool, Toolbox};
+use switchyard_tests::sandbox::Tool;
 
 use super::*;
 use crate::{command::User, readme::read};
@@ -14,12 +14,12 @@ fn web(variables: &[&str]) -> String {
 /// Runs `before`, then the commands of a section of the page, with a manifest that has lost a variable in between.
 async fn follow(section: &str, file: &str, before: &str) {
     let (user, namespace) = User::of(World::shared().await.cluster(), "migrating").await;
-    let tools = Toolbox::get(&[Tool::Helm, Tool::Kubectl]).await.unwrap();
-    let [helm, kubectl] = [Tool::Helm, Tool::Kubectl].map(|tool| tools.path(tool).unwrap().display().to_string());
-    let tools = format!("set -e; helm() {{ '{helm}' \"$@\"; }}; kubectl() {{ '{kubectl}' \"$@\"; }}\n");
+    user.install(Tool::Helm, "helm").await;
+    user.install(Tool::Kubectl, "kubectl").await;
     // Tests share the cluster, so each deployment needs a name of its own.
     let name = format!("--name {namespace}");
-    let run = async |line: &str| user.run(&format!("{tools}{}", line.replace("--name shop", &name))).await;
+    let run =
+        async |line: &str| user.run(&format!("set -e; name={namespace}\n{}", line.replace("--name shop", &name))).await;
     run("mkdir -p chart/templates manifests").await.ends(0, &[]);
     user.write("chart/Chart.yaml", "{apiVersion: v2, name: shop, version: 0.1.0}");
     user.write(file, &web(&["KEPT", "OLD"]));
@@ -44,7 +44,7 @@ async fn follow(section: &str, file: &str, before: &str) {
 #[tokio::test]
 async fn release_of_helm_is_moved_as_the_page_says() {
     for apply in ["true", "false"] {
-        follow("From Helm", "chart/templates/web.yaml", &format!("helm install shop ./chart --server-side={apply}"))
+        follow("From Helm", "chart/templates/web.yaml", &format!("helm install $name ./chart --server-side={apply}"))
             .await;
     }
 }
