@@ -49,16 +49,17 @@ pub(super) async fn requests<'a>(
             is_upgrade: there().any(shows_deployment),
             values: None,
         };
-        let mut takeover = None;
-        if from_helm {
-            takeover = Takeover::begin(calls, chart, &mut release, flags.has_values()).await?;
-        } else if !release.is_upgrade && request.instance.is_empty() {
-            refuse_release_of_helm(calls, &release, context).await?;
-        }
+        let mut takeover = match from_helm {
+            true => Takeover::begin(calls, chart, &mut release, flags.has_values()).await?,
+            false => None,
+        };
+        // Also on an upgrade: a takeover that has failed leaves both objects of the deployment and the release.
+        let is_guarded = !from_helm && request.instance.is_empty() && request.operation() == Operation::Deploy;
+        let guard = async { if is_guarded { refuse_release_of_helm(calls, &release, context).await } else { Ok(()) } };
         let installs = !release.is_upgrade && !request.dry_run && request.operation() == Operation::Deploy;
         let notes = async { if installs { chart.notes(&release).await.ok() } else { None } };
-        let (files, notes) = tokio::join!(chart.render(&release), notes);
-        let files = files?;
+        let (guard, files, notes) = tokio::join!(guard, chart.render(&release), notes);
+        let files = guard.and(files)?;
         if let Some(takeover) = &mut takeover {
             let ours: Vec<_> = there().filter_map(|it| it.object.as_ref()).collect();
             takeover.find_dropped(calls, on_clusters(&request, &files, vec![context.clone()]), &ours).await?;
@@ -134,13 +135,15 @@ fn shows_deployment(found: &v1::LeftOver) -> bool {
 /// Deploying over a release would replace its values with the defaults, and leave two tools in charge.
 async fn refuse_release_of_helm(calls: Calls<'_>, release: &Release, context: &str) -> Result<(), Error> {
     let Release { name, namespace, .. } = release;
-    let record = async { Record::read(calls.executor.cluster(context).await?, namespace, name).await };
-    match record.await {
+    match Record::read(calls.executor, context, namespace, name).await {
         Ok(Some(_)) => Err(Error::Cluster(format!(
             "{name} is a Helm release in namespace {namespace} of cluster {context}; `switchyard deploy --from-helm` takes it over"
         ))),
         // Credentials that may not list Secrets could not use helm either.
-        Ok(None) | Err(_) => Ok(()),
+        Ok(None) | Err(release::Error::Forbidden(_)) => Ok(()),
+        Err(release::Error::Failed(why)) => Err(Error::Cluster(format!(
+            "cannot check whether {name} is a Helm release on cluster {context}: {why}. Run the command again"
+        ))),
     }
 }
 

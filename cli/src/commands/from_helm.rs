@@ -43,7 +43,7 @@ impl Takeover {
         let Release { name, namespace, .. } = &*release;
         let context = release.context.as_deref().unwrap_or_default();
         let label = format!("Helm release {namespace}/{name} on cluster {context}");
-        let record = async { Record::read(calls.executor.cluster(context).await?, namespace, name).await };
+        let record = Record::read(calls.executor, context, namespace, name);
         let record = match record.await.map_err(|why| Error::Cluster(format!("the {label} cannot be read: {why}")))? {
             Some(record) => record,
             None if release.is_upgrade && has_values => return Ok(None),
@@ -153,7 +153,7 @@ impl Takeover {
                     if self.release.values.is_some() { "; give them to later deployments with --values" } else { "" };
                 screen.note(&render::remark(&format!("the values of the release are in {}{advice}", path.display())));
             }
-            self.record.remove().await
+            self.record.remove().await.map_err(|error| error.to_string())
         };
         let (text, exit) = match removed.await {
             Ok(()) => {

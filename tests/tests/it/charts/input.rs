@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use switchyard_tests::{
     chart::{Chart, Host, definition},
+    fault::{Canned, Fault, Proxy, Rule},
     sandbox::{ControlPlane, Tool},
 };
 
@@ -234,6 +235,7 @@ async fn release_is_taken_over(helm: Tool) {
     asking.types("y\n").await;
     asking.end().await.ends(4, &["nonsense"]);
     assert!(is_listed().await);
+    case.run("deploy -y --chart chart").await.ends(3, &[]).notes(&["--from-helm"]);
     case.user.chart(&[("templates/deleted.yaml", "")]);
     let taken = case.run("deploy -y --chart chart --from-helm").await;
 
@@ -247,6 +249,31 @@ async fn release_is_taken_over(helm: Tool) {
     case.run("deploy -y --chart chart --from-helm").await.ends(3, &[]).notes(&["has been taken over already"]);
     let saved = taken.err.split_once("the values of the release are in ").unwrap().1.split(';').next().unwrap();
     case.run(&format!("deploy -y --chart chart --prune --values {saved}")).await.ends(0, &["2 unchanged", "1 deleted"]);
+}
+
+impl Case {
+    /// Sends the user's requests through a proxy.
+    async fn proxy(&self) -> Proxy {
+        let proxy = Proxy::before(World::shared().await.cluster()).await.unwrap();
+        let namespace = format!("  context:\n    namespace: {}\n", self.id);
+        self.user.write(".kube/config", &proxy.kubeconfig().to_string().replace("  context:\n", &namespace));
+        proxy
+    }
+}
+
+#[tokio::test]
+async fn failed_list_is_not_taken_for_the_absence_of_a_release() {
+    let case = Case::new("from-helm-unlisted", Tool::Helm).await;
+    case.user.chart(&[("templates/web.yaml", WEB)]);
+    let proxy = case.proxy().await;
+    for answer in
+        [Canned::status(500), Canned::status(404).text("<html>not found</html>"), Canned::status(200).text("{}")]
+    {
+        proxy.clear();
+        proxy.add(Rule::get("/secrets", Fault::Answer(answer)));
+        case.run("deploy -y --chart chart").await.ends(3, &[]).notes(&["cannot check whether"]);
+    }
+    assert!(case.get("Deployment", "web").await.is_none());
 }
 
 #[tokio::test]
