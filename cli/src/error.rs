@@ -34,6 +34,11 @@ pub(crate) enum Error {
     /// The state of a cluster does not allow the command.
     #[error("{0}; nothing was changed")]
     Cluster(String),
+    /// `--from-helm` may have labelled objects before it failed.
+    #[error(
+        "{0}. Objects of the release may have the deployment's label now, and Helm's record stays; repeat the command"
+    )]
+    Takeover(String),
     #[error("cannot connect to {url}: {cause}")]
     Unreachable { url: String, cause: String },
     #[error("{}", .0.message())]
@@ -85,6 +90,17 @@ impl Error {
         }
     }
 
+    /// Keeps a refusal from claiming that nothing was written, if `--from-helm` `has_written` before it.
+    pub(crate) fn after_adoption(self, has_written: bool) -> Self {
+        match self {
+            Self::Refused(status) if has_written => {
+                Self::Takeover(format!("the run was refused: {}", status.message()))
+            }
+            Self::Interrupted if has_written => Self::Takeover("interrupted before the run".into()),
+            other => other,
+        }
+    }
+
     pub(crate) fn exit(&self) -> Exit {
         match self {
             Self::Usage(_) | Self::Unreadable { .. } | Self::Problems(_) | Self::Program { .. } => Exit::Invalid,
@@ -96,7 +112,7 @@ impl Error {
             | Self::Declined
             | Self::Outdated
             | Self::System(_) => Exit::Refused,
-            Self::Report { .. } | Self::Output(_) => Exit::Failed,
+            Self::Report { .. } | Self::Output(_) | Self::Takeover(_) => Exit::Failed,
             Self::Lost { .. } => Exit::Indeterminate,
             Self::Interrupted | Self::Detached | Self::Aborted => Exit::Interrupted,
         }

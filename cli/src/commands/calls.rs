@@ -35,6 +35,7 @@ impl Calls<'_> {
         let mut events = Vec::new();
         run::follow(self.executor, Source::Start(Box::new(call)), (self.screen, self.stop), |it| events.push(it))
             .await?;
-        if self.stop.is_cancelled() { Err(Error::Interrupted) } else { Ok(events) }
+        // A run that writes has to be judged by its events, also if it was interrupted.
+        if self.stop.is_cancelled() && (compares || request.dry_run) { Err(Error::Interrupted) } else { Ok(events) }
     }
 }

@@ -152,13 +152,15 @@ impl Rendered<'_> {
         self.clusters.iter().any(|it| it.takeover.is_some())
     }
 
-    /// Does what has to come before the run.
-    pub(super) async fn before(&self, expectations: &mut Vec<v1::Expectation>) -> Result<(), Error> {
+    /// Does what has to come before the run. Reports whether that has written anything.
+    pub(super) async fn before(&self, expectations: &mut Vec<v1::Expectation>) -> Result<bool, Error> {
+        let mut has_written = false;
         for takeover in self.clusters.iter().filter_map(|it| it.takeover.as_ref()) {
-            takeover.adopt_dropped(self.calls).await?;
+            has_written |=
+                takeover.adopt_dropped(self.calls).await.map_err(|error| error.after_adoption(has_written))?;
             expectations.retain(|it| !takeover.writes(it));
         }
-        Ok(())
+        Ok(has_written)
     }
 
     /// Ends a deployment that has succeeded.

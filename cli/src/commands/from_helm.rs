@@ -108,7 +108,7 @@ impl Takeover {
                 (true, ..) => {}
                 (false, Outcome::Succeeded, _) => dropped.push(result),
                 (.., Some(error)) if ["KIND_UNKNOWN", "NAMESPACE_NOT_FOUND"].contains(&&*error.reason) => {}
-                _ => return Err(self.not_adopted(result)),
+                _ => return Err(Error::Cluster(self.not_adopted(result))),
             }
         }
         if !dropped.is_empty() {
@@ -125,13 +125,17 @@ impl Takeover {
         Ok(())
     }
 
-    pub(super) async fn adopt_dropped(&self, calls: Calls<'_>) -> Result<(), Error> {
-        let Some(request) = &self.dropped else { return Ok(()) };
+    /// Reports whether there was anything to adopt.
+    pub(super) async fn adopt_dropped(&self, calls: Calls<'_>) -> Result<bool, Error> {
+        let Some(request) = &self.dropped else { return Ok(false) };
         let events = calls.events(request, false).await?;
-        Events(&events)
-            .targets()
-            .find(|it| it.outcome() != Outcome::Succeeded)
-            .map_or(Ok(()), |it| Err(self.not_adopted(it)))
+        if Events(&events).exit(false) == Exit::Done {
+            return Ok(true);
+        }
+        Err(Error::Takeover(match Events(&events).targets().find(|it| it.error.is_some()) {
+            Some(result) => self.not_adopted(result),
+            None => format!("the objects of the {} that this version lacks were not adopted", self.label),
+        }))
     }
 
     /// Reports whether the adoption writes an object, which is then no longer as a preview has observed it.
@@ -139,9 +143,9 @@ impl Takeover {
         self.dropped.as_ref().is_some_and(|it| it.clusters.contains(cluster) && it.only.contains(step_id))
     }
 
-    fn not_adopted(&self, result: &TargetResult) -> Error {
+    fn not_adopted(&self, result: &TargetResult) -> String {
         let why = result.error.as_ref().map_or("", |it| &it.message);
-        Error::Cluster(format!("{} of the {} cannot be adopted: {why}", result.step_id, self.label))
+        format!("{} of the {} cannot be adopted: {why}", result.step_id, self.label)
     }
 
     /// Removes Helm's record. It may hold the only copy of the values, so they are saved first.

@@ -303,9 +303,10 @@ impl Session<'_> {
 
     async fn execute(&self, Part { origin, plan, report, preview, withholds_prune }: Part<'_>) -> Result<Exit, Error> {
         let mut expectations = approval::expectations(Events(&preview));
-        if let Origin::Files { chart: Some(chart), .. } = &origin {
-            chart.before(&mut expectations).await?;
-        }
+        let has_written = match &origin {
+            Origin::Files { chart: Some(chart), .. } => chart.before(&mut expectations).await?,
+            _ => false,
+        };
         let is_json = self.is_json;
         let mut live = Live::new(&plan.steps, self.screen).json(is_json);
         let source = self.source(&plan, false, expectations);
@@ -316,7 +317,7 @@ impl Session<'_> {
         }
         let report = report.filter(|_| !events.is_empty());
         let written = report.map(|report| report.write(&plan.steps, &preview, &events)).transpose();
-        ended.and(written)?;
+        ended.map_err(|error| error.after_adoption(has_written)).and(written)?;
         let (events, operation) = (Events(&events), plan.header.operation());
         let exit = match (origin, events.exit(self.stop.is_cancelled())) {
             (_, Exit::Done) if operation == Operation::Test => tested(events, self.screen),

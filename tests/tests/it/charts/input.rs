@@ -277,6 +277,33 @@ async fn failed_list_is_not_taken_for_the_absence_of_a_release() {
 }
 
 #[tokio::test]
+async fn takeover_that_has_labelled_objects_does_not_claim_to_have_changed_nothing() {
+    let case = Case::new("from-helm-halfway", Tool::Helm).await;
+    let (one, two) = (config_map("one", "1"), config_map("two", "1"));
+    case.user.chart(&[
+        ("templates/one.yaml", &one),
+        ("templates/two.yaml", &two),
+        ("templates/dropped.yaml", &config_map("dropped", "1")),
+    ]);
+    case.user.run(&format!("helm install {} chart", case.id)).await.ends(0, &[]);
+    case.user.chart(&[("templates/dropped.yaml", "")]);
+    let proxy = case.proxy().await;
+    let line = format!("switchyard deploy --chart chart --from-helm --name {}", case.id);
+    let mut asking = case.user.on_terminal(&line).await;
+    asking.until("[y/N]").await;
+
+    proxy.add(Rule::patch(
+        "/configmaps/dropped",
+        Fault::Answer(Canned::refusal(403, "Forbidden", "not now", Value::Null)),
+    ));
+    asking.types("y\n").await;
+
+    let failed = asking.end().await;
+    assert!(!failed.ends(4, &["cannot be adopted", "Helm's record stays"]).out.contains("nothing was changed"));
+    assert!(case.user.run("helm list --short").await.ends(0, &[]).out.contains(&case.id));
+}
+
+#[tokio::test]
 async fn release_of_helm_4_is_taken_over() {
     release_is_taken_over(Tool::Helm).await;
 }
