@@ -268,7 +268,7 @@ pub(crate) struct Apply {
     #[arg(long, value_name = "MANAGER", value_delimiter = ',')]
     take_over_managers: Vec<String>,
     /// Take over the Helm release of this name, with its values unless others are given, and then remove Helm's record of it
-    #[arg(long, conflicts_with_all = ["only", "except", "instance"], help_heading = "Chart")]
+    #[arg(long, conflicts_with_all = ["only", "except", "placement", "instance"], help_heading = "Chart")]
     pub(crate) from_helm: bool,
     /// Delete and create objects in which an immutable field changes, except volumes, claims and their owners, Namespaces and CRDs
     #[arg(long)]

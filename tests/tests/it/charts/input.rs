@@ -185,6 +185,7 @@ async fn wrong_input_says_what_to_type() {
         ("switchyard deploy -y --name a --chart chart -f values.yaml", "after --values"),
         ("switchyard deploy -y --name a -f a.yaml --set a=b", "need --chart"),
         ("switchyard deploy -y --name a -f kustomization.yaml --from-helm", "name it with --chart"),
+        ("switchyard deploy -y --name a --chart chart --from-helm --placement a=b", "cannot be used with"),
         ("switchyard deploy -y --name a --chart ./nothing", "does not exist"),
         ("switchyard deploy -y --name a --chart chart --set a", "KEY=VALUE"),
         ("switchyard deploy -y --name a --chart chart --prune --allow-prune-all", "1 problem"),
