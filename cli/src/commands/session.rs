@@ -15,7 +15,7 @@ use crate::{
     chart::{self, Chart},
     connect::{self, Executor, Planner},
     error::{Error, Exit},
-    events::Events,
+    events::{Events, target_name},
     plan::{self, Plan, Refusal},
     render::{self, Live, Screen},
     run::{self, Call, Source},
@@ -320,7 +320,9 @@ impl Session<'_> {
         ended.map_err(|error| error.after_adoption(has_written)).and(written)?;
         let (events, operation) = (Events(&events), plan.header.operation());
         let exit = match (origin, events.exit(self.stop.is_cancelled())) {
-            (_, Exit::Done) if operation == Operation::Test => tested(events, self.screen),
+            (Origin::Files { is_by_name, .. }, Exit::Done) if operation == Operation::Test => {
+                tested(events, &plan.header, is_by_name, self.screen)
+            }
             (Origin::Files { is_by_name: true, .. }, Exit::Done) => removed_by_name(events, self.screen),
             (Origin::Files { chart: Some(chart), .. }, Exit::Done) if operation == Operation::Deploy => {
                 chart.after(events).await
@@ -359,12 +361,16 @@ fn note_left_overs(events: Events<'_>, screen: &Screen) {
     }
 }
 
-/// Judges a test, which would succeed just as well if the name or the namespace were wrong.
-fn tested(events: Events<'_>, screen: &Screen) -> Exit {
-    if events.results().next().is_some() {
+/// Judges a test, which would succeed just as well if the name or the namespace were wrong. Only files can place their tests on some
+/// of the clusters.
+fn tested(events: Events<'_>, header: &PlanHeader, is_by_name: bool, screen: &Screen) -> Exit {
+    let mut untested = header.clusters.clone();
+    untested.retain(|cluster| events.results().all(|it| is_by_name && target_name(it) != cluster));
+    if untested.is_empty() {
         return Exit::Done;
     }
-    screen.note("no test hook was found; check --name and --namespace, or give the manifests with -f");
+    let advice = "check --name and --namespace, or give the manifests with -f";
+    screen.note(&render::remark(&format!("no test hook was found on {}; {advice}", untested.join(", "))));
     Exit::Failed
 }
 

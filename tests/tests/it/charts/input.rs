@@ -335,6 +335,12 @@ async fn clusters_with_other_output_get_their_own_run_after_one_question() {
     assert!(["run.html", "run-2.html"].iter().all(|name| user.folder.path().join(name).exists()));
     user.run(&deploy.replace("deploy", "diff")).await.ends(0, &["nothing to change"]);
 
+    let test = with(&object("ConfigMap", "check", ""), "metadata annotations", json!({"helm.sh/hook": "test"}));
+    user.write("tested.yaml", &format!("{test}\n{}", config_map("tested", "1")));
+    user.run("switchyard deploy -y --name tested -f tested.yaml --context east").await.ends(0, &[]);
+    let tested = user.run("switchyard test --name tested --context east,west").await;
+    tested.ends(4, &["1 hook ran"]).notes(&["no test hook was found on west"]);
+
     let web = with(&object("Deployment", "web", ""), "metadata namespace", "default");
     let [east, west] = [0, 1].map(|ix| &control_plane.clusters()[ix]);
     let edit = json!([{"op": "replace", "path": "/spec/template/spec/containers/0/image", "value": "hotfix"}]);
