@@ -24,6 +24,7 @@ use crate::{
     connect::IN_CLUSTER,
     error::Error,
     program::{self, Failure},
+    render::{self, Screen},
     store,
 };
 
@@ -126,7 +127,7 @@ impl Chart {
     }
 
     /// Returns the manifests and hooks, with one file for each template.
-    pub(crate) async fn render(&self, release: &Release) -> Result<Vec<File>, Error> {
+    pub(crate) async fn render(&self, release: &Release, screen: &Screen) -> Result<Vec<File>, Error> {
         if release.context.is_none() {
             return self.template(release, &[]).await;
         }
@@ -147,7 +148,13 @@ impl Chart {
         if !apis.is_empty() {
             let (flag, alone) =
                 (format!("--api-versions={}", apis.join(",")), Release { context: None, ..release.clone() });
-            output::add_users_of(&apis, &mut files, self.template(&alone, &[&flag]).await.unwrap_or_default());
+            match self.template(&alone, &[&flag]).await {
+                Ok(other) => output::add_users_of(&apis, &mut files, other),
+                Err(_) => screen.note(&render::caution(
+                    "the chart cannot be rendered as if its CRDs were installed; objects that it creates only then come with the \
+                     next deployment",
+                )),
+            }
         }
         Ok(files)
     }

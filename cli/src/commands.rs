@@ -131,7 +131,7 @@ async fn plan_only(input: &args::Input, is_json: bool, screen: &Screen) -> Resul
             let or_placeholder = |name: &Option<String>| name.as_deref().unwrap_or(PLACEHOLDER).to_owned();
             let (name, namespace) = (or_placeholder(&input.name), or_placeholder(&input.namespace));
             let chart = Chart::fetch(reference, &input.chart, None, None).await?;
-            chart.render(&Release { name, namespace, ..Release::default() }).await?
+            chart.render(&Release { name, namespace, ..Release::default() }, screen).await?
         }
         None => read(input).await?,
     };

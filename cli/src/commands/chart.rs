@@ -58,7 +58,7 @@ pub(super) async fn requests<'a>(
         let guard = async { if is_guarded { refuse_release_of_helm(calls, &release, context).await } else { Ok(()) } };
         let installs = !release.is_upgrade && !request.dry_run && request.operation() == Operation::Deploy;
         let notes = async { if installs { chart.notes(&release).await.ok() } else { None } };
-        let (guard, files, notes) = tokio::join!(guard, chart.render(&release), notes);
+        let (guard, files, notes) = tokio::join!(guard, chart.render(&release, calls.screen), notes);
         let files = guard.and(files)?;
         if let Some(takeover) = &mut takeover {
             let ours: Vec<_> = there().filter_map(|it| it.object.as_ref()).collect();

@@ -121,6 +121,18 @@ async fn chart_sees_its_cluster_with_helm_3() {
 }
 
 #[tokio::test]
+async fn chart_that_cannot_be_rendered_without_its_cluster_gets_a_warning_about_its_crds() {
+    let case = Case::new("chart-needs-cluster", Tool::Helm).await;
+    let needs = r#"{{ if not (lookup "v1" "Namespace" "" "default") }}{{ fail "no cluster" }}{{ end }}"#;
+    let crd = definition(&format!("{}.example", case.id)).to_string();
+    case.user.chart(&[("crds/widgets.yaml", &crd), ("templates/needs.yaml", needs)]);
+    case.run("deploy --dry-run --chart chart")
+        .await
+        .ends(0, &["1 to create"])
+        .notes(&["come with the next deployment"]);
+}
+
+#[tokio::test]
 async fn upgrade_is_told_from_an_install_without_the_lease() {
     let (mut case, cluster) = (Case::new("chart-no-lease", Tool::Helm).await, World::shared().await.cluster());
     let is_upgrade = async |case: &Case, flags: &str| {
