@@ -14,6 +14,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
+use switchyard_executor::embedded;
 use switchyard_proto::{presentable, v1::File};
 use tempfile::TempDir;
 use tokio::{process::Command, sync::OnceCell};
@@ -40,6 +41,7 @@ const OVERRIDES: [&str; 9] = [
     "HELM_KUBETLS_SERVER_NAME",
     "HELM_KUBETOKEN",
 ];
+const INSTALL: &str = "install Helm 3.16 or later as https://helm.sh/docs/intro/install describes";
 /// A file in the state folder that exists if helm had version 3 the last time.
 const WAS_THREE: &str = "helm-3";
 
@@ -65,7 +67,7 @@ pub(crate) struct Release {
     /// `None` renders without a cluster.
     pub(crate) context: Option<String>,
     pub(crate) is_upgrade: bool,
-    /// Values beneath those of the command, as JSON.
+    /// Values beneath those of the command, as YAML.
     pub(crate) values: Option<Vec<u8>>,
 }
 
@@ -208,7 +210,9 @@ impl Chart {
 
     async fn is_helm_three(&self) -> Result<bool, Error> {
         let ask = async || {
-            Ok(self.run(self.helm().args(["version", "--short"]), "tell its version").await?.starts_with(b"v3"))
+            let version = self.run(self.helm().args(["version", "--short"]), "tell its version").await?;
+            embedded::is_helm_three(&String::from_utf8_lossy(&version))
+                .ok_or_else(|| Error::Usage(format!("{} is too old; {INSTALL}", self.helm.display())))
         };
         self.is_helm_three.get_or_try_init(ask).await.copied()
     }
@@ -233,8 +237,7 @@ impl Chart {
     async fn run(&self, helm: &mut Command, purpose: &str) -> Result<Vec<u8>, Error> {
         program::output(helm).await.map_err(|failure| match failure {
             Failure::Missing => Error::Usage(format!(
-                "charts are rendered with helm, and {} was not found; install Helm 3.16 or later as \
-                 https://helm.sh/docs/intro/install describes",
+                "charts are rendered with helm, and {} was not found; {INSTALL}",
                 if self.helm == Path::new("helm") { "it".into() } else { self.helm.to_string_lossy() }
             )),
             Failure::Said(said) => {

@@ -208,6 +208,12 @@ impl Embedded {
     }
 }
 
+/// Reads the output of `helm version --short`. Returns whether that is Helm 3; `None` if it is too old.
+#[doc(hidden)]
+pub fn is_helm_three(output: &str) -> Option<bool> {
+    helm::Major::of(output).ok().map(|major| major == helm::Major::Three)
+}
+
 impl fmt::Debug for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // The URL of the store may contain a password.

@@ -27,7 +27,7 @@ pub(crate) enum Action {
 impl Major {
     /// Reads the output of `helm version --short`. The error is the version, if it is too old. A build that reports no version
     /// is taken for a current one.
-    pub(super) fn of(output: &str) -> Result<Self, (u32, u32)> {
+    pub(crate) fn of(output: &str) -> Result<Self, (u32, u32)> {
         let version = output.split_whitespace().find_map(|word| {
             let mut numbers = word.strip_prefix('v').unwrap_or(word).split(['.', '+', '-']).map(str::parse::<u32>);
             Some((numbers.next()?.ok()?, numbers.next()?.ok()?))

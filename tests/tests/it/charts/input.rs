@@ -192,6 +192,7 @@ async fn wrong_input_says_what_to_type() {
     let case = Case::new("chart-usage", Tool::Helm).await;
     case.user.chart(&[("templates/none.yaml", "{{ if false }}a: b{{ end }}")]);
     case.user.write("kustomization.yaml", "resources: []");
+    case.user.write("old", "#!/bin/sh\necho v3.9.0\n");
     for (line, advice) in [
         ("switchyard deploy -y --chart chart", "--name"),
         ("switchyard deploy -y --name a --chart chart -f values.yaml", "after --values"),
@@ -202,6 +203,7 @@ async fn wrong_input_says_what_to_type() {
         ("switchyard deploy -y --name a --chart chart --set a", "KEY=VALUE"),
         ("switchyard deploy -y --name a --chart chart --prune --allow-prune-all", "1 problem"),
         ("switchyard deploy -y --name a --chart chart --executor localhost:1 --context a", "leave out --executor"),
+        ("chmod +x old; switchyard deploy -y --name a --chart chart --helm ./old", "./old is too old"),
         ("switchyard validate -f kustomization.yaml", "-k FOLDER"),
         ("s=$(command -v switchyard); PATH=/nothing $s validate --chart chart", "https://helm.sh/docs/intro/install"),
         ("s=$(command -v switchyard); PATH=/nothing $s validate -k .", "neither is on PATH"),
