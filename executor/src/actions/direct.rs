@@ -44,6 +44,8 @@ pub(crate) struct Direct {
     pub(super) left_overs: LeftOvers,
     pub(super) expected: Expectations,
     pub(super) hooks: Hooks,
+    /// Empty in a run that writes nothing.
+    pub(super) run_id: String,
 }
 
 impl Direct {
@@ -55,6 +57,7 @@ impl Direct {
             left_overs: LeftOvers::new(&cx.plan),
             expected: Expectations::default(),
             hooks: Hooks::new(&cx.plan),
+            run_id: String::new(),
             cx,
         }
     }

@@ -49,7 +49,7 @@ impl Execute {
         is_first_run: bool,
     ) -> Self {
         let (deploy, deletions) = (Deploy::new(&direct.cx), Deletions::default());
-        direct.hooks.run_id = run_id;
+        direct.run_id = run_id;
         Self { direct, deploy, deletions, adapters, charts, is_first_run }
     }
 
@@ -92,7 +92,7 @@ impl Execute {
         if direct.cx.plan.undeploys() {
             join_all(work.clusters.iter().map(|&at| direct.search_before(at, order))).await;
         }
-        ByAdapter { cx: &direct.cx, adapters, run_id: &direct.hooks.run_id }.carry_out(work, order).await
+        ByAdapter { cx: &direct.cx, adapters, run_id: &direct.run_id }.carry_out(work, order).await
     }
 }
 

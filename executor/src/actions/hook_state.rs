@@ -21,8 +21,6 @@ use crate::{
 pub(super) struct Hooks {
     /// Whether the plan has steps that are hooks.
     pub(super) has_steps: bool,
-    /// Empty in a run that writes nothing.
-    pub(super) run_id: String,
     pub(super) home: OnceLock<Option<String>>,
     pub(super) clusters: Clusters<OnCluster>,
     pub(super) namespaces: Namespaces,
@@ -58,7 +56,6 @@ impl Hooks {
     pub(super) fn new(plan: &Plan) -> Self {
         Self {
             has_steps: plan.hooks().next().is_some(),
-            run_id: String::new(),
             home: OnceLock::new(),
             clusters: plan.clusters.iter().map(|_| OnCluster::default()).collect(),
             namespaces: Namespaces::default(),

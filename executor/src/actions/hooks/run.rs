@@ -82,7 +82,7 @@ impl Run<'_> {
     async fn carry_out(&self, log: &mut Attempt) -> Result<Result<Done, &'static str>, Verdict> {
         let (There { direct, plan, at, .. }, cluster) = (self.there, self.cluster());
         let (cx, object) = (&direct.cx, &self.hook.object);
-        let run = format!("{} {} {}", direct.hooks.run_id, self.event.name(), self.id);
+        let run = format!("{} {} {}", direct.run_id, self.event.name(), self.id);
         if let Some((_, earlier)) = cx.earlier.hooks_done.iter().find(|(on, done)| *on == at && done.run == run) {
             return Ok(Ok(Done::new(v1::Change::Created, Some(earlier.object.clone().into()))));
         }
