@@ -23,7 +23,6 @@ const KINDS: &str = "PriorityClass Namespace NetworkPolicy ResourceQuota LimitRa
 
 /// When a hook runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(missing_docs, reason = "they are Helm's events")]
 #[non_exhaustive]
 pub enum Event {
     PreInstall,
