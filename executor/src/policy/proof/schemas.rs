@@ -124,6 +124,15 @@ mod tests {
     }
 
     #[test]
+    fn only_empty_properties_do_not_count() {
+        let bare = of(r#"{"type":"object"}"#).unwrap();
+        assert_eq!(of(r#"{"type":"object","properties":{}}"#).unwrap(), bare);
+        for more in [r#""properties":{"a":{}}"#, r#""default":{}"#] {
+            assert_ne!(of(format!(r#"{{"type":"object",{more}}}"#)).unwrap(), bare, "{more}");
+        }
+    }
+
+    #[test]
     fn nulls_floats_and_broken_json_have_no_hash() {
         for schema in [r#"{"default":null}"#, r#"{"maximum":0.5}"#, r#"{"a":"#, &"[".repeat(1000)] {
             assert_eq!(of(schema), None, "{schema}");

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use switchyard_tests::{
-    chart::{Chart, Host, definition},
+    chart::{Chart, Host, Registry, definition},
     fault::{Canned, Fault, Proxy, Rule},
     sandbox::{ControlPlane, Tool},
 };
@@ -185,6 +185,26 @@ async fn chart_is_downloaded_once() {
     case.user.run(&format!("{line} {url}")).await.ends(0, &["1 created", "From afar"]);
     assert_eq!(host.asked(url.rsplit('/').next().unwrap()), 1);
     case.user.run(&format!("{line} {url}.gone")).await.ends(2, &[]).notes(&["helm cannot download the chart", "404"]);
+}
+
+#[tokio::test]
+async fn chart_comes_from_a_registry_with_the_login_of_helm() {
+    let (case, cluster) = (Case::new("chart-oci", Tool::Helm).await, World::shared().await.cluster());
+    let registry = Registry::start(cluster.authority(), Some(("me", "canary"))).await.unwrap();
+    let chart = |version: &str| Chart::new("remote").version(version).config_map("remote", version);
+    let url = registry.push(&chart("1.0.0")).await.unwrap();
+    registry.push(&chart("2.0.0")).await.unwrap();
+    case.user.write("authority.pem", cluster.authority().certificate());
+    let run = async |line: &str| case.user.run(&format!("export SSL_CERT_FILE=authority.pem; {line}")).await;
+    let deploy = format!("switchyard deploy -y --name {} --chart {url} --version 1.0.0", case.id);
+    run(&deploy).await.ends(2, &[]).notes(&["helm cannot download the chart"]);
+
+    run(&format!("echo canary | helm registry login {} --username me --password-stdin", registry.address()))
+        .await
+        .ends(0, &[]);
+
+    run(&deploy).await.ends(0, &["1 created"]);
+    assert_eq!(case.get("ConfigMap", "remote").await.unwrap()["data"]["value"], "1.0.0");
 }
 
 #[tokio::test]
