@@ -159,6 +159,18 @@ impl Executor {
         }
     }
 
+    /// After [`connect`](Self::connect), lets it list the CRDs of a design on these clusters too.
+    pub(crate) fn list_crds(&self, design_id: &str, clusters: &[String]) {
+        if let Some(embedded) = &self.embedded {
+            embedded.list_crds(design_id, clusters);
+        }
+    }
+
+    /// Reports whether using a context may ask a person to log in.
+    pub(crate) fn may_ask_for_login(&self, context: &str) -> bool {
+        self.embedded.as_ref().is_some_and(|it| it.has_plugin(context))
+    }
+
     /// Returns a client for a cluster of the executor in this process.
     pub(crate) async fn cluster(&self, context: &str) -> Result<kube::Client, String> {
         self.embedded.as_ref().ok_or("only the server of --executor reaches it")?.client(context).await

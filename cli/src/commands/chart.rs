@@ -1,7 +1,14 @@
 //! Renders a chart for each cluster, and gives the clusters with equal output one request.
 
-use futures::{StreamExt as _, TryStreamExt as _, future::join_all, stream};
+use std::pin::pin;
+
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    future::{Either, join_all, ready, select},
+    stream,
+};
 use switchyard_proto::v1::{self, File, Operation, PlanRequest, RunOptions};
+use tokio::sync::SetOnce;
 
 use super::{calls::Calls, from_helm::Takeover, with_files};
 use crate::{
@@ -17,6 +24,7 @@ use crate::{
 
 /// Number of clusters that are rendered at once. Each takes a process.
 const AT_ONCE: usize = 8;
+const CRD: &str = "CustomResourceDefinition";
 
 /// What follows from a chart for the clusters of one plan.
 pub(super) struct Rendered<'a> {
@@ -39,16 +47,41 @@ pub(super) async fn requests<'a>(
     request: PlanRequest,
     from_helm: bool,
 ) -> Result<Vec<(PlanRequest, Rendered<'a>)>, Error> {
-    let found = objects(calls, &request).await?;
+    let search = search_of(&request);
+    // Before any name goes to helm or into a URL, the planner has to accept it.
+    let id = calls.plan(&search).await?.header.design.unwrap_or_default().id;
+    let found = SetOnce::new();
+    let searching = async {
+        let objects = objects(calls, search, &id).await?;
+        calls.executor.connect(&request.clusters);
+        // An API server takes long to list CRDs, and has nothing to do while helm renders.
+        if request.operation() == Operation::Deploy && !from_helm {
+            let crds = objects.iter().filter(|it| kind_of(it) == CRD);
+            calls.executor.list_crds(&id, &crds.map(|it| it.cluster.clone()).collect::<Vec<_>>());
+        }
+        found.set(objects).ok();
+        Ok(())
+    };
     let each = stream::iter(&request.clusters).map(async |context| {
-        let there = || found.iter().filter(|it| it.cluster == *context);
-        let mut release = Release {
+        let upgrade = Release {
             name: request.name.clone(),
             namespace: request.options.as_ref().map(|it| it.default_namespace.clone()).unwrap_or_default(),
             context: Some(context.clone()),
-            is_upgrade: there().any(shows_deployment),
+            is_upgrade: true,
             values: None,
         };
+        // Most runs are upgrades, so helm begins with one during the search, unless both might ask for a login.
+        let mut rendering = Box::pin(chart.render(&upgrade, calls.screen));
+        let (found, as_upgrade) = match from_helm || calls.executor.may_ask_for_login(context) {
+            true => (found.wait().await, None),
+            false => match select(pin!(found.wait()), &mut rendering).await {
+                Either::Left((found, _)) => (found, Some(Either::Left(rendering))),
+                Either::Right((files, found)) => (found.await, Some(Either::Right(ready(files)))),
+            },
+        };
+        let there = || found.iter().filter(|it| it.cluster == *context);
+        let mut release = Release { is_upgrade: there().any(shows_deployment), ..upgrade.clone() };
+        let as_upgrade = as_upgrade.filter(|_| release.is_upgrade);
         let mut takeover = match from_helm {
             true => Takeover::begin(calls, chart, &mut release, flags.has_values()).await?,
             false => None,
@@ -58,7 +91,13 @@ pub(super) async fn requests<'a>(
         let guard = async { if is_guarded { refuse_release_of_helm(calls, &release, context).await } else { Ok(()) } };
         let installs = !release.is_upgrade && !request.dry_run && request.operation() == Operation::Deploy;
         let notes = async { if installs { chart.notes(&release).await.ok() } else { None } };
-        let (guard, files, notes) = tokio::join!(guard, chart.render(&release, calls.screen), notes);
+        let files = async {
+            match as_upgrade {
+                Some(rendering) => rendering.await,
+                None => chart.render(&release, calls.screen).await,
+            }
+        };
+        let (guard, files, notes) = tokio::join!(guard, files, notes);
         let files = guard.and(files)?;
         if let Some(takeover) = &mut takeover {
             let ours: Vec<_> = there().filter_map(|it| it.object.as_ref()).collect();
@@ -67,7 +106,7 @@ pub(super) async fn requests<'a>(
         Ok::<_, Error>((files, OnCluster { release, notes, takeover }))
     });
     let mut groups: Vec<(Vec<File>, Vec<OnCluster>)> = Vec::new();
-    for (files, cluster) in each.buffered(AT_ONCE).try_collect::<Vec<_>>().await? {
+    for (files, cluster) in tokio::try_join!(searching, each.buffered(AT_ONCE).try_collect::<Vec<_>>())?.1 {
         match groups.iter_mut().find(|(known, _)| *known == files) {
             Some((_, clusters)) => clusters.push(cluster),
             None => groups.push((files, vec![cluster])),
@@ -91,8 +130,8 @@ fn on_clusters(all: &PlanRequest, files: &[File], clusters: Vec<String>) -> Plan
     request
 }
 
-/// Returns the objects that the deployment has. Beside a plan without files, every one is a left-over.
-async fn objects(calls: Calls<'_>, request: &PlanRequest) -> Result<Vec<v1::LeftOver>, Error> {
+/// Returns the request for a plan without files, beside which every object of the deployment is a left-over.
+fn search_of(request: &PlanRequest) -> PlanRequest {
     let namespace = request.options.as_ref().map_or("", |it| &it.default_namespace);
     let options =
         RunOptions { default_namespace: namespace.into(), prune: v1::Prune::Report.into(), ..RunOptions::default() };
@@ -100,19 +139,24 @@ async fn objects(calls: Calls<'_>, request: &PlanRequest) -> Result<Vec<v1::Left
     (search.only, search.except, search.placements) = Default::default();
     (search.with_dependencies, search.with_dependents) = (false, false);
     search.set_operation(Operation::Deploy);
-    let id = calls.plan(&search).await?.header.design.unwrap_or_default().id;
+    search
+}
+
+/// Returns the objects that the deployment with this id has.
+async fn objects(calls: Calls<'_>, mut search: PlanRequest, id: &str) -> Result<Vec<v1::LeftOver>, Error> {
+    let namespace = &search.options.as_ref().map(|it| it.default_namespace.clone()).unwrap_or_default();
     let events = calls.events(&search, true).await?;
     let mut found: Vec<_> = Events(&events).left_overs().cloned().collect();
     // That search has only looked at the kinds in the Lease, which may be lost or unreadable. Searching all kinds takes longer than
     // most installs, so it needs a sign that there is something to find.
     let is_incomplete = Events(&events).summary().is_some_and(|it| !it.warnings.is_empty());
-    let empty = request
+    let empty = search
         .clusters
         .iter()
         .filter(|context| !found.iter().any(|it| it.cluster == **context && shows_deployment(it)));
     let doubts = join_all(empty.map(async |context| {
         let is_labelled =
-            async { release::has_labelled(calls.executor.cluster(context).await.ok()?, namespace, &id).await };
+            async { release::has_labelled(calls.executor.cluster(context).await.ok()?, namespace, id).await };
         (is_incomplete || is_labelled.await.unwrap_or(true)).then(|| context.clone())
     }));
     search.clusters = doubts.await.into_iter().flatten().collect();
@@ -126,10 +170,12 @@ async fn objects(calls: Calls<'_>, request: &PlanRequest) -> Result<Vec<v1::Left
 
 /// Reports whether an object makes the run an upgrade: an undeploy or a failed hook would not have left it behind.
 fn shows_deployment(found: &v1::LeftOver) -> bool {
-    let kind = found.object.as_ref().map_or("", |it| &it.kind);
     let reason = found.kept.as_ref().map_or("", |it| &it.reason);
-    !matches!(kind, "Namespace" | "CustomResourceDefinition")
-        && !matches!(reason, "KEEP_ANNOTATION" | "OTHER_INSTANCE" | "COPY")
+    !matches!(kind_of(found), "Namespace" | CRD) && !matches!(reason, "KEEP_ANNOTATION" | "OTHER_INSTANCE" | "COPY")
+}
+
+fn kind_of(found: &v1::LeftOver) -> &str {
+    found.object.as_ref().map_or("", |it| &it.kind)
 }
 
 /// Deploying over a release would replace its values with the defaults, and leave two tools in charge.

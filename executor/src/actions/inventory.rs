@@ -221,9 +221,9 @@ impl Inventory {
         let hashed = to_prove.iter().filter(|_| may_hash).map(|(step, _)| (*step, OnceLock::new())).collect();
         let prover = Prover { cx, kind: &kind, schema, observes: self.observes, hashed };
         let mut items = Items::new(&prover, &kind, at, &steps, &self.memory);
-        let is_metadata_enough = cx.plan.undeploys() && Relations::are_in_metadata(&kind.api_version, &kind.kind);
+        let is_metadata_enough = to_prove.is_empty() && Relations::are_in_metadata(&kind.api_version, &kind.kind);
         let listing = async {
-            match query.cluster.ahead.take(&kind.api_version, &kind.kind, query.deadline).await {
+            match query.cluster.ahead.take(&cx.plan.design.id, &kind, query.deadline).await {
                 Some(early) => Ok(list::whole(early.items.iter().filter_map(|text| items.read(text)).collect())),
                 None => query.objects(&kind, is_metadata_enough, |text: &str| items.read(text)).await,
             }

@@ -171,6 +171,18 @@ impl Embedded {
         self.ahead.begin(&self.engine, contexts);
     }
 
+    /// After [`connect`](Self::connect), begins to list the CRDs that a design has on these contexts, for the next run.
+    #[doc(hidden)]
+    pub fn list_crds(&self, design_id: &str, contexts: &[String]) {
+        self.ahead.list_definitions(design_id, contexts);
+    }
+
+    /// Reports whether a context gets its credentials from an exec plugin, which may ask a person to log in.
+    #[doc(hidden)]
+    pub fn has_plugin(&self, context: &str) -> bool {
+        self.engine.access.has_plugin(context)
+    }
+
     /// Returns a client for a context, with the credentials that a run has.
     ///
     /// # Errors

@@ -11,7 +11,7 @@ use std::{
 
 use futures::future::join_all;
 use http::header::USER_AGENT;
-use switchyard_proto::v1::{ClusterInfo, Operation, PlanHeader};
+use switchyard_proto::v1::{ClusterInfo, Operation};
 use switchyard_service::{auth::Identity, status::capped};
 use tokio::{sync::oneshot, time::Instant};
 use tokio_util::task::AbortOnDropHandle;
@@ -36,7 +36,7 @@ use crate::{
         },
     },
     mask::OfDesign,
-    plan::{Mode, Plan, Work, design_key, target::Clusters},
+    plan::{Mode, Plan, Work, target::Clusters},
 };
 
 /// Time limit for checking a cluster: 10 s to connect, and the requests.
@@ -86,6 +86,13 @@ impl Ahead {
             preflight.begin_one(context, Source::Name);
         }
         *self.lock() = Some(preflight);
+    }
+
+    /// Begins to list the CRDs of a design on those of these contexts whose checks have begun.
+    pub(crate) fn list_definitions(&self, design_id: &str, contexts: &[String]) {
+        if let Some(preflight) = self.lock().as_mut() {
+            contexts.iter().for_each(|context| preflight.list_definitions(design_id, context));
+        }
     }
 
     /// Returns the checks of a new run, with those that have begun.
@@ -144,22 +151,22 @@ impl Preflight {
         if let Work::Direct(direct) = &plan.last.work
             && direct.head.is_definition()
             && plan.header.operation() == Operation::Deploy
+            && let Some(design) = &plan.header.design
         {
             for cluster in &direct.clusters {
-                self.list_definitions(plan.header, &plan.header.clusters[usize::from(*cluster)]);
+                self.list_definitions(&design.id, &plan.header.clusters[usize::from(*cluster)]);
             }
         }
     }
 
     /// Begins to list the design's CRDs on a cluster, once, and only if the design was there before.
-    fn list_definitions(&mut self, header: &PlanHeader, cluster: &str) {
-        let (Some(begun), Some(design)) = (self.begun.get_mut(cluster), &header.design) else { return };
+    fn list_definitions(&mut self, design_id: &str, cluster: &str) {
+        let Some(begun) = self.begun.get_mut(cluster) else { return };
         let Some(connection) = begun.for_reads.take() else { return };
-        let (engine, run_id) = (self.engine.clone(), self.run_id.clone());
-        let (id, key) = (design.id.clone(), design_key(design, &header.plan_id).to_owned());
+        let (engine, run_id, id) = (self.engine.clone(), self.run_id.clone(), design_id.to_owned());
         let list = async move {
             let cluster = Cluster::new(connection.await.ok()?, engine.rules.clone());
-            let after = engine.locking.as_ref()?.last_run(&key, &run_id, &cluster).await?;
+            let after = engine.locking.as_ref()?.last_run(&id, &run_id, &cluster).await?;
             ahead::list(&cluster, &id, after, &engine.budget, Instant::now() + CHECK_TIMEOUT).await
         };
         begun.list = Some(AbortOnDropHandle::new(tokio::spawn(list.in_current_span())));

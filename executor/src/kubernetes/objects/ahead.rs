@@ -1,4 +1,4 @@
-//! A list of a design's CRDs that is requested while its plan is still arriving.
+//! A list of a design's CRDs that is requested while its plan is still arriving, or being made.
 //!
 //! An API server takes longer for megabytes of schemas than for all other lists of a run together. The list begins before the run has
 //! its lock, so it counts only if the Lease shows that no other run came in between.
@@ -9,7 +9,7 @@ use switchyard_service::budget::{Budget, Share};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Cluster, holdings, lease::LastRun};
+use super::{Cluster, holdings, lease::LastRun, listing::Kind};
 use crate::{kubernetes::client::discovery::Resource, policy::proof::DESIGN_LABEL};
 
 const API_VERSION: &str = "apiextensions.k8s.io/v1";
@@ -25,6 +25,7 @@ pub(crate) struct Ahead {
 
 /// A complete list.
 pub(crate) struct Definitions {
+    design_id: String,
     /// The run that had the lock last when the list was requested.
     after: LastRun,
     /// Each CRD as JSON.
@@ -51,7 +52,8 @@ pub(crate) async fn list(
     let mut memory = room.share(usize::MAX);
     let keep = |text: &str| Some(memory.take(text.len()).ok().map(|()| Box::<str>::from(text)));
     let listed = holdings::objects(cluster, &wanted, room, deadline, keep).await.ok()?;
-    Some(Definitions { after, items: listed.kept.into_iter().collect::<Option<_>>()?, _memory: memory })
+    let items = listed.kept.into_iter().collect::<Option<_>>()?;
+    Some(Definitions { design_id: design_id.into(), after, items, _memory: memory })
 }
 
 impl Ahead {
@@ -64,13 +66,13 @@ impl Ahead {
         self.locked_after.get_or_init(|| before.cloned());
     }
 
-    /// Waits for the list of this kind, if there is one that counts.
-    pub(crate) async fn take(&self, api_version: &str, kind: &str, deadline: Instant) -> Option<Definitions> {
-        if (api_version, kind) != (API_VERSION, KIND) {
+    /// Waits for the list of a design's objects of this kind, if there is one that counts.
+    pub(crate) async fn take(&self, design_id: &str, kind: &Kind, deadline: Instant) -> Option<Definitions> {
+        if (kind.api_version.as_str(), kind.kind.as_str()) != (API_VERSION, KIND) {
             return None;
         }
         let list = self.list.lock().expect("nothing panics while it holds the lock").take()?;
-        let list = timeout_at(deadline, list).await.ok()?.ok()??;
+        let list = timeout_at(deadline, list).await.ok()?.ok()?.filter(|it| it.design_id == design_id)?;
         self.locked_after.get().is_none_or(|before| before.as_ref() == Some(&list.after)).then_some(list)
     }
 }
