@@ -133,15 +133,15 @@ impl Chart {
         if release.context.is_none() {
             return self.template(release, &[]).await;
         }
-        // Helm 3 needs `--validate` to ask the cluster for its APIs, and Helm 4 refuses that flag here. Asking for the version takes
-        // as long as rendering, so the last answer is tried meanwhile.
-        let flags = |is_three: bool| &["--dry-run=server", "--validate"][..=usize::from(is_three)];
+        // Helm 3 needs `--validate` to ask the cluster for its APIs, and Helm 4 refuses that flag here. It gets one that Helm 3 refuses,
+        // so output proves that the guess was right: asking for the version takes as long as rendering a small chart.
+        let flags = |is_three| ["--dry-run=server", if is_three { "--validate" } else { "--force-conflicts=false" }];
         let mark = store::state_folder().ok().map(|folder| folder.join(WAS_THREE));
         let was_three = mark.as_ref().is_some_and(|mark| mark.exists());
-        let (is_three, mut files) = tokio::join!(self.is_helm_three(), self.template(release, flags(was_three)));
-        if is_three? != was_three {
+        let mut files = self.template(release, &flags(was_three)).await;
+        if files.is_err() && self.is_helm_three().await? != was_three {
             mark.map(|mark| if was_three { fs::remove_file(mark) } else { fs::write(mark, "") });
-            files = self.template(release, flags(!was_three)).await;
+            files = self.template(release, &flags(!was_three)).await;
         }
         let mut files = files?;
         // Helm installs the CRDs before it renders, so a template may ask whether they are there. No version takes further APIs

@@ -1,5 +1,6 @@
 //! Reads the output of `helm template`. Pure.
 
+use memchr::memmem;
 use switchyard_planner::document::{self, Limits, Node, Text};
 use switchyard_proto::v1::File;
 
@@ -7,7 +8,7 @@ const SOURCE: &str = "---\n# Source: ";
 
 /// Returns one file for each template, so that problems name it. There is always a file, since none would ask to remove everything.
 pub(crate) fn files(output: &str) -> Vec<File> {
-    let starts = output.match_indices(SOURCE).map(|(at, _)| at).filter(|&at| at > 0 && output[..at].ends_with('\n'));
+    let starts = memmem::find_iter(output.as_bytes(), SOURCE).filter(|&at| at > 0 && output[..at].ends_with('\n'));
     let bounds: Vec<_> = [0].into_iter().chain(starts).chain([output.len()]).collect();
     let mut sources: Vec<(&str, String)> = Vec::new();
     for part in bounds.windows(2).map(|it| &output[it[0]..it[1]]) {

@@ -126,7 +126,7 @@ impl<'t, 'r> Hooks<'t, 'r> {
         }
         // `helm template` names the source of what follows in such a comment.
         let text = text.map_or("", Text::as_str);
-        let sources: Vec<_> = text.match_indices("# Source: ").map(|(at, _)| at).collect();
+        let sources: Vec<_> = memchr::memmem::find_iter(text.as_bytes(), "# Source: ").collect();
         let is_of_crds = |Component { at, kind, .. }: &Component<'_>| {
             let source = sources[..sources.partition_point(|&source| source < at.offset())].last();
             let line = source.and_then(|&source| text[source..].lines().next()).unwrap_or_default();

@@ -121,6 +121,19 @@ async fn chart_sees_its_cluster_with_helm_3() {
 }
 
 #[tokio::test]
+async fn chart_sees_the_apis_of_its_cluster_when_helm_is_exchanged() {
+    let case = Case::new("chart-other-helm", Tool::Helm).await;
+    case.user.install(Tool::Helm3, "helm3").await;
+    case.user.chart(&[("templates/seen.yaml", SEEN)]);
+    let version = case.api.send("GET", "/version", &Value::Null).await.unwrap()["gitVersion"].take();
+    for helm in ["helm3", "helm3", "helm", "helm3"] {
+        case.run(&format!("deploy -y --chart chart --helm $(command -v {helm})")).await.ends(0, &[]);
+        let seen = case.get("ConfigMap", "seen").await.unwrap();
+        assert_eq!(seen["data"]["cluster"], format!("{} false", version.as_str().unwrap()), "{helm}");
+    }
+}
+
+#[tokio::test]
 async fn chart_that_cannot_be_rendered_without_its_cluster_gets_a_warning_about_its_crds() {
     let case = Case::new("chart-needs-cluster", Tool::Helm).await;
     let needs = r#"{{ if not (lookup "v1" "Namespace" "" "default") }}{{ fail "no cluster" }}{{ end }}"#;
@@ -212,7 +225,7 @@ async fn wrong_input_says_what_to_type() {
     let case = Case::new("chart-usage", Tool::Helm).await;
     case.user.chart(&[("templates/none.yaml", "{{ if false }}a: b{{ end }}")]);
     case.user.write("kustomization.yaml", "resources: []");
-    case.user.write("old", "#!/bin/sh\necho v3.9.0\n");
+    case.user.write("old", "#!/bin/sh\n[ $1 = version ] && echo v3.9.0\n");
     for (line, advice) in [
         ("switchyard deploy -y --chart chart", "--name"),
         ("switchyard deploy -y --name a --chart chart -f values.yaml", "after --values"),
@@ -309,6 +322,24 @@ async fn failed_list_is_not_taken_for_the_absence_of_a_release() {
         case.run("deploy -y --chart chart").await.ends(3, &[]).notes(&["cannot check whether"]);
     }
     assert!(case.get("Deployment", "web").await.is_none());
+}
+
+#[tokio::test]
+async fn crds_that_are_listed_while_helm_renders_are_not_listed_again() {
+    let case = Case::new("chart-crds-ahead", Tool::Helm).await;
+    let mut crd = definition(&format!("{}.example", case.id));
+    case.user.chart(&[("crds/widgets.yaml", &crd.to_string()), ("templates/web.yaml", WEB)]);
+    case.run("deploy -y --chart chart").await.ends(0, &["2 created"]);
+    let proxy = case.proxy().await;
+    case.run("deploy -y --chart chart").await.ends(0, &["2 unchanged"]);
+    // The first list is that of the search for an earlier deployment.
+    assert_eq!(proxy.count(|seen| seen.path.ends_with("/customresourcedefinitions")), 2);
+    assert_eq!(proxy.count(|seen| seen.is_write() && !seen.is_about_a_lock()), 0);
+
+    crd["spec"]["names"]["shortNames"] = json!([case.id]);
+    case.user.chart(&[("crds/widgets.yaml", &crd.to_string())]);
+    case.run("deploy -y --chart chart").await.ends(0, &["1 configured, 1 unchanged"]);
+    case.api.delete(&crd).await;
 }
 
 #[tokio::test]
