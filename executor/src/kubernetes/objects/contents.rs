@@ -35,7 +35,7 @@ const AT_ONCE: usize = 8;
 
 /// Time to wait for the garbage collector to remove objects whose owner is gone.
 const COLLECTION: Duration = Duration::from_secs(10);
-/// Maximum number of failed attempts. Between discovery and list a kind may be removed, or a server may restart.
+/// Maximum number of failed attempts in a row. Between discovery and list a kind may be removed, or a server may restart.
 const FAILED_LOOKS: u32 = 4;
 /// Pauses between attempts.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
@@ -175,23 +175,17 @@ async fn settled<F: Future<Output = Result<Foreign, String>>>(look: impl Fn() ->
     let mut uncollected = None;
     loop {
         let seen = look().await;
-        if seen.is_err()
-            && Instant::now() >= deadline
-            && let Some(foreign) = uncollected
-        {
-            // There was no time left for this look. What the one before found is still the reason.
-            return Ok(foreign);
-        }
-        failed += u32::from(seen.is_err());
-        let may_change = match &seen {
-            Ok(foreign) => foreign.orphaned,
-            Err(_) => failed < FAILED_LOOKS,
-        };
+        failed = if seen.is_err() { failed + 1 } else { 0 };
         let next = Instant::now() + pause;
-        if !may_change || next >= collected {
-            return seen;
+        let may_change = match &seen {
+            Ok(foreign) => foreign.orphaned && next < collected,
+            Err(_) => failed < FAILED_LOOKS && next < deadline,
+        };
+        if !may_change {
+            // If there is no time left for another look, what an earlier one found is still the reason.
+            return seen.or_else(|why| uncollected.filter(|_| failed < FAILED_LOOKS).ok_or(why));
         }
-        uncollected = seen.ok();
+        uncollected = seen.ok().or(uncollected);
         sleep_until(next).await;
         pause = (pause * 2).min(LONGEST_PAUSE);
     }
@@ -304,4 +298,31 @@ async fn all_orphaned(cluster: &Cluster, held: &[Item], deadline: Instant) -> bo
 async fn is_gone(cluster: &Cluster, holder: &Holder, namespace: &str, deadline: Instant) -> bool {
     let Holder::Owner(owner) = holder else { return false };
     matches!(owners::read(cluster, owner, namespace, deadline).await, Ok(None))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    /// Returns the number of objects that are found if they are never collected, and the looks for which `fails` is true fail.
+    async fn found(seconds: u64, fails: impl Fn(u32) -> bool) -> Result<usize, String> {
+        let looks = Cell::new(0);
+        let look = || {
+            let orphan = Foreign { count: 1, orphaned: true, ..Foreign::default() };
+            std::future::ready(if fails(looks.replace(looks.get() + 1)) { Err("404".into()) } else { Ok(orphan) })
+        };
+        settled(look, Instant::now() + Duration::from_secs(seconds)).await.map(|foreign| foreign.count)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn passing_failure_does_not_hide_the_objects_that_are_waited_for() {
+        for (seconds, failing) in [3, 60].into_iter().flat_map(|seconds| (0..10).map(move |look| (seconds, look))) {
+            assert_eq!(found(seconds, |look| look == failing).await, Ok(1), "look {failing} within {seconds} s");
+        }
+        assert_eq!(found(60, |look| look % 2 == 0).await, Ok(1));
+        assert_eq!(found(60, |look| look > 0).await, Err("404".into()));
+        assert_eq!(found(1, |_| true).await, Err("404".into()));
+    }
 }
