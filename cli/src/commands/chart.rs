@@ -1,12 +1,6 @@
 //! Renders a chart for each cluster, and gives the clusters with equal output one request.
 
-use std::pin::pin;
-
-use futures::{
-    StreamExt as _, TryStreamExt as _,
-    future::{Either, join_all, ready, select},
-    stream,
-};
+use futures::{StreamExt as _, TryStreamExt as _, future::join_all, stream};
 use switchyard_proto::v1::{self, File, Operation, PlanRequest, RunOptions};
 use tokio::sync::SetOnce;
 
@@ -63,44 +57,45 @@ pub(super) async fn requests<'a>(
         Ok(())
     };
     let each = stream::iter(&request.clusters).map(async |context| {
-        let upgrade = Release {
+        let mut release = Release {
             name: request.name.clone(),
             namespace: request.options.as_ref().map(|it| it.default_namespace.clone()).unwrap_or_default(),
             context: Some(context.clone()),
             is_upgrade: true,
             values: None,
         };
+        let there = async || found.wait().await.iter().filter(|it| it.cluster == *context);
+        let is_upgrade = async || there().await.any(shows_deployment);
         // Most runs are upgrades, so helm begins with one during the search, unless both might ask for a login.
-        let mut rendering = Box::pin(chart.render(&upgrade, calls.screen));
-        let (found, as_upgrade) = match from_helm || calls.executor.may_ask_for_login(context) {
-            true => (found.wait().await, None),
-            false => match select(pin!(found.wait()), &mut rendering).await {
-                Either::Left((found, _)) => (found, Some(Either::Left(rendering))),
-                Either::Right((files, found)) => (found.await, Some(Either::Right(ready(files)))),
-            },
+        let as_upgrade = async {
+            tokio::select! {
+                files = chart.render(&release, calls.screen), if !from_helm && !calls.executor.may_ask_for_login(context) => Some(files),
+                false = is_upgrade() => None,
+                else => None,
+            }
         };
-        let there = || found.iter().filter(|it| it.cluster == *context);
-        let mut release = Release { is_upgrade: there().any(shows_deployment), ..upgrade.clone() };
-        let as_upgrade = as_upgrade.filter(|_| release.is_upgrade);
+        // Also on an upgrade: a takeover that has failed leaves both objects of the deployment and the release.
+        let is_guarded = !from_helm && request.instance.is_empty() && request.operation() == Operation::Deploy;
+        let guard = async {
+            found.wait().await;
+            if is_guarded { refuse_release_of_helm(calls, &release, context).await } else { Ok(()) }
+        };
+        let (guard, as_upgrade) = tokio::join!(guard, as_upgrade);
+        guard?;
+        release.is_upgrade = is_upgrade().await;
         let mut takeover = match from_helm {
             true => Takeover::begin(calls, chart, &mut release, flags.has_values()).await?,
             false => None,
         };
-        // Also on an upgrade: a takeover that has failed leaves both objects of the deployment and the release.
-        let is_guarded = !from_helm && request.instance.is_empty() && request.operation() == Operation::Deploy;
-        let guard = async { if is_guarded { refuse_release_of_helm(calls, &release, context).await } else { Ok(()) } };
         let installs = !release.is_upgrade && !request.dry_run && request.operation() == Operation::Deploy;
-        let notes = async { if installs { chart.notes(&release).await.ok() } else { None } };
-        let files = async {
-            match as_upgrade {
-                Some(rendering) => rendering.await,
-                None => chart.render(&release, calls.screen).await,
-            }
+        let notes = async || { if installs { chart.notes(&release).await.ok() } else { None } };
+        let (files, notes) = match as_upgrade.filter(|_| release.is_upgrade) {
+            Some(files) => (files, None),
+            None => tokio::join!(chart.render(&release, calls.screen), notes()),
         };
-        let (guard, files, notes) = tokio::join!(guard, files, notes);
-        let files = guard.and(files)?;
+        let files = files?;
         if let Some(takeover) = &mut takeover {
-            let ours: Vec<_> = there().filter_map(|it| it.object.as_ref()).collect();
+            let ours: Vec<_> = there().await.filter_map(|it| it.object.as_ref()).collect();
             takeover.find_dropped(calls, on_clusters(&request, &files, vec![context.clone()]), &ours).await?;
         }
         Ok::<_, Error>((files, OnCluster { release, notes, takeover }))
