@@ -3,14 +3,14 @@
 use serde_json::{Value, json};
 use switchyard_tests::{
     chart::{Chart, Host, Registry, definition},
-    fault::{Canned, Fault, Proxy, Rule},
+    fault::{Canned, Fault, Gate, Proxy, Rule, Seen},
     sandbox::{ControlPlane, Tool},
 };
 
 use crate::{
     command::{User, config_map},
     deletion::{Api, object, path, with},
-    world::{World, heavy},
+    world::{World, eventually, heavy},
 };
 
 const PASSWORD: &str = r#"{{- $old := lookup "v1" "Secret" .Release.Namespace "password" }}
@@ -331,15 +331,50 @@ async fn crds_that_are_listed_while_helm_renders_are_not_listed_again() {
     case.user.chart(&[("crds/widgets.yaml", &crd.to_string()), ("templates/web.yaml", WEB)]);
     case.run("deploy -y --chart chart").await.ends(0, &["2 created"]);
     let proxy = case.proxy().await;
-    case.run("deploy -y --chart chart").await.ends(0, &["2 unchanged"]);
-    // The first list is that of the search for an earlier deployment.
-    assert_eq!(proxy.count(|seen| seen.path.ends_with("/customresourcedefinitions")), 2);
+    case.user
+        .write("waiting", "#!/bin/sh\ntimeout 300 sh -c 'until [ -e go ]; do sleep 0.05; done' && exec helm \"$@\"\n");
+    let line = format!("chmod +x waiting; switchyard deploy -y --chart chart --helm ./waiting --name {}", case.id);
+    let is_list = |seen: &Seen| seen.path.ends_with("/customresourcedefinitions");
+    let (ran, ()) = tokio::join!(case.user.run(&line), async {
+        // The first list is that of the search for an earlier deployment.
+        proxy.wait_for(2, is_list).await.unwrap();
+        case.user.write("go", "");
+    });
+    ran.ends(0, &["2 unchanged"]);
+    assert_eq!(proxy.count(is_list), 2);
     assert_eq!(proxy.count(|seen| seen.is_write() && !seen.is_about_a_lock()), 0);
 
     crd["spec"]["names"]["shortNames"] = json!([case.id]);
     case.user.chart(&[("crds/widgets.yaml", &crd.to_string())]);
     case.run("deploy -y --chart chart").await.ends(0, &["1 configured, 1 unchanged"]);
     case.api.delete(&crd).await;
+}
+
+#[tokio::test]
+async fn upgrade_is_rendered_during_the_search_unless_a_login_may_be_needed_and_is_not_installed() {
+    let case = Case::new("chart-render-ahead", Tool::Helm).await;
+    case.user.chart(&[("templates/web.yaml", WEB)]);
+    // Its upgrades have no objects.
+    case.user.write("noting", "#!/bin/sh\ncase $* in *--is-upgrade*) exec touch began; esac\nexec helm \"$@\"\n");
+    let line = format!("chmod +x noting; switchyard deploy --dry-run --chart chart --helm ./noting --name {}", case.id);
+    let (proxy, gate, began) = (case.proxy().await, Gate::shut(), case.user.folder.path().join("began"));
+    proxy.add(Rule::get("/replicationcontrollers", Fault::Hold(gate.clone())));
+    let (ran, ()) = tokio::join!(case.user.run(&line), async {
+        eventually("helm to begin", async || began.exists()).await;
+        gate.open();
+    });
+    ran.ends(0, &["1 to create"]);
+
+    std::fs::remove_file(&began).unwrap();
+    let kubeconfig = std::fs::read_to_string(case.user.folder.path().join(".kube/config")).unwrap();
+    let (start, token) = kubeconfig.trim_end().rsplit_once("token: ").unwrap();
+    let version = "client.authentication.k8s.io/v1";
+    let credential = json!({"apiVersion": version, "kind": "ExecCredential", "status": {"token": token}});
+    let exec =
+        json!({"apiVersion": version, "command": "echo", "args": [credential.to_string()], "interactiveMode": "Never"});
+    case.user.write(".kube/config", &format!("{start}exec: {exec}\n"));
+    case.user.run(&line).await.ends(0, &["1 to create"]);
+    assert!(!began.exists());
 }
 
 #[tokio::test]
