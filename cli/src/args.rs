@@ -1,6 +1,8 @@
 //! The command line, and the request that it stands for.
 
 mod chart;
+mod examples;
+mod output;
 
 use std::{path::PathBuf, time::Duration};
 
@@ -12,32 +14,24 @@ use switchyard_executor::{AddressPattern, RunLock};
 use switchyard_proto::v1::{self, PlanRequest, RunOptions};
 use switchyard_service::config::duration;
 
-pub(crate) use self::chart::Chart;
+pub(crate) use self::{
+    chart::Chart,
+    output::{Format, Output, PlanFormat, RunOutput},
+};
 use crate::token::TokenFile;
 
 /// Deploys Kubernetes manifests, Helm charts, kustomize folders and Meshery designs to one or more clusters.
 #[derive(Debug, clap::Parser)]
-#[command(name = "switchyard", version, after_help = AFTER_HELP)]
+#[command(name = "switchyard", version, after_help = examples::ALL, max_term_width = 120)]
 pub(crate) struct Args {
     #[command(subcommand)]
     pub(crate) command: Command,
 }
 
-const AFTER_HELP: &str = "\
-Examples:
-  switchyard deploy -f shop.yaml
-  switchyard deploy -f manifests/ --name monitoring --context east,west --prune --yes
-  switchyard deploy --name db --chart oci://registry.example/postgresql --values prod.yaml --wait
-  switchyard diff --name shop -k overlays/prod
-  switchyard runs --name monitoring
-  switchyard rollback --to 3f2a91c0
-
-Exit codes: 0 done or no difference, 1 differs, 2 invalid input or usage, 3 refused, 4 failed or partial,
-5 indeterminate, 130 interrupted.";
-
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Check files and show every problem, without contacting a cluster
+    /// Check files against the schemas of their kinds and show every problem, without contacting a cluster
+    #[command(after_help = examples::VALIDATE)]
     Validate {
         #[command(flatten)]
         input: Input,
@@ -45,6 +39,7 @@ pub(crate) enum Command {
         output: Output,
     },
     /// Show the steps and their order, without contacting a cluster
+    #[command(after_help = examples::PLAN)]
     Plan {
         #[command(flatten)]
         input: Input,
@@ -52,7 +47,8 @@ pub(crate) enum Command {
         #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT")]
         output: PlanFormat,
     },
-    /// Show how the clusters differ from the files; exits with 1 if they do
+    /// Show how the clusters differ from the files; exits with 1 if they do, and with 4 if an object would be refused
+    #[command(after_help = examples::DIFF)]
     Diff {
         #[command(flatten)]
         run: Run,
@@ -60,6 +56,7 @@ pub(crate) enum Command {
         apply: Apply,
     },
     /// Show what would change, ask, and deploy
+    #[command(after_help = examples::DEPLOY)]
     Deploy {
         #[command(flatten)]
         run: Run,
@@ -69,6 +66,7 @@ pub(crate) enum Command {
         approval: Approval,
     },
     /// Show what would be deleted, ask, and delete it; --name alone is enough for manifests
+    #[command(after_help = examples::UNDEPLOY)]
     Undeploy {
         #[command(flatten)]
         run: Run,
@@ -78,10 +76,13 @@ pub(crate) enum Command {
         approval: Approval,
     },
     /// Run the test hooks of a deployment; --name alone runs those that were deployed
+    #[command(after_help = examples::TEST)]
     Test(Test),
     /// Show what would change, ask, and deploy the plan of an earlier run again
+    #[command(after_help = examples::ROLLBACK)]
     Rollback(Rollback),
     /// List runs, newest first
+    #[command(after_help = examples::RUNS)]
     Runs {
         #[command(flatten)]
         filters: Filters,
@@ -107,10 +108,10 @@ pub(crate) enum Command {
         #[command(flatten)]
         history: History,
         /// Write a report of the run as one HTML page
-        #[arg(long, value_name = "FILE.html")]
+        #[arg(long, value_name = "FILE.html", help_heading = "Output")]
         report: Option<PathBuf>,
         #[command(flatten)]
-        output: Output,
+        output: RunOutput,
     },
     /// Stop a run: writes in flight finish, nothing new starts
     Cancel {
@@ -135,25 +136,31 @@ pub(crate) enum Command {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Input {
     /// File, folder (read recursively) or - for standard input; can be repeated
-    #[arg(short, long = "filename", value_name = "PATH")]
+    #[arg(short, long = "filename", value_name = "PATH", help_heading = "Input")]
     pub(crate) files: Vec<PathBuf>,
     /// Folder or URL that kustomize builds; can be repeated
-    #[arg(short, long, value_name = "FOLDER")]
+    #[arg(short, long, value_name = "FOLDER", help_heading = "Input")]
     pub(crate) kustomize: Vec<PathBuf>,
     /// Name of the deployment, like that of a Helm release; required for manifests and charts
-    #[arg(long)]
+    #[arg(long, help_heading = "Target")]
     pub(crate) name: Option<String>,
     /// Name of a further copy of the same design
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", help_heading = "Target")]
     instance: Option<String>,
     /// Namespace of objects that name none [default: that of the context]
-    #[arg(short, long, value_name = "NAME")]
+    #[arg(short, long, value_name = "NAME", help_heading = "Target")]
     pub(crate) namespace: Option<String>,
     /// Contexts of the kubeconfig, one for each cluster [default: the current context]
-    #[arg(long = "context", alias = "kube-context", value_name = "NAME", value_delimiter = ',')]
+    #[arg(
+        long = "context",
+        alias = "kube-context",
+        value_name = "NAME",
+        value_delimiter = ',',
+        help_heading = "Target"
+    )]
     pub(crate) contexts: Vec<String>,
-    /// Refuse keys that look misspelled or misplaced, instead of warning
-    #[arg(long)]
+    /// Refuse keys that look misspelled or misplaced instead of warning; `validate` also refuses what does not match its schema
+    #[arg(long, help_heading = "Input")]
     strict: bool,
     #[command(flatten)]
     pub(crate) chart: Chart,
@@ -190,30 +197,30 @@ pub(crate) struct Run {
     #[command(flatten)]
     pub(crate) executor: Executor,
     /// Delete the objects of this deployment that the files no longer have
-    #[arg(long)]
+    #[arg(long, help_heading = "Deletion")]
     prune: bool,
     /// Delete none of them if there are more than N
-    #[arg(long, value_name = "N", requires = "prune", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "N", requires = "prune", value_parser = clap::value_parser!(u32).range(1..), help_heading = "Deletion")]
     prune_at_most: Option<u32>,
     /// Prune even if the files look like another deployment
-    #[arg(long, requires = "prune")]
+    #[arg(long, requires = "prune", help_heading = "Deletion")]
     allow_prune_all: bool,
     /// Do not look for objects that the files no longer have
-    #[arg(long, conflicts_with = "prune")]
+    #[arg(long, conflicts_with = "prune", help_heading = "Deletion")]
     ignore_left_overs: bool,
     /// What to do about objects that exist and do not belong to this deployment
-    #[arg(long, value_enum, default_value_t, value_name = "HOW")]
+    #[arg(long, value_enum, default_value_t, value_name = "HOW", help_heading = "Ownership")]
     existing: Existing,
     #[command(flatten)]
     hooks: HookFlags,
     /// Timeout of each step, such as 5m [default: 60s, 5m for a hook, 10m through an adapter]
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Waiting and failure")]
     timeout: Option<Duration>,
     /// Maximum number of writes in flight per cluster [default: adapted to the cluster]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..), help_heading = "Writing")]
     max_in_flight: Option<u32>,
     /// What the other steps do once one has failed
-    #[arg(long, value_enum, default_value_t, value_name = "HOW")]
+    #[arg(long, value_enum, default_value_t, value_name = "HOW", help_heading = "Waiting and failure")]
     on_failure: OnFailure,
     /// What the executor of --executor does if the connection is lost; only `continue` can be resumed in full
     #[arg(long, value_enum, default_value_t, value_name = "HOW", help_heading = "Services")]
@@ -222,10 +229,10 @@ pub(crate) struct Run {
     #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = pair, help_heading = "Services")]
     pub(crate) labels: Vec<(String, String)>,
     /// Write a report of the run as one HTML page
-    #[arg(long, value_name = "FILE.html")]
+    #[arg(long, value_name = "FILE.html", help_heading = "Output")]
     pub(crate) report: Option<PathBuf>,
     #[command(flatten)]
-    pub(crate) output: Output,
+    pub(crate) output: RunOutput,
 }
 
 /// A run of test hooks.
@@ -236,25 +243,25 @@ pub(crate) struct Test {
     #[command(flatten)]
     executor: Executor,
     /// Timeout of each test [default: 5m]
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Waiting and failure")]
     timeout: Option<Duration>,
     /// Labels to find the run by
     #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = pair, help_heading = "Services")]
     labels: Vec<(String, String)>,
     /// Write a report of the run as one HTML page
-    #[arg(long, value_name = "FILE.html")]
+    #[arg(long, value_name = "FILE.html", help_heading = "Output")]
     report: Option<PathBuf>,
     #[command(flatten)]
-    output: Output,
+    output: RunOutput,
 }
 
 #[derive(Debug, Default, clap::Args)]
 struct HookFlags {
     /// When the hooks of Helm and Argo CD run [default: on-change]
-    #[arg(long, value_enum, value_name = "WHEN")]
+    #[arg(long, value_enum, value_name = "WHEN", help_heading = "Writing")]
     hooks: Option<Hooks>,
     /// Run no hook; the same as --hooks never
-    #[arg(long, conflicts_with = "hooks")]
+    #[arg(long, conflicts_with = "hooks", help_heading = "Writing")]
     no_hooks: bool,
 }
 
@@ -262,50 +269,50 @@ struct HookFlags {
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Apply {
     /// Take over fields that other field managers own
-    #[arg(long)]
+    #[arg(long, help_heading = "Ownership")]
     force_conflicts: bool,
     /// Take over the fields of these field managers, such as helm or kubectl-edit; what the files do not have is removed
-    #[arg(long, value_name = "MANAGER", value_delimiter = ',')]
+    #[arg(long, value_name = "MANAGER", value_delimiter = ',', help_heading = "Ownership")]
     take_over_managers: Vec<String>,
     /// Take over the Helm release of this name, with its values unless others are given, and then remove Helm's record of it
     #[arg(long, conflicts_with_all = ["only", "except", "placement", "instance"], help_heading = "Chart")]
     pub(crate) from_helm: bool,
     /// Delete and create objects in which an immutable field changes, except volumes, claims and their owners, Namespaces and CRDs
-    #[arg(long)]
+    #[arg(long, help_heading = "Ownership")]
     recreate_immutable: bool,
     /// Take over objects of other deployments; the same as --existing take-over
-    #[arg(long, conflicts_with = "existing")]
+    #[arg(long, conflicts_with = "existing", help_heading = "Ownership")]
     take_ownership: bool,
     /// Create namespaces that do not exist
-    #[arg(long)]
+    #[arg(long, help_heading = "Target")]
     create_namespace: bool,
     /// Wait until objects are ready; what is not withholds its dependents and fails the run
-    #[arg(long, visible_alias = "require-ready")]
+    #[arg(long, visible_alias = "require-ready", help_heading = "Waiting and failure")]
     wait: bool,
     /// Wait until objects are ready, but only report those that are not
-    #[arg(long, conflicts_with = "wait")]
+    #[arg(long, conflicts_with = "wait", help_heading = "Waiting and failure")]
     wait_until_ready: bool,
     /// Revert everything if a step fails or is not ready, or the run is interrupted; the same as --wait --on-failure roll-back
     /// --rollback-on-cancel
-    #[arg(long, visible_alias = "atomic", conflicts_with_all = ["on_failure", "wait_until_ready"])]
+    #[arg(long, visible_alias = "atomic", conflicts_with_all = ["on_failure", "wait_until_ready"], help_heading = "Waiting and failure")]
     rollback_on_failure: bool,
     /// With --on-failure roll-back, also revert everything if the run is interrupted or cancelled
-    #[arg(long)]
+    #[arg(long, help_heading = "Waiting and failure")]
     rollback_on_cancel: bool,
     /// Leave a CRD as it is if stored objects have a field or version that the new one lacks
-    #[arg(long)]
+    #[arg(long, help_heading = "Ownership")]
     keep_crds_in_use: bool,
     /// Also write objects that are already as requested
-    #[arg(long)]
+    #[arg(long, help_heading = "Writing")]
     write_always: bool,
     /// Report fields that the cluster changed while writing, as a mutating webhook does
-    #[arg(long)]
+    #[arg(long, help_heading = "Writing")]
     report_altered: bool,
     /// Install the Helm charts that the registry names for the components
-    #[arg(long)]
+    #[arg(long, help_heading = "Writing")]
     include_dependencies: bool,
     /// Upgrade those charts if they are installed with another version or other values
-    #[arg(long, requires = "include_dependencies")]
+    #[arg(long, requires = "include_dependencies", help_heading = "Writing")]
     upgrade_dependencies: bool,
 }
 
@@ -313,10 +320,10 @@ pub(crate) struct Apply {
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Remove {
     /// Delete Namespaces and CRDs even if they hold objects of others
-    #[arg(long)]
+    #[arg(long, help_heading = "Deletion")]
     delete_foreign: bool,
     /// Uninstall the Helm charts that were installed for the components
-    #[arg(long)]
+    #[arg(long, help_heading = "Deletion")]
     remove_dependencies: bool,
 }
 
@@ -328,6 +335,9 @@ pub(crate) struct Approval {
     /// Show the preview and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
+    /// Print the fields that the run changes, and keep them in its history
+    #[arg(long, help_heading = "Output")]
+    pub(crate) show_diff: bool,
 }
 
 /// The executor: a server, or one in this process.
@@ -338,7 +348,7 @@ pub(crate) struct Executor {
     #[arg(conflicts_with_all = ["kubeconfig", "lock_namespace", "run_lock", "helm", "adapter_allow", "adapter_ca", "health_rules"])]
     pub(crate) url: Option<String>,
     /// Kubeconfig [default: $KUBECONFIG, or ~/.kube/config]
-    #[arg(long, value_name = "PATH")]
+    #[arg(long, value_name = "PATH", help_heading = "Target")]
     pub(crate) kubeconfig: Option<PathBuf>,
     /// Namespace of the Leases that prevent concurrent runs [default: kube-system]
     #[arg(long, value_name = "NAME", help_heading = "Services")]
@@ -424,33 +434,33 @@ pub(crate) struct Rollback {
     #[command(flatten)]
     pub(crate) approval: Approval,
     /// Delete the objects of this deployment that the run did not have
-    #[arg(long)]
+    #[arg(long, help_heading = "Deletion")]
     prune: bool,
     /// Delete none of them if there are more than N
-    #[arg(long, value_name = "N", requires = "prune", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "N", requires = "prune", value_parser = clap::value_parser!(u32).range(1..), help_heading = "Deletion")]
     prune_at_most: Option<u32>,
     /// Take over fields that other field managers own
-    #[arg(long)]
+    #[arg(long, help_heading = "Ownership")]
     force_conflicts: bool,
     /// Take over the fields of these field managers, besides those that the run named
-    #[arg(long, value_name = "MANAGER", value_delimiter = ',')]
+    #[arg(long, value_name = "MANAGER", value_delimiter = ',', help_heading = "Ownership")]
     take_over_managers: Vec<String>,
     /// Delete and create objects in which an immutable field changes, except volumes, claims, Namespaces and CRDs
-    #[arg(long)]
+    #[arg(long, help_heading = "Ownership")]
     recreate_immutable: bool,
     #[command(flatten)]
     hooks: HookFlags,
     /// Wait until objects are ready; what is not fails the run [default: as in that run]
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Waiting and failure")]
     wait: Option<bool>,
     /// What the other steps do once one has failed [default: as in that run]
-    #[arg(long, value_enum, value_name = "HOW")]
+    #[arg(long, value_enum, value_name = "HOW", help_heading = "Waiting and failure")]
     on_failure: Option<OnFailure>,
     /// Write a report of the run as one HTML page
-    #[arg(long, value_name = "FILE.html")]
+    #[arg(long, value_name = "FILE.html", help_heading = "Output")]
     pub(crate) report: Option<PathBuf>,
     #[command(flatten)]
-    pub(crate) output: Output,
+    pub(crate) output: RunOutput,
     #[command(flatten)]
     pub(crate) executor: Executor,
     /// What the executor of --executor does if the connection is lost; only `continue` can be resumed in full
@@ -484,29 +494,6 @@ pub(crate) struct Credentials {
     /// PEM file with the key of --tls-cert
     #[arg(long = "tls-key", value_name = "PATH", requires = "cert", help_heading = "Services")]
     pub(crate) key: Option<PathBuf>,
-}
-
-#[derive(Clone, Copy, Debug, clap::Args)]
-pub(crate) struct Output {
-    /// Format of the results; json gives one message of the API per line
-    #[arg(short = 'o', long = "output", value_enum, default_value_t, value_name = "FORMAT")]
-    format: Format,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-enum Format {
-    #[default]
-    Text,
-    Json,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub(crate) enum PlanFormat {
-    #[default]
-    Text,
-    Json,
-    Mermaid,
-    Dot,
 }
 
 #[derive(Clone, Copy, Debug, Default, ValueEnum)]
@@ -646,13 +633,23 @@ impl Rollback {
             keep_crds_in_use: Some(true),
             hooks: self.hooks.option().unwrap_or(v1::Hooks::OnChange).into(),
             is_rollback: Some(true),
+            report_diff: Some(false),
         }
     }
 }
 
-impl Output {
-    pub(crate) fn is_json(self) -> bool {
-        self.format == Format::Json
+impl Command {
+    /// Reports whether standard output is JSON.
+    pub(crate) fn is_json(&self) -> bool {
+        match self {
+            Self::Validate { output, .. } | Self::Runs { output, .. } | Self::Cancel { output, .. } => output.is_json(),
+            Self::Plan { output, .. } => *output == PlanFormat::Json,
+            Self::Diff { run, .. } | Self::Deploy { run, .. } | Self::Undeploy { run, .. } => run.output.is_json(),
+            Self::Test(Test { output, .. }) | Self::Rollback(Rollback { output, .. }) | Self::Watch { output, .. } => {
+                output.is_json()
+            }
+            Self::Report { .. } | Self::Completion { .. } => false,
+        }
     }
 }
 
@@ -693,6 +690,7 @@ impl Input {
             instance: self.instance.clone().unwrap_or_default(),
             name: self.name.clone().unwrap_or_default(),
             strict: self.strict,
+            check_schemas: false,
         }
     }
 }
@@ -751,6 +749,7 @@ impl Run {
             keep_crds_in_use: apply.keep_crds_in_use,
             hooks: self.hooks.option().unwrap_or_default().into(),
             is_rollback: false,
+            report_diff: false,
         });
     }
 }

@@ -98,6 +98,7 @@ impl Changes {
     pub(crate) fn exit(&self) -> Exit {
         match (self.has(&[Action::Unknown]), self.needs_approval()) {
             (true, _) => Exit::Indeterminate,
+            (false, _) if self.has(&[Action::Fail]) => Exit::Failed,
             (false, true) => Exit::Differs,
             (false, false) => Exit::Done,
         }
@@ -124,6 +125,10 @@ fn of_target(result: &TargetResult, label: &str) -> Entry {
     let (action, note) = match result.standing() {
         _ if let Some(note) = &of_hook => (Action::Run, note.as_str()),
         _ if result.recreated => (Action::Recreate, ""),
+        // A change by hand is what a comparison is there to find, and its user decides who wins.
+        _ if let Some(why) = &result.would_fail => {
+            (if why.reason == "CONFLICT" { Action::Change } else { Action::Fail }, why.message.as_str())
+        }
         Standing::Unspecified => (action(result.outcome(), result.change(), result.kept.as_ref()), message),
         Standing::AsAsked => (Action::Unchanged, ""),
         Standing::Absent => (Action::Create, ""),

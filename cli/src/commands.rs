@@ -28,7 +28,7 @@ const PLACEHOLDER: &str = "default";
 pub(crate) async fn run(command: Command, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
     match command {
         Command::Validate { input, output } => {
-            let plan = interruptible(stop, plan_only(&input, output.is_json(), screen)).await?;
+            let plan = interruptible(stop, plan_only(&input, true, output.is_json(), screen)).await?;
             match output.is_json() {
                 true => screen.result(&json::line("header", &plan.header)),
                 false => screen.result(&render::valid(&plan.header)),
@@ -36,10 +36,17 @@ pub(crate) async fn run(command: Command, screen: &Screen, stop: &CancellationTo
             Ok(Exit::Done)
         }
         Command::Plan { input, output } => {
-            let Plan { header, steps, .. } =
-                interruptible(stop, plan_only(&input, output == PlanFormat::Json, screen)).await?;
+            let Plan { header, mut steps, .. } =
+                interruptible(stop, plan_only(&input, false, output == PlanFormat::Json, screen)).await?;
             match output {
-                PlanFormat::Text => screen.result(&render::plan(&header, &steps)),
+                PlanFormat::Text => {
+                    for step in steps.iter_mut().filter(|_| input.contexts.is_empty()) {
+                        if let Some(v1::plan_step::Route::Direct(route)) = &mut step.route {
+                            route.clusters = vec!["every cluster".into()];
+                        }
+                    }
+                    screen.result(&render::plan(&header, &steps));
+                }
                 PlanFormat::Mermaid => screen.result(&picture::mermaid(&steps)),
                 PlanFormat::Dot => screen.result(&picture::dot(&steps)),
                 PlanFormat::Json => {
@@ -124,7 +131,7 @@ fn with_files(request: &PlanRequest, files: Vec<v1::File>) -> PlanRequest {
 }
 
 /// Plans without a kubeconfig, and without the name that manifests need for a deployment.
-async fn plan_only(input: &args::Input, is_json: bool, screen: &Screen) -> Result<Plan, Error> {
+async fn plan_only(input: &args::Input, check_schemas: bool, is_json: bool, screen: &Screen) -> Result<Plan, Error> {
     let clusters = if input.contexts.is_empty() { vec![PLACEHOLDER.into()] } else { input.contexts.clone() };
     let files = match crate::chart::named(input)? {
         Some(reference) => {
@@ -136,6 +143,7 @@ async fn plan_only(input: &args::Input, is_json: bool, screen: &Screen) -> Resul
         None => read(input).await?,
     };
     let mut request = input.request(files, clusters, input.namespace.clone().unwrap_or_default());
+    request.check_schemas = check_schemas;
     let planner = connect::planner(input).await?;
     let mut planned = plan::plan(&planner, request.clone()).await;
     if matches!(&planned, Err(Refusal::Problems(problems)) if problems.iter().any(|it| it.code == "DESIGN_NAME_MISSING"))
@@ -163,7 +171,7 @@ fn show_findings(
             plan.header.warnings.iter().for_each(|warning| screen.note(&render::warning(warning, files)));
             let mut models = plan.steps.iter().filter_map(|step| step.component.as_ref()).map(|it| &it.model);
             if request.registry.is_some() && models.any(|model| model != args::DIRECT) {
-                screen.note("without --registry, every model is applied directly, with no adapter and no chart");
+                screen.say("without --registry, every model is applied directly, with no adapter and no chart");
             }
             Ok(plan)
         }

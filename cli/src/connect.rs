@@ -11,7 +11,8 @@ use std::{
 use switchyard_executor::embedded::{Embedded, Settings, StartError};
 use switchyard_planner::registry::watch::chain;
 use switchyard_proto::v1::{
-    executor_service_client::ExecutorServiceClient, planner_service_client::PlannerServiceClient,
+    ExecutorServiceGetCapabilitiesRequest, executor_service_client::ExecutorServiceClient,
+    planner_service_client::PlannerServiceClient,
 };
 use switchyard_service::{program, status::ExtendedReason, telemetry};
 use tonic::{
@@ -118,6 +119,11 @@ impl Executor {
 
     pub(crate) fn is_server(&self) -> bool {
         self.embedded.is_none()
+    }
+
+    pub(crate) async fn has_feature(&self, feature: &str) -> Result<bool, Error> {
+        let capabilities = self.client.clone().get_capabilities(ExecutorServiceGetCapabilitiesRequest {}).await;
+        Ok(capabilities.map_err(Error::Refused)?.into_inner().features.iter().any(|it| it == feature))
     }
 
     /// Returns the clusters and the default namespace, as kubectl finds them.

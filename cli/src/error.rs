@@ -72,6 +72,16 @@ pub(crate) fn reason(status: &Status) -> Option<ExtendedReason> {
     ExtendedReason::all().find(|reason| reason.as_str() == name)
 }
 
+/// Returns what the details of a refusal list: each field, cluster or object, and what is wrong with it.
+pub(crate) fn violations(status: &Status) -> Vec<(String, String)> {
+    let details = status.get_error_details();
+    let fields =
+        details.bad_request().into_iter().flat_map(|it| &it.field_violations).map(|it| (&it.field, &it.description));
+    let conditions = details.precondition_failure().into_iter().flat_map(|it| &it.violations);
+    let all = fields.chain(conditions.map(|it| (&it.subject, &it.description)));
+    all.map(|(what, why)| (what.clone(), why.clone())).collect()
+}
+
 impl Error {
     /// Returns what to do about a service that does not let the caller in.
     pub(crate) fn hint(&self) -> Option<&'static str> {

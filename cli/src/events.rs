@@ -172,6 +172,11 @@ pub(crate) fn clusters_by_state(summary: &RunSummary) -> BTreeMap<&'static str, 
     by_state
 }
 
+/// Returns what people call a deployment.
+pub(crate) fn with_instance(name: &str, instance: &str) -> String {
+    if instance.is_empty() { name.to_owned() } else { format!("{name} ({instance})") }
+}
+
 pub(crate) fn object_label(object: Option<&ObjectRef>) -> String {
     object.map(|it| label(&it.kind, &it.namespace, &it.name)).unwrap_or_default()
 }

@@ -11,11 +11,13 @@ mod events;
 mod history;
 mod input;
 mod kustomize;
+mod lines;
 mod plan;
 mod program;
 mod run;
 mod store;
 mod token;
+mod wording;
 
 pub mod picture;
 pub mod render;
@@ -23,7 +25,7 @@ pub mod report;
 
 use std::process::ExitCode;
 
-use clap::Parser as _;
+use clap::{CommandFactory as _, FromArgMatches as _};
 use switchyard_service::telemetry;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
@@ -36,13 +38,18 @@ use crate::{
 
 /// Runs the command with the arguments of this process.
 pub fn main() -> ExitCode {
-    let Args { command } = Args::parse();
-    let screen = Screen::new();
+    let matches = Args::command().get_matches();
+    let Args { command } = Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let (screen, is_json) = (Screen::new(), command.is_json());
     let ended = tokio::runtime::Runtime::new().map_err(Error::System).and_then(|runtime| {
         let ended = runtime.block_on(async {
             let stop = CancellationToken::new();
             let interrupts = interrupts(&stop, &screen).map_err(Error::System)?;
-            let work = commands::run(command, &screen, &stop);
+            let work = async {
+                let ended = commands::run(command, &screen, &stop).await;
+                telemetry::describe_command(&span_name(&matches), span_error(&ended).as_deref());
+                ended
+            };
             tokio::select! {
                 ended = telemetry::trace_command("switchyard", env!("CARGO_PKG_VERSION"), Box::pin(work)) => ended,
                 () = interrupts => Err(Error::Aborted),
@@ -55,10 +62,26 @@ pub fn main() -> ExitCode {
     screen.end_progress();
     let ended = ended.and_then(|exit| screen.check().map(|()| exit).map_err(Error::Output));
     let exit: Exit = ended.unwrap_or_else(|error| {
+        // Each problem has had its line.
+        if is_json && !matches!(error, Error::Problems(_)) {
+            screen.result(&render::json::error(&error));
+        }
         screen.note(&render::error(&error));
         error.exit()
     });
     ExitCode::from(exit as u8)
+}
+
+/// Returns the subcommand and the name of its deployment, such as `deploy shop`.
+fn span_name(matches: &clap::ArgMatches) -> String {
+    let Some((verb, flags)) = matches.subcommand() else { return String::new() };
+    flags.try_get_one::<String>("name").ok().flatten().map_or_else(|| verb.to_owned(), |name| format!("{verb} {name}"))
+}
+
+/// Returns why a command has ended before it could start a run. The span of a run has its own error.
+fn span_error(ended: &Result<Exit, Error>) -> Option<String> {
+    let error = ended.as_ref().err()?;
+    (!matches!(error, Error::Declined) && error.exit() != Exit::Interrupted).then(|| error.to_string())
 }
 
 /// Cancels `stop` at the first signal, and ends at the second.

@@ -68,7 +68,10 @@ use crate::{
     policy::{
         deletion::Kept,
         diff::changes::FieldDiff,
-        responses::{classify::Verdict, failure::Failure},
+        responses::{
+            classify::Verdict,
+            failure::{Cause, Failure},
+        },
     },
 };
 
@@ -179,6 +182,8 @@ pub(crate) struct Observed {
     /// Fields that are not as planned.
     pub(crate) diff: Vec<FieldDiff>,
     pub(crate) diff_left_out: u32,
+    /// Why deploying the object would fail, in a comparison.
+    pub(crate) would_fail: Option<Failure>,
 }
 
 impl Attempt {
@@ -225,7 +230,7 @@ pub(crate) struct Done {
     pub(crate) change: v1::Change,
     /// None if the component is not an object.
     pub(crate) object: Option<ObjectId>,
-    /// Fields that would change; only in a dry run.
+    /// Fields that would change in a dry run, or have changed if the plan asks for them.
     pub(crate) diff: Vec<FieldDiff>,
     /// Number of further fields that would change.
     pub(crate) diff_left_out: u32,
@@ -324,17 +329,19 @@ pub(crate) struct Ready {
     pub(crate) readiness: v1::Readiness,
     /// Explanation for people.
     pub(crate) note: Option<String>,
+    /// End of the log of a container that has crashed.
+    pub(crate) log: Option<Box<Cause>>,
 }
 
 impl Ready {
     /// Returns the result for a definition that is served. Every run waits for that.
     fn served() -> Self {
-        Self { readiness: v1::Readiness::Ready, note: None }
+        Self { readiness: v1::Readiness::Ready, note: None, log: None }
     }
 
     /// Masks `secrets` in a report: a controller's message may repeat values of the object.
     pub(crate) fn masked(Report { readiness, note }: Report, secrets: &Secrets) -> Self {
-        Self { readiness, note: note.map(|note| secrets.render(&note)) }
+        Self { readiness, note: note.map(|note| secrets.render(&note)), log: None }
     }
 }
 

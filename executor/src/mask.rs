@@ -13,8 +13,10 @@ mod values;
 mod views;
 
 use std::{
+    collections::BTreeSet,
     fmt,
-    sync::{Arc, OnceLock},
+    ops::Range,
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
 };
 
 use bytes::Bytes;
@@ -23,7 +25,7 @@ use serde_json::Value;
 
 use self::{dictionary::Dictionary, values::Values};
 
-const MASK: &str = "[redacted]";
+pub(crate) const MASK: &str = "[redacted]";
 /// Maximum length of a text from outside, in bytes.
 const MAX_TEXT: usize = 4096;
 /// Number of bytes that are read beyond the part that is shown. A value that is cut off within them leaves no trace in
@@ -87,31 +89,65 @@ pub(crate) struct Secrets {
     foreign: Option<Arc<Secrets>>,
 }
 
-/// Secret values of a whole run: those of the Secrets in its design, which any component may repeat (case 140). They
-/// are read on first use, since only refusals and warnings need them.
+/// Secret values of a whole run: those of the Secrets in its design, which any component may repeat (case 140), and those that these
+/// Secrets have had so far. They are read on first use, since only refusals, warnings and diffs need them.
 #[derive(Default)]
 pub(crate) struct OfDesign {
     manifests: Vec<Bytes>,
-    secrets: OnceLock<Arc<Secrets>>,
+    planned: OnceLock<Arc<Secrets>>,
+    former: Mutex<Former>,
+}
+
+/// Values of Secrets as they were found in clusters.
+#[derive(Default)]
+struct Former {
+    values: BTreeSet<Vec<u8>>,
+    /// These and the planned ones; `None` if there are new values.
+    all: Option<Arc<Secrets>>,
 }
 
 impl OfDesign {
     /// Takes the manifests of the design's Secrets.
     pub(crate) fn new(manifests: Vec<Bytes>) -> Self {
-        Self { manifests, secrets: OnceLock::new() }
+        Self { manifests, ..Self::default() }
+    }
+
+    /// Adds the values that a Secret has in a cluster. Other objects may still repeat them.
+    pub(crate) fn add_former(&self, secret: &Value) {
+        let (values, mut former) = (Self::values_of(secret), self.former());
+        for value in values {
+            if former.values.insert(value) {
+                former.all = None;
+            }
+        }
     }
 
     /// Returns the secret values.
-    pub(crate) fn secrets(&self) -> &Arc<Secrets> {
-        self.secrets.get_or_init(|| {
-            let mut values = Values::default();
-            for object in self.manifests.iter().filter_map(|manifest| serde_json::from_slice(manifest).ok()) {
-                values.object(&object);
-            }
-            let mut values = values.into_inner();
-            values.retain(|value| value.len() >= FOREIGN);
+    pub(crate) fn secrets(&self) -> Arc<Secrets> {
+        let Former { values, all } = &mut *self.former();
+        if values.is_empty() {
+            return self.planned().clone();
+        }
+        let former = || Secrets { own: Dictionary::new(values.iter().cloned().collect()), foreign: None };
+        all.get_or_insert_with(|| Arc::new(former().and(Secrets::clone(self.planned())))).clone()
+    }
+
+    fn planned(&self) -> &Arc<Secrets> {
+        self.planned.get_or_init(|| {
+            let objects = self.manifests.iter().filter_map(|manifest| serde_json::from_slice(manifest).ok());
+            let values = objects.flat_map(|object| Self::values_of(&object)).collect();
             Arc::new(Secrets { own: Dictionary::new(values), foreign: None })
         })
+    }
+
+    fn values_of(secret: &Value) -> Vec<Vec<u8>> {
+        let mut values = Values::default();
+        values.of_secret(secret);
+        values.into_inner().into_iter().filter(|value| value.len() >= FOREIGN).collect()
+    }
+
+    fn former(&self) -> MutexGuard<'_, Former> {
+        self.former.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -124,7 +160,7 @@ pub(crate) struct OfCluster {
 impl OfCluster {
     /// Returns the secret values for any text about the cluster.
     pub(crate) fn secrets(&self) -> Secrets {
-        Secrets { foreign: Some(self.design.secrets().clone()), ..self.credentials.clone() }
+        Secrets { foreign: Some(self.design.secrets()), ..self.credentials.clone() }
     }
 
     /// Returns the secret values for a text about an object in JSON, including those of the object.
@@ -137,12 +173,18 @@ impl Secrets {
     /// Returns the secret values for a text about `manifest`: its own, and those of the design's Secrets.
     pub(crate) fn around(manifest: &[u8], design: &OfDesign) -> Self {
         let own = serde_json::from_slice(manifest).map(|object| Self::of_value(&object)).unwrap_or_default();
-        Self { foreign: Some(design.secrets().clone()), ..own }
+        Self { foreign: Some(design.secrets()), ..own }
     }
 
     /// Returns the secret values for a text about how `found`, an object in a cluster, differs from `manifest`.
     pub(crate) fn between(manifest: &[u8], found: &Value, design: &OfDesign) -> Self {
         Self::around(manifest, design).and(Self::of_value(found))
+    }
+
+    /// Like [`Self::between`], without the former values of the design's Secrets. The result is the same in every run of a plan.
+    pub(crate) fn as_planned(manifest: &[u8], found: &Value, design: &OfDesign) -> Self {
+        let own = Self::between(manifest, found, &OfDesign::default());
+        Self { foreign: Some(design.planned().clone()), ..own }
     }
 
     /// Collects the secret values of an object.
@@ -183,9 +225,7 @@ impl Secrets {
 
     /// Combines the values of both.
     pub(crate) fn and(self, other: Self) -> Self {
-        let mut values = self.own.into_values();
-        values.extend(other.own.into_values());
-        Self { own: Dictionary::new(values), foreign: self.foreign.or(other.foreign) }
+        Self { own: self.own.and(other.own), foreign: self.foreign.or(other.foreign) }
     }
 
     fn gathered(gather: impl FnOnce(&mut Values)) -> Self {
@@ -214,26 +254,70 @@ impl Secrets {
 
     /// Returns `text` with every secret value masked.
     pub(crate) fn mask(&self, text: &str) -> String {
+        self.replace(text, |_| MASK.into())
+    }
+
+    /// Does the same and keeps the line breaks: a value of several lines gets a mask in each.
+    pub(crate) fn mask_by_line(&self, text: &str) -> String {
+        self.replace(text, |secret| {
+            let lines = secret.split('\n').map(|line| if line.is_empty() { "" } else { MASK });
+            lines.collect::<Vec<_>>().join("\n")
+        })
+    }
+
+    fn replace(&self, text: &str, by: impl Fn(&str) -> String) -> String {
+        let (mut out, mut at) = (String::with_capacity(text.len()), 0);
+        for range in merged(text, self.places(text)) {
+            out.push_str(&text[at..range.start]);
+            at = range.end;
+            out.push_str(&by(&text[range]));
+        }
+        out + &text[at..]
+    }
+
+    fn places(&self, text: &str) -> Vec<Place> {
         let dictionaries = [Some(&self.own), self.foreign.as_ref().map(|foreign| &foreign.own)];
         let dictionaries: Vec<_> = dictionaries.into_iter().flatten().filter(|it| !it.is_empty()).collect();
+        let mut places = Vec::<Place>::new();
         if dictionaries.is_empty() {
-            return text.to_owned();
+            return places;
         }
-        let mut ranges = Vec::new();
-        for view in views::views(text) {
+        views::each(text, |view| {
             for at in 0..view.bytes.len() {
                 let span = |length| {
                     let (start, end) = view.range(at, length);
                     end - start
                 };
-                let lengths = dictionaries.iter().map(|dictionary| dictionary.length(&view.bytes, at, span));
-                let length = lengths.max().unwrap_or_default();
-                if length > 0 {
-                    ranges.push(view.range(at, length));
+                let found = dictionaries.iter().map(|dictionary| dictionary.find(&view.bytes, at, span)).max();
+                let Some(found) = found.filter(|found| found.length > 0) else { continue };
+                let (start, end) = view.range(at, found.length);
+                let place = Place { start, end, is_whole: found.is_whole };
+                if !places.last_mut().is_some_and(|last| last.absorb(place)) {
+                    places.push(place);
                 }
             }
+        });
+        places
+    }
+}
+
+/// Where a secret value is in a text, in bytes.
+#[derive(Clone, Copy)]
+struct Place {
+    start: usize,
+    end: usize,
+    /// False if the text has only the beginning of the value.
+    is_whole: bool,
+}
+
+impl Place {
+    /// Extends the place by another one, if that begins within it or right after it.
+    fn absorb(&mut self, other: Self) -> bool {
+        let is_within = (self.start..=self.end).contains(&other.start);
+        if is_within {
+            (self.end, self.is_whole) = (self.end, self.is_whole).max((other.end, other.is_whole));
         }
-        without(text, ranges)
+        is_within
     }
 }
 
@@ -242,22 +326,28 @@ fn floor(text: &str, at: usize) -> usize {
     (0..=at.min(text.len())).rev().find(|&at| text.is_char_boundary(at)).unwrap_or_default()
 }
 
-/// Returns `text` with these byte ranges masked. Overlapping ranges share one mask.
-fn without(text: &str, mut ranges: Vec<(usize, usize)>) -> String {
-    ranges.sort_unstable();
-    let mut out = String::with_capacity(text.len());
-    let mut at = 0;
-    let mut ranges = ranges.into_iter().peekable();
-    while let Some((start, mut end)) = ranges.next() {
-        while let Some((_, other)) = ranges.next_if(|(start, _)| *start <= end) {
-            end = end.max(other);
+/// Returns the ranges to mask, in order. Places that overlap share one. What only begins like a secret value is masked to the end of
+/// its word, since it may be an earlier token of the same issuer.
+fn merged(text: &str, mut places: Vec<Place>) -> Vec<Range<usize>> {
+    places.sort_unstable_by_key(|place| place.start);
+    let mut ranges = Vec::new();
+    let mut places = places.into_iter().peekable();
+    while let Some(mut place) = places.next() {
+        place.start = floor(text, place.start);
+        loop {
+            while places.next_if(|next| place.absorb(*next)).is_some() {}
+            let end = text.ceil_char_boundary(place.end);
+            let is_of_word = |c: char| !place.is_whole && !c.is_whitespace() && !"\"'`\\".contains(c);
+            let word = text[end..].split(|c| !is_of_word(c)).next().unwrap_or_default();
+            let end = end + word.trim_end_matches(['.', ',', ';', ':', ')', ']', '}', '…']).len();
+            if end == place.end {
+                break;
+            }
+            place.end = end;
         }
-        out.push_str(&text[at..floor(text, start)]);
-        out.push_str(MASK);
-        at = (end..text.len()).find(|&at| text.is_char_boundary(at)).unwrap_or(text.len());
+        ranges.push(place.start..place.end);
     }
-    out.push_str(&text[at..]);
-    out
+    ranges
 }
 
 /// Removes the diff that a refusal quotes (kubernetes/kubernetes#8668). It shows the object as it is in the cluster,

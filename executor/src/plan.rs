@@ -79,6 +79,7 @@ pub(crate) struct Options {
     pub(crate) continues_without_client: bool,
     pub(crate) existing: v1::Existing,
     pub(crate) report_altered: bool,
+    pub(crate) report_diff: bool,
     pub(crate) write_always: bool,
     pub(crate) prune: v1::Prune,
     pub(crate) allow_prune_all: bool,

@@ -57,6 +57,7 @@ pub struct Intake {
     instance: String,
     name: String,
     strict: bool,
+    check_schemas: bool,
     /// The files that positions refer to, once the request is planned.
     pub(crate) origins: Origins,
     operation: Operation,
@@ -115,6 +116,7 @@ impl Intake {
             instance,
             name,
             strict,
+            check_schemas,
         } = request;
         let mut mistakes = Mistakes::default();
         let tests = operation == v1::Operation::Test as i32;
@@ -177,6 +179,7 @@ impl Intake {
                 instance,
                 name,
                 strict,
+                check_schemas,
                 origins: Origins::default(),
                 operation,
                 tests,
@@ -213,6 +216,7 @@ impl Intake {
             instance: self.instance.clone(),
             name: self.name.clone(),
             strict: self.strict,
+            check_schemas: self.check_schemas,
             tests: self.tests,
             files,
         };

@@ -10,6 +10,7 @@ mod marks;
 mod name;
 pub(crate) mod repair;
 mod same;
+pub(crate) mod schema;
 mod values;
 mod versions;
 

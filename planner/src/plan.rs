@@ -8,6 +8,7 @@ mod input;
 mod order;
 mod part;
 mod phases;
+mod schemas;
 mod steps;
 mod uses;
 mod warnings;
@@ -306,6 +307,8 @@ pub(crate) struct Extras {
     pub(crate) name: String,
     /// Whether every typo is a problem.
     pub(crate) strict: bool,
+    /// Whether objects are checked against their schemas.
+    pub(crate) check_schemas: bool,
     /// Whether the plan has only the test hooks.
     pub(crate) tests: bool,
     /// Files, which take the place of the request's source.
@@ -321,11 +324,12 @@ pub(crate) fn plan_with(
     origins: &mut Origins,
 ) -> Result<Plan, Refusal> {
     let Request { source, operation, dry_run, clusters, charts, selection, default_namespace, limits } = request;
-    let Extras { instance, name, strict, tests, mut files } = extras;
+    let Extras { instance, name, strict, check_schemas, tests, mut files } = extras;
     let mut wishes = Wishes {
         instance,
         name,
         strict,
+        check_schemas,
         tests,
         is_name_alone: files.as_ref().is_some_and(|files| files.origins.files().is_empty()),
         outer_id: None,
@@ -357,6 +361,7 @@ struct Wishes {
     instance: String,
     name: String,
     strict: bool,
+    check_schemas: bool,
     tests: bool,
     /// Whether the request has a list of files that is empty.
     is_name_alone: bool,
@@ -439,6 +444,9 @@ fn planned(
     }
     let mut drafts = draft::Drafts { strict: wishes.strict, ..Default::default() };
     drafts.take(components, registries, &wishes.default_namespace, &mut problems, &mut warnings, budget)?;
+    if wishes.check_schemas {
+        schemas::check(&drafts.semantic, wishes.strict, (&mut problems, &mut warnings), budget)?;
+    }
     let mut edges = order::edges(&drafts, &mut problems, &mut warnings, budget)?;
     let part = wishes.selection.resolve(&drafts, &edges, &mut problems, budget)?;
     // A design is refused as a whole; an address matters only if it is needed.

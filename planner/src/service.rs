@@ -70,6 +70,8 @@ impl Planner {
                 "hooks",
                 "name",
                 "strict",
+                "check_schemas",
+                "report_diff",
             ]
             .map(String::from)
             .into(),

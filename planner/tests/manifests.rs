@@ -551,3 +551,67 @@ async fn edges_between_many_policies_and_many_workloads_are_linear() {
     assert!(steps.iter().all(|step| step.id.contains("Deployment") == (step.wave == 2)));
     server.stop().await;
 }
+
+/// Returns the warnings of a request that checks schemas, as `CODE file:line: message`.
+async fn schema_warnings(server: &mut Server, text: &str) -> Vec<String> {
+    let (header, _) = server.planned(PlanRequest { check_schemas: true, ..named(text) }).await;
+    warned(&header).iter().zip(&header.warnings).map(|(at, warning)| format!("{at}: {}", warning.message)).collect()
+}
+
+#[tokio::test]
+async fn built_in_kinds_are_checked_against_their_schemas_on_request() {
+    let mut server = Server::start(&[]).await;
+    let text = object("apps/v1", "Deployment", "web", "")
+        + "spec:\n  replicas: '3'\n  template:\n    spec:\n      containers:\n      - name: web\n        imagePulPolicy: Always\n        \
+           resources: {limits: {cpu: 1, memory: 1Gi}}\n        ports: {containerPort: 80}\n"
+        + &object("policy/v1beta1", "PodDisruptionBudget", "old", "")
+        + &object("apps/v1", "Deploymnet", "typo", "")
+        + &object("example.org/v1", "Unknown", "free", "")
+        + "spec: {anything: goes}\n";
+    let found = schema_warnings(&mut server, &text).await;
+    for (start, part) in [
+        ("VALUE_SUSPICIOUS :6", "must be a whole number; remove the quotes"),
+        ("UNKNOWN_KEY :11", "did you mean \"imagePullPolicy\"?"),
+        ("VALUE_SUSPICIOUS :13", "must be a list"),
+        ("VALUE_SUSPICIOUS :15", "removed in Kubernetes 1.25; use policy/v1"),
+        ("VALUE_SUSPICIOUS :19", "did you mean `Deployment`?"),
+    ] {
+        assert!(found.iter().any(|it| it.starts_with(start) && it.contains(part)), "{start} {part}: {found:#?}");
+    }
+    assert!(found.iter().all(|it| !it.contains("anything") && !it.contains("limits")), "{found:#?}");
+
+    let strict = problems(&mut server, PlanRequest { check_schemas: true, strict: true, ..named(&text) }).await;
+    assert_eq!(strict.len(), 5, "{strict:#?}");
+    let (unchecked, _) = server.planned(named(&text)).await;
+    assert!(unchecked.warnings.iter().all(|it| !it.message.contains("imagePul")), "{:#?}", unchecked.warnings);
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn custom_resources_are_checked_against_the_crd_in_the_input() {
+    let mut server = Server::start(&[]).await;
+    let spec = json!({"type": "object", "required": ["size", "level"], "properties": {
+        "size": {"type": "integer"}, "level": {"type": "integer", "default": 1}, "color": {"type": "string", "enum": ["red"]},
+        "free": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}, "port": {"x-kubernetes-int-or-string": true},
+    }});
+    let schema = json!({"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}});
+    let versions = json!([{"name": "v1", "served": true, "storage": true, "schema": schema}]);
+    let definition = object("apiextensions.k8s.io/v1", "CustomResourceDefinition", "widgets.example.org", "")
+        + &format!(
+            "spec: {}\n",
+            json!({"group": "example.org", "scope": "Namespaced", "names": {"kind": "Widget", "plural": "widgets"}, "versions": versions})
+        );
+    for (version, spec, wanted) in [
+        ("v1", "{size: 1, color: red, free: {a: 1}, port: http}", None),
+        ("v1", "{size: 1, colour: red}", Some("did you mean \"color\"?")),
+        ("v1", "{size: 1, color: canary}", Some("must be one of \"red\"")),
+        ("v1", "{}", Some("`spec.size` is missing")),
+        ("v2", "{size: 1}", Some("does not serve \"v2\"; it serves \"v1\"")),
+    ] {
+        let widget = object(&format!("example.org/{version}"), "Widget", "w", "") + &format!("spec: {spec}\n");
+        let found = schema_warnings(&mut server, &(widget + &definition)).await;
+        assert_are(&found, &Vec::from_iter(wanted.map(|part| ("", part))));
+        assert!(!found.concat().contains("canary"));
+    }
+    server.stop().await;
+}

@@ -87,9 +87,26 @@ pub async fn trace_command<T>(name: &'static str, version: &'static str, work: i
     }
     let warnings = EnvFilter::new(concat!("opentelemetry=warn,", module_path!(), "=warn"));
     let guard = install(resource(name, version), exporter, logs(Some(LogFormat::Text)), warnings);
-    let outcome = work.instrument(tracing::info_span!("command", { attributes::OTEL_NAME } = name)).await;
+    let span = tracing::info_span!(
+        "command",
+        { attributes::OTEL_NAME } = name,
+        { attributes::OTEL_STATUS_CODE } = tracing::field::Empty,
+        { attributes::OTEL_STATUS_DESCRIPTION } = tracing::field::Empty,
+    );
+    let outcome = work.instrument(span).await;
     guard.shutdown().await;
     outcome
+}
+
+/// Within the work of [`trace_command`], names its span, by which Jaeger lists the trace. `error` says why the command has failed.
+#[doc(hidden)]
+pub fn describe_command(name: &str, error: Option<&str>) {
+    let span = tracing::Span::current();
+    // Recording the name has no effect on a span that has started.
+    opentelemetry::trace::TraceContextExt::span(&tracing_opentelemetry::OpenTelemetrySpanExt::context(&span))
+        .update_name(name.to_owned());
+    span.record(attributes::OTEL_STATUS_CODE, error.map(|_| "error"));
+    span.record(attributes::OTEL_STATUS_DESCRIPTION, error);
 }
 
 type Logs = Box<dyn Layer<Registry> + Send + Sync>;

@@ -1,6 +1,6 @@
 //! `rollback`: a new run of the plan that an earlier run has stored.
 
-use switchyard_proto::v1::{ExecutorServiceGetCapabilitiesRequest, GetRunResponse, Verdict};
+use switchyard_proto::v1::{GetRunResponse, Verdict};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -35,16 +35,15 @@ pub(super) async fn run(flags: &args::Rollback, screen: &Screen, stop: &Cancella
         let mut labels = flags.labels.clone();
         labels.push((history::ROLLBACK_TO.into(), run.run_id.clone()));
         let origins = vec![Origin::Run(flags.stored(run.run_id), header)];
-        let is_json = flags.output.is_json();
-        Session { executor: &executor, labels, is_json, screen, stop }.conduct(origins, report, mode).await
+        let (format, shows_diff) = (flags.output.format, flags.approval.show_diff);
+        Session { executor: &executor, labels, format, shows_diff, screen, stop }.conduct(origins, report, mode).await
     };
     let ended = ended.await;
     executor.finish(ended).await
 }
 
 async fn earlier(executor: &Executor, run: &str) -> Result<GetRunResponse, Error> {
-    let capabilities = executor.client.clone().get_capabilities(ExecutorServiceGetCapabilitiesRequest {}).await;
-    if !capabilities.map_err(Error::Refused)?.into_inner().features.iter().any(|it| it == "stored_plan") {
+    if !executor.has_feature("stored_plan").await? {
         return Err(Error::Usage("this executor keeps no plans; a rollback needs one that runs with --store".into()));
     }
     let found = history::get(executor, run).await?;

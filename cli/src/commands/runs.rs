@@ -1,7 +1,9 @@
 //! `runs`, `report`, `watch` and `cancel`, and the file of a report.
 
 use std::{
+    fs::Permissions,
     io::{self, Write as _},
+    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 
@@ -11,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::interruptible;
 use crate::{
-    args::{Filters, Output},
+    args::{Filters, Output, RunOutput},
     changes::Changes,
     connect::Executor,
     error::{Error, Exit},
@@ -37,7 +39,10 @@ impl ReportFile {
             return Err(unusable(&"it exists, and is not an .html file"));
         }
         let folder = path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        let file = NamedTempFile::new_in(folder)
+        // As for any new file, the umask decides who may read it.
+        let file = tempfile::Builder::new()
+            .permissions(Permissions::from_mode(0o666))
+            .tempfile_in(folder)
             .map_err(|error| unusable(&format!("cannot write there: {}", error.kind())))?;
         Ok(Self { path: path.to_owned(), file })
     }
@@ -102,6 +107,7 @@ pub(super) async fn report(
     }
     let mut events = Vec::new();
     run::follow(executor, Source::Watch { run_id: run.run_id }, (screen, stop), |event| events.push(event)).await?;
+    events.iter_mut().filter_map(|it| it.event.as_mut()).for_each(crate::wording::reword);
     file.write(&[], &[], &events)?;
     screen.result(&render::remark(&path.display().to_string()));
     Ok(Exit::Done)
@@ -111,19 +117,17 @@ pub(super) async fn watch(
     executor: &Executor,
     run: &str,
     report: Option<&Path>,
-    output: Output,
+    output: RunOutput,
     screen: &Screen,
     stop: &CancellationToken,
 ) -> Result<Exit, Error> {
     let report = report.map(ReportFile::prepare).transpose()?;
     let run_id = interruptible(stop, history::resolve(executor, run)).await?;
-    let mut live = Live::new(&[], screen).json(output.is_json());
+    let mut live = Live::new(&[], screen).format(output.format).diffs(true);
     run::follow(executor, Source::Watch { run_id }, (screen, stop), |event| live.show(event)).await?;
     let events = live.finish();
-    let (is_dry, compares) = Events(&events).started().map(|it| (it.dry_run, it.comparison)).unwrap_or_default();
-    if !output.is_json() {
-        screen.result(&if is_dry || compares { render::changes(&[], &events) } else { render::summary(&[], &events) });
-    }
+    let compares = Events(&events).started().is_some_and(|it| it.comparison);
+    render::conclude(screen, output.format, &[], &events);
     report.map(|report| report.write(&[], &[], &events)).transpose()?;
     Ok(if compares { Changes::new(&[], Events(&events)).exit() } else { Events(&events).exit(false) })
 }

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::{calls::Calls, chart::Rendered, interruptible, runs::ReportFile};
 use crate::{
     approval::{self, Terminal},
-    args::{self, Apply, Approval, Remove},
+    args::{self, Apply, Approval, Format, Remove},
     changes::Changes,
     chart::{self, Chart},
     connect::{self, Executor, Planner},
@@ -55,7 +55,9 @@ pub(super) enum Origin<'a> {
 pub(super) struct Session<'a> {
     pub(super) executor: &'a Executor,
     pub(super) labels: Vec<(String, String)>,
-    pub(super) is_json: bool,
+    pub(super) format: Format,
+    /// Whether the fields that a run changes are printed.
+    pub(super) shows_diff: bool,
     pub(super) screen: &'a Screen,
     pub(super) stop: &'a CancellationToken,
 }
@@ -81,6 +83,14 @@ impl Mode {
 }
 
 impl Origin<'_> {
+    /// Has the run record the fields that it changes.
+    fn record_diff(&mut self) {
+        match self {
+            Self::Files { request, .. } => request.options.get_or_insert_default().report_diff = true,
+            Self::Run(stored, _) => stored.report_diff = Some(true),
+        }
+    }
+
     /// Returns the first plan, and shows what the planner has found.
     async fn plan(&mut self, dry_run: bool, is_json: bool, screen: &Screen) -> Result<Plan, Error> {
         match self {
@@ -146,6 +156,7 @@ impl Session<'_> {
             None if input.has_name() => Vec::new(),
             None => return usage(&format!("name what to {verb}, with --name or -f")),
         };
+        let shows_diff = matches!(&task, Task::Deploy(approval) if approval.show_diff);
         let mode = match task {
             Task::Diff => Mode::Compare,
             Task::Test => Mode::Run,
@@ -162,7 +173,8 @@ impl Session<'_> {
             request.set_operation(operation);
             flags.configure(&mut request, apply, remove);
             let (labels, is_json, planner) = (flags.labels.clone(), flags.output.is_json(), &planner);
-            let session = Session { executor: &executor, labels, is_json, screen, stop };
+            let session =
+                Session { executor: &executor, labels, format: flags.output.format, shows_diff, screen, stop };
             let Some(reference) = reference else {
                 let origin = Origin::Files { planner, request, is_by_name: input.is_empty(), chart: None };
                 return session.conduct(vec![origin], report, mode).await;
@@ -188,17 +200,24 @@ impl Session<'_> {
         mode: Mode,
     ) -> Result<Exit, Error> {
         let dry_run = !matches!(mode, Mode::Run | Mode::Compare);
+        // Without a preview, a report or a page has no other source for its diffs. An earlier executor would refuse the plan.
+        let has_use = matches!(mode, Mode::Run) && (report.is_some() || self.format == Format::Markdown);
+        let records_diff =
+            self.shows_diff || (has_use && self.executor.has_feature("report_diff").await.unwrap_or(false));
         let mut reports = report.map(|it| it.for_runs(origins.len())).transpose()?.into_iter().flatten();
         let mut parts = Vec::new();
         for mut origin in origins {
-            let plan = interruptible(self.stop, origin.plan(dry_run, self.is_json, self.screen)).await?;
+            if records_diff {
+                origin.record_diff();
+            }
+            let plan = interruptible(self.stop, origin.plan(dry_run, self.format == Format::Json, self.screen)).await?;
             parts.push(Part { origin, plan, report: reports.next(), preview: Vec::new(), withholds_prune: false });
         }
         if parts.len() > 1 {
             let clusters: Vec<_> = parts.iter().map(|part| part.plan.header.clusters.join(", ")).collect();
             let text =
                 format!("the chart renders differently, so each of these has its own run: {}", clusters.join("; "));
-            self.screen.note(&render::remark(&text));
+            self.screen.say(&text);
         }
         match mode {
             Mode::Ask(terminal) => self.ask(&mut parts, terminal).await?,
@@ -210,15 +229,18 @@ impl Session<'_> {
 
     async fn show(&self, parts: Vec<Part<'_>>, compares: bool) -> Result<Exit, Error> {
         let mut exit = Exit::Done;
-        for Part { plan, report, .. } in parts {
-            let events = self.preview(&plan, compares, self.is_json).await?;
-            if !self.is_json {
-                self.screen.result(&render::changes(&plan.steps, &events));
-            }
+        for Part { origin, plan, report, .. } in parts {
+            let events = self.preview(&plan, compares, self.format).await?;
+            render::conclude(self.screen, self.format, &plan.steps, &events);
             report.map(|report| report.write(&plan.steps, &[], &events)).transpose()?;
             exit = exit.max(match compares {
                 true => Changes::new(&plan.steps, Events(&events)).exit(),
-                false => Events(&events).exit(false),
+                false => match (origin, Events(&events).exit(false)) {
+                    (Origin::Files { is_by_name: true, .. }, Exit::Done) => {
+                        removed_by_name(Events(&events), self.screen)
+                    }
+                    (_, exit) => exit,
+                },
             });
         }
         Ok(exit)
@@ -227,10 +249,10 @@ impl Session<'_> {
     /// Shows the previews and asks once. Each part then has the plan that was approved.
     async fn ask(&self, parts: &mut [Part<'_>], terminal: Terminal) -> Result<(), Error> {
         for Part { plan, preview, .. } in &mut *parts {
-            *preview = self.preview(plan, false, false).await?;
+            *preview = self.preview(plan, false, Format::Text).await?;
             let shown = render::changes(&plan.steps, preview);
             // Nobody may be asked about a preview that went into a file.
-            match self.is_json || !std::io::stdout().is_terminal() {
+            match self.format != Format::Text || !std::io::stdout().is_terminal() {
                 true => self.screen.note(&shown),
                 false => self.screen.result(&shown),
             }
@@ -247,7 +269,7 @@ impl Session<'_> {
         for Part { origin, plan, preview, withholds_prune, .. } in parts {
             let deletions = approval::deletions(Events(preview));
             if plan.header.operation() == Operation::Undeploy || !deletions.is_empty() {
-                let again = self.preview(plan, false, false).await?;
+                let again = self.preview(plan, false, Format::Text).await?;
                 if !approval::deletions(Events(&again)).is_subset(&deletions) {
                     return Err(Error::Outdated);
                 }
@@ -284,18 +306,18 @@ impl Session<'_> {
             exit = exit.max(Some(ended));
         }
         if !left.is_empty() {
-            self.screen.note(&render::remark(&format!("nothing was started on {}", left.join(", "))));
+            self.screen.say(&format!("nothing was started on {}", left.join(", ")));
             exit = exit.max(self.stop.is_cancelled().then_some(Exit::Interrupted));
         }
         if exit != Some(Exit::Done) && !succeeded.is_empty() {
-            self.screen.note(&render::remark(&format!("the run on {} has succeeded, and stays", succeeded.join(", "))));
+            self.screen.say(&format!("the run on {} has succeeded, and stays", succeeded.join(", ")));
         }
         Ok(exit.unwrap_or(Exit::Done))
     }
 
     /// Does a dry run or a comparison.
-    async fn preview(&self, plan: &Plan, compares: bool, is_json: bool) -> Result<Vec<ExecuteResponse>, Error> {
-        let mut live = Live::new(&plan.steps, self.screen).json(is_json);
+    async fn preview(&self, plan: &Plan, compares: bool, format: Format) -> Result<Vec<ExecuteResponse>, Error> {
+        let mut live = Live::new(&plan.steps, self.screen).format(format);
         let source = self.source(plan, compares, Vec::new());
         run::follow(self.executor, source, (self.screen, self.stop), |event| live.show(event)).await?;
         if self.stop.is_cancelled() { Err(Error::Interrupted) } else { Ok(live.finish()) }
@@ -307,13 +329,12 @@ impl Session<'_> {
             Origin::Files { chart: Some(chart), .. } => chart.before(&mut expectations).await?,
             _ => false,
         };
-        let is_json = self.is_json;
-        let mut live = Live::new(&plan.steps, self.screen).json(is_json);
+        let mut live = Live::new(&plan.steps, self.screen).format(self.format).diffs(self.shows_diff);
         let source = self.source(&plan, false, expectations);
         let ended = run::follow(self.executor, source, (self.screen, self.stop), |event| live.show(event)).await;
         let events = live.finish();
-        if !is_json && ended.is_ok() {
-            self.screen.result(&render::summary(&plan.steps, &events));
+        if ended.is_ok() {
+            render::conclude(self.screen, self.format, &plan.steps, &events);
         }
         let report = report.filter(|_| !events.is_empty());
         let written = report.map(|report| report.write(&plan.steps, &preview, &events)).transpose();
@@ -334,7 +355,7 @@ impl Session<'_> {
             }
         };
         if withholds_prune && exit == Exit::Done {
-            self.screen.note("nothing was pruned, because the preview could not; run the command again");
+            self.screen.say("nothing was pruned, because the preview could not; run the command again");
             return Ok(Exit::Failed);
         }
         Ok(exit)
@@ -356,7 +377,7 @@ impl Session<'_> {
 fn note_left_overs(events: Events<'_>, screen: &Screen) {
     match events.left_overs().filter(|it| it.outcome() == Outcome::Unspecified && it.kept.is_none()).count() {
         0 => {}
-        1 => screen.note("1 object that other runs have added stays; --prune deletes it"),
+        1 => screen.say("1 object that other runs have added stays; --prune deletes it"),
         count => screen.note(&format!("{count} objects that other runs have added stay; --prune deletes them")),
     }
 }
@@ -370,7 +391,7 @@ fn tested(events: Events<'_>, header: &PlanHeader, is_by_name: bool, screen: &Sc
         return Exit::Done;
     }
     let advice = "check --name and --namespace, or give the manifests with -f";
-    screen.note(&render::remark(&format!("no test hook was found on {}; {advice}", untested.join(", "))));
+    screen.say(&format!("no test hook was found on {}; {advice}", untested.join(", ")));
     Exit::Failed
 }
 
@@ -380,10 +401,10 @@ fn removed_by_name(events: Events<'_>, screen: &Screen) -> Exit {
     if events.left_overs().next().is_none() {
         if events.results().next().is_none() {
             screen
-                .note("nothing is deployed under this name; check --name and --instance. A design with an id needs -f");
+                .say("nothing is deployed under this name; check --name and --instance. A design with an id needs -f");
         }
     } else if events.left_overs().all(|it| is_of_another_copy(it.kept.as_ref().map(|kept| &kept.reason))) {
-        screen.note("nothing was deleted: the objects were deployed with another --namespace");
+        screen.say("nothing was deleted: the objects were deployed with another --namespace");
         return Exit::Failed;
     }
     Exit::Done

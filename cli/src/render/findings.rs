@@ -5,10 +5,9 @@ use std::slice;
 use annotate_snippets::{AnnotationKind, Level, Origin, Renderer, Snippet};
 use switchyard_proto::v1::{File, PlanHeader, Position, Problem, Warning};
 use tonic::Status;
-use tonic_types::StatusExt as _;
 
-use super::text::{ALARM, GOOD, WARY, escape, is_unsafe, paint};
-use crate::error::Error;
+use super::text::{ALARM, GOOD, WARY, escape, is_unsafe, paint, paragraph};
+use crate::{error::Error, wording::with_flags};
 
 pub(crate) fn problem(problem: &Problem, files: &[File]) -> String {
     let hint = match &problem.message {
@@ -40,7 +39,7 @@ pub(crate) fn valid(header: &PlanHeader) -> String {
 
 /// Returns a warning of the command itself.
 pub(crate) fn caution(text: &str) -> String {
-    format!("{}: {}", paint(WARY, "warning"), escape(text))
+    paragraph(&format!("{}: ", paint(WARY, "warning")), text, "")
 }
 
 /// Returns a plain line that quotes a server or a path.
@@ -55,24 +54,29 @@ pub(crate) fn quotation(text: &str) -> String {
 }
 
 pub(crate) fn error(error: &Error) -> String {
+    let start = format!("{}: ", paint(ALARM, "error"));
     let text = match error {
-        Error::Refused(status) => refusal(status),
-        Error::Program { what, said } if !said.is_empty() => format!("{}:\n{}", escape(what), quotation(said)),
-        _ => escape(&error.to_string()),
+        Error::Refused(status) => paragraph(&start, &with_flags(&violated(status)), ""),
+        Error::Program { what, said } if !said.is_empty() => {
+            format!("{}\n{}", paragraph(&start, what, ":"), quotation(said))
+        }
+        _ => paragraph(&start, &error.to_string(), ""),
     };
-    let hint = error.hint().map(|hint| format!("\nhelp: {hint}")).unwrap_or_default();
-    format!("{}: {text}{hint}", paint(ALARM, "error"))
+    error.hint().into_iter().fold(text, |text, hint| format!("{text}\n{}", paragraph("help: ", hint, "")))
 }
 
 /// Returns the message of a refusal, and below it each violation that the message does not have.
 pub fn refusal(status: &Status) -> String {
-    let details = status.get_error_details();
-    let fields = details.bad_request().into_iter().flat_map(|it| &it.field_violations);
-    let conditions = details.precondition_failure().into_iter().flat_map(|it| &it.violations);
-    let violations =
-        fields.map(|it| (&it.field, &it.description)).chain(conditions.map(|it| (&it.subject, &it.description)));
-    let new = violations.filter(|(_, description)| !status.message().contains(*description));
-    new.fold(escape(status.message()), |text, (what, why)| format!("{text}\n  {}: {}", escape(what), escape(why)))
+    paragraph("", &violated(status), "")
+}
+
+fn violated(status: &Status) -> String {
+    let new =
+        crate::error::violations(status).into_iter().filter(|(_, description)| !status.message().contains(description));
+    new.fold(status.message().to_owned(), |text, (what, why)| match why.starts_with(&format!("cluster {what}: ")) {
+        true => format!("{text}\n{why}"),
+        false => format!("{text}\n{what}: {why}"),
+    })
 }
 
 fn finding(
@@ -81,7 +85,8 @@ fn finding(
     (at, names): (&[Position], &[String]),
     files: &[File],
 ) -> String {
-    let mut group = annotate_snippets::Group::with_title(level.primary_title(escape(message)).id(escape(code)));
+    let mut group =
+        annotate_snippets::Group::with_title(level.primary_title(escape(&with_flags(message))).id(escape(code)));
     for (ix, (position, name)) in at.iter().zip(names).enumerate() {
         let (path, number) = (escape(name), position.line as usize);
         let file = files.iter().find(|file| file.name == *name);

@@ -4,9 +4,12 @@ use std::sync::LazyLock;
 
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage};
+use serde_json::json;
 use switchyard_proto::{FILE_DESCRIPTOR_SET, v1};
+use tonic_types::StatusExt as _;
 
 use super::text::is_unsafe;
+use crate::error::{Error, violations};
 
 static POOL: LazyLock<DescriptorPool> =
     LazyLock::new(|| DescriptorPool::decode(FILE_DESCRIPTOR_SET).expect("the build has checked the descriptors"));
@@ -34,8 +37,24 @@ pub(super) fn object<T: Named>(message: &T) -> String {
     let descriptor = POOL.get_message_by_name(&format!("switchyard.v1.{}", T::NAME)).expect("it is a message of ours");
     let dynamic = DynamicMessage::decode(descriptor, &*message.encode_to_vec()).expect("both are of the same build");
     // The mapping refuses times that are out of range.
-    let json = serde_json::to_string(&dynamic)
-        .unwrap_or_else(|error| serde_json::json!({"error": error.to_string()}).to_string());
+    let json = serde_json::to_string(&dynamic).unwrap_or_else(|error| json!({"error": error.to_string()}).to_string());
+    safe(&json)
+}
+
+/// Returns `{"error": …}` for a command that ends without its result.
+pub(crate) fn error(error: &Error) -> String {
+    let mut fields = json!({"exitCode": error.exit() as u8, "message": error.to_string()});
+    if let Error::Refused(status) | Error::Lost { status, .. } = error {
+        let violations = violations(status).into_iter().map(|(what, why)| json!({"subject": what, "description": why}));
+        fields["violations"] = violations.collect();
+        if let Some(info) = status.get_details_error_info() {
+            (fields["reason"], fields["metadata"]) = (info.reason.into(), json!(info.metadata));
+        }
+    }
+    safe(&json!({"error": fields}).to_string())
+}
+
+fn safe(json: &str) -> String {
     // JSON allows some characters in strings that a terminal would obey.
     let mut safe = String::with_capacity(json.len());
     for c in json.chars() {

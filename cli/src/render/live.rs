@@ -10,10 +10,14 @@ use switchyard_proto::v1::{
 };
 
 use super::{
-    Screen, json,
+    Screen, changes, json,
     text::{ALARM, BAD, FAINT, GOOD, WARY, elapsed, escape, paint, words},
 };
-use crate::events::{Labels, hook_event, is_skipped, object_label, target_name};
+use crate::{
+    args::Format,
+    events::{Labels, hook_event, is_skipped, object_label, target_name},
+    wording,
+};
 
 /// Number of waiting steps that are listed below the progress bar.
 const LISTED: usize = 6;
@@ -27,7 +31,8 @@ pub struct Live<'a> {
     labels: Labels,
     /// Steps whose results on clusters are checks of an adapter's work.
     of_adapters: HashSet<String>,
-    is_json: bool,
+    format: Format,
+    shows_diffs: bool,
     shows_results: bool,
     bar: Option<ProgressBar>,
     /// The steps in progress, and what each waits for on each target.
@@ -43,7 +48,8 @@ impl<'a> Live<'a> {
             screen,
             labels: Labels::new(steps),
             of_adapters: of_adapters.map(|step| step.id.clone()).collect(),
-            is_json: false,
+            format: Format::Text,
+            shows_diffs: false,
             shows_results: true,
             bar: None,
             running: BTreeMap::new(),
@@ -51,16 +57,25 @@ impl<'a> Live<'a> {
         }
     }
 
-    pub(crate) fn json(self, is_json: bool) -> Self {
-        Self { is_json, ..self }
+    pub(crate) fn format(self, format: Format) -> Self {
+        Self { format, ..self }
+    }
+
+    /// Shows the fields that have changed below each result, if the run reports them.
+    pub(crate) fn diffs(self, shows_diffs: bool) -> Self {
+        Self { shows_diffs, ..self }
     }
 
     /// Shows the next event.
-    pub fn show(&mut self, response: ExecuteResponse) {
-        match &response.event {
-            _ if self.is_json => self.screen.result(&json::object(&response)),
-            Some(event) => self.event(event),
-            None => {}
+    pub fn show(&mut self, mut response: ExecuteResponse) {
+        if self.format == Format::Json {
+            self.screen.result(&json::object(&response));
+        }
+        if let Some(event) = &mut response.event {
+            wording::reword(event);
+            if self.format != Format::Json {
+                self.event(event);
+            }
         }
         self.events.push(response);
     }
@@ -84,6 +99,9 @@ impl<'a> Live<'a> {
             Event::TargetResult(result) => {
                 self.running.get_mut(&result.step_id).map(|targets| targets.remove(target_name(result)));
                 self.target(result, self.word(result));
+                if self.shows_diffs {
+                    changes::fields(&result.diff, result.diff_left_out).iter().for_each(|line| self.print(line));
+                }
             }
             Event::RecordedHook(result) if result.outcome() == Outcome::Unspecified => {
                 let waits = (target_name(result).to_owned(), "the hook to complete".to_owned());
@@ -122,12 +140,12 @@ impl<'a> Live<'a> {
         let targets = self.running.entry(progress.step_id.clone()).or_default();
         let before = targets.insert(target.clone(), progress.waiting_for.clone());
         if self.bar.is_none() && before.as_ref() != Some(&progress.waiting_for) {
-            self.screen.note(&self.waiting(&progress.step_id, target, &progress.waiting_for));
+            self.screen.say(&self.waiting(&progress.step_id, target, &progress.waiting_for));
         }
     }
 
     fn waiting(&self, step_id: &str, target: &str, what: &str) -> String {
-        escape(&format!("{} on {target}: waiting for {what}", self.labels.of(step_id)))
+        escape(&format!("{} on {target}: waiting for {}", self.labels.of(step_id), what.replace('\n', " ")))
     }
 
     fn awaited(&self) -> String {
@@ -195,8 +213,15 @@ impl<'a> Live<'a> {
     }
 
     fn line(&self, (style, word): (Style, String), label: &str, detail: &str) {
-        if self.shows_results {
-            self.screen.result(&format!("{} {}  {detail}", paint(style, &format!("{word:<11}")), escape(label)));
+        self.print(&format!("{} {}  {detail}", paint(style, &format!("{word:<11}")), escape(label)));
+    }
+
+    fn print(&self, line: &str) {
+        match self.format {
+            _ if !self.shows_results => {}
+            // Standard output is kept for the page.
+            Format::Markdown => self.screen.note(line),
+            Format::Text | Format::Json => self.screen.result(line),
         }
     }
 }

@@ -42,6 +42,11 @@ impl Screen {
         self.prompt(&terminated(text));
     }
 
+    /// Writes a plain sentence to standard error, wrapped for the terminal.
+    pub(crate) fn say(&self, text: &str) {
+        self.note(&super::text::paragraph("", text, ""));
+    }
+
     pub(crate) fn prompt(&self, text: &str) {
         // There is no other place to report a failure.
         self.above_progress(|| anstream::stderr().write_all(text.as_bytes())).ok();

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use switchyard_proto::v1::{
-    CancelledBy, Change, ExecuteResponse, Failure, KeptObject, Outcome, PlanStep, Route, TargetResult, Verdict,
-    execute_response::Event, target_result::Target,
+    CancelledBy, Cause, Change, ExecuteResponse, Failure, KeptObject, Outcome, PlanStep, Readiness, Route, StepResult,
+    TargetResult, Verdict, execute_response::Event, target_result::Target,
 };
 
 use super::{
     live::word,
-    text::{ALARM, FAINT, GOOD, STRONG, WARY, elapsed, escape, paint, some_of, words},
+    text::{ALARM, FAINT, GOOD, STRONG, WARY, elapsed, escape, paint, paragraph, some_of, words},
 };
 use crate::{
     changes::without_cluster,
@@ -24,15 +24,19 @@ const CLUSTERS: usize = 20;
 /// Returns the summary of a run that deploys or undeploys.
 pub fn summary(steps: &[PlanStep], events: &[ExecuteResponse]) -> String {
     let events = Events(events);
-    let labels = Labels::new(steps).with(events);
-    let mut lines = warnings(events, &labels);
-    lines.extend(failures(events, &labels));
-    for (state, clusters) in events.summary().into_iter().flat_map(clusters_by_state) {
-        lines.push(format!("{}: {}", paint(STRONG, state), escape(&some_of(&clusters, CLUSTERS))));
-    }
+    let mut lines = findings(events, &Labels::new(steps).with(events));
     lines.extend(events.started().map(|it| paint(FAINT, &format!("run {}", it.run_id))));
     lines.push(verdict(events));
     format!("\n{}", lines.join("\n"))
+}
+
+/// Returns what the summary says before the verdict.
+pub(super) fn findings(events: Events<'_>, labels: &Labels) -> Vec<String> {
+    let mut lines = [warnings, failures, not_ready, withheld].map(|part| part(events, labels)).concat();
+    for (state, clusters) in events.summary().into_iter().flat_map(clusters_by_state) {
+        lines.push(format!("{}: {}", paint(STRONG, state), escape(&some_of(&clusters, CLUSTERS))));
+    }
+    lines
 }
 
 /// Returns each distinct warning once, with what it is about.
@@ -42,7 +46,9 @@ pub(super) fn warnings(events: Events<'_>, labels: &Labels) -> Vec<String> {
     for result in events.targets().chain(events.recorded_hooks()).chain(restored) {
         let altered = result.altered.iter().map(|it| format!("the cluster has set {} to {}", it.path, it.after));
         let altered = altered.filter(|_| events.started().is_some_and(|it| !it.dry_run));
-        for text in result.warnings.iter().map(|text| without_cluster(text, target_name(result))).chain(altered) {
+        let warnings =
+            result.warnings.iter().take(result.warnings.len() - usize::from(why_not_ready(result).is_some()));
+        for text in warnings.map(|text| without_cluster(text, target_name(result))).chain(altered) {
             about.entry(text).or_default().push(labels.of(&result.step_id));
         }
     }
@@ -54,17 +60,50 @@ pub(super) fn warnings(events: Events<'_>, labels: &Labels) -> Vec<String> {
         labels.dedup();
         format!("{}: {text}", some_of(&labels, 2))
     });
-    of_run.chain(of_objects).map(|text| format!("{}: {}", paint(WARY, "warning"), escape(&text))).collect()
+    of_run.chain(of_objects).map(|text| super::caution(&text)).collect()
+}
+
+/// Returns why an object is not ready, which is the last warning of its result.
+fn why_not_ready(result: &TargetResult) -> Option<&String> {
+    result.warnings.last().filter(|_| !matches!(result.readiness(), Readiness::Unspecified | Readiness::Ready))
+}
+
+/// Returns a line for each object and cluster that is not ready, and the log of a container that has crashed.
+fn not_ready(events: Events<'_>, labels: &Labels) -> Vec<String> {
+    let restored =
+        events.steps().into_iter().flat_map(|step| &step.rolled_back).map(|it| (it, "not ready after the rollback"));
+    let mut by_step = BTreeMap::<_, Vec<_>>::new();
+    for (result, word) in events.targets().map(|it| (it, "not ready")).chain(restored) {
+        by_step
+            .entry((word, labels.of(&result.step_id)))
+            .or_default()
+            .extend(why_not_ready(result).map(|why| (result, why)));
+    }
+    let mut lines = Vec::new();
+    for ((word, label), mut late) in by_step {
+        late.sort_by_key(|(result, _)| target_name(result));
+        let start = format!("{}: {}", paint(WARY, word), paint(STRONG, label));
+        let mut logs = HashSet::new();
+        for (result, why) in late.iter().take(NAMED) {
+            let why = why.strip_prefix("not ready").map_or(format!(": {why}"), String::from);
+            lines.push(paragraph(&start, &format!(" on {}{why}", target_name(result)), ""));
+            lines.extend(result.container_log.iter().filter(|it| logs.insert(&it.message)).flat_map(log));
+        }
+        let others: Vec<_> = late.iter().skip(NAMED).map(|(result, _)| target_name(result)).collect();
+        lines.extend(
+            (!others.is_empty()).then(|| paragraph(&start, &format!(" also on {}", some_of(&others, CLUSTERS)), "")),
+        );
+    }
+    lines
+}
+
+fn log(log: &Cause) -> impl Iterator<Item = String> {
+    let lines = log.message.lines().map(|line| format!("  | {}", escape(&line.replace('\t', "    "))));
+    [paint(FAINT, &format!("  end of the log of {}:", log.field))].into_iter().chain(lines)
 }
 
 fn failures(events: Events<'_>, labels: &Labels) -> Vec<String> {
     let results = events.steps();
-    let mut withheld = HashMap::<&str, Vec<&str>>::new();
-    for result in &results {
-        if let Some(by) = &result.withheld {
-            withheld.entry(&by.root_step_id).or_default().push(labels.of(&result.step_id));
-        }
-    }
     let mut lines = Vec::new();
     let mut add = |outcome, label: &str, error: Option<&Failure>, kept: Option<&KeptObject>| {
         let logs = error.into_iter().flat_map(|it| &it.causes).filter(|it| it.reason == "ContainerLog");
@@ -73,15 +112,16 @@ fn failures(events: Events<'_>, labels: &Labels) -> Vec<String> {
             let (style, word) = word(outcome, Change::Unspecified, kept);
             // Most messages start with the name of their object.
             let (label, rest) = match message.strip_prefix(label) {
-                Some(rest) => (paint(STRONG, label), escape(rest)),
-                None => (paint(STRONG, label) + ": ", escape(message)),
+                Some(rest) => (paint(STRONG, label), rest),
+                None => (paint(STRONG, label) + ": ", message.as_str()),
             };
-            lines.push(format!("{}: {label}{rest} [{}]", paint(style, &word), escape(reason)));
+            lines.push(paragraph(
+                &format!("{}: {label}", paint(style, &word)),
+                rest,
+                &format!(" [{}]", escape(reason)),
+            ));
         }
-        for log in logs {
-            lines.push(paint(FAINT, &format!("  end of the log of {}:", log.field)));
-            lines.extend(log.message.lines().map(|line| format!("  | {}", escape(line))));
-        }
+        lines.extend(logs.flat_map(log));
     };
     // The verdict counts the cancelled steps, which all have the same message.
     for result in events.results().filter(|it| it.outcome() != Outcome::Cancelled) {
@@ -103,26 +143,36 @@ fn failures(events: Events<'_>, labels: &Labels) -> Vec<String> {
     for left in events.left_overs() {
         add(left.outcome(), &object_label(left.object.as_ref()), left.error.as_ref(), left.kept.as_ref());
     }
-    // A step that succeeded has a reason only if it was not rolled back with the others.
+    // A step that succeeded has a reason if it is not ready, which has lines of its own, or was not rolled back with the others.
     let rows = events.all().flat_map(|event| if let Event::Summary(it) = event { &it.rows[..] } else { &[] });
     let has_failed = |it: &TargetResult| it.error.is_some() && it.outcome() != Outcome::Succeeded;
     let told: HashSet<_> =
         results.iter().filter(|it| it.rolled_back.iter().any(has_failed)).map(|it| &it.step_id).collect();
-    for row in
-        rows.filter(|it| it.outcome() == Outcome::Succeeded && !it.because.is_empty() && !told.contains(&it.step_id))
-    {
-        lines.push(format!("{}: {}", paint(STRONG, labels.of(&row.step_id)), escape(&row.because)));
-    }
-    for result in &results {
-        if let Some(held) = withheld.get(result.step_id.as_str()) {
-            let text = format!("because of {}: {}", labels.of(&result.step_id), some_of(held, NAMED));
-            lines.push(format!("{} {}", paint(WARY, "withheld"), escape(&text)));
+    for row in rows.filter(|it| it.outcome() == Outcome::Succeeded && !told.contains(&it.step_id)) {
+        if row.because.contains("rolled back") {
+            lines.push(paragraph(&format!("{}: ", paint(STRONG, labels.of(&row.step_id))), &row.because, ""));
         }
     }
     lines
 }
 
-fn verdict(events: Events<'_>) -> String {
+fn withheld(events: Events<'_>, labels: &Labels) -> Vec<String> {
+    let results = events.steps();
+    let mut withheld = HashMap::<&str, Vec<&str>>::new();
+    for result in &results {
+        if let Some(by) = &result.withheld {
+            withheld.entry(&by.root_step_id).or_default().push(labels.of(&result.step_id));
+        }
+    }
+    let line = |result: &&StepResult| {
+        let held = withheld.get(result.step_id.as_str())?;
+        let text = format!(" because of {}: {}", labels.of(&result.step_id), some_of(held, NAMED));
+        Some(paragraph(&paint(WARY, "withheld"), &text, ""))
+    };
+    results.iter().filter_map(line).collect()
+}
+
+pub(super) fn verdict(events: Events<'_>) -> String {
     let Some(summary) = events.summary() else { return paint(ALARM, "the run has no summary") };
     let results = events.steps();
     let by_id: HashMap<_, _> = results.iter().map(|it| (&it.step_id, *it)).collect();
@@ -151,14 +201,18 @@ fn verdict(events: Events<'_>) -> String {
         1 => parts.push("1 hook ran".into()),
         hooks => parts.push(format!("{hooks} hooks ran")),
     }
-    parts.extend((summary.not_ready > 0).then(|| format!("{} not ready", summary.not_ready)));
+    let not_ready = events.targets().filter_map(why_not_ready).count();
+    parts.extend((not_ready > 0).then(|| format!("{not_ready} not ready")));
     parts.extend(parts.is_empty().then(|| "nothing to do".to_owned()));
     let stopped = match summary.cancelled_by() {
         CancelledBy::Unspecified => String::new(),
         CancelledBy::ExecutorLost => "; stopped by: the loss of its executor".into(),
+        CancelledBy::Caller if !summary.cancel_reason.is_empty() => {
+            format!("; stopped by: caller ({})", summary.cancel_reason)
+        }
         by => format!("; stopped by: {}", words(&by.as_str_name().replace("_BY", ""))),
     };
     let style = if summary.verdict() == Verdict::Succeeded { GOOD.bold() } else { ALARM };
     let verdict = paint(style, &ending(summary.verdict(), summary.state()));
-    format!("{verdict} in {}: {}{stopped}", elapsed(summary.elapsed), parts.join(", "))
+    paragraph(&verdict, &format!(" in {}: {}{stopped}", elapsed(summary.elapsed), parts.join(", ")), "")
 }

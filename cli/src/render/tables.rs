@@ -7,7 +7,7 @@ use switchyard_proto::v1::{PlanHeader, PlanStep, RunInfo, plan_step::Route};
 
 use super::text::{FAINT, escape, paint, some_of, words};
 use crate::{
-    events::{Labels, ending},
+    events::{Labels, ending, with_instance},
     history::ROLLBACK_TO,
 };
 
@@ -55,7 +55,7 @@ pub(crate) fn runs(runs: &[RunInfo]) -> String {
             run.run_id.clone(),
             started.map(|it| humantime::format_rfc3339_seconds(it).to_string()).unwrap_or_default(),
             operation,
-            if design.name.is_empty() { design.id } else { design.name },
+            with_instance(if design.name.is_empty() { &design.id } else { &design.name }, &run.instance),
             some_of(&run.clusters, IN_CELL),
             if run.finished.is_some() { ending(run.verdict(), run.state()) } else { "in progress".into() },
         ];

@@ -1,6 +1,6 @@
 //! Styles, and text that is safe on a terminal.
 
-use std::{fmt::Write as _, time::Duration};
+use std::{fmt::Write as _, sync::LazyLock, time::Duration};
 
 use anstyle::{AnsiColor, Style};
 
@@ -11,6 +11,40 @@ pub(super) const GOOD: Style = AnsiColor::Green.on_default();
 pub(super) const WARY: Style = AnsiColor::Yellow.on_default();
 pub(super) const BAD: Style = AnsiColor::Red.on_default();
 pub(super) const ALARM: Style = BAD.bold();
+
+/// Without a terminal, lines up to this length stay whole, so that a log can be searched for them.
+const LONGEST_LINE: usize = 400;
+/// Width at which longer ones are wrapped there.
+const WIDE: usize = 160;
+
+/// Width of the terminal, or else that of `COLUMNS`.
+static COLUMNS: LazyLock<Option<usize>> = LazyLock::new(|| {
+    let of_terminal = terminal_size::terminal_size_of(std::io::stderr()).map(|(width, _)| usize::from(width.0));
+    of_terminal.or_else(|| std::env::var("COLUMNS").ok()?.parse().ok()).filter(|columns| *columns >= 40)
+});
+
+/// Returns a message between two texts that are safe already. Its lines fit the terminal, and all but the first are indented, so
+/// that none can pass for a line of the command.
+pub(super) fn paragraph(start: &str, message: &str, end: &str) -> String {
+    wrapped(start, message, end, *COLUMNS)
+}
+
+fn wrapped(start: &str, message: &str, end: &str, columns: Option<usize>) -> String {
+    let text = start.trim_start_matches(' ');
+    let first = &start[..start.len() - text.len()];
+    let further = format!("{first}  ");
+    let lines: Vec<_> = message.trim_end().split('\n').map(|line| escape(&line.replace('\t', "  "))).collect();
+    let text = format!("{text}{}{end}", lines.join("\n"));
+    let wrap = |(ix, line): (usize, &str)| {
+        let width = columns.unwrap_or(if line.len() > LONGEST_LINE { WIDE } else { usize::MAX });
+        let options = textwrap::Options::new(width)
+            .initial_indent(if ix == 0 { first } else { &further })
+            .subsequent_indent(&further);
+        // A flag or a name has to stay in one piece, to be copied.
+        textwrap::fill(line, options.break_words(false).word_splitter(textwrap::WordSplitter::NoHyphenation))
+    };
+    text.split('\n').enumerate().map(wrap).collect::<Vec<_>>().join("\n")
+}
 
 /// Reports whether a terminal would obey the character instead of showing it, or reorder the text around it.
 pub(super) fn is_unsafe(c: char) -> bool {
@@ -65,6 +99,15 @@ mod tests {
     #[test]
     fn control_characters_become_visible() {
         assert_eq!(escape("a\x1b[2J\r\n\u{9b}\u{202e}é"), r"a\u{1b}[2J\r\n\u{9b}\u{202e}é");
+    }
+
+    #[test]
+    fn message_is_wrapped_and_its_lines_are_indented() {
+        let message = "two conflicts:\n- .data.a\u{1b}\nadd --force-conflicts to take them over";
+        let wanted = "failed: two conflicts:\n  - .data.a\\u{1b}\n  add --force-conflicts\n  to take them over [X]";
+        assert_eq!(wrapped("failed: ", message, " [X]", Some(24)), wanted);
+        let lines = |words: usize| wrapped("  ", &"word ".repeat(words), "", None).lines().count();
+        assert_eq!((lines(70), lines(100)), (1, 4));
     }
 
     proptest! {

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use similar::{ChangeTag, DiffTag, TextDiff};
 use switchyard_proto::v1::{Change, FieldDiff, Outcome, Standing, TargetResult};
 
 use super::run::{Component, Run, State, Tone};
-use crate::events::target_name;
+use crate::{
+    events::target_name,
+    lines::{self, Sign},
+};
 
 pub(super) struct Changed {
     pub(super) component: usize,
@@ -97,91 +99,13 @@ fn standing(result: &TargetResult) -> Option<State> {
 }
 
 fn field(diff: &FieldDiff) -> Field {
-    let mut lines = match (text(&diff.before, diff.before_cut), text(&diff.after, diff.after_cut)) {
-        (Some(before), Some(after)) if before != after && (before.contains('\n') || after.contains('\n')) => {
-            line_diff(&before, &after, diff)
-        }
-        _ => {
-            let values = [("del", &diff.before), ("add", &diff.after)].into_iter();
-            values.filter(|(_, value)| !value.is_empty()).map(|(class, value)| (class, value.clone())).collect()
-        }
+    let class = |sign| match sign {
+        Sign::Same => "same",
+        Sign::Removed => "del",
+        Sign::Added => "add",
+        Sign::Note => "note",
     };
-    if diff.before_cut || diff.after_cut {
-        lines.push(("note", "Only the beginning of the value is known. The rest may differ.".into()));
-    }
+    let lines = lines::of(diff).into_iter().map(|(sign, text)| (class(sign), text)).collect();
     let changed_by = diff.changed_by.as_ref().map(|it| it.manager.clone()).unwrap_or_default();
-    Field { path: diff.path.clone(), changed_by, lines }
-}
-
-/// Returns the text of a JSON string, an empty one for an absent value, and `None` for other values.
-fn text(json: &str, is_cut: bool) -> Option<String> {
-    if json.is_empty() {
-        return Some(String::new());
-    }
-    if !is_cut {
-        return serde_json::from_str(json).ok();
-    }
-    // The cut may be within an escape sequence, which has at most 12 bytes.
-    let json = json.strip_suffix('…')?;
-    (0..12).find_map(|less| serde_json::from_str(&format!("{}\"", json.get(..json.len().checked_sub(less)?)?)).ok())
-}
-
-fn line_diff(before: &str, after: &str, field: &FieldDiff) -> Vec<(&'static str, String)> {
-    let diff = TextDiff::from_lines(before, after);
-    let last = diff.ops().last().filter(|op| op.tag() != DiffTag::Equal && diff.ops().len() > 1);
-    let endings_differ = !before.is_empty() && !after.is_empty() && before.ends_with('\n') != after.ends_with('\n');
-    let mut lines = Vec::new();
-    for (ix, group) in diff.grouped_ops(3).iter().enumerate() {
-        if ix > 0 {
-            lines.push(("note", "⋯".into()));
-        }
-        for (op, change) in group.iter().flat_map(|op| diff.iter_changes(op).map(move |change| (op, change))) {
-            let (class, is_other_cut) = match change.tag() {
-                ChangeTag::Equal => ("same", false),
-                ChangeTag::Delete => ("del", field.after_cut),
-                ChangeTag::Insert => ("add", field.before_cut),
-            };
-            // The last lines of one value may be in the part of the other that was cut off.
-            if is_other_cut && Some(op) == last {
-                continue;
-            }
-            let line: &str = change.value();
-            lines.push((class, line.strip_suffix('\n').unwrap_or(line).into()));
-            if endings_differ && !line.ends_with('\n') && !field.before_cut && !field.after_cut {
-                lines.push(("note", "No newline at the end.".into()));
-            }
-        }
-    }
-    lines
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn lines(before: &str, after: &str) -> Vec<String> {
-        let (before_cut, after_cut) = (before.ends_with('…'), after.ends_with('…'));
-        let diff =
-            FieldDiff { before: before.into(), after: after.into(), before_cut, after_cut, ..Default::default() };
-        field(&diff).lines.iter().map(|(class, text)| format!("{class} {text}")).collect()
-    }
-
-    #[test]
-    fn values_of_one_line_keep_their_type() {
-        assert_eq!(lines("1", r#""1""#), ["del 1", r#"add "1""#]);
-        assert_eq!(lines("", r#""""#), [r#"add """#]);
-    }
-
-    #[test]
-    fn values_of_several_lines_are_compared_by_line() {
-        assert_eq!(lines(r#""a\nb\nc\n""#, r#""a\nx\nc\n""#), ["same a", "del b", "add x", "same c"]);
-        assert_eq!(lines(r#""a\n""#, r#""a""#), ["del a", "add a", "note No newline at the end."]);
-    }
-
-    #[test]
-    fn lines_that_were_cut_off_are_not_shown_as_removed() {
-        let shown = lines(r#""a\nb\nc\nd\…"#, r#""new\na\nb\n…"#);
-        assert_eq!(shown[..3], ["add new", "same a", "same b"]);
-        assert!(shown.len() == 4 && shown[3].starts_with("note Only the beginning"), "{shown:?}");
-    }
+    Field { path: lines::title(diff), changed_by, lines }
 }

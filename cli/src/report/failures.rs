@@ -26,6 +26,7 @@ impl From<&Failure> for Cause {
     fn from(failure: &Failure) -> Self {
         let details = failure.causes.iter().map(|it| match it.field.as_str() {
             "" => it.message.clone(),
+            field if it.reason == "ContainerLog" => format!("End of the log of {field}:\n{}", it.message),
             field => format!("{field}: {}", it.message),
         });
         let (reason, message) = (failure.reason.clone(), failure.message.clone());
@@ -48,7 +49,10 @@ pub(super) fn of(run: &Run) -> Vec<Failed> {
             let (result, state) = (unit.result, State::of_target(unit.result));
             if state == State::NOT_READY {
                 let (reason, message) = ("NOT_READY".into(), result.warnings.join("; "));
-                causes.push((Cause { reason, message, details: Vec::new(), is_retryable: false }, target));
+                let causes_of_crash = result.container_log.iter().cloned().collect();
+                causes.push(((&Failure { reason, message, retryable: false, causes: causes_of_crash }).into(), target));
+            } else if let Some(refusal) = &result.would_fail {
+                causes.push((refusal.into(), target));
             } else if matches!(state.tone, Tone::Bad | Tone::Warn) && state != State::DIFFERS {
                 causes.extend(result.error.as_ref().map(|it| (it.into(), target)));
             }

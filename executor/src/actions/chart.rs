@@ -51,7 +51,7 @@ use crate::{
         },
         resume::Earlier,
     },
-    telemetry::attributes,
+    telemetry::{attributes, errors},
 };
 
 /// Time limit for the work on one chart on one cluster, unless the plan limits the time of a step. It is helm's own
@@ -305,7 +305,7 @@ impl Charts {
     ) -> Need {
         let cluster = &self.sites[key.cluster].cluster;
         let span = span(key, cluster);
-        let result = self.in_turn(key, stop, kind, work).instrument(span.clone()).await;
+        let (result, call) = errors::with_last_call(self.in_turn(key, stop, kind, work).instrument(span.clone())).await;
         let (release, result) = match result {
             Ok(Done { change, release, note }) => {
                 span.record(attributes::RELEASE, &release).record(attributes::CHART_NOTE, &note);
@@ -320,7 +320,8 @@ impl Charts {
                     "the work on a component's chart failed"
                 );
                 span.record(attributes::RELEASE, &release).record(attributes::CHART_NOTE, &failure.message);
-                span.record(common::OTEL_STATUS_CODE, "error").record(common::ERROR_TYPE, failure.reason.as_str());
+                span.record(common::ERROR_TYPE, failure.reason.as_str());
+                call.iter().chain([&span]).for_each(|span| errors::mark(span, &failure.message));
                 (release, Err(NeedFailed { outcome, failure }))
             }
         };
@@ -382,8 +383,9 @@ impl Charts {
 fn span(key: &Key, cluster: &Cluster) -> Span {
     tracing::info_span!(
         "chart",
-        { common::OTEL_NAME } = format_args!("chart {}", key.identity().name),
+        { common::OTEL_NAME } = format_args!("chart {} on {}", key.identity().name, cluster.name),
         { common::OTEL_STATUS_CODE } = Empty,
+        { common::OTEL_STATUS_DESCRIPTION } = Empty,
         { common::ERROR_TYPE } = Empty,
         { attributes::CHART } = key.shown(),
         { attributes::NAMESPACE } = attributes::non_empty(&key.namespace),

@@ -2,6 +2,7 @@
 //!
 //! What the lists prove to be as planned needs no request. For the others the API server computes the differences itself, in a dry
 //! run of the apply. Where it refuses that, as without permission to patch, the object is compared field by field.
+//! Whether it would accept an object that is absent, or that it has refused, is asked as in a dry run.
 
 use std::sync::Arc;
 
@@ -18,10 +19,11 @@ use super::{
     context::Context,
     diff::{self, describe_owner},
     direct::Direct,
-    dry_run::request,
+    dry_run::{request, schema::Schemas, try_object},
     inventory::{Seen, Signs},
     prune::Prune,
     task::{Task, done, unchanged},
+    wait,
 };
 use crate::{
     kubernetes::client::discovery::Absence,
@@ -45,9 +47,13 @@ use crate::{
 /// Maximum number of fields that a message names.
 const NAMED: usize = 3;
 
+/// Start of the warning about an object that the API server has refused.
+const REFUSED: &str = "compared field by field, because the API server refuses to apply it";
+
 /// Compares the direct steps of one plan, and the objects of adapter steps.
 pub(crate) struct Compare {
     direct: Direct,
+    schemas: Schemas,
 }
 
 /// Differences between an object and the plan.
@@ -89,10 +95,35 @@ impl Actions for Compare {
 
 impl Compare {
     pub(crate) fn new(direct: Direct) -> Self {
-        Self { direct }
+        Self { direct, schemas: Schemas::default() }
     }
 
     async fn object(&self, object: &plan::Direct, at: ClusterIx, order: &Order) -> Attempt {
+        let (cx, mut attempt) = (&self.direct.cx, self.compared(object, at, order).await);
+        let Some(observed) = attempt.observed.as_mut().filter(|_| !cx.is_of_an_adapter(order)) else { return attempt };
+        let is_refused = attempt.warnings.iter().any(|warning| warning.starts_with(REFUSED));
+        if observed.standing == Standing::Differs {
+            self.schemas.note_change((order.step, at));
+            observed.would_fail = conflict(cx, &object.head, &observed.diff);
+        }
+        if observed.standing == Standing::Absent || (observed.standing == Standing::Differs && is_refused) {
+            let tried = try_object(&self.direct, &self.schemas, (object, at), order).await;
+            let lacks_rights = tried.result.as_ref().is_err_and(|verdict| lacks_rights(verdict.failure()));
+            match tried.result {
+                Err(Verdict::Refused(failure)) if !lacks_rights => observed.would_fail = Some(failure),
+                Ok(done) if done.recreated => attempt.warnings.extend(tried.warnings),
+                Ok(_) | Err(_) => {
+                    // Those who deploy may have more rights than those who compare.
+                    self.direct.predict((order.step, at), would_fail(cx, &object.head, observed));
+                    return attempt;
+                }
+            }
+            attempt.warnings.retain(|warning| !warning.starts_with(REFUSED));
+        }
+        attempt
+    }
+
+    async fn compared(&self, object: &plan::Direct, at: ClusterIx, order: &Order) -> Attempt {
         let (cx, head) = (&self.direct.cx, &object.head);
         let attempt =
             Box::pin(self.direct.attempt((object, at), order, async |task: Task<'_>| compare(task).await)).await;
@@ -104,7 +135,9 @@ impl Compare {
             && let Ok(Absence::Proven) =
                 cx.cluster(at).absence(&head.api_version, &head.kind, order.answer_deadline).await
         {
-            return absent(cx, object, &failure.message);
+            let unserved = classify::kind_unknown(&cx.subject(object, cx.cluster(at)), None, None);
+            let is_provided = matches!(verdict, Verdict::Unknown(_));
+            return absent(cx, object, &if is_provided { unserved.failure() } else { &failure }.message);
         }
         if matches!(verdict, Verdict::Again { .. }) {
             attempt
@@ -116,22 +149,33 @@ impl Compare {
 
 /// Reports whether deploying an object in this state would fail, so that nothing would be pruned.
 fn would_fail(cx: &Context, head: &plan::Head, Observed { standing, diff, .. }: &Observed) -> bool {
-    let options = &cx.plan.options;
-    let is_of_others = |manager: &str| !is_of_a_design(manager) && !cx.taken().has(manager);
-    let conflicts = |field: &FieldDiff| {
-        !field.before.text.is_empty()
-            && !field.after.text.is_empty()
-            && field.changed_by.as_ref().is_some_and(|by| is_of_others(&by.manager))
-    };
-    let conflict = write::Conflict { with_others: true, may_force: options.force_conflicts, ..Default::default() };
     match standing {
         // One that could be shared would be as planned.
         Standing::OfAnotherDesign => {
-            write::treatment(Owner::Design(""), options.existing, head) != Treatment::TakeOver("")
+            write::treatment(Owner::Design(""), cx.plan.options.existing, head) != Treatment::TakeOver("")
         }
         Standing::BeingDeleted => true,
-        _ => diff.iter().any(conflicts) && write::resolve(conflict, options.existing, head) != Resolution::Force,
+        _ => conflict(cx, head, diff).is_some(),
     }
+}
+
+/// Returns the failure of an apply that changes a field of another manager and may not take it over.
+fn conflict(cx: &Context, head: &plan::Head, diff: &[FieldDiff]) -> Option<Failure> {
+    let options = &cx.plan.options;
+    let changed = diff.iter().filter(|field| !field.before.text.is_empty() && !field.after.text.is_empty());
+    let mut managers = changed.filter_map(|field| Some(&field.changed_by.as_ref()?.manager));
+    let manager = managers.find(|manager| !is_of_a_design(manager) && !cx.taken().has(manager))?;
+    let conflict = write::Conflict { with_others: true, may_force: options.force_conflicts, ..Default::default() };
+    let text = format!("it conflicts with the field manager {manager}; {}", classify::RESOLVE_CONFLICT);
+    (write::resolve(conflict, options.existing, head) != Resolution::Force)
+        .then(|| Failure::new(Reason::Conflict, capped(&text)))
+}
+
+/// Reports whether a refusal is about the credentials, and not about the object as that of a quota or of pod security is. Our
+/// sentence and that of an admission plugin both say "is forbidden", and an authorizer goes on to name the user.
+fn lacks_rights(Failure { reason, message, .. }: &Failure) -> bool {
+    let is_of_admission = message.matches("is forbidden: ").count() > 1 && !message.contains("is forbidden: User ");
+    *reason == Reason::Forbidden && !is_of_admission
 }
 
 /// Compares the object. This asks what a deployment asks, in the same order: whether the object is proven to be as planned,
@@ -139,7 +183,8 @@ fn would_fail(cx: &Context, head: &plan::Head, Observed { standing, diff, .. }: 
 pub(super) async fn compare(mut task: Task<'_>) -> Result<Attempt, Verdict> {
     let seen = task.listed().await;
     if let Some(seen) = seen.filter(|seen| seen.is_proven && !seen.signs.is_paused) {
-        return Ok(Left::listed(seen).into_attempt(&task));
+        let warnings = wait::not_ready(&task, || seen.object()).await.into_iter().collect();
+        return Ok(Left { warnings, ..Left::listed(seen) }.into_attempt(&task));
     }
     let (cx, name) = (task.cx, classify::name(&task.subject));
     let live = match seen.and_then(Seen::object) {
@@ -153,7 +198,8 @@ pub(super) async fn compare(mut task: Task<'_>) -> Result<Attempt, Verdict> {
     let metadata = metadata.map_err(|_| classify::unexpected_answer(&task.subject, "it is not an object"))?;
     let differs = |standing, text: String, Differences { fields: diff, left_out: diff_left_out, warnings }| {
         let object = done(&task.subject, unchanged(metadata.clone()), Evidence::Read).object;
-        let observed = Observed { token: cx.token(task.object, Some(&live)), standing, object, diff, diff_left_out };
+        let token = cx.token(task.object, Some(&live));
+        let observed = Observed { token, standing, object, diff, diff_left_out, would_fail: None };
         Ok(Attempt { warnings, ..not_as_planned(&text, observed) })
     };
     if metadata.deletion_timestamp.is_some() {
@@ -177,21 +223,30 @@ pub(super) async fn compare(mut task: Task<'_>) -> Result<Attempt, Verdict> {
                 ..attempt
             });
         }
-        return differs(Standing::OfAnotherDesign, format!("{name} belongs to design {other}"), Differences::default());
+        let text = format!("{name} belongs to design {other}");
+        if task.options().existing != switchyard_proto::v1::Existing::TakeOver {
+            return differs(Standing::OfAnotherDesign, text, Differences::default());
+        }
+        return differs(Standing::OfAnotherDesign, text, differences(task, &live).await?);
     }
     let mut differences = differences(task, &live).await?;
     if differences.fields.is_empty() {
+        differences.warnings.extend(wait::not_ready(task, || Some(live.clone())).await);
         return Ok(Left::read(task, &live, differences.warnings).into_attempt(task));
     }
     for field in &mut differences.fields {
-        field.changed_by = owners::owner(&live, &field.path).map(Box::new);
+        field.changed_by = owners::owner(&live, &field.path_before).map(Box::new);
     }
     differs(Standing::Differs, format!("{name} differs: {}", describe(&differences)), differences)
 }
 
 /// Has the API server compute what applying the object would change, conflicts included.
 async fn differences(task: &Task<'_>, live: &Value) -> Result<Differences, Verdict> {
-    let by_field = |warnings| Differences { fields: diff::by_field(task, live), left_out: 0, warnings };
+    task.read_former_secrets().await;
+    let by_field = |warnings| {
+        let (fields, left_out) = diff::by_field(task, live);
+        Differences { fields, left_out, warnings }
+    };
     if task.is_of_an_adapter() {
         return Ok(by_field(Vec::new()));
     }
@@ -204,11 +259,9 @@ async fn differences(task: &Task<'_>, live: &Value) -> Result<Differences, Verdi
             Ok(Differences { fields, left_out: result.diff_left_out, warnings: outcome.warnings })
         }
         Err(Verdict::Refused(failure)) => {
-            outcome.warnings.push(match failure.reason {
-                Reason::Forbidden => "compared field by field, because the credentials may not patch it".to_owned(),
-                _ => {
-                    format!("compared field by field, because the API server refuses to apply it: {}", failure.message)
-                }
+            outcome.warnings.push(match lacks_rights(&failure) {
+                true => "compared field by field, because the credentials may not patch it".to_owned(),
+                false => format!("{REFUSED}: {}", failure.message),
             });
             Ok(by_field(outcome.warnings))
         }

@@ -115,7 +115,7 @@ impl Context {
     /// Returns the token for the state of an object, with which a caller can demand that a later run finds it the same.
     pub(super) fn token(&self, object: &plan::Direct, found: Option<&Value>) -> String {
         let mut declared: Value = serde_json::from_slice(&object.manifest).unwrap_or_default();
-        let secrets = |found: &Value| Secrets::between(&object.manifest, found, &self.secrets);
+        let secrets = |found: &Value| Secrets::as_planned(&object.manifest, found, &self.secrets);
         let Some(found) = found else { return observed::token(&declared, None, &self.manager, secrets) };
         let Policy { mut ignored, is_create_only, .. } = Policy::of(&object.manifest);
         if is_create_only || fields::is_held(found) {
@@ -153,10 +153,6 @@ impl Context {
         object: &plan::Direct,
         order: &Order,
     ) -> Verdict {
-        // A comparison creates nothing, so nothing is provided.
-        if self.plan.compares {
-            return verdict;
-        }
         let verdict = match verdict {
             Verdict::Again { failure, after, lost, .. } if self.awaits_own_webhook(&failure, object) => {
                 let patience = Patience { budget: self.plan.time_on_cluster(), tries: u32::MAX };
@@ -166,7 +162,8 @@ impl Context {
         };
         let provider = |step: StepIx| Provider {
             component: self.plan.steps[step].component.name.as_str(),
-            state: match order.without.iter().find(|(without, _)| *without == step) {
+            // In a comparison, a step also fails if its object is only yet to be created.
+            state: match order.without.iter().find(|(without, _)| *without == step && !self.plan.compares) {
                 None | Some((_, Standing::Sound)) => ProviderState::Sound,
                 Some((_, Standing::Failed)) => ProviderState::Failed,
                 Some((_, Standing::Missing)) => ProviderState::Missing,

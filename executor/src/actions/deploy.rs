@@ -63,6 +63,9 @@ impl Deploy {
             return Ok(leave(&task, Left::listed(seen)).await);
         }
         keep_design_version(&mut task).await;
+        if task.options().report_diff {
+            task.read_former_secrets().await;
+        }
         let unit =
             self.units.lock().expect("nothing panics while it holds the lock").entry(task.unit()).or_default().clone();
         // The object that the caller observed is gone if an earlier attempt has deleted it to recreate it. A hook may have too.
@@ -130,9 +133,10 @@ impl Deploy {
         let result = match outcome.result {
             Ok(applied) => {
                 let (recorded_use, altered) = (applied.only_records, altered(task, &applied, &mut outcome.warnings));
+                let (diff, diff_left_out) = diff::written(task, &applied, &mut outcome.warnings).await;
                 let evidence = if shared_with.is_some() { Evidence::Read } else { Evidence::Written };
                 let done = wait::conclude(task, applied, evidence, shared_with.as_deref()).await;
-                done.map(|done| Done { recorded_use, altered, ..done })
+                done.map(|done| Done { recorded_use, altered, diff, diff_left_out, ..done })
             }
             Err(verdict) => Box::pin(self.after_failure(task, verdict)).await,
         };

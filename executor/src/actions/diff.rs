@@ -1,15 +1,20 @@
-//! Differences between a manifest and an object that are found field by field, without the API server. Secret values are masked.
+//! Differences between a manifest and an object that are found without a dry run, and what a write has changed. Secret values are
+//! masked.
 
 use serde_json::Value;
 
-use super::task::Task;
+use super::{inventory::Seen, task::Task};
 use crate::{
+    kubernetes::objects::{
+        Change,
+        apply::{Applied, whole_before},
+    },
     mask::Secrets,
     policy::{
         diff::{
-            changes::{FieldDiff, Shown},
-            compare::{differences, to_diffs},
-            owners::FieldOwner,
+            changes::{self, FieldDiff},
+            compare::{Difference, all_differences, to_diffs},
+            owners::{self, FieldOwner},
         },
         proof::revert,
     },
@@ -19,42 +24,77 @@ use crate::{
 const MOST_ALTERED: usize = 20;
 const NAMED: usize = 5;
 
-/// Returns the declared fields that have another value, and the fields that the design has applied and no longer declares.
-pub(super) fn by_field(task: &Task<'_>, live: &Value) -> Vec<FieldDiff> {
-    let (declared, secrets) = (task.declared_beside(live), task.secrets(live));
-    let mut fields = to_diffs(&differences(&declared, live), |text| secrets.mask(text));
-    fields.extend(dropped(task, live, &task.cx.manager));
-    fields
+/// Returns the declared fields that have another value, and the fields that the design has applied and no longer declares; then the
+/// number of those left out.
+pub(super) fn by_field(task: &Task<'_>, live: &Value) -> (Vec<FieldDiff>, u32) {
+    let (declared, applied) = (task.declared_beside(live), revert::manifest(live, live, &task.cx.manager));
+    let changed = all_differences(&declared, live);
+    let all = changed.iter().flat_map(Difference::changes).chain(no_longer(&applied, &declared));
+    changes::show(all.collect(), &task.secrets(live))
 }
 
 /// Returns the fields that a manager has applied and the design no longer declares.
 pub(super) fn dropped(task: &Task<'_>, live: &Value, manager: &str) -> Vec<FieldDiff> {
     let (declared, applied) = (task.declared_beside(live), revert::manifest(live, live, manager));
-    let mut dropped = differences(&applied, &declared);
-    dropped.retain(|it| it.found.is_none());
-    let secrets = task.secrets(live);
-    let dropped = to_diffs(&dropped, |text| secrets.mask(text)).into_iter();
-    dropped.map(|it| FieldDiff { before: it.after, after: Shown::default(), ..it }).collect()
+    changes::show(no_longer(&applied, &declared).collect(), &task.secrets(live)).0
+}
+
+fn no_longer<'a>(applied: &'a Value, declared: &'a Value) -> impl Iterator<Item = changes::Change<'a>> {
+    let dropped = all_differences(applied, declared).into_iter().filter(|it| it.found.is_none());
+    dropped.map(|it| changes::Change::at(&it.path, Some(it.declared), None))
+}
+
+/// Returns the fields that a write has changed, if the plan asks for them, and the number of those left out.
+pub(super) async fn written(task: &Task<'_>, applied: &Applied, warnings: &mut Vec<String>) -> (Vec<FieldDiff>, u32) {
+    if !task.options().report_diff || applied.change != Change::Configured {
+        return (Vec::new(), 0);
+    }
+    let before = match task.seen.and_then(Seen::object) {
+        Some(listed) => Some(listed),
+        None => {
+            Box::pin(async {
+                whole_before(task.cluster, &task.patch(false).await, applied, task.order.answer_deadline).await
+            })
+            .await
+        }
+    };
+    let (Some(mut before), Ok(after)) = (before, serde_json::from_slice::<Value>(&applied.body)) else {
+        warnings.push("its diff is not known, because the object could not be read as it was before the write".into());
+        return (Vec::new(), 0);
+    };
+    // Items of a list do not always name their kind.
+    (before["apiVersion"], before["kind"]) = (after["apiVersion"].clone(), after["kind"].clone());
+    // Others, such as an autoscaler, may have written the object since it was listed.
+    let is_ours = |change: &changes::Change<'_>| {
+        change.after.is_none() || owners::owner(&after, &change.path).is_none_or(|by| by.manager == task.cx.manager)
+    };
+    changes::diff_of(Some(&before), &after, || task.cluster.secrets_around(task.declared()), is_ours)
 }
 
 /// Returns the declared fields that the API server accepted and stored with another value, and adds a warning that names them.
 pub(super) fn altered(task: &Task<'_>, after: &Value, warnings: &mut Vec<String>) -> Vec<FieldDiff> {
     let declared = task.declared_beside(after);
-    let mut differences = differences(&declared, after);
+    let differences = all_differences(&declared, after);
     if differences.is_empty() {
         return Vec::new();
     }
-    differences.truncate(MOST_ALTERED);
     let secrets = Secrets::between(task.declared(), after, &task.cx.secrets);
-    let fields = to_diffs(&differences, |text| secrets.mask(text));
+    let fields = to_diffs(&differences[..differences.len().min(MOST_ALTERED)], &secrets);
     let paths: Vec<_> = fields.iter().take(NAMED).map(|field| field.path.as_str()).collect();
-    let more = if fields.len() > NAMED { format!(" and {} more", fields.len() - NAMED) } else { String::new() };
+    let more =
+        if differences.len() > NAMED { format!(" and {} more", differences.len() - NAMED) } else { String::new() };
     warnings.push(format!(
         "the cluster stored other values than were sent in {}{more}; a mutating webhook or policy may have changed them",
         paths.join(", ")
     ));
     // `before` becomes the value sent, `after` the value stored.
-    fields.into_iter().map(|field| FieldDiff { before: field.after, after: field.before, ..field }).collect()
+    let turned = |FieldDiff { path, before, after, .. }| FieldDiff {
+        path,
+        before: after,
+        after: before,
+        ..FieldDiff::default()
+    };
+    fields.into_iter().map(turned).collect()
 }
 
 /// Describes who last wrote a field, such as ` (last written by kubectl through scale at 2026-12-21T03:14:00Z)`.

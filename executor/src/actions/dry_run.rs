@@ -2,7 +2,7 @@
 
 mod object;
 pub(super) mod request;
-mod schema;
+pub(super) mod schema;
 
 use std::sync::Arc;
 
@@ -46,36 +46,6 @@ impl DryRun {
         Self { direct, schemas: Schemas::default(), charts, not_allowed }
     }
 
-    async fn object(&self, what: (&plan::Direct, ClusterIx), order: &Order) -> Attempt {
-        let direct = &self.direct;
-        let act = async |task: Task<'_>| {
-            if !direct.cx.plan.undeploys() {
-                return object::deploy(task, &self.schemas).await;
-            }
-            direct.search_before(task.at, order).await;
-            Ok(delete::dry_run(&task).await)
-        };
-        let attempt = Box::pin(direct.attempt(what, order, act)).await;
-        let attempt = match attempt.result {
-            Err(missing @ Verdict::Unknown(_))
-                if attempt.sent == 0 && missing.failure().reason == Reason::KindUnknown =>
-            {
-                Box::pin(self.schemas.check(&direct.cx, missing, what, order)).await
-            }
-            Err(_) if !direct.cx.plan.undeploys() && !direct.cx.is_of_an_adapter(order) => {
-                Box::pin(ports::free(direct, what, order, attempt)).await
-            }
-            _ => attempt,
-        };
-        if attempt.result.as_ref().is_ok_and(|done| done.change == v1::Change::Configured) {
-            self.schemas.note_change((order.step, what.1));
-        }
-        // What a dry run cannot determine may succeed, so the deletions that would follow are shown.
-        direct
-            .predict((order.step, what.1), matches!(attempt.result, Err(Verdict::Refused(_) | Verdict::Again { .. })));
-        attempt
-    }
-
     /// Tries the object that the adapter would be asked to create or remove.
     async fn for_adapter(&self, adapter: &Adapter, at: ClusterIx, order: &Order) -> Attempt {
         let Some(object) = &adapter.object else {
@@ -84,10 +54,42 @@ impl DryRun {
             );
             return Attempt::ended(Verdict::Unknown(Failure::new(Reason::KindUnknown, text)));
         };
-        let mut attempt = self.object((object, at), order).await;
+        let mut attempt = try_object(&self.direct, &self.schemas, (object, at), order).await;
         attempt.warnings.push(NOT_CALLED.into());
         attempt
     }
+}
+
+/// Finds out what the run would do to an object on a cluster.
+pub(super) async fn try_object(
+    direct: &Direct,
+    schemas: &Schemas,
+    what: (&plan::Direct, ClusterIx),
+    order: &Order,
+) -> Attempt {
+    let act = async |task: Task<'_>| {
+        if !direct.cx.plan.undeploys() {
+            return object::deploy(task, schemas).await;
+        }
+        direct.search_before(task.at, order).await;
+        Ok(delete::dry_run(&task).await)
+    };
+    let attempt = Box::pin(direct.attempt(what, order, act)).await;
+    let attempt = match attempt.result {
+        Err(missing @ Verdict::Unknown(_)) if attempt.sent == 0 && missing.failure().reason == Reason::KindUnknown => {
+            Box::pin(schemas.check(&direct.cx, missing, what, order)).await
+        }
+        Err(_) if !direct.cx.plan.undeploys() && !direct.cx.is_of_an_adapter(order) => {
+            Box::pin(ports::free(direct, what, order, attempt)).await
+        }
+        _ => attempt,
+    };
+    if attempt.result.as_ref().is_ok_and(|done| done.change == v1::Change::Configured) {
+        schemas.note_change((order.step, what.1));
+    }
+    // What a dry run cannot determine may succeed, so the deletions that would follow are shown.
+    direct.predict((order.step, what.1), matches!(attempt.result, Err(Verdict::Refused(_) | Verdict::Again { .. })));
+    attempt
 }
 
 impl Actions for DryRun {
@@ -98,7 +100,7 @@ impl Actions for DryRun {
     async fn attempt(self: Arc<Self>, order: Order) -> Attempt {
         let Target::Cluster(at) = order.target else { unreachable!("a dry run has clusters as targets") };
         match &self.direct.cx.plan.steps[order.step].work {
-            Work::Direct(object) => self.object((object, at), &order).await,
+            Work::Direct(object) => try_object(&self.direct, &self.schemas, (object, at), &order).await,
             Work::Hook(hook) => {
                 let attempt = Box::pin(self.direct.hooks_on(at).step(hook, &order)).await;
                 self.direct.predict((order.step, at), attempt.result.is_err());

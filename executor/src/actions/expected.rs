@@ -161,7 +161,7 @@ fn describe_state(cx: &Context, direct: &plan::Direct, object: &Value) -> String
     let declared: Value = serde_json::from_slice(&direct.manifest).unwrap_or_default();
     let differences = compare::differences(&declared, object);
     let secrets = Secrets::between(&direct.manifest, object, &cx.secrets);
-    let fields = compare::to_diffs(&differences[..differences.len().min(NAMED)], |text| secrets.mask(text));
+    let fields = compare::to_diffs(&differences[..differences.len().min(NAMED)], &secrets);
     let named = fields.iter().map(|field| {
         let by = owners::owner(object, &field.path).map(|owner| describe_owner(&owner)).unwrap_or_default();
         format!("{} is {}{by}", field.path, field.before.in_sentence())

@@ -9,6 +9,7 @@ mod list;
 pub(super) mod needs;
 pub(super) mod order;
 mod prove;
+mod secrets;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -62,6 +63,8 @@ pub(super) struct Inventory {
     /// Past of the design on each cluster. Empty if the executor keeps no Leases.
     past: Clusters<Past>,
     by_cluster: Clusters<OnceCell<Lists>>,
+    /// Set once the Secrets that no list has shown are read.
+    secrets_read: Clusters<OnceCell<()>>,
     /// Budget that pages count against while they are read.
     budget: Budget,
     /// Memory for the objects that are kept.
@@ -93,6 +96,7 @@ impl Inventory {
         Self {
             past,
             by_cluster: plan.clusters.iter().map(|_| OnceCell::new()).collect(),
+            secrets_read: plan.clusters.iter().map(|_| OnceCell::new()).collect(),
             memory: Mutex::new(budget.share(usize::MAX)),
             budget,
             observes: has_expectations || plan.dry_run,

@@ -153,6 +153,11 @@ impl<'a> Task<'a> {
         fields::drops_replicas(declared, live, |manager| is_of_a_design(manager) || taken.has(manager))
     }
 
+    /// Makes sure that the values which the plan's Secrets have on the cluster are masked.
+    pub(super) async fn read_former_secrets(&self) {
+        Box::pin(self.inventory.read_secrets(self.cx, self.at, deadline_of(self.order))).await;
+    }
+
     /// Returns the secret values of the manifest and of `live`.
     pub(super) fn secrets(&self, live: &Value) -> Secrets {
         Secrets::between(&self.object.manifest, live, &self.cx.secrets)

@@ -2,7 +2,11 @@
 
 use std::{collections::HashSet, time::SystemTime};
 
-use switchyard_proto::{hooks::Phase, v1::Evidence};
+use serde_json::Value;
+use switchyard_proto::{
+    hooks::Phase,
+    v1::{Evidence, Readiness},
+};
 use tokio::time::Instant;
 
 use super::{
@@ -15,9 +19,9 @@ use crate::{
     kubernetes::objects::{
         Change,
         apply::Applied,
-        definition,
+        definition, logs,
         look_back::{self, Dated},
-        readiness::{self, Awaited},
+        readiness::{self, Awaited, Report},
     },
     mask::Secrets,
     plan::target::{ClusterIx, StepIx},
@@ -66,7 +70,11 @@ async fn until_served(task: &Task<'_>, evidence: Evidence) -> Result<(), Verdict
 async fn until_ready(task: &Task<'_>, applied: &Applied, design_id: &str) -> Ready {
     let Task { cx, cluster, order, subject, .. } = task;
     order.progress.written();
-    let masked = |report| Ready::masked(report, &Secrets::around(&task.object.manifest, &cx.secrets));
+    let secrets = || Secrets::around(&task.object.manifest, &cx.secrets);
+    let masked = |report: Report| {
+        let secrets = if report.note.is_some() { secrets() } else { Secrets::default() };
+        Ready::masked(report, &secrets)
+    };
     let mut written = Written {
         object: serde_json::from_slice(&applied.body).ok(),
         listed: task.inventory.seen_before(task.unit()).and_then(Seen::object),
@@ -88,7 +96,21 @@ async fn until_ready(task: &Task<'_>, applied: &Applied, design_id: &str) -> Rea
         is_required: task.options().require_ready,
         is_hook: false,
     };
-    masked(readiness::until_ready(cluster, awaited, &order.stop, order.deadline).await)
+    let mut ready = masked(readiness::until_ready(cluster, awaited, &order.stop, order.deadline).await);
+    if ready.readiness != Readiness::Ready && !order.stop.is_cancelled() {
+        let object = serde_json::from_slice(&applied.body).unwrap_or_default();
+        let log = Box::pin(logs::end(cluster, (subject, &object), logs::Of::Failed, secrets));
+        ready.log = order.stop.run_until_cancelled(log).await.flatten().map(Box::new);
+    }
+    ready
+}
+
+/// Returns why an object that a comparison has found as planned is not ready, if the plan would wait for it.
+pub(super) async fn not_ready(task: &Task<'_>, object: impl FnOnce() -> Option<Value>) -> Option<String> {
+    let object = task.options().wait_until_ready.then(object)??;
+    let now = readiness::now(task.cluster, task.subject.clone(), &task.resource, &object, task.order.answer_deadline);
+    let Report { readiness, note } = Box::pin(now).await;
+    note.filter(|_| readiness != Readiness::Ready).map(|note| task.secrets(&object).render(&note))
 }
 
 /// Corrects what is known of an object that was found as planned, if an earlier owner of the run may have written it. Its status

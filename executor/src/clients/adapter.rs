@@ -363,6 +363,7 @@ impl Adapter {
             { common::OTEL_NAME } = format_args!("meshes.MeshService/{method}"),
             { common::OTEL_KIND } = "client",
             { common::OTEL_STATUS_CODE } = Empty,
+            { common::OTEL_STATUS_DESCRIPTION } = Empty,
             { common::ERROR_TYPE } = Empty,
             { common::RPC_SYSTEM } = common::GRPC,
             { common::RPC_SERVICE } = "meshes.MeshService",
@@ -389,10 +390,8 @@ impl Adapter {
         // Finding out that the adapter does not implement Provision is not an error (facts 5.2).
         let is_expected =
             code == Code::Unimplemented && method == "Provision" && call.protocol != AdapterProtocol::Provision;
-        if code != Code::Ok && !is_expected {
-            span.record(common::OTEL_STATUS_CODE, "error");
-            span.record(common::ERROR_TYPE, (code as i32).to_string());
-        }
+        let error = (code != Code::Ok && !is_expected).then(|| (code as i32).to_string());
+        crate::telemetry::errors::call_ended(&span, error.as_deref());
         answer
     }
 }

@@ -260,6 +260,7 @@ impl Helm {
             { common::OTEL_NAME } = format_args!("helm {}", call.command),
             { common::OTEL_KIND } = "client",
             { common::OTEL_STATUS_CODE } = Empty,
+            { common::OTEL_STATUS_DESCRIPTION } = Empty,
             { common::ERROR_TYPE } = Empty,
             { attributes::CHART } = chart,
             { attributes::RELEASE } = attributes::non_empty(release),
@@ -384,8 +385,7 @@ fn ran_out_of_memory(err: &str) -> bool {
 }
 
 fn record(span: &Span, result: &Result<String, Error>) {
-    let Err(error) = result else { return };
-    let kind = match error {
+    let kind = result.as_ref().err().map(|error| match error {
         Error::Missing(_) | Error::TooOld(..) => "missing",
         Error::NotRun(_) => "not_run",
         Error::Refused(_) => "refused",
@@ -394,9 +394,8 @@ fn record(span: &Span, result: &Result<String, Error>) {
         Error::Killed(_) => "killed",
         Error::Memory(_) => "memory",
         Error::Stopped => "stopped",
-    };
-    span.record(common::OTEL_STATUS_CODE, "error");
-    span.record(common::ERROR_TYPE, kind);
+    });
+    crate::telemetry::errors::call_ended(span, kind);
 }
 
 #[cfg(test)]

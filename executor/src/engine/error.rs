@@ -19,6 +19,9 @@ use crate::{
 /// Time after which a caller may retry if the executor is full or shutting down.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
+/// Number of unusable clusters whose cause is in the log and the span.
+const NAMED: usize = 10;
+
 /// Reason why a run was not started. No object of the design was written.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
@@ -134,7 +137,12 @@ impl Error {
         if matches!(self, Self::Auth(_)) {
             return metrics::run_refused(refusal.name().to_owned());
         }
-        record_refusal(refusal.code(), refusal.name(), &refusal.message(), caller, span);
+        let mut why = refusal.message().to_string();
+        // The message only names them, and the response has the causes in its details.
+        if let Self::Unusable(clusters) = self {
+            clusters.iter().take(NAMED).for_each(|(name, cause)| why += &format!("; cluster {name}: {cause}"));
+        }
+        record_refusal(refusal.code(), refusal.name(), &why, caller, span);
     }
 }
 

@@ -654,6 +654,7 @@ fn options(options: v1::RunOptions) -> Result<Options, Error> {
         prune_at_most: (options.prune_at_most > 0).then_some(options.prune_at_most as usize),
         existing,
         report_altered: options.report_altered,
+        report_diff: options.report_diff,
         write_always: options.write_always,
         step_timeout,
         max_in_flight: (options.max_in_flight > 0).then_some(options.max_in_flight as usize),

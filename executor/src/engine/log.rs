@@ -35,6 +35,8 @@ pub(super) fn span(run_id: &str, caller: &str, Accepted { plan, start, .. }: &Ac
         { attributes::DESIGN_NAME } = plan.design.name,
         { attributes::LABELS } = Empty,
         { attributes::OUTCOME } = Empty,
+        { attributes::STATE } = Empty,
+        { attributes::BECAUSE } = Empty,
     );
     if !start.labels.is_empty() {
         span.record(attributes::LABELS, as_text(&start.labels));
@@ -103,6 +105,7 @@ impl Logged {
             return;
         };
         span.record(attributes::OUTCOME, verdict.as_str_name());
+        span.record(attributes::STATE, (*state != DeploymentState::Unspecified).then(|| state.as_str_name()));
         let Counts { succeeded, failed, withheld, indeterminate, cancelled, rolled_back } = *counts;
         // A macro, because the level must be a constant.
         macro_rules! log {

@@ -182,6 +182,7 @@ impl Runs {
             trace_id,
             labels: start.labels,
             caller: origin.caller.clone(),
+            instance: plan.instance.clone(),
             ..Default::default()
         };
         let run = Arc::new(Run {

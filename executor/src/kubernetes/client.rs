@@ -15,6 +15,7 @@ mod spread;
 mod transport;
 
 use std::{
+    fmt,
     sync::{Arc, OnceLock},
     time::SystemTime,
 };
@@ -42,7 +43,7 @@ use self::{access::Way, breaker::Breaker, discovery::Discovery, fence::Fence, pl
 use crate::{
     mask::{OfCluster, OfDesign, Secrets, Unmasked},
     policy::responses::classify::{Answer, Obstacle, Unanswered},
-    telemetry::{attributes, metrics},
+    telemetry::{attributes, errors, metrics},
     wire::{List, Status, discovery::ServerVersion},
 };
 
@@ -122,11 +123,26 @@ pub(crate) struct Target<'a> {
     pub(crate) attempt: u32,
 }
 
-/// Whether a write needs proof that the run holds its lock.
+/// What a request is to its run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fenced {
-    Yes,
-    No,
+enum Role {
+    /// The write of a step, whose response decides its outcome.
+    OfStep,
+    /// It is about the lock, and so needs no proof that the run holds it.
+    OfLock,
+    Other,
+}
+
+impl fmt::Display for Target<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { method, resource, namespace, name, .. } = self;
+        match (namespace.is_empty(), name.is_empty()) {
+            (true, true) => write!(f, "{method} {resource}"),
+            (true, false) => write!(f, "{method} {resource} {name}"),
+            (false, true) => write!(f, "{method} {resource} in {namespace}"),
+            (false, false) => write!(f, "{method} {resource} {namespace}/{name}"),
+        }
+    }
 }
 
 /// A complete response.
@@ -317,16 +333,16 @@ impl Connection {
     async fn get_by(&self, path: &'static str, mut deadline: Deadline) -> Result<Reply, Error> {
         let target = Target { method: "GET", resource: path, ..Target::default() };
         let request = || Request::get(path).body(Body::empty()).expect("the path is a constant");
-        let mut reply = self.repeat(request(), &target, &mut deadline, Fenced::Yes, |_| ()).await;
+        let mut reply = self.repeat(request(), &target, &mut deadline, Role::Other, |_| ()).await;
         for _ in 0..2 {
             // API servers close connections, with all requests on them, to reject one or to rebalance clients.
             if reply.as_ref().is_err_and(is_worth_retrying) {
-                reply = self.repeat(request(), &target, &mut deadline, Fenced::Yes, |_| ()).await;
+                reply = self.repeat(request(), &target, &mut deadline, Role::Other, |_| ()).await;
             }
         }
         // The cached credential of an exec plugin may have been revoked. The next request uses a new one.
         if self.plugin.is_some() && reply.as_ref().is_ok_and(|reply| reply.status == StatusCode::UNAUTHORIZED) {
-            reply = self.repeat(request(), &target, &mut deadline, Fenced::Yes, |_| ()).await;
+            reply = self.repeat(request(), &target, &mut deadline, Role::Other, |_| ()).await;
         }
         let reply = reply.map_err(Error::Unanswered)?;
         match reply.status {
@@ -390,7 +406,7 @@ impl Connection {
         target: &Target<'_>,
         deadline: Instant,
     ) -> Result<Reply, Unanswered> {
-        self.repeat(request, target, &mut Deadline::fixed(deadline), Fenced::Yes, |_| ()).await
+        self.repeat(request, target, &mut Deadline::fixed(deadline), Role::Other, |_| ()).await
     }
 
     /// Like [`Self::send`], but returns a 429. This is for a step's own write. The scheduler repeats that, because it has to lower
@@ -401,7 +417,7 @@ impl Connection {
         target: &Target<'_>,
         deadline: Instant,
     ) -> Result<Reply, Unanswered> {
-        self.round_trip(request, target, deadline, Fenced::Yes, &mut None::<fn(&[u8])>).await
+        self.round_trip(request, target, deadline, Role::OfStep, &mut None::<fn(&[u8])>).await
     }
 
     /// Like [`Self::send`]. `begun` is called with the beginning of the body of a successful response, while the rest is still on
@@ -413,7 +429,7 @@ impl Connection {
         deadline: Instant,
         begun: impl FnOnce(&[u8]),
     ) -> Result<Reply, Unanswered> {
-        self.repeat(request, target, &mut Deadline::fixed(deadline), Fenced::Yes, begun).await
+        self.repeat(request, target, &mut Deadline::fixed(deadline), Role::Other, begun).await
     }
 
     /// Like [`Self::send`], for the lock itself, which is written without proof that the run holds it. It is sent as the
@@ -425,7 +441,7 @@ impl Connection {
         deadline: &mut Deadline,
     ) -> Result<Reply, Unanswered> {
         request.extensions_mut().insert(transport::AsExecutor);
-        self.repeat(request, target, deadline, Fenced::No, |_| ()).await
+        self.repeat(request, target, deadline, Role::OfLock, |_| ()).await
     }
 
     /// Sends a request, and again after a 429.
@@ -434,7 +450,7 @@ impl Connection {
         mut request: Request<Body>,
         target: &Target<'_>,
         deadline: &mut Deadline,
-        fenced: Fenced,
+        role: Role,
         begun: impl FnOnce(&[u8]),
     ) -> Result<Reply, Unanswered> {
         let (mut repeats, mut begun) = (Repeats::default(), Some(begun));
@@ -442,7 +458,7 @@ impl Connection {
             let again = throttle::copy(&request);
             let target = Target { attempt: target.attempt.max(1) + repeats.count, ..*target };
             // Boxed, because the future of every step contains this one several times.
-            let reply = Box::pin(self.round_trip(request, &target, deadline.at(), fenced, &mut begun)).await?;
+            let reply = Box::pin(self.round_trip(request, &target, deadline.at(), role, &mut begun)).await?;
             let Some(again) = again else { return Ok(reply) };
             if !repeats.wait(reply.status, &reply.headers, deadline).await {
                 return Ok(reply);
@@ -457,10 +473,10 @@ impl Connection {
         mut request: Request<Body>,
         target: &Target<'_>,
         deadline: Instant,
-        fenced: Fenced,
+        role: Role,
         begun: &mut Option<impl FnOnce(&[u8])>,
     ) -> Result<Reply, Unanswered> {
-        if fenced == Fenced::Yes && !request.method().is_safe() && !self.may_be_written() {
+        if role != Role::OfLock && !request.method().is_safe() && !self.may_be_written() {
             return Err(Unanswered::Fenced);
         }
         let span = self.span(target, request.uri());
@@ -502,7 +518,7 @@ impl Connection {
             .await;
         counted.ended(status_code(&result));
         if !span.is_disabled() {
-            record(&span, &result, audit_id.as_deref());
+            record(&span, &result, audit_id.as_deref(), role);
         }
         if let Ok(reply) = &result
             && reply.status == StatusCode::NOT_FOUND
@@ -519,9 +535,10 @@ impl Connection {
     pub(crate) fn span(&self, target: &Target<'_>, path: &http::Uri) -> Span {
         tracing::debug_span!(
             "request",
-            { common::OTEL_NAME } = format_args!("{} {}", target.method, target.resource),
+            { common::OTEL_NAME } = format_args!("{target} on {}", self.name),
             { common::OTEL_KIND } = "client",
             { common::OTEL_STATUS_CODE } = Empty,
+            { common::OTEL_STATUS_DESCRIPTION } = Empty,
             { common::ERROR_TYPE } = Empty,
             { common::SERVER_ADDRESS } = self.place.0,
             { common::SERVER_PORT } = i64::from(self.place.1),
@@ -556,25 +573,25 @@ fn status_code(result: &Result<Reply, Unanswered>) -> Result<u16, &'static str> 
     }
 }
 
-fn record(span: &Span, result: &Result<Reply, Unanswered>, audit_id: Option<&str>) {
+fn record(span: &Span, result: &Result<Reply, Unanswered>, audit_id: Option<&str>, role: Role) {
     if !matches!(result, Err(Unanswered::Fenced | Unanswered::NotSent(..))) {
         span.record(attributes::AUDIT_ID, audit_id);
     }
-    match result {
+    let error = match result {
         Ok(reply) => {
             span.record(attributes::STATUS_CODE, i64::from(reply.status.as_u16()));
             if !reply.status.is_success() {
-                span.record(common::OTEL_STATUS_CODE, "error");
-                span.record(common::ERROR_TYPE, reply.status.as_str());
                 // These identify the share of the server that throttled the request.
                 span.record(attributes::FLOW_SCHEMA, uid(&reply.headers, FLOW_SCHEMA));
                 span.record(attributes::PRIORITY_LEVEL, uid(&reply.headers, PRIORITY_LEVEL));
             }
+            (!reply.status.is_success()).then(|| reply.status.as_str())
         }
-        Err(_) => {
-            span.record(common::OTEL_STATUS_CODE, "error");
-            span.record(common::ERROR_TYPE, status_code(result).err());
-        }
+        Err(_) => status_code(result).err(),
+    };
+    match role {
+        Role::OfStep => errors::call_ended(span, error),
+        Role::OfLock | Role::Other => _ = span.record(common::ERROR_TYPE, error),
     }
 }
 

@@ -9,19 +9,47 @@ const WORD: usize = 4;
 /// too if it covers at least this many characters of the text.
 const BEGINNING: usize = 12;
 
+/// Longer values are kept as pieces of this many bytes, each of which begins in the middle of the one before. Otherwise a text of one
+/// repeated character would be compared with a whole value at each of its bytes.
+const PIECE: usize = 128;
+const OVERLAP: usize = PIECE / 2;
+
 /// Sorted values without duplicates.
 #[derive(Clone, Default)]
 pub(super) struct Dictionary {
+    /// The first piece of each value.
     values: Vec<Vec<u8>>,
     /// For each value, the longest other value that it begins with.
     within: Vec<Option<usize>>,
+    /// All further pieces.
+    rests: Vec<Vec<u8>>,
+}
+
+/// A secret value in a text, or the beginning of one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Found {
+    pub(super) length: usize,
+    /// False if the text goes on otherwise than the value.
+    pub(super) is_whole: bool,
 }
 
 impl Dictionary {
     pub(super) fn new(mut values: Vec<Vec<u8>>) -> Self {
+        let mut rests = Vec::new();
+        for value in values.iter_mut().filter(|value| value.len() > PIECE) {
+            let starts = (OVERLAP..=value.len() - OVERLAP).step_by(OVERLAP);
+            rests.extend(starts.map(|start| value[start..value.len().min(start + PIECE)].to_vec()));
+            *value = value[..PIECE].to_vec();
+        }
+        Self::of_pieces(values, rests)
+    }
+
+    fn of_pieces(mut values: Vec<Vec<u8>>, mut rests: Vec<Vec<u8>>) -> Self {
         values.retain(|value| !value.is_empty());
-        values.sort_unstable();
-        values.dedup();
+        for pieces in [&mut values, &mut rests] {
+            pieces.sort_unstable();
+            pieces.dedup();
+        }
         let mut within = Vec::with_capacity(values.len());
         let mut open: Vec<usize> = Vec::new();
         for (ix, value) in values.iter().enumerate() {
@@ -31,41 +59,56 @@ impl Dictionary {
             within.push(open.last().copied());
             open.push(ix);
         }
-        Self { values, within }
+        Self { values, within, rests }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.values.is_empty()
     }
 
-    pub(super) fn into_values(self) -> Vec<Vec<u8>> {
-        self.values
+    pub(super) fn and(mut self, other: Self) -> Self {
+        self.values.extend(other.values);
+        self.rests.extend(other.rests);
+        Self::of_pieces(self.values, self.rests)
     }
 
-    /// Returns the length of the secret value that begins at `at`; 0 if there is none. `span` converts a length in
-    /// `text` to the length in the original text.
-    pub(super) fn length(&self, text: &[u8], at: usize, span: impl Fn(usize) -> usize) -> usize {
-        let rest = &text[at..];
-        // The values with the longest common beginning are the neighbours of the text in sort order.
-        let behind = self.values.partition_point(|value| value.as_slice() <= rest);
-        let before = behind.checked_sub(1);
-        let common = |ix: Option<usize>| ix.and_then(|ix| self.values.get(ix)).map_or(0, |value| common(value, rest));
-        let in_common = common(before);
-        let longest = in_common.max(common(Some(behind)));
-        if longest >= ANYWHERE && span(longest) >= BEGINNING {
+    /// Returns the secret value that begins at `at`; its length is 0 if there is none. `span` converts a length in `text` to the
+    /// length in the original text.
+    pub(super) fn find(&self, text: &[u8], at: usize, span: impl Fn(usize) -> usize) -> Found {
+        let [before, behind] = neighbours(&self.rests, &text[at..]).1;
+        let rest = Some(before.max(behind)).filter(|found| found.length >= OVERLAP);
+        self.beginning(text, at, span).max(rest.unwrap_or_default())
+    }
+
+    fn beginning(&self, text: &[u8], at: usize, span: impl Fn(usize) -> usize) -> Found {
+        let (mut next, [before, behind]) = neighbours(&self.values, &text[at..]);
+        let longest = before.max(behind);
+        if longest.length >= ANYWHERE && span(longest.length) >= BEGINNING {
             return longest;
         }
         // Every value that the text begins with is also the beginning of the value right before it.
-        let mut next = before;
         while let Some(ix) = next {
             let length = self.values[ix].len();
-            if length <= in_common && stands_alone(text, at, length) {
-                return length;
+            if length <= before.length && stands_alone(text, at, length) {
+                return Found { length, is_whole: true };
             }
             next = self.within[ix];
         }
-        0
+        Found::default()
     }
+}
+
+/// Returns the position of the piece before the text in sort order, and what the text has in common with that one and the next. No
+/// other piece has more in common with it.
+fn neighbours(pieces: &[Vec<u8>], text: &[u8]) -> (Option<usize>, [Found; 2]) {
+    let behind = pieces.partition_point(|piece| piece.as_slice() <= text);
+    let common = |ix: Option<usize>| {
+        let Some(piece) = ix.and_then(|ix| pieces.get(ix)) else { return Found::default() };
+        let length = piece.iter().zip(text).take_while(|(a, b)| a == b).count();
+        Found { length, is_whole: length == piece.len() }
+    };
+    let before = behind.checked_sub(1);
+    (before, [before, Some(behind)].map(common))
 }
 
 /// Reports whether a value of `length` bytes at `at` is masked there.
@@ -80,17 +123,13 @@ fn stands_alone(text: &[u8], at: usize, length: usize) -> bool {
     }
 }
 
-fn common(a: &[u8], b: &[u8]) -> usize {
-    a.iter().zip(b).take_while(|(a, b)| a == b).count()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn length(values: &[&str], text: &str, at: usize) -> usize {
         let values = values.iter().map(|value| value.as_bytes().to_vec()).collect();
-        Dictionary::new(values).length(text.as_bytes(), at, |length| length)
+        Dictionary::new(values).find(text.as_bytes(), at, |length| length).length
     }
 
     #[test]
@@ -109,6 +148,12 @@ mod tests {
         assert_eq!(length(&["test"], "“test”", 3), 4);
         assert_eq!(length(&["no"], "\"no\"", 1), 2);
         assert_eq!(length(&["no"], " no ", 1), 0);
+    }
+
+    #[test]
+    fn no_comparison_is_longer_than_a_piece() {
+        let value = "a".repeat(100 * PIECE);
+        assert_eq!(length(&[&value], &value, 0), PIECE);
     }
 
     #[test]

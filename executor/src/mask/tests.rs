@@ -334,6 +334,23 @@ fn telling_names_are_masked_and_references_are_not() {
 }
 
 #[test]
+fn what_only_locates_a_secret_is_not_masked() {
+    let manifest = json!({"spec": {
+        "existingSecret": "shop-login", "tokenFile": "/var/run/shop", "tokenExpirationSeconds": 86400,
+        "password": {"name": "shop-db", "key": "password"}, "settings": "token_lifetime = 1234567\npassword = hunter2!\n",
+    }});
+    let text = "shop-login /var/run/shop 86400 shop-db 1234567";
+    assert_eq!(mask(&manifest, &format!("{text} hunter2!")), format!("{text} [redacted]"));
+}
+
+#[test]
+fn user_name_in_a_secret_is_no_secret_in_other_objects() {
+    let secret = json!({"kind": "Secret", "stringData": {"DB_USER": "postgres", "other": "wordpress"}});
+    let design = OfDesign::new(vec![Bytes::from(secret.to_string())]);
+    assert_eq!(Secrets::around(b"{}", &design).mask("postgres wordpress"), "postgres [redacted]");
+}
+
+#[test]
 fn config_map_text_is_not_masked() {
     let manifest = json!({"kind": "ConfigMap", "data": {"colour": "blueish"}});
     assert_eq!(mask(&manifest, "blueish"), "blueish");

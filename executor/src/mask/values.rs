@@ -1,5 +1,5 @@
 //! Collects secret values: everything in a Secret; elsewhere, values under sensitive keys, values of environment
-//! variables with sensitive names, and credentials in URLs.
+//! variables and settings with sensitive names, and credentials in URLs.
 
 use base64::{
     Engine, alphabet,
@@ -28,6 +28,23 @@ const SENSITIVE: [&str; 13] = [
     "authorization",
 ];
 
+/// Ends of the keys of a Secret that say whom it is for, such as `username` or `DB_HOST`.
+const IDENTIFYING: [&str; 7] = ["name", "namespace", "user", "login", "host", "database", "db"];
+/// All fields of a reference to a Secret, and of a projected token.
+const OF_REFERENCE: [&str; 10] = [
+    "name",
+    "secretName",
+    "namespace",
+    "key",
+    "optional",
+    "items",
+    "defaultMode",
+    "path",
+    "audience",
+    "expirationSeconds",
+];
+const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+
 /// Accepts base64 that was written by hand, with or without padding.
 const LENIENT: GeneralPurposeConfig = GeneralPurposeConfig::new()
     .with_decode_padding_mode(DecodePaddingMode::Indifferent)
@@ -51,6 +68,29 @@ impl Values {
             self.everything(&object["stringData"]);
         }
         self.sensitive(object);
+        if let Some(earlier) = last_applied(object) {
+            self.object(&earlier);
+        }
+    }
+
+    /// Adds the values of a Secret that are secret in other objects too. A user name such as `postgres` is not: it is also an image,
+    /// a label and the name of a Service.
+    pub(super) fn of_secret(&mut self, secret: &Value) {
+        for (field, is_encoded) in [("data", true), ("stringData", false)] {
+            for (key, value) in secret[field].as_object().into_iter().flatten() {
+                let text = value.as_str().unwrap_or_default();
+                let decoded = if is_encoded { STANDARD.decode(text).unwrap_or_default() } else { text.into() };
+                let is_name = decoded.iter().all(|byte| byte.is_ascii_lowercase() || b"-_.".contains(byte));
+                let identifies = !is_sensitive(key) && IDENTIFYING.iter().any(|end| plain(key).ends_with(end));
+                if !(identifies && is_name && !decoded.is_empty()) {
+                    self.everything(value);
+                }
+            }
+        }
+        self.sensitive(&secret["metadata"]);
+        if let Some(earlier) = last_applied(secret) {
+            self.of_secret(&earlier);
+        }
     }
 
     /// Adds the credentials in a kubeconfig.
@@ -124,9 +164,10 @@ impl Values {
     fn sensitive(&mut self, value: &Value) {
         match value {
             Value::Object(map) => {
-                let env_name = map.get("name").and_then(Value::as_str).is_some_and(is_sensitive);
+                let env_name = map.get("name").and_then(Value::as_str);
                 for (key, value) in map {
-                    if is_sensitive(key) || (env_name && key == "value") {
+                    let name = env_name.filter(|_| key == "value").unwrap_or(key);
+                    if is_sensitive(name) && !is_reference(name, value) {
                         self.everything(value);
                     } else if let ("auth", Value::String(text)) = (key.as_str(), value) {
                         // Docker's configuration stores user and password here.
@@ -138,9 +179,9 @@ impl Values {
             }
             Value::Array(items) => items.iter().for_each(|item| self.sensitive(item)),
             Value::String(text) => {
-                if let Some(password) = userinfo(text).and_then(password) {
-                    self.value(password);
-                }
+                let urls = text.split_ascii_whitespace().filter(|word| word.contains('@'));
+                let passwords = urls.chain([text.as_str()]).filter_map(|url| password(userinfo(url)?));
+                passwords.chain(text.lines().filter_map(secret_setting)).for_each(|value| self.value(value));
             }
             Value::Null | Value::Bool(_) | Value::Number(_) => {}
         }
@@ -181,9 +222,46 @@ fn password(userinfo: &str) -> Option<&str> {
     (!password.is_empty()).then_some(password)
 }
 
+/// Returns the object as client-side kubectl last applied it, which may have earlier values.
+fn last_applied(object: &Value) -> Option<Value> {
+    serde_json::from_str(object["metadata"]["annotations"][LAST_APPLIED].as_str()?).ok()
+}
+
+/// Returns the value of a line such as `password = hunter2` or `--token=abc`. A key that only mentions a secret, such as
+/// `token_lifetime`, does not count, and neither does a value that stands for another one.
+fn secret_setting(line: &str) -> Option<&str> {
+    let (key, value) = line.split_once(['=', ':'])?;
+    let value = value.trim().trim_end_matches([',', ';']).trim_matches(['"', '\'']);
+    let is_literal = value.len() >= 6 && !value.starts_with(['$', '{', '<', '/', '[']) && !value.contains(' ');
+    let names_one = |key: String| !key.ends_with("existingsecret") && SENSITIVE.iter().any(|word| key.ends_with(word));
+    (is_literal && key.len() <= 100 && names_one(plain(key))).then_some(value)
+}
+
+/// Reports whether a value under a sensitive name only says where the secret is, or how long it lasts.
+fn is_reference(name: &str, value: &Value) -> bool {
+    let name = plain(name);
+    match value {
+        Value::Object(map) => {
+            let is_word = |key: &str| key.bytes().all(|byte| byte.is_ascii_alphabetic() || b"-_.".contains(&byte));
+            ["name", "secretName", "path"].iter().any(|key| map.contains_key(*key))
+                && map.keys().all(|key| OF_REFERENCE.contains(&key.as_str()))
+                && map.get("key").and_then(Value::as_str).is_none_or(is_word)
+        }
+        Value::String(text) => {
+            name.ends_with("existingsecret")
+                || text.starts_with('/') && (name.ends_with("file") || name.ends_with("path"))
+        }
+        _ => name.ends_with("seconds"),
+    }
+}
+
+fn plain(key: &str) -> String {
+    key.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect()
+}
+
 /// Reports whether a value with this name is secret.
 fn is_sensitive(key: &str) -> bool {
-    let plain: String = key.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect();
+    let plain = plain(key);
     // `secretName`, `secretKeyRef` and `imagePullSecrets` name objects and do not hold their values.
     let names_an_object = ["name", "ref", "secrets", "names", "refs"].iter().any(|end| plain.ends_with(end));
     !names_an_object && SENSITIVE.iter().any(|word| plain.contains(word))

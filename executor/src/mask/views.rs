@@ -69,8 +69,8 @@ enum Resolved {
     Nothing,
 }
 
-/// Returns all known views of a text, the text itself first.
-pub(super) fn views(text: &str) -> Vec<View> {
+/// Calls `visit` with each known view of a text. They are made one by one, since each takes nine times the memory of the text.
+pub(super) fn each(text: &str, mut visit: impl FnMut(&View)) {
     let mut views = vec![View::of(text)];
     for depth in 0..DEPTH {
         match views[depth].resolved(backslash) {
@@ -78,17 +78,16 @@ pub(super) fn views(text: &str) -> Vec<View> {
             None => break,
         }
     }
-    for level in 0..views.len() {
+    for level in &views {
+        visit(level);
         let others: [Resolve; 8] = [quotes, double_quotes, percent, form, entity, indentation, fold, yaml];
-        let others = others.map(|resolve| views[level].resolved(resolve));
-        let decoded = base64(&views[level]).into_iter().chain(hex(&views[level]));
-        // Text in other quotes or encodings may have escapes of its own.
-        for view in others.into_iter().flatten().chain(decoded) {
-            views.extend(view.resolved(backslash));
-            views.push(view);
+        let others = others.into_iter().filter_map(|resolve| level.resolved(resolve));
+        for view in others.chain(base64(level)).chain(hex(level)) {
+            visit(&view);
+            // Text in other quotes or encodings may have escapes of its own.
+            view.resolved(backslash).iter().for_each(&mut visit);
         }
     }
-    views
 }
 
 type Resolve = fn(&[u8]) -> Option<(Resolved, usize)>;

@@ -2,6 +2,11 @@
 
 pub(crate) mod changes;
 pub(crate) mod compare;
+mod lines;
+mod lists;
 pub(crate) mod observed;
 pub(crate) mod owners;
 pub(crate) mod schema;
+mod shown;
+#[cfg(test)]
+mod tests;

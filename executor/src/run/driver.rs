@@ -28,7 +28,7 @@ use futures::{FutureExt, StreamExt};
 use switchyard_proto::v1;
 use tokio::{sync::mpsc, time::Instant};
 use tokio_util::sync::CancellationToken;
-use tracing::Instrument;
+use tracing::{Instrument, Span};
 
 use self::{
     cut_short::CutShort,
@@ -58,7 +58,7 @@ use crate::{
         schedule::{Command, End, Ending, Event, Schedule},
         verdict,
     },
-    telemetry::metrics,
+    telemetry::{errors, metrics},
     together::Together,
 };
 
@@ -244,6 +244,8 @@ struct Worked {
     began: Instant,
     /// Results for charts that the unit needs, or no longer needs.
     needs: Needs,
+    /// Span of the attempt's last write, if that did not succeed.
+    call: Option<Span>,
 }
 
 /// What the units of the current schedule do.
@@ -439,7 +441,7 @@ impl<F: Actions> Driver<F> {
         let span = self.account.began(step);
         self.preparing.insert((step, target), Wait::new(began));
         if self.account.earlier.charts.contains_key(&(step, target)) {
-            let done = Worked { attempt: None, began, needs: Vec::new() };
+            let done = Worked { attempt: None, began, needs: Vec::new(), call: None };
             return self.work(step, target, Work::Preparation, std::future::ready(done));
         }
         let preparation = self.actions.clone().prepare(step, target, self.stop.clone());
@@ -450,7 +452,7 @@ impl<F: Actions> Driver<F> {
                 needs = preparation => needs,
                 unknown = cut_short.needs() => unknown,
             };
-            Worked { attempt: None, began, needs }
+            Worked { attempt: None, began, needs, call: None }
         };
         self.work(step, target, Work::Preparation, work.instrument(span));
     }
@@ -460,11 +462,15 @@ impl<F: Actions> Driver<F> {
         if self.stage != Stage::Forward && !self.is_to_revert(step, target) {
             return self.nothing_to_revert(step, target);
         }
-        let span =
-            if self.stage == Stage::Forward { self.account.began(step) } else { self.account.rollback.span(step) };
+        let span = match self.stage {
+            Stage::Forward => self.account.began(step),
+            Stage::Reverting => self.account.span_of_rollback("roll back", step, target),
+            Stage::AwaitingRestored => self.account.span_of_rollback("wait for restored", step, target),
+        };
         let unit = self.units.entry((step, target)).or_insert_with(|| Unit::new(now));
         let lost_since = unit.lost.then_some(unit.started);
         unit.wait.attempt(attempt);
+        unit.end.span = (self.stage != Stage::Forward).then(|| span.clone());
         let progress = Progress { step, target, updates: self.updates.clone() };
         let without = self.without(step, target);
         // A failure elsewhere must not start a rollback while a migration is running.
@@ -484,20 +490,22 @@ impl<F: Actions> Driver<F> {
                     Stage::AwaitingRestored => actions.clone().await_restored(order).await,
                 }
             };
-            let attempt = tokio::select! {
+            // Pinned here, so that the futures around it do not each hold a copy.
+            let attempt = pin!(attempt);
+            let (attempt, call) = tokio::select! {
                 biased;
-                attempt = attempt => attempt,
-                unknown = cut_short.attempt() => unknown,
+                ended = errors::with_last_call(attempt) => ended,
+                unknown = cut_short.attempt() => (unknown, None),
             };
             let needs = match attempt.result {
                 Ok(_) if clears_up => tokio::select! {
                     biased;
-                    needs = actions.clear_up(ended) => needs,
+                    needs = actions.clone().clear_up(ended) => needs,
                     unknown = cut_short.needs() => unknown,
                 },
                 _ => Vec::new(),
             };
-            Worked { attempt: Some(attempt), began: now, needs }
+            Worked { attempt: Some(attempt), began: now, needs, call }
         };
         self.work(step, target, Work::Attempt, work.instrument(span));
     }
@@ -519,7 +527,7 @@ impl<F: Actions> Driver<F> {
     }
 
     fn worked(&mut self, (step, target, work, worked): AtWork) -> Event {
-        let Worked { attempt, began, needs } = worked.unwrap_or_else(|| self.panicked(step, target, work));
+        let Worked { attempt, began, needs, call } = worked.unwrap_or_else(|| self.panicked(step, target, work));
         if self.stage == Stage::Forward {
             self.account.needed(step, target, needs);
         }
@@ -544,6 +552,7 @@ impl<F: Actions> Driver<F> {
         unit.end.observed = attempt.observed;
         unit.end.kept = attempt.kept;
         unit.end.hook = attempt.hook;
+        unit.end.call = call;
         unit.end.changed = unit.end.changed.or(attempt.changed);
         let (last, end) = match attempt.result {
             Ok(done) => (Ok(done), if holds_back { End::NotReady } else { End::Succeeded }),
@@ -569,7 +578,7 @@ impl<F: Actions> Driver<F> {
                 (None, self.plan.clusters_of(step, &target).iter().map(need).collect())
             }
         };
-        Worked { attempt, began: Instant::now(), needs }
+        Worked { attempt, began: Instant::now(), needs, call: None }
     }
 
     /// Adapts the target's limit to the result of an attempt that began at `began`.

@@ -27,7 +27,10 @@ use crate::{
         outcome::UnitOutcome,
         target::{StepIx, Target},
     },
-    policy::{deletion::Kept, responses::failure::Failure},
+    policy::{
+        deletion::Kept,
+        responses::failure::{Cause, Failure},
+    },
     run::{
         journal::fit::{MAX_LISTED, fitting, listed},
         schedule::Ending,
@@ -46,16 +49,12 @@ fn failure(failure: &Failure) -> v1::Failure {
         reason: failure.reason.as_str().into(),
         message: failure.message.clone(),
         retryable: failure.retryable,
-        causes: failure
-            .causes
-            .iter()
-            .map(|cause| v1::Cause {
-                field: cause.field.clone(),
-                reason: cause.reason.clone(),
-                message: cause.message.clone(),
-            })
-            .collect(),
+        causes: failure.causes.iter().map(cause).collect(),
     }
+}
+
+fn cause(Cause { field, reason, message }: &Cause) -> v1::Cause {
+    v1::Cause { field: field.clone(), reason: reason.clone(), message: message.clone() }
 }
 
 fn kept_object(kept: &Kept) -> v1::KeptObject {

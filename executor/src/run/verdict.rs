@@ -17,6 +17,13 @@ pub(crate) struct Facts {
     pub(crate) gives_up: bool,
 }
 
+impl Facts {
+    /// Reports whether the run was stopped from outside before everything was ready. What it has written may still become so.
+    fn has_stopped_waiting(&self) -> bool {
+        self.lacks_readiness && self.stopped_by.is_some_and(|by| by != CancelledBy::Failure)
+    }
+}
+
 /// What has become of the prune of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Prune {
@@ -66,7 +73,7 @@ pub(crate) fn decide(facts: Facts) -> Verdict {
     let lacks_prune = prune == Prune::Failed || (prune == Prune::Pending && stopped_by.is_some());
     if gives_up {
         Verdict::Failed
-    } else if cancelled > 0 || cancelled_in_doubt {
+    } else if cancelled > 0 || cancelled_in_doubt || facts.has_stopped_waiting() {
         Verdict::Cancelled
     } else if failed + withheld + indeterminate + rolled_back > 0 {
         if succeeded > 0 { Verdict::Partial } else { Verdict::Failed }
@@ -118,7 +125,8 @@ mod tests {
 
         #[test]
         fn each_verdict_keeps_its_promise((outcomes, facts) in runs()) {
-            let is_unfinished = outcomes.contains(&Cancelled) || facts.cancelled_in_doubt;
+            let is_interrupted = matches!(facts.stopped_by, Some(CancelledBy::Caller | CancelledBy::ExecutorLost));
+            let is_unfinished = outcomes.contains(&Cancelled) || facts.cancelled_in_doubt || (is_interrupted && facts.lacks_readiness);
             let is_pruned = facts.prune == Prune::AsPlanned || (facts.prune == Prune::Pending && facts.stopped_by.is_none());
             let is_as_planned = outcomes.iter().all(|outcome| *outcome == Succeeded)
                 && is_pruned

@@ -28,6 +28,10 @@ pub(crate) const RELEASE: &str = "switchyard.helm.release";
 /// Action taken for a chart, or the reason why there was none.
 pub(crate) const CHART_NOTE: &str = "switchyard.chart.note";
 pub(crate) const OUTCOME: &str = "switchyard.outcome";
+/// Why a step did not reach its goal or is rolled back, or why a run was stopped.
+pub(crate) const BECAUSE: &str = "switchyard.because";
+/// State in which a run has left its design.
+pub(crate) const STATE: &str = "switchyard.state";
 
 /// Returns the HTTP method for a Kubernetes verb.
 pub(crate) fn method(verb: &'static str) -> &'static str {

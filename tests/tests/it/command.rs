@@ -2,10 +2,12 @@
 
 mod applications;
 mod approval;
+mod diffs;
 mod files;
 mod history;
 mod servers;
 mod traces;
+mod words;
 
 use std::{process::Stdio, time::Duration};
 

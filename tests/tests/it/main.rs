@@ -40,6 +40,7 @@ mod reasons;
 mod relations;
 mod releases;
 mod sandbox;
+mod schemas;
 mod secrets;
 mod store;
 mod store_input;

@@ -191,7 +191,8 @@ async fn component_that_has_to_be_ready_and_is_not_withholds_its_dependents() {
     let outcome = world.run(request).await;
     assert_eq!(outcome.outcomes()["db"], Outcome::RolledBack, "{:#?}", outcome.results);
     let because = &outcome.summary.rows[0].because;
-    assert!(because.starts_with("rolled back, because db is not ready; after the rollback: not ready"), "{because}");
+    assert!(because.starts_with("on cluster main: not ready after"), "{because}");
+    assert!(because.contains("; rolled back, because db is not ready; after the rollback: not ready"), "{because}");
     assert_eq!((outcome.verdict(), outcome.summary.cancelled_by()), (Verdict::Failed, CancelledBy::Failure));
     let service = api(world.cluster(), "", "Service", &namespace).await.get("db").await.unwrap();
     assert_eq!(service.data["spec"]["ports"][0]["port"], 80);

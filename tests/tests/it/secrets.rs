@@ -58,7 +58,9 @@ async fn marked_values_are_in_no_result_span_log_line_or_status() {
         .await
         .unwrap_err();
 
-    let complete = |trace: &switchyard_tests::sandbox::Trace| trace.named("PATCH secrets").count() >= 6;
+    let complete = |trace: &switchyard_tests::sandbox::Trace| {
+        trace.spans.iter().filter(|it| it.name.starts_with("PATCH secrets ")).count() >= 6
+    };
     pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let spans = pair.world.collector().trace_text(parent.trace_id()).await.unwrap();
     // Only our own output: the API server's spans cannot be masked by us, and have no bodies.

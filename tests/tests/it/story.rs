@@ -99,7 +99,8 @@ async fn log_and_trace_show_what_failed_where_and_why() {
         together += span.duration();
         let links: BTreeSet<_> = span.links.iter().map(|link| link.span_id.as_str()).collect();
         assert_eq!(links, [broken.id.as_str()].into(), "{span:?}");
-        assert!(span.error.as_ref().unwrap().contains("withheld: it depends on broken"), "{span:?}");
+        let because = span.attribute("switchyard.because").unwrap();
+        assert!(because.contains("withheld: it depends on broken") && span.error.is_none(), "{span:?}");
     }
     assert!(together <= run.duration(), "each ends before the next begins, but together they took {together:?}");
     assert!(run.events.len() < 20, "{:?}", run.events);

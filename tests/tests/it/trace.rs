@@ -1,5 +1,7 @@
 //! One run, one trace (S24), read back from the collector.
 
+mod failures;
+
 use std::{collections::BTreeSet, time::Duration};
 
 use switchyard_proto::v1::{AdapterProtocol, RunOptions};
@@ -29,21 +31,22 @@ async fn one_trace_holds_plan_execute_each_step_each_patch_and_the_api_servers_o
     let complete = |trace: &Trace| {
         trace.named("switchyard.v1.ExecutorService/Execute").count() == 1
             && trace.named("switchyard.v1.PlannerService/Plan").count() == 1
-            && trace.named("PATCH configmaps").filter(|patch| server_side(trace, patch).contains("etcd")).count() == 4
+            && patches(trace).filter(|patch| server_side(trace, patch).contains("etcd")).count() == 4
     };
     let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let execute = trace.named("switchyard.v1.ExecutorService/Execute").next().unwrap();
     let run = trace.named("run").next().unwrap();
     assert!(trace.is_below(run, execute));
     // The run begins once every cluster has been checked.
-    let checks: Vec<_> = trace.named("GET /version").collect();
+    let checks: Vec<_> =
+        ["GET /version on east", "GET /version on west"].iter().flat_map(|it| trace.named(it)).collect();
     assert!(checks.len() == 2 && checks.iter().all(|check| check.end <= run.start), "{}", trace.tree());
     for name in ["step traced-one", "step traced-two"] {
         let step = trace.named(name).next().unwrap_or_else(|| panic!("no span {name}:\n{}", trace.tree()));
         assert!(trace.is_below(step, run));
-        let patches: Vec<_> = trace.named("PATCH configmaps").filter(|patch| trace.is_below(patch, step)).collect();
-        assert_eq!(patches.len(), 2, "{}", trace.tree());
-        for patch in patches {
+        let writes: Vec<_> = patches(&trace).filter(|patch| trace.is_below(patch, step)).collect();
+        assert_eq!(writes.len(), 2, "{}", trace.tree());
+        for patch in writes {
             for (key, wanted) in [
                 ("http.request.method", "PATCH"),
                 ("http.response.status_code", "201"),
@@ -55,6 +58,10 @@ async fn one_trace_holds_plan_execute_each_step_each_patch_and_the_api_servers_o
             }
             let cluster = patch.attribute("k8s.cluster.name").unwrap();
             assert!(["east", "west"].contains(&cluster));
+            assert_eq!(
+                patch.name,
+                format!("PATCH configmaps default/{} on {cluster}", name.trim_start_matches("step "))
+            );
             assert_eq!(server_side(&trace, patch), ["apiserver", "etcd"].into(), "{}", trace.tree());
             // The same request in the API server's audit log (S24: `Audit-ID`).
             let audit_id = patch.attribute("k8s.audit.id").unwrap().to_owned();
@@ -64,6 +71,10 @@ async fn one_trace_holds_plan_execute_each_step_each_patch_and_the_api_servers_o
     }
     let ends_last = trace.spans.iter().filter(|span| span.service.starts_with("switchyard-executor"));
     assert!(ends_last.map(|span| span.end).max() <= Some(execute.end + 1_000_000), "Execute lasts as long as the run");
+}
+
+fn patches(trace: &Trace) -> impl Iterator<Item = &Span> {
+    trace.spans.iter().filter(|span| span.name.starts_with("PATCH configmaps "))
 }
 
 /// Returns the services with spans below one of ours.
@@ -142,9 +153,9 @@ async fn a_refused_write_shows_the_priority_level_that_the_server_put_it_into() 
     let parent = TraceParent::random();
     let client = pair.client().await.traced(parent.clone());
     client.run(client::deploy(design.text(), &["east"]), vec![]).await.unwrap();
-    let complete = |trace: &Trace| trace.named("PATCH configmaps").count() == 1;
+    let complete = |trace: &Trace| patches(trace).count() == 1;
     let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
-    let patch = trace.named("PATCH configmaps").next().unwrap();
+    let patch = patches(&trace).next().unwrap();
     assert_eq!(patch.attribute("http.response.status_code"), Some("422"));
     for key in ["k8s.apf.flow_schema.uid", "k8s.apf.priority_level.uid"] {
         let uid = patch.attribute(key).unwrap_or_else(|| panic!("no {key}:\n{}", trace.tree()));

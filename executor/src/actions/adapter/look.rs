@@ -251,7 +251,7 @@ impl ByAdapter<'_> {
             return Vec::new();
         }
         let secrets = Secrets::between(&object.manifest, found, &self.cx.secrets);
-        compare::to_diffs(&differs, |text| secrets.mask(text))
+        compare::to_diffs(&differs, &secrets)
     }
 
     fn there(

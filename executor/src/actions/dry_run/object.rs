@@ -79,7 +79,8 @@ impl Writer for NoWrites {
 
 fn by_field(task: &Task<'_>, live: Value) -> Rehearsed {
     let applied = Applied { change: Change::Configured, ..unchanged(Metadata::of(&live)) };
-    Rehearsed { applied, diff: diff::by_field(task, &live), before: Some(live), ..Rehearsed::default() }
+    let (diff, diff_left_out) = diff::by_field(task, &live);
+    Rehearsed { applied, diff, diff_left_out, before: Some(live), ..Rehearsed::default() }
 }
 
 /// Finds out what deploying the object would do.
@@ -87,6 +88,7 @@ pub(super) async fn deploy(mut task: Task<'_>, schemas: &Schemas) -> Result<Atte
     if let Some(left) = hold::look(&mut task).await?.map(|left| *left).or_else(|| task.proven().map(Left::listed)) {
         return Ok(left.into_attempt(&task));
     }
+    task.read_former_secrets().await;
     let (task, mut writes) = (&task, NoWrites::default());
     conflict::refuse_unlabelled(task).await?;
     let Sent { outcome: Outcome { result, mut warnings }, shared_with, .. } = match apply(task, &mut writes).await {

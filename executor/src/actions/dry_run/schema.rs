@@ -48,7 +48,7 @@ const NOT_CHECKED: &str = "its validation rules (x-kubernetes-validations) and a
 
 /// The schemas of the plan's CRDs.
 #[derive(Default)]
-pub(super) struct Schemas {
+pub(in crate::actions) struct Schemas {
     /// By step and version. Each is read once.
     read: Mutex<BTreeMap<(StepIx, String), Once>>,
     changed: Mutex<HashSet<(StepIx, ClusterIx)>>,
@@ -56,7 +56,7 @@ pub(super) struct Schemas {
 
 impl Schemas {
     /// Notes that a step would change its object on a cluster.
-    pub(super) fn note_change(&self, unit: (StepIx, ClusterIx)) {
+    pub(in crate::actions) fn note_change(&self, unit: (StepIx, ClusterIx)) {
         self.changed.lock().expect("nothing panics while it holds the lock").insert(unit);
     }
 

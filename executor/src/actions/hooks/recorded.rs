@@ -231,8 +231,7 @@ impl There<'_> {
         };
         let failure = attempt.result.as_ref().err().map(|verdict| verdict.failure().clone());
         if let Some(failure) = &failure {
-            span.record(common::OTEL_STATUS_CODE, "error");
-            span.record(common::OTEL_STATUS_DESCRIPTION, &failure.message);
+            crate::telemetry::errors::mark(&span, &failure.message);
             span.record(common::ERROR_TYPE, failure.reason.as_str());
         }
         if is_last || failure.is_some() {
@@ -246,11 +245,12 @@ impl There<'_> {
 fn span(id: &str, Hook { object, .. }: &Hook, cluster: &str) -> tracing::Span {
     tracing::debug_span!(
         "hook",
-        { common::OTEL_NAME } = format_args!("hook {}", object.head.metadata.name),
+        { common::OTEL_NAME } = format_args!("hook {} on {cluster}", object.head.metadata.name),
         { common::OTEL_STATUS_CODE } = Empty,
         { common::OTEL_STATUS_DESCRIPTION } = Empty,
         { common::ERROR_TYPE } = Empty,
         { attributes::STEP_ID } = id,
+        { attributes::COMPONENT } = object.head.metadata.name,
         { attributes::OBJECT_KIND } = object.head.kind,
         { attributes::CLUSTER } = cluster,
     )

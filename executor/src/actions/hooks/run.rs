@@ -306,16 +306,18 @@ impl Run<'_> {
             is_hook: true,
             last_repair: &|| None,
             report: &|report| {
-                let Ready { readiness, note } = Ready::masked(report, &secrets());
+                let Ready { readiness, note, .. } = Ready::masked(report, &secrets());
                 let note = note.map(|note| format!("the hook, which {note}"));
-                self.order.iter().for_each(|order| order.progress.waiting(Ready { readiness, note: note.clone() }));
+                self.order
+                    .iter()
+                    .for_each(|order| order.progress.waiting(Ready { readiness, note: note.clone(), log: None }));
             },
         };
         let report = readiness::until_ready(cluster, awaited, self.stop, deadline).await;
         if report.readiness == Readiness::Ready {
             return Ok(());
         }
-        let Ready { readiness, note } = Ready::masked(report, &secrets());
+        let Ready { readiness, note, .. } = Ready::masked(report, &secrets());
         let (hook, note) =
             (format!("{}, a {} hook,", classify::name(&place.subject), self.event.name()), note.unwrap_or_default());
         let text = match readiness {
@@ -330,7 +332,11 @@ impl Run<'_> {
             }
             _ => format!("{hook} {note}; if it needs more than {:.0?}, raise the timeout", plan.time_of_hook()),
         };
-        let causes = logs::end(cluster, &place.subject, &applied.uid, secrets()).await.into_iter().collect();
+        let object = serde_json::from_slice(&applied.body).unwrap_or_default();
+        let causes = logs::end(cluster, (&place.subject, &object), logs::Of::FailedOrRunning, secrets)
+            .await
+            .into_iter()
+            .collect();
         Err(Verdict::Refused(Failure { causes, ..Failure::new(Reason::HookFailed, capped(&text)) }))
     }
 }

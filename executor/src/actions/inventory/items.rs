@@ -81,7 +81,13 @@ impl<'a> Items<'a> {
     pub(super) fn read(&mut self, text: &str) -> Option<Item> {
         let hashed = (!self.prover.hashed.is_empty()).then(|| schemas::hashed(text)).flatten();
         let is_proven = |item: &Item| matches!(item, Item::Planned(_, seen) if seen.is_proven);
-        hashed.and_then(|hashed| self.sort(&hashed, true)).filter(is_proven).or_else(|| self.sort(text, false))
+        let item =
+            hashed.and_then(|hashed| self.sort(&hashed, true)).filter(is_proven).or_else(|| self.sort(text, false));
+        // Other objects may still repeat the values of a Secret that the run changes or no longer has.
+        if kind::is_secret(&self.kind.api_version, &self.kind.kind) && !item.as_ref().is_some_and(is_proven) {
+            self.prover.cx.secrets.add_former(&serde_json::from_str(text).unwrap_or_default());
+        }
+        item
     }
 
     fn sort(&mut self, text: &str, is_hashed: bool) -> Option<Item> {

@@ -132,7 +132,8 @@ impl Prover<'_> {
         };
         let is_awaited = cx.plan.options.wait_until_ready && (resource.has_status || readiness::is_custom(api_version));
         // Of what is proven, neither the differences nor the former state will be needed.
-        let is_needed = is_awaited || (!is_proven && (cx.plan.dry_run || cx.plan.rolls_back()));
+        let is_needed =
+            is_awaited || (!is_proven && (cx.plan.dry_run || cx.plan.rolls_back() || cx.plan.options.report_diff));
         if is_needed && !is_hashed && has_memory() {
             // Items of a list do not always name their kind.
             (listed["apiVersion"], listed["kind"]) = (api_version.as_str().into(), kind.as_str().into());

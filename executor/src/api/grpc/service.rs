@@ -37,7 +37,7 @@ const ANSWERS: usize = 256 / BATCH;
 const RECHECK: Duration = Duration::from_millis(250);
 
 /// Features of the contract, beyond its first version, that this executor supports.
-const FEATURES: [&str; 19] = [
+const FEATURES: [&str; 20] = [
     "encoded",
     "start",
     "existing",
@@ -57,6 +57,7 @@ const FEATURES: [&str; 19] = [
     "roll_back_on_cancel",
     "keep_crds_in_use",
     "hooks",
+    "report_diff",
 ];
 
 /// Further features, with a store.

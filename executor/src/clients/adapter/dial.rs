@@ -74,6 +74,7 @@ impl Line {
             { common::OTEL_NAME } = "connect to adapter",
             { common::OTEL_KIND } = "client",
             { common::OTEL_STATUS_CODE } = Empty,
+            { common::OTEL_STATUS_DESCRIPTION } = Empty,
             { common::ERROR_TYPE } = Empty,
             { common::SERVER_ADDRESS } = adapter.host,
             { common::SERVER_PORT } = i64::from(adapter.port),
@@ -88,8 +89,7 @@ impl Line {
             Err(why) => why,
         };
         let shown = call.render(&why);
-        span.record(common::OTEL_STATUS_CODE, "error");
-        span.record(common::ERROR_TYPE, "unreachable");
+        crate::telemetry::errors::call_ended(&span, Some("unreachable"));
         span.in_scope(|| tracing::warn!(address = adapter.address, why = shown, "adapter cannot be reached"));
         self.rest = Some(Rest { run_id: call.run_id.to_owned(), until: Instant::now() + REST, why });
         Err(self.explain(adapter, unreachable(shown)))

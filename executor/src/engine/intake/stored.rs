@@ -192,6 +192,7 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
     options.recreate_immutable = stored.recreate_immutable.unwrap_or(options.recreate_immutable);
     options.keep_crds_in_use = stored.keep_crds_in_use.unwrap_or(options.keep_crds_in_use);
     options.is_rollback = stored.is_rollback.unwrap_or(options.is_rollback);
+    options.report_diff = stored.report_diff.unwrap_or(options.report_diff);
     match known(stored.hooks, "stored.hooks")? {
         v1::Hooks::Unspecified => {}
         hooks => options.set_hooks(hooks),

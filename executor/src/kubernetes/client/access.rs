@@ -248,6 +248,15 @@ impl Access {
                 let proxy = Proxy::of(&way.config.cluster_url, proxy_url).map_err(Error::Unusable)?;
                 Ok(Way { proxy, warnings, ..way })
             }
+            own if self.user != plugin::User::Remote => {
+                let names: Vec<_> = own.iter().flat_map(|own| &own.contexts).map(|it| it.name.as_str()).collect();
+                let known = if names.is_empty() {
+                    "it is empty or has no contexts".into()
+                } else {
+                    format!("it has {}", names.join(", "))
+                };
+                Err(Error::NotInKubeconfig { context: context.into(), known })
+            }
             Some(own) if own.contexts.is_empty() => Err(Error::UnknownContext {
                 asked: asked(),
                 known: "a kubeconfig that is empty or has no contexts".into(),

@@ -150,6 +150,43 @@ pub(crate) async fn until_ready(
     Box::pin(wait.run(is_bound_later.is_none())).await
 }
 
+/// Returns the readiness of an object as it is, without a wait.
+pub(crate) async fn now(
+    cluster: &Cluster,
+    subject: Subject<'_>,
+    resource: &Resource,
+    object: &Value,
+    deadline: Instant,
+) -> Report {
+    let written = Written { object: None, listed: None, is_unchanged: true };
+    let what = Awaited {
+        subject,
+        resource,
+        design_id: "",
+        written,
+        is_required: false,
+        is_hook: false,
+        last_repair: &|| None,
+        report: &drop,
+    };
+    let judge = Judge::new(&cluster.rules, what.subject.api_version, what.subject.kind, resource.has_status);
+    let state = match judge.wants_hints() {
+        true => judge.with(&*context::hints(cluster, &what, deadline).await).state(object),
+        false => judge.state(object),
+    };
+    if matches!(state, State::Ready | State::Partial) {
+        return Report::READY;
+    }
+    if context::is_bound_later(cluster, &what, Some(object), deadline).await == Some(true) {
+        return Report::bound_later();
+    }
+    let cause = match pods::selector(object) {
+        Some(selector) => context::cause(cluster, object, &selector, deadline).await.flatten(),
+        None => None,
+    };
+    Report::of(&what, &state, "now", cause.as_deref())
+}
+
 /// Reports whether an object that is left as it is says that it will not become ready, and no other change may repair it.
 pub(crate) fn has_stalled(cluster: &Cluster, object: &Value, others_change: impl FnOnce() -> bool) -> bool {
     let [api_version, kind] = ["apiVersion", "kind"].map(|field| object[field].as_str().unwrap_or_default());
@@ -207,7 +244,7 @@ impl Wait<'_> {
                     continue;
                 }
                 () = sleep_until(next_report) => {
-                    (what.report)(self.interim("yet"));
+                    (what.report)(self.progress());
                     next_report = Instant::now() + REPORT_EVERY;
                     continue;
                 }
@@ -325,6 +362,13 @@ impl Wait<'_> {
         if let Some(Some(cause)) = self.stop.run_until_cancelled(cause).await {
             self.cause = cause;
         }
+    }
+
+    /// Returns what the wait is for. The note of a hook says so as it is.
+    fn progress(&self) -> Report {
+        let Report { readiness, note } = self.interim("yet");
+        let awaited = |note: &str| Some(format!("the object to be ready: {}", note.split_once(": ")?.1));
+        Report { readiness, note: if self.what.is_hook { note } else { note.and_then(|note| note.find(awaited)) } }
     }
 
     /// Returns the report on a wait that is not over, in which a stalled object may still recover.

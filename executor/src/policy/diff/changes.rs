@@ -1,7 +1,14 @@
 //! The changes to an object, field by field, with secret values masked (S22, D25). Pure.
 
 use serde_json::Value;
+use switchyard_service::status::capped;
 
+pub(crate) use super::shown::Shown;
+use super::{
+    lines::Lines,
+    lists::{self, Key},
+    shown::Masking,
+};
 use crate::{
     mask::Secrets,
     policy::{
@@ -13,10 +20,11 @@ use crate::{
 
 /// Maximum number of fields that are listed. Nobody reads the rewrite of a whole object field by field.
 const MAX_FIELDS: usize = 200;
-/// Maximum length of a value, in bytes.
-const MAX_VALUE: usize = 1024;
-/// Maximum length of a value within a sentence, in bytes.
-const MAX_IN_SENTENCE: usize = 120;
+/// Maximum size of the unified diff of a field, and of those of an object, in bytes.
+const MAX_UNIFIED: usize = 64 * 1024;
+const MAX_ALL_UNIFIED: usize = 256 * 1024;
+/// Maximum length of the key of a list item, in bytes.
+const MAX_KEY: usize = 256;
 /// Metadata that the API server writes. The annotations that our own applies add are left out too.
 const OF_THE_SERVER: [&str; 6] =
     [managed_fields::KEY, "resourceVersion", "generation", "uid", "creationTimestamp", "selfLink"];
@@ -27,24 +35,80 @@ pub(crate) struct FieldDiff {
     pub(crate) path: String,
     pub(crate) before: Shown,
     pub(crate) after: Shown,
+    /// The path in the object as it is, whose lists may have other positions. Empty if it has no such field.
+    pub(crate) path_before: String,
+    /// Key of the innermost list item that has one.
+    pub(crate) item: String,
+    pub(crate) unified: String,
+    pub(crate) lines_left_out: u32,
     /// Field manager that last wrote the field, where that was looked up.
     pub(crate) changed_by: Option<Box<ManagedFields>>,
 }
 
-/// A value for output.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Shown {
-    pub(crate) text: String,
-    /// Whether `text` is only the beginning of the value.
-    pub(crate) is_cut: bool,
+/// A field that differs, before it is masked.
+#[derive(Clone)]
+pub(crate) struct Change<'a> {
+    pub(crate) path: String,
+    pub(crate) before: Option<&'a Value>,
+    pub(crate) after: Option<&'a Value>,
+    path_before: String,
+    /// The nearest key of the path.
+    field: String,
+    /// The innermost list item that has a key.
+    item: Option<(Key, &'a Value)>,
+    /// The key, if the field is a list and the difference is the order of its items.
+    order: Option<Key>,
 }
 
-impl Shown {
-    /// Returns the value for use in a sentence: its beginning if it is long, `absent` if there is none.
-    pub(crate) fn in_sentence(&self) -> String {
-        match self.text.as_str() {
-            "" => "absent".to_owned(),
-            text => switchyard_service::status::capped(text, MAX_IN_SENTENCE),
+impl<'a> Change<'a> {
+    pub(crate) fn at(path: &str, before: Option<&'a Value>, after: Option<&'a Value>) -> Self {
+        let mut keys = segments(path).into_iter().flatten().rev();
+        let field = keys.find_map(|it| if let Segment::Key(key) = it { Some(key) } else { None }).unwrap_or_default();
+        Self { path: path.into(), before, after, path_before: path.into(), field, item: None, order: None }
+    }
+
+    /// Returns the innermost fields that differ, in the order of their paths.
+    pub(crate) fn in_detail(self) -> Vec<Self> {
+        let (mut changes, mut pending) = (Vec::new(), vec![self]);
+        while let Some(change) = pending.pop() {
+            match (change.before, change.after) {
+                (before, after) if before == after => {}
+                (Some(Value::Object(old)), Some(Value::Object(new))) => {
+                    let mut keys: Vec<_> =
+                        old.keys().chain(new.keys()).filter(|key| old.get(*key) != new.get(*key)).collect();
+                    keys.sort_unstable();
+                    keys.dedup();
+                    for key in keys.into_iter().rev().filter(|key| !is_of_the_server(&change.path, key)) {
+                        let (path, path_before) = (join(&change.path, key), join(&change.path_before, key));
+                        let (before, after) = (old.get(key), new.get(key));
+                        pending.push(Self { path, before, after, path_before, field: key.clone(), ..change });
+                    }
+                }
+                (Some(Value::Array(old)), Some(Value::Array(new))) => {
+                    let (pairs, key) = lists::matched(&change.field, old, new);
+                    pending.extend(pairs.iter().rev().map(|pair| change.of_item(*pair, key)));
+                    // Containers are started, and variables resolved, in the order of their lists.
+                    if !pairs.iter().filter_map(|(from, to)| to.and(*from)).is_sorted() {
+                        changes.push(Self { path_before: String::new(), order: key, ..change });
+                    }
+                }
+                _ => changes.push(change),
+            }
+        }
+        changes
+    }
+
+    fn of_item(&self, (from, to): lists::Pair, key: Option<Key>) -> Self {
+        let (before, after) = (from.and_then(|ix| self.before?.get(ix)), to.and_then(|ix| self.after?.get(ix)));
+        Self {
+            path: format!("{}[{}]", self.path, to.or(from).unwrap_or_default()),
+            path_before: from.map(|ix| format!("{}[{ix}]", self.path_before)).unwrap_or_default(),
+            field: self.field.clone(),
+            // The key says nothing new about an item that is shown as a whole.
+            item: key.zip(before.and(after)).or(self.item),
+            order: None,
+            before,
+            after,
         }
     }
 }
@@ -53,48 +117,48 @@ impl Shown {
 /// there is no object yet. Then nothing is listed, since everything would be new.
 /// `others` returns secrets that are masked in addition to those of the object; it is called only if there are differences.
 pub(crate) fn diff(before: Option<&Value>, after: &Value, others: impl FnOnce() -> Secrets) -> (Vec<FieldDiff>, u32) {
-    let Some(before) = before else { return (Vec::new(), 0) };
-    let (mut fields, mut left_out) = (Vec::new(), 0);
-    let mut pending = vec![(String::new(), Some(before), Some(after))];
-    while let Some((path, before, after)) = pending.pop() {
-        if before == after {
-            continue;
-        }
-        match (before, after) {
-            (Some(Value::Object(old)), Some(Value::Object(new))) => {
-                let mut keys: Vec<_> = old.keys().chain(new.keys()).collect();
-                keys.sort_unstable();
-                keys.dedup();
-                for key in keys.into_iter().rev().filter(|key| !is_of_the_server(&path, key)) {
-                    pending.push((join(&path, key), old.get(key), new.get(key)));
-                }
-            }
-            (Some(Value::Array(old)), Some(Value::Array(new))) => {
-                for ix in (0..old.len().max(new.len())).rev() {
-                    pending.push((format!("{path}[{ix}]"), old.get(ix), new.get(ix)));
-                }
-            }
-            _ if fields.len() == MAX_FIELDS => left_out += 1,
-            _ => fields.push((path, before, after)),
-        }
-    }
-    if fields.is_empty() {
-        return (Vec::new(), 0);
-    }
-    let secrets = [Secrets::of_value(before), Secrets::of_value(after), others()];
-    let mask = |text: &str| secrets.iter().fold(text.to_owned(), |text, secrets| secrets.mask(&text));
-    let show = |value: Option<&Value>| value.map(|value| shown(value, mask)).unwrap_or_default();
-    let fields = fields
-        .into_iter()
-        .map(|(path, before, after)| FieldDiff { path, before: show(before), after: show(after), changed_by: None })
-        .collect();
-    (fields, left_out)
+    diff_of(before, after, others, |_| true)
 }
 
-/// Masks a value, then cuts it to the maximum length.
-pub(crate) fn shown(value: &Value, mask: impl Fn(&str) -> String) -> Shown {
-    let masked = mask(&value.to_string());
-    Shown { is_cut: masked.len() > MAX_VALUE, text: switchyard_service::status::capped(&masked, MAX_VALUE) }
+/// Does the same for those fields whose path `counts`.
+pub(crate) fn diff_of(
+    before: Option<&Value>,
+    after: &Value,
+    others: impl FnOnce() -> Secrets,
+    counts: impl Fn(&Change<'_>) -> bool,
+) -> (Vec<FieldDiff>, u32) {
+    let Some(before) = before else { return (Vec::new(), 0) };
+    let mut changes = Change::at("", Some(before), Some(after)).in_detail();
+    changes.retain(counts);
+    if changes.is_empty() {
+        return (Vec::new(), 0);
+    }
+    // All at once: one value after the other, the old one would mask the beginning of a similar new one, and hide it from the search.
+    show(changes, &others().and(Secrets::of_value(before)).and(Secrets::of_value(after)))
+}
+
+/// Masks and cuts the first changes, and counts the others.
+pub(crate) fn show(changes: Vec<Change<'_>>, secrets: &Secrets) -> (Vec<FieldDiff>, u32) {
+    let (left_out, mut room) = (changes.len().saturating_sub(MAX_FIELDS) as u32, MAX_ALL_UNIFIED);
+    let field = |Change { path, before, after, path_before, field, item, order }: Change<'_>| {
+        let is_data = matches!(path.split(['.', '[']).next(), Some("data" | "stringData" | "binaryData"));
+        let masking = Masking { secrets, key: &field, is_data };
+        let name = |key: Key, item: &Value| {
+            format!("{}={}", key[0], Masking { key: key[0], ..masking }.text(&lists::key_part(item, key[0])))
+        };
+        let (shown, mut lines) = masking.show(before, after);
+        if let Some(key) = order {
+            let items = [before, after].map(|list| list.and_then(Value::as_array).into_iter().flatten());
+            let [old, new] = items.map(|items| items.map(|item| name(key, item) + "\n").collect::<String>());
+            lines = Some(Lines::new(&old, &new, str::to_owned));
+        }
+        let (unified, lines_left_out) = lines.map(|lines| lines.unified(room.min(MAX_UNIFIED))).unwrap_or_default();
+        room -= unified.len();
+        let ([before, after], item) =
+            (shown, item.map(|(key, item)| capped(&name(key, item), MAX_KEY)).unwrap_or_default());
+        FieldDiff { path, before, after, path_before, item, unified, lines_left_out, changed_by: None }
+    };
+    (changes.into_iter().take(MAX_FIELDS).map(field).collect(), left_out)
 }
 
 fn is_of_the_server(path: &str, key: &str) -> bool {
@@ -149,7 +213,7 @@ pub(crate) fn segments(path: &str) -> Option<Vec<Segment>> {
 mod tests {
     use serde_json::json;
 
-    use super::*;
+    use super::{super::shown::MAX_VALUE, *};
 
     #[test]
     fn fields_that_differ_are_listed_and_what_the_server_writes_is_not() {

@@ -5,15 +5,17 @@
 //! `stringData`, base64 with line breaks. The object's schema is not known here, so a declared zero value that is
 //! absent counts as held, unless a table says that absence has another meaning.
 
-use std::collections::{HashMap, HashSet};
-
 use base64::{Engine, prelude::BASE64_STANDARD};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Map, Value};
 
 use crate::{
+    mask::Secrets,
     plan::quantity::Quantity,
-    policy::diff::changes::{self, FieldDiff},
+    policy::diff::{
+        changes::{self, Change, FieldDiff},
+        lists::by_key,
+    },
 };
 
 /// Maximum number of differences that are reported. An object with more was not written at all.
@@ -47,35 +49,13 @@ const BOOKKEEPING: [&str; 7] = [
     "component.meshery.io/id",
 ];
 
-/// Lists of maps that Kubernetes merges by key
-/// (<https://kubernetes.io/docs/reference/using-api/server-side-apply/#merge-strategy>). Others may add items to them.
-const KEYED: [(&str, &[&str]); 21] = [
-    ("containers", &["name"]),
-    ("initContainers", &["name"]),
-    ("ephemeralContainers", &["name"]),
-    ("volumes", &["name"]),
-    ("env", &["name"]),
-    ("imagePullSecrets", &["name"]),
-    ("webhooks", &["name"]),
-    ("matchConditions", &["name"]),
-    ("resourceClaims", &["name"]),
-    ("schedulingGates", &["name"]),
-    ("versions", &["name"]),
-    ("secrets", &["name"]),
-    ("volumeMounts", &["mountPath"]),
-    ("volumeDevices", &["devicePath"]),
-    ("hostAliases", &["ip"]),
-    ("topologySpreadConstraints", &["topologyKey", "whenUnsatisfiable"]),
-    ("ports", &["containerPort", "protocol"]),
-    ("ports", &["port", "protocol"]),
-    ("conditions", &["type"]),
-    ("ownerReferences", &["uid"]),
-    ("resources", &["resourceName"]),
-];
-
 /// Lists without a key that admission plugins and controllers
 /// add items to, or that an API server fills if they are empty.
 const ADDED_TO: [&str; 6] = ["finalizers", "tolerations", "policyTypes", "ipFamilies", "clusterIPs", "externalIPs"];
+
+/// What an API server adds to the items of lists that have no key.
+const DEFAULTS: [(&str, &str); 4] =
+    [(".protocol", "TCP"), (".apiGroup", "rbac.authorization.k8s.io"), (".scope", "*"), (".fieldRef.apiVersion", "v1")];
 
 /// Fields whose absence differs from their zero value, so that an API server stores the zero value.
 const ZERO_COUNTS: [&str; 16] = [
@@ -149,15 +129,22 @@ fn first_differences<'a>(declared: &'a Value, object: &'a Value, most: usize) ->
 
 /// Converts differences for output, with values masked and cut.
 /// `before` is the value in the object, `after` the declared one.
-pub(crate) fn to_diffs(differences: &[Difference<'_>], mask: impl Fn(&str) -> String) -> Vec<FieldDiff> {
-    let show = |value: Option<&Value>| value.map(|value| changes::shown(value, &mask)).unwrap_or_default();
-    let diff = |it: &Difference<'_>| FieldDiff {
-        path: it.path.clone(),
-        before: show(it.found),
-        after: show(Some(it.declared)),
-        changed_by: None,
-    };
-    differences.iter().map(diff).collect()
+pub(crate) fn to_diffs(differences: &[Difference<'_>], secrets: &Secrets) -> Vec<FieldDiff> {
+    let changes = differences.iter().map(|it| Change::at(&it.path, it.found, Some(it.declared)));
+    changes::show(changes.collect(), secrets).0
+}
+
+impl<'a> Difference<'a> {
+    /// Returns what applying the declared value changes, with lists item by item.
+    pub(crate) fn changes(&self) -> Vec<Change<'a>> {
+        let mut changes = Change::at(&self.path, self.found, Some(self.declared)).in_detail();
+        let is_default = |it: &Change<'_>| {
+            let value = it.before.and_then(Value::as_str).filter(|_| it.after.is_none());
+            DEFAULTS.iter().any(|(end, default)| it.path.ends_with(end) && value == Some(default))
+        };
+        changes.retain(|it| !is_default(it));
+        changes
+    }
 }
 
 /// Position of the walk.
@@ -271,7 +258,7 @@ impl<'a> Walk<'a> {
         (declared, items): (&'a Value, &'a [Value]),
         (found, others): (&'a Value, &'a [Value]),
     ) {
-        if let Some(pairs) = by_key(at.field, items, others) {
+        if let Some((_, pairs)) = by_key(at.field, items, others) {
             let mut last = None;
             for (ix, (item, other)) in items.iter().zip(pairs).enumerate() {
                 self.value(&at.item(ix), item, other.map(|other| &others[other]));
@@ -300,29 +287,6 @@ fn holds(declared: &Value, item: &Value) -> bool {
     let mut walk = Walk { found: Vec::new(), most: 1 };
     walk.value(&Position::root(""), declared, Some(item));
     walk.found.is_empty()
-}
-
-/// Returns for each item the position of the other one with the same key. `None` if the list is not known to have a
-/// key, or if not every item has a key of its own.
-fn by_key(field: &str, items: &[Value], others: &[Value]) -> Option<Vec<Option<usize>>> {
-    let keys = KEYED.iter().filter(|(list, _)| *list == field).map(|(_, key)| *key);
-    let mut keys = keys.filter(|key| items.iter().all(|item| item.get(key[0]).is_some()));
-    keys.find_map(|key| {
-        let of = |item: &Value| key.iter().map(|part| key_part(item, part)).collect::<Vec<_>>();
-        let declared: HashSet<_> = items.iter().map(of).collect();
-        let positions: HashMap<_, _> = others.iter().enumerate().map(|(ix, other)| (of(other), ix)).collect();
-        let unique = declared.len() == items.len() && positions.len() == others.len();
-        unique.then(|| items.iter().map(|item| positions.get(&of(item)).copied()).collect())
-    })
-}
-
-fn key_part(item: &Value, part: &str) -> String {
-    match item.get(part) {
-        Some(Value::String(text)) => text.clone(),
-        Some(value) if !value.is_null() => value.to_string(),
-        _ if part == "protocol" => "TCP".into(),
-        _ => String::new(),
-    }
 }
 
 /// Reports whether a declared value is equivalent to an absent one, so that an API server need not store it.

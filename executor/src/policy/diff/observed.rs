@@ -41,7 +41,7 @@ pub(crate) fn token(
         own.for_each(|entry| add(entry.tree()));
         let differences = compare::all_differences(declared, object);
         let secrets = if differences.is_empty() { Secrets::default() } else { secrets(object) };
-        for Difference { path, found, .. } in differences {
+        for Difference { path, found, declared: planned } in differences {
             add(&path.into());
             // The digest of a secret would let others test what they guess. The resource version changes with it.
             let is_secret = |it: &Value| {
@@ -49,7 +49,7 @@ pub(crate) fn token(
                 declared["kind"] == "Secret" || secrets.mask(&text) != text
             };
             add(match found {
-                Some(found) if is_secret(found) => &metadata["resourceVersion"],
+                Some(found) if is_secret(found) || is_secret(planned) => &metadata["resourceVersion"],
                 Some(found) => found,
                 None => &Value::Null,
             });

@@ -43,25 +43,36 @@ pub(crate) fn explain(workload: &Value, pods: &[Value]) -> Option<String> {
     explained.max().map(|(_, _, why)| why)
 }
 
-/// Returns the pod and the container whose log tells most about the Job or Pod with this uid: the newest that has failed, or else
-/// the newest that runs.
-pub(crate) fn to_blame<'p>(uid: &str, pods: &'p [Value]) -> Option<(&'p Value, &'p str)> {
-    let is_meant = |pod: &&Value| {
-        pod["metadata"]["uid"] == uid || list(&pod["metadata"]["ownerReferences"]).iter().any(|it| it["uid"] == uid)
-    };
+/// The container whose log tells most about a workload.
+pub(crate) struct Blamed<'p> {
+    pub(crate) pod: &'p Value,
+    pub(crate) container: &'p str,
+    /// False if it runs, and has not failed before.
+    pub(crate) has_failed: bool,
+    /// Whether it runs again, so that the log of its failure is the previous one.
+    pub(crate) has_restarted: bool,
+}
+
+/// Returns the newest container of a workload or Pod that has failed and is not ready since, or else the newest that runs.
+pub(crate) fn to_blame<'p>(workload: &Value, pods: &'p [Value]) -> Option<Blamed<'p>> {
+    let is_meant = |pod: &&Value| pod["metadata"]["uid"] == workload["metadata"]["uid"] || is_owned(pod, workload);
     let containers = pods.iter().filter(is_meant).flat_map(|pod| {
         let all = list(&pod["status"]["initContainerStatuses"]).iter().chain(list(&pod["status"]["containerStatuses"]));
         all.map(move |container| (pod, container))
     });
     let has_failed = |container: &Value| {
-        ["state", "lastState"]
-            .iter()
-            .any(|it| container[it]["terminated"]["exitCode"].as_i64().is_some_and(|it| it != 0))
+        let has_error = |state: &&str| container[state]["terminated"]["exitCode"].as_i64().is_some_and(|it| it != 0);
+        ["state", "lastState"].iter().any(has_error) && (container["ready"] != true || workload["kind"] == "Job")
     };
-    let started = containers.filter(|(_, it)| has_failed(it) || it["state"]["running"].is_object());
-    let (pod, container) =
-        started.max_by_key(|(pod, it)| (has_failed(it), text(&pod["metadata"]["creationTimestamp"])))?;
-    Some((pod, text(&container["name"])))
+    let runs = |container: &Value| container["state"]["running"].is_object();
+    let started = containers.filter(|(_, it)| has_failed(it) || runs(it));
+    let (pod, it) = started.max_by_key(|(pod, it)| (has_failed(it), text(&pod["metadata"]["creationTimestamp"])))?;
+    Some(Blamed {
+        pod,
+        container: text(&it["name"]),
+        has_failed: has_failed(it),
+        has_restarted: has_failed(it) && runs(it),
+    })
 }
 
 /// Reports whether only events tell why the pods of a workload cannot be created. The others have a condition for that.
@@ -105,7 +116,10 @@ pub(super) fn trouble(pod: &Value) -> Option<String> {
     let status = &pod["status"];
     let containers = || list(&status["initContainerStatuses"]).iter().chain(list(&status["containerStatuses"]));
     let of_pod = || status["reason"].is_string().then(|| describe(status));
-    containers().find_map(failure).or_else(of_pod).or_else(|| containers().find_map(delay))
+    // Its containers may all be ready while a readiness gate is not.
+    let of_gate =
+        || condition(pod, "Ready").filter(|it| it["status"] == "False" && it["message"].is_string()).map(describe);
+    containers().find_map(failure).or_else(of_pod).or_else(|| containers().find_map(delay)).or_else(of_gate)
 }
 
 fn failure(container: &Value) -> Option<String> {

@@ -108,7 +108,7 @@ fn waiting_for(plan: &Plan, step: StepIx, target: Target, unit: &Unit) -> (Strin
                 unit.end.last.as_ref().and_then(|last| last.as_ref().err()).map(|failure| failure.message.as_str());
             (format!("the next attempt: {}", why.unwrap_or_default()), unknown)
         }
-        Phase::Waiting(Ready { readiness, note }) => (note.clone().unwrap_or_default(), *readiness),
+        Phase::Waiting(Ready { readiness, note, .. }) => (note.clone().unwrap_or_default(), *readiness),
         Phase::Written if plan.steps[step].hook().is_some() => ("the hook to complete".into(), unknown),
         Phase::Written if plan.operation == v1::Operation::Undeploy => ("the object to be deleted".into(), unknown),
         Phase::Written => match &plan.steps[step].work {

@@ -61,8 +61,12 @@ impl<F: Actions> Driver<F> {
         let recorded =
             self.account.earlier.reverted.get(&step).and_then(|results| results.get(&target)?.error.as_ref());
         let failed = recorded.map(|error| Attempt::ended(Verdict::Refused(Failure::recorded(error))));
-        let nothing =
-            Worked { attempt: Some(failed.unwrap_or_else(Attempt::nothing_to_revert)), began: now, needs: Vec::new() };
+        let nothing = Worked {
+            attempt: Some(failed.unwrap_or_else(Attempt::nothing_to_revert)),
+            began: now,
+            needs: Vec::new(),
+            call: None,
+        };
         self.work(step, target, Work::Attempt, ready(nothing));
     }
 

@@ -121,6 +121,7 @@ fn plan(text: &str) -> Arc<Plan> {
         has_outer_id: false,
         options: Options {
             allow_prune_all: false,
+            report_diff: false,
             step_timeout: Some(Duration::from_secs(60)),
             max_in_flight: None,
             force_conflicts: false,

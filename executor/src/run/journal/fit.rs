@@ -67,6 +67,8 @@ pub(crate) fn brief(mut event: Event) -> Event {
         target.warnings.truncate(1);
         target.warnings.iter_mut().for_each(|warning| *warning = repeated(warning));
         target.altered.clear();
+        target.container_log = None;
+        shorten(&mut target.would_fail, MAX_REPEATED);
         target.kept.iter_mut().for_each(|kept| kept.message = repeated(&kept.message));
         if !target.diff.is_empty() {
             target.warnings.push(format!("{} changed fields were left out", target.diff.len()));

@@ -25,7 +25,7 @@ use super::{
     states::States,
     summary::{self, Row},
     target_result,
-    telemetry::{self, Roots},
+    telemetry::{self, Problem, Spans},
     unit::UnitEnd,
 };
 use crate::{
@@ -104,11 +104,13 @@ struct Open {
     needs: Needs,
     /// Size of the diffs of its targets so far, in bytes.
     diff_bytes: usize,
+    /// What has failed first.
+    problem: Option<Problem>,
 }
 
 impl Open {
     fn new(began: Instant, span: Span) -> Self {
-        Self { began, span, targets: Vec::new(), needs: Vec::new(), diff_bytes: 0 }
+        Self { began, span, targets: Vec::new(), needs: Vec::new(), diff_bytes: 0, problem: None }
     }
 
     /// Keeps a result for that of the step.
@@ -134,8 +136,7 @@ pub(crate) struct Account {
     began: (Instant, Duration),
     open: HashMap<StepIx, Open>,
     ended: Steps<Option<Row>>,
-    /// Spans of the steps because of which others are withheld.
-    roots: Roots,
+    spans: Spans,
     /// The step that wrote each object first, by target and uid of the object.
     writers: HashMap<(Target, String), StepIx>,
     /// Size of all `StepProgress` events so far, in bytes.
@@ -157,7 +158,7 @@ impl Account {
             began: (Instant::now(), earlier.age(SystemTime::now())),
             open: HashMap::new(),
             ended: plan.steps.iter().map(|_| None).collect(),
-            roots: Roots::default(),
+            spans: Spans::new(plan.clone()),
             writers: HashMap::new(),
             progress_bytes: 0,
             has_doubted: false,
@@ -175,16 +176,21 @@ impl Account {
 
     /// Records that work on a step begins, if it has not begun yet. Returns the step's span.
     pub(crate) fn began(&mut self, step: StepIx) -> Span {
-        let Self { open, plan, journal, .. } = self;
+        let Self { open, plan, journal, spans, .. } = self;
         let open = open.entry(step).or_insert_with(|| {
             let step = &plan.steps[step];
             journal.append(Event::StepStarted(v1::StepStarted {
                 step_id: step.id.clone(),
                 component: step.component.name.clone(),
             }));
-            Open::new(Instant::now(), telemetry::span_of(step))
+            Open::new(Instant::now(), spans.of_step(step))
         });
         open.span.clone()
+    }
+
+    /// Returns the span for work on a unit during a rollback. `verb` says which.
+    pub(crate) fn span_of_rollback(&self, verb: &str, step: StepIx, target: Target) -> Span {
+        self.spans.of_rollback(verb, &self.plan.steps[step], target, &self.rollback.because)
     }
 
     /// Records results for the charts that a step needs.
@@ -252,7 +258,8 @@ impl Account {
     }
 
     /// Records the result of a unit. `unit` is `None` if it was never attempted.
-    pub(crate) fn unit_ended(&mut self, step: StepIx, target: Target, outcome: UnitOutcome, unit: Option<UnitEnd>) {
+    pub(crate) fn unit_ended(&mut self, step: StepIx, target: Target, outcome: UnitOutcome, mut unit: Option<UnitEnd>) {
+        let call = unit.as_mut().and_then(|unit| unit.call.take());
         let results = match unit {
             Some(mut unit) => {
                 self.annotate(step, target, &mut unit);
@@ -267,16 +274,31 @@ impl Account {
                 vec![(target.cluster(), v1::TargetResult { error: why.as_ref().map(failure), ..result })]
             }
         };
-        if !self.plan.compares {
-            let (run_id, own) = (&self.ids.run_id, &results[0].1);
-            let log = || telemetry::log_target(run_id, &self.plan.steps[step], own, "component did not succeed");
-            self.open[&step].span.in_scope(log);
-        }
+        self.show_problems(step, outcome == UnitOutcome::NotReady, &results, call);
         if let Target::Adapter(_) = target {
             let results = || results.iter().map(|(_, result)| result.clone()).collect();
             self.recorder.note(|| Checkpoint::Called(checkpoint::Called { step: step.0, results: results() }));
         }
         self.add_results(step, target, outcome, results, 0);
+    }
+
+    /// Shows in the trace and the log what has failed in a unit. `call` is the span of its last write, if that did not succeed.
+    fn show_problems(&mut self, step: StepIx, is_late: bool, results: &Results, call: Option<Span>) {
+        let Self { plan, open, spans, ids, .. } = self;
+        let open = open.get_mut(&step).expect("a step is open while it is worked on");
+        for (position, (_, result)) in results.iter().enumerate() {
+            let Some(problem) = Problem::of(plan, result, is_late) else { continue };
+            spans.failed(step, &open.span, &problem);
+            if position == 0 && !is_late {
+                problem.mark_call(call.as_ref());
+            }
+            // What the check of an adapter's work has found is in the failure of the adapter too.
+            if !plan.compares && (position == 0 || is_late) {
+                let what = if is_late { "component is not ready" } else { "component did not succeed" };
+                open.span.in_scope(|| problem.log(&ids.run_id, &plan.steps[step], result, what));
+            }
+            open.problem.get_or_insert(problem);
+        }
     }
 
     /// Adds to a unit what only the whole run shows, and counts the objects that it has kept.
@@ -350,8 +372,8 @@ impl Account {
             ..Default::default()
         };
         let mut because = match ending {
-            Ending::Succeeded | Ending::NotReady => String::new(),
-            Ending::Failed | Ending::Indeterminate => {
+            Ending::Succeeded => String::new(),
+            Ending::Failed | Ending::Indeterminate | Ending::NotReady => {
                 self.causes.failure_of(ix).map(|failure| failure.message.clone()).unwrap_or_default()
             }
             Ending::Cancelled => self.causes.not_attempted().map(|why| why.message).unwrap_or_default(),
@@ -377,10 +399,11 @@ impl Account {
                 if outcome != v1::Outcome::Succeeded {
                     because.extend(result.prerequisites.iter().filter_map(missing));
                 }
-                telemetry::ended(&open.span, outcome, &because, &result.targets);
-                if ending != Ending::Succeeded {
-                    self.roots.keep(ix, &open.span);
-                }
+                // A wait that only reports has no failure, but the trace says what it has found.
+                let late =
+                    result.targets.iter().filter(|it| is_not_ready(it.readiness())).find_map(|it| it.warnings.last());
+                let shown = late.filter(|_| because.is_empty()).unwrap_or(&because);
+                self.spans.ended(ix, &open.span, outcome, shown, open.problem.as_ref());
             }
             None => {
                 result.elapsed = duration(Duration::ZERO);
@@ -392,7 +415,7 @@ impl Account {
                     _ => None,
                 };
                 if recorded.is_none() {
-                    self.roots.not_attempted(step, outcome, &because, root);
+                    self.spans.not_attempted(ix, outcome, &because, root);
                 }
             }
         }
@@ -464,11 +487,16 @@ impl Account {
     }
 
     pub(crate) fn recorded_hook(&mut self, report: RecordedHook) {
+        if let Some(Err(verdict)) = report.end.as_ref().map(|(attempt, _)| &attempt.result) {
+            let problem = Problem::on_cluster(&self.plan.clusters[report.cluster], verdict.failure());
+            self.spans.note(&format!("hook {}", report.object.name), &problem);
+        }
         self.hooks.report(&self.plan, report, &self.journal);
     }
 
     /// Reports the objects of the design that are no longer in the plan.
     pub(crate) fn left_over(&mut self, search: Search) {
+        search.found.iter().for_each(|left_over| self.spans.left_over(left_over));
         self.left_overs.found(&self.plan, search, &self.journal);
     }
 
@@ -521,7 +549,9 @@ impl Account {
     pub(crate) fn run_ended(self, verdict: v1::Verdict, is_first_run: bool) -> Finished {
         let (Facts { steps: counts, stopped_by, .. }, elapsed) = (self.facts(), self.elapsed());
         let (marks, run) = self.marks(verdict);
-        let Self { plan, journal, earlier, ids, ended, left_overs, hooks, .. } = self;
+        self.spans.run_ended(verdict, self.causes.stop.as_ref().map(|stop| (stop.by, stop.reason.as_str())));
+        let Self { plan, journal, earlier, ids, ended, left_overs, hooks, causes, .. } = self;
+        let cancel_reason = causes.stop.map(|stop| stop.reason).unwrap_or_default();
         let LeftOvers { total, kept, is_searched, mut warnings, .. } = left_overs;
         warnings.splice(..0, hooks.into_warnings(run.is_rolled_back));
         let (state, clusters) = States::decide(&plan, &marks, run);
@@ -531,7 +561,8 @@ impl Account {
             warnings.push("the run failed or was stopped before the search for left-overs, so some may remain".into());
         }
         let finished = Finished { verdict, state, counts, cancelled_by: stopped_by.unwrap_or_default(), elapsed };
-        let of_run = v1::RunSummary { left_overs: total, kept, warnings, clusters, ..finished.summary(ids) };
+        let of_run =
+            v1::RunSummary { left_overs: total, kept, warnings, clusters, cancel_reason, ..finished.summary(ids) };
         let rows = ended.into_iter().map(|row| row.expect("every step has ended")).collect();
         for message in summary::summary(&plan, &rows, of_run) {
             journal.append(Event::Summary(message));

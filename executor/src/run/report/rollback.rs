@@ -7,12 +7,12 @@ use std::{
 };
 
 use switchyard_proto::v1;
-use tracing::Span;
 
 use super::{
     duration, failure, is_not_ready, kept_object, object,
     summary::Row,
-    target_result, telemetry,
+    target_result,
+    telemetry::{self, Problem},
     unit::{UnitEnd, set_readiness},
 };
 use crate::{
@@ -73,11 +73,6 @@ impl Rollback {
         !rest.is_empty()
     }
 
-    /// Returns the span for reverting a step on a target.
-    pub(crate) fn span(&self, step: StepIx) -> Span {
-        telemetry::span_of_rollback(&self.plan.steps[step])
-    }
-
     /// Returns the results so far of reverting a step.
     pub(super) fn results(&self, step: StepIx) -> Option<&BTreeMap<Target, v1::TargetResult>> {
         self.targets.get(&step)
@@ -94,7 +89,7 @@ impl Rollback {
 
     /// Records the result of reverting a unit that the run may have changed. `unit` is `None` if that was not attempted.
     pub(crate) fn unit_reverted(&mut self, step: StepIx, target: Target, outcome: UnitOutcome, unit: Option<UnitEnd>) {
-        let Some(UnitEnd { sent, elapsed, warnings, last, kept, .. }) = unit else {
+        let Some(UnitEnd { sent, elapsed, warnings, last, kept, call, span, .. }) = unit else {
             let result = self.not_reverted(step, target, SHUTTING_DOWN);
             self.targets.entry(step).or_default().entry(target).or_insert(result);
             return;
@@ -118,20 +113,29 @@ impl Rollback {
             }
             None => {}
         }
-        telemetry::log_target(&self.run_id, &self.plan.steps[step], &result, "component was not rolled back");
+        if let Some(problem) = Problem::of(&self.plan, &result, false) {
+            problem.log(&self.run_id, &self.plan.steps[step], &result, "component was not rolled back");
+            problem.mark_call(call.as_ref());
+            span.iter().for_each(|span| problem.mark(span, ""));
+        }
         self.targets.entry(step).or_default().insert(target, result);
     }
 
     /// Records the readiness of what was restored. `unit` is `None` if the wait did not begin.
     pub(crate) fn unit_awaited(&mut self, step: StepIx, target: Target, unit: Option<UnitEnd>) {
         let Some(result) = self.targets.get_mut(&step).and_then(|it| it.get_mut(&target)) else { return };
-        match unit.and_then(|unit| unit.last) {
+        let UnitEnd { last, span, .. } = unit.unwrap_or_default();
+        match last {
             Some(Ok(done)) => set_readiness(result, done.readiness),
             Some(Err(why)) => {
                 result.set_readiness(v1::Readiness::Unknown);
                 result.warnings.push(why.message);
             }
             None => {}
+        }
+        if let Some(problem) = Problem::of(&self.plan, result, true).filter(|_| is_not_ready(result.readiness())) {
+            problem.log(&self.run_id, &self.plan.steps[step], result, "component is not ready after the rollback");
+            span.iter().for_each(|span| problem.mark(span, ""));
         }
     }
 

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use switchyard_proto::v1;
+use tracing::Span;
 
-use super::{duration, failure, kept_object, object, target_result};
+use super::{cause, duration, failure, kept_object, object, target_result};
 use crate::{
     actions::{Checked, Done, Observed, Ready},
     plan::{
@@ -36,6 +37,10 @@ pub(crate) struct UnitEnd {
     /// What an attempt has changed before it failed.
     pub(crate) changed: Option<v1::Change>,
     pub(crate) hook: Option<Box<v1::HookResult>>,
+    /// Span of the last attempt's write, if that did not succeed.
+    pub(crate) call: Option<Span>,
+    /// Span of the last attempt, in a rollback.
+    pub(crate) span: Option<Span>,
 }
 
 impl UnitEnd {
@@ -89,7 +94,8 @@ fn set_done(result: &mut v1::TargetResult, done: Done) {
 }
 
 fn set_observed(result: &mut v1::TargetResult, observed: Observed) {
-    let Observed { token, standing, object: found, diff, diff_left_out } = observed;
+    let Observed { token, standing, object: found, diff, diff_left_out, would_fail } = observed;
+    result.would_fail = would_fail.as_ref().map(failure);
     result.observed = token;
     result.standing = standing.into();
     if !diff.is_empty() {
@@ -103,20 +109,24 @@ fn set_observed(result: &mut v1::TargetResult, observed: Observed) {
 
 /// Sets the readiness. Why an object is not ready becomes the last warning.
 pub(super) fn set_readiness(result: &mut v1::TargetResult, ready: Option<Ready>) {
-    if let Some(Ready { readiness, note }) = ready {
+    if let Some(Ready { readiness, note, log }) = ready {
+        result.container_log = log.as_deref().map(cause);
         result.readiness = readiness.into();
         result.warnings.extend(note);
     }
 }
 
 fn field_diff(field: FieldDiff) -> v1::FieldDiff {
-    let FieldDiff { path, before, after, changed_by } = field;
+    let FieldDiff { path, before, after, item, unified, lines_left_out, changed_by, .. } = field;
     v1::FieldDiff {
         path,
         before: before.text,
         after: after.text,
         before_cut: before.is_cut,
         after_cut: after.is_cut,
+        item,
+        unified_diff: unified,
+        lines_left_out,
         changed_by: changed_by.map(|owner| field_owner(*owner)),
     }
 }

@@ -17,7 +17,12 @@ const STATUS: &str = "http.response.status_code";
 /// Reports whether a span is a request of ours to an API server.
 fn is_request(span: &Span) -> bool {
     // The span of a failed step has the cluster's name too.
-    is_ours(span) && span.attribute(CLUSTER).is_some() && !span.name.starts_with("step ")
+    is_ours(span) && span.attribute(CLUSTER).is_some() && verb(span).bytes().all(|byte| byte.is_ascii_uppercase())
+}
+
+/// Returns the name of a span; of a request only method and resource, since the step above it names the object.
+fn short_name(span: &Span) -> &str {
+    span.name.match_indices(' ').nth(1).filter(|_| is_request(span)).map_or(&span.name, |(end, _)| &span.name[..end])
 }
 
 /// Reports whether a span is a write that the executor sent.
@@ -110,7 +115,7 @@ impl<'a> Tree<'a> {
 
     fn reads(&mut self, reads: &[&'a Span], indent: &str, branch: &str) {
         let verb = reads.first().map_or("", |span| verb(span));
-        let names: BTreeSet<&str> = reads.iter().map(|span| span.name[verb.len()..].trim_start()).collect();
+        let names: BTreeSet<&str> = reads.iter().map(|span| short_name(span)[verb.len()..].trim_start()).collect();
         let clusters: BTreeSet<&str> = reads.iter().filter_map(|span| span.attribute(CLUSTER)).collect();
         let (names, clusters) = (Vec::from_iter(names).join(", "), Vec::from_iter(clusters).join(", "));
         let start = reads.iter().map(|span| span.start).min().unwrap_or_default();
@@ -130,7 +135,7 @@ impl<'a> Tree<'a> {
         let name = match span.name.rsplit_once('/') {
             // A method with its package and service.
             Some((service, method)) if service.starts_with("switchyard.") => method,
-            _ => &span.name,
+            _ => short_name(span),
         };
         let paint = if is_ours(span) { Paint::Strong } else { Paint::Plain };
         let mut text = self.screen.paint(paint, name);
@@ -138,7 +143,7 @@ impl<'a> Tree<'a> {
         if !is_ours(span) || is_call {
             text += &self.screen.paint(Paint::Faint, format!(" ({})", span.service));
         }
-        if let Some(cluster) = span.attribute(CLUSTER) {
+        if let Some(cluster) = span.attribute(CLUSTER).filter(|it| !name.contains(&format!(" on {it}"))) {
             text += &format!(" on {cluster}");
         }
         if let Some(status) = span.attribute(STATUS).filter(|_| is_ours(span)) {
@@ -218,12 +223,12 @@ mod tests {
             span("x", "away", ours, "switchyard.v1.ExecutorService/Execute", &[("rpc.method", "Execute")]),
             span("l", "x", ours, "PATCH leases", &[west, (STATUS, "201")]),
             span("al", "l", "apiserver", "PATCH", &[]),
-            span("r1", "x", ours, "GET /version", &[east]),
+            span("r1", "x", ours, "GET /version on east", &[east]),
             span("r2", "x", ours, "GET /api", &[west]),
             span("a0", "r1", "apiserver", "GET", &[]),
             span("s", "x", ours, "step db", &[]),
             span("w1", "s", ours, "WATCH secrets", &[east]),
-            span("p1", "s", ours, "PATCH secrets", &[east, (STATUS, "201")]),
+            span("p1", "s", ours, "PATCH secrets shop/db on east", &[east, (STATUS, "201")]),
             span("a1", "p1", "apiserver", "PATCH", &[]),
             span("e1", "a1", "etcd", "txn", &[]),
             span("p2", "s", ours, "PATCH secrets", &[west, (STATUS, "201")]),

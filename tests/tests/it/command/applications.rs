@@ -34,6 +34,8 @@ async fn published_applications_deploy_in_one_go_and_leave_nothing() {
     assert!(!applications.is_empty());
     for (ix, path) in applications.iter().enumerate() {
         let (name, files) = (format!("--name app-{ix}"), format!("-f '{}'", path.display()));
+        let validated = user.run(&format!("switchyard validate {name} {files} --strict")).await;
+        assert_eq!(validated.code, 0, "{}", validated.err);
         for undeploy in [&files, ""] {
             user.run(&format!("switchyard deploy {name} {files} --dry-run")).await.ends(0, &["to create"]);
             user.run(&format!("switchyard deploy {name} {files} -y")).await.ends(0, &["created"]);

@@ -27,7 +27,7 @@ async fn design_with_an_unknown_model_is_planned_directly_and_a_line_says_so() {
     user.write("registry.yaml", &read("tests/examples/registry.yaml"));
 
     let direct = user.run("switchyard plan -f shop.yaml").await;
-    direct.ends(0, &["NetworkPolicy shop/db-access default"]).notes(&["every model is applied directly"]);
+    direct.ends(0, &["NetworkPolicy shop/db-access every cluster"]).notes(&["every model is applied directly"]);
     assert_eq!(user.run("switchyard plan -f shop.yaml --registry registry.yaml").await.ends(0, &[]).err, "");
 }
 

@@ -29,7 +29,7 @@ async fn command_is_one_trace_over_http_and_a_failed_export_is_only_a_warning() 
         assert!(!ran.err.contains("INFO"), "{}", ran.err);
         let id = events.iter().find_map(|event| event["runStarted"]["traceId"].as_str()).expect(&ran.out);
         let whole = collector.wait_for(id, LIMIT, |trace| {
-            let below_command = |span| trace.named("switchyard").any(|command| trace.is_below(span, command));
+            let below_command = |span| trace.named("deploy traces").any(|command| trace.is_below(span, command));
             trace.of(service).filter(|span| span.name == "step one").any(below_command)
         });
         whole.await.unwrap();

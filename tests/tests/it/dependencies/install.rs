@@ -301,7 +301,7 @@ async fn what_helm_does_is_in_the_trace() {
     }
     assert_eq!(trace.named("helm pull").count(), 1);
     // Case 351: the result is reported, and asking for the status is not a failure.
-    let span = format!("chart {name}");
+    let span = format!("chart {name} on east");
     let chart = trace.named(&span).next().unwrap();
     assert!(trace.is_below(install, chart) && trace.is_below(chart, step), "{}", trace.tree());
     assert_eq!(chart.attribute("switchyard.chart.note"), Some(&*format!("{name}-1.0.0 was installed")));

@@ -132,7 +132,9 @@ async fn subcommands_flags_variables_and_values_are_still_there() {
 /// Returns each flag of a help text with the words that describe it. A default is one word, as in `default:50`.
 fn options(help: &str) -> BTreeMap<String, Vec<String>> {
     let mut found: Vec<(String, Vec<String>)> = Vec::new();
-    for line in help.replace("[default: ", "[default:").lines() {
+    // The help is wrapped, also within the brackets.
+    let help = help.split("[default:").map(str::trim_start).collect::<Vec<_>>().join("[default:");
+    for line in help.lines() {
         let words = line.split([' ', ',', '=', '[', ']']).map(|word| word.trim_end_matches([':', '.']).to_owned());
         // Descriptions on lines of their own are indented further.
         if line.trim_start().starts_with('-') && !line.starts_with("       ") {

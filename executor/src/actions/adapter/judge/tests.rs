@@ -28,7 +28,7 @@ fn other_than_declared() -> Seen {
         path: path.into(),
         before: shown(before),
         after: shown(after),
-        changed_by: None,
+        ..FieldDiff::default()
     };
     there(None, Change::Unchanged, vec![field("spec.a", "1", "2"), field("spec.b", "", "3")])
 }

@@ -30,6 +30,9 @@ pub(crate) enum Error {
     Denied,
     #[error("{asked}, and the executor has {known}; send a kubeconfig or name a context that exists")]
     UnknownContext { asked: String, known: String },
+    /// The same for the user who runs the process.
+    #[error("the kubeconfig has no context `{context}`; {known}")]
+    NotInKubeconfig { context: String, known: String },
     #[error("the executor does not run in a cluster: {0}")]
     NotInCluster(&'static str),
     #[error("cannot get its credentials: {0}")]

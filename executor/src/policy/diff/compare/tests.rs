@@ -22,7 +22,7 @@ fn what_is_added_is_no_difference_and_what_is_missing_or_other_is() {
         "status": {"replicas": 2},
     });
     let found = differences(&declared, &object);
-    let diffs = to_diffs(&found, str::to_owned);
+    let diffs = to_diffs(&found, &Secrets::default());
     let diffs: Vec<_> =
         diffs.iter().map(|it| (it.path.as_str(), it.before.text.as_str(), it.after.text.as_str())).collect();
     let expected =
@@ -136,8 +136,9 @@ fn what_the_server_and_the_engine_keep_is_not_compared() {
 #[test]
 fn values_are_masked_where_they_are_reported() {
     let (declared, object) = (json!({"spec": {"pin": "canary"}}), json!({"spec": {"pin": "other"}}));
-    let diffs = to_diffs(&differences(&declared, &object), |text| text.replace("canary", "[redacted]"));
-    assert_eq!((diffs[0].before.text.as_str(), diffs[0].after.text.as_str()), ("\"other\"", "\"[redacted]\""));
+    let diffs = to_diffs(&differences(&declared, &object), &Secrets::of_value(&json!({"password": "canary"})));
+    // What stood in the place of a secret value was most likely one too.
+    assert_eq!([&diffs[0].before.text, &diffs[0].after.text], ["\"[redacted]\""; 2]);
 }
 
 /// Values other than zero values, so that each leaf counts.

@@ -18,7 +18,7 @@ use crate::{
     },
     run::{
         journal::{Journal, fit::listed},
-        report::{left_overs::is_protected, telemetry},
+        report::left_overs::is_protected,
         schedule::Ending,
         verdict::Counts,
     },
@@ -43,7 +43,7 @@ impl Account {
             let began = Instant::now().checked_sub(before.saturating_sub(since)).unwrap_or_else(Instant::now);
             let span = match earlier.steps.contains_key(&step) {
                 true => tracing::Span::none(),
-                false => telemetry::span_of(&self.plan.steps[step]),
+                false => self.spans.of_step(&self.plan.steps[step]),
             };
             self.open.insert(step, Open::new(began, span));
         }

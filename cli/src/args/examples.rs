@@ -1,0 +1,51 @@
+//! The examples at the end of the help.
+
+pub(super) const ALL: &str = "\
+Examples:
+  switchyard deploy -f shop.yaml
+  switchyard deploy -f manifests/ --name shop --context east,west --prune --yes
+  switchyard diff --name shop -k overlays/prod
+  switchyard runs --name shop
+  switchyard rollback --to 3f2a91c0
+
+Exit codes: 0 done or no difference, 1 differs, 2 invalid input or usage, 3 refused, 4 failed or would fail, 5 indeterminate, \
+130 interrupted.";
+
+pub(super) const VALIDATE: &str = "\
+Examples:
+  switchyard validate -f manifests/
+  switchyard validate --chart ./chart --values prod.yaml --strict";
+
+pub(super) const PLAN: &str = "\
+Examples:
+  switchyard plan -f manifests/
+  switchyard plan -f shop.yaml -o mermaid";
+
+pub(super) const DIFF: &str = "\
+Examples:
+  switchyard diff --name shop -f manifests/
+  switchyard diff --name shop -k overlays/prod --prune -o markdown > diff.md";
+
+pub(super) const DEPLOY: &str = "\
+Examples:
+  switchyard deploy --name shop -f manifests/ -n shop --create-namespace
+  switchyard deploy --name db --chart ./postgresql --values prod.yaml --wait
+  switchyard deploy --name shop -k prod --context east,west --atomic --yes";
+
+pub(super) const UNDEPLOY: &str = "\
+Examples:
+  switchyard undeploy --name shop -n shop --dry-run
+  switchyard undeploy -f shop.yaml --yes";
+
+pub(super) const TEST: &str = "\
+Examples:
+  switchyard test --name db -n shop";
+
+pub(super) const ROLLBACK: &str = "\
+Examples:
+  switchyard rollback --to 3f2a91c0 --prune";
+
+pub(super) const RUNS: &str = "\
+Examples:
+  switchyard runs --name shop
+  switchyard runs --active --executor executor.example:7002";

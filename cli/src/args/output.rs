@@ -1,0 +1,55 @@
+//! The flags that choose the form of the results.
+
+use clap::ValueEnum;
+
+/// Of a command whose result is a list or a single finding.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub(crate) struct Output {
+    /// Format of the results; json gives one message of the API per line
+    #[arg(short = 'o', long = "output", value_enum, default_value_t, value_name = "FORMAT", help_heading = "Output")]
+    format: ListFormat,
+}
+
+/// Of a command whose result is a run.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub(crate) struct RunOutput {
+    /// Format of the results; json gives one message of the API per line, and markdown suits a pull request
+    #[arg(short = 'o', long = "output", value_enum, default_value_t, value_name = "FORMAT", help_heading = "Output")]
+    pub(crate) format: Format,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+enum ListFormat {
+    #[default]
+    Text,
+    Json,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Format {
+    #[default]
+    Text,
+    Json,
+    Markdown,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub(crate) enum PlanFormat {
+    #[default]
+    Text,
+    Json,
+    Mermaid,
+    Dot,
+}
+
+impl Output {
+    pub(crate) fn is_json(self) -> bool {
+        self.format == ListFormat::Json
+    }
+}
+
+impl RunOutput {
+    pub(crate) fn is_json(self) -> bool {
+        self.format == Format::Json
+    }
+}

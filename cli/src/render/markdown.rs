@@ -1,0 +1,166 @@
+//! A diff or the summary of a run as Markdown, for a pull request.
+//!
+//! Whatever comes from files, clusters or servers is within a code block, where it cannot link, mention or format.
+
+use std::cmp::Reverse;
+
+use switchyard_proto::v1::{ExecuteResponse, Operation, PlanStep};
+
+use super::{
+    changes::{CLUSTERS, counts, look, written_by},
+    summary,
+    text::{escape, some_of},
+};
+use crate::{
+    changes::{Action, Changes, Entry},
+    events::{Events, Labels},
+    lines::{self, Sign},
+};
+
+/// Maximum size of the text, in bytes. A comment on GitHub has at most 65,536 characters.
+const MOST: usize = 60_000;
+
+/// Returns what a run has changed, or what a dry run or a comparison has found.
+pub(crate) fn markdown(steps: &[PlanStep], events: &[ExecuteResponse]) -> String {
+    let events = Events(events);
+    let (labels, started) = (Labels::new(steps).with(events), events.started().cloned().unwrap_or_default());
+    let (changes, is_done) = (Changes::new(steps, events), !started.dry_run && !started.comparison);
+    let verb = match started.operation() {
+        _ if started.comparison => "Diff of",
+        _ if started.dry_run => "Dry run of",
+        Operation::Undeploy => "Undeploy of",
+        Operation::Test => "Test of",
+        Operation::Deploy | Operation::Unspecified => "Deploy of",
+    };
+    let design = started.design.clone().unwrap_or_default();
+    let clusters: Vec<_> = started.clusters.iter().map(|it| &it.name).collect();
+    let name = code(if design.name.is_empty() { &design.id } else { &design.name });
+    let mut page = Page(format!("### {verb} {name} on {}\n", code(&some_of(&clusters, CLUSTERS))));
+    let (result, findings) = match is_done {
+        true => (summary::verdict(events), summary::findings(events, &labels)),
+        false => (counts(&changes), summary::warnings(events, &labels)),
+    };
+    page.block("text", &[result].into_iter().chain(findings).map(|it| plain(&it)).collect::<Vec<_>>(), MOST / 4);
+
+    // Deletions and failures come first, so that they are never what is left out.
+    let mut entries: Vec<_> = changes.0.iter().filter(|it| it.action != Action::Unchanged).collect();
+    entries.retain(|it| !is_done || !matches!(it.action, Action::Fail | Action::Unknown));
+    entries.sort_by_key(|it| Reverse(it.action));
+    page.block("diff", &entries.iter().flat_map(|it| overview(it)).collect::<Vec<_>>(), MOST / 2);
+    let with_fields: Vec<_> = entries.iter().filter(|it| !it.fields.is_empty()).collect();
+    for (ix, entry) in with_fields.iter().enumerate() {
+        if page.0.len() > MOST - 2_000 {
+            page.0 += &format!(
+                "\n**The diffs of {} more objects are not shown.** The text output has them.\n",
+                with_fields.len() - ix
+            );
+            break;
+        }
+        page.0 += &format!("\n#### {} on {}\n", code(&entry.label), code(&some_of(&entry.clusters, CLUSTERS)));
+        page.block("diff", &fields(entry), MOST / 4);
+    }
+    page.0
+}
+
+struct Page(String);
+
+impl Page {
+    /// Adds as many of the lines as fit into `most` bytes and the page, in a code block.
+    fn block(&mut self, language: &str, lines: &[String], most: usize) {
+        let mut room = most.min(MOST.saturating_sub(self.0.len()));
+        let fitting =
+            lines.iter().take_while(|line| room.checked_sub(line.len() + 1).map(|left| room = left).is_some()).count();
+        let text = lines[..fitting].join("\n");
+        if fitting > 0 {
+            let fence = "`".repeat(longest_run(&text).max(2) + 1);
+            self.0 += &format!("\n{fence}{language}\n{text}\n{fence}\n");
+        }
+        if fitting < lines.len() {
+            self.0 += &format!("\n**{} more lines are not shown.** The text output has them.\n", lines.len() - fitting);
+        }
+    }
+}
+
+fn overview(entry: &Entry) -> impl Iterator<Item = String> {
+    // The first character gives the line its colour.
+    let start = match entry.action {
+        Action::Change => "! change",
+        Action::Recreate => "- RECREATE",
+        Action::Fail => "- would fail",
+        action => look(action).1,
+    };
+    let line = escape(&format!("{start} {}  ({})", entry.label, some_of(&entry.clusters, CLUSTERS)));
+    [line].into_iter().chain(entry.note.lines().map(|line| format!("    {}", escape(line))))
+}
+
+fn fields(entry: &Entry) -> Vec<String> {
+    let mut shown = Vec::new();
+    for field in &entry.fields {
+        let by = written_by(field).map(|by| format!(", {by}")).unwrap_or_default();
+        shown.push(escape(&format!("# {}{by}", lines::title(field))));
+        shown.extend(lines::of(field).into_iter().map(|(sign, text)| {
+            let start = match sign {
+                Sign::Removed => '-',
+                Sign::Added => '+',
+                Sign::Same => ' ',
+                Sign::Note => '#',
+            };
+            escape(&format!("{start} {}", text.replace('\t', "    ")))
+        }));
+    }
+    shown.extend(
+        (entry.fields_left_out > 0).then(|| format!("# {} more changed fields are not shown", entry.fields_left_out)),
+    );
+    shown
+}
+
+/// Returns a text as inline code.
+fn code(text: &str) -> String {
+    let (text, fence) = (escape(text), "`".repeat(longest_run(text) + 1));
+    if text.is_empty() || fence.len() > 1 { format!("{fence} {text} {fence}") } else { format!("`{text}`") }
+}
+
+fn longest_run(text: &str) -> usize {
+    text.split(|c| c != '`').map(str::len).max().unwrap_or_default()
+}
+
+fn plain(styled: &str) -> String {
+    anstream::adapter::strip_str(styled).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use switchyard_proto::v1::{self, execute_response::Event};
+
+    use super::*;
+    use crate::events::tests::response;
+
+    fn page(objects: usize, value: &str) -> String {
+        let started = v1::RunStarted { dry_run: true, ..Default::default() };
+        let result = |ix: usize| v1::TargetResult {
+            step_id: format!("`s{ix}"),
+            outcome: v1::Outcome::Succeeded.into(),
+            change: if ix + 1 == objects { v1::Change::Removed } else { v1::Change::Configured }.into(),
+            diff: vec![v1::FieldDiff { path: "p".into(), unified_diff: format!("+{value}\n"), ..Default::default() }],
+            ..Default::default()
+        };
+        let events = [Event::RunStarted(started)].into_iter().chain((0..objects).map(result).map(Event::TargetResult));
+        markdown(&[], &events.map(response).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn text_of_users_cannot_end_its_code_block() {
+        let page = page(1, "````\r@everybody");
+        assert!(
+            page.contains("#### `` `s0 ``") && page.ends_with("`````diff\n# p\n+ ````\\r@everybody\n`````\n"),
+            "{page}"
+        );
+    }
+
+    #[test]
+    fn long_page_fits_a_comment_keeps_its_deletions_and_says_what_is_missing() {
+        let page = page(5_000, &"x".repeat(500));
+        assert!(page.len() < 65_536 && page.contains("- DELETE `s4999"), "{}", page.len());
+        assert!(page.contains("more lines are not shown") && page.contains("more objects are not shown"));
+    }
+}

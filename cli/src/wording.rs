@@ -1,0 +1,162 @@
+//! Puts the command's flags in place of the API's options in the messages of planner and executor. Pure.
+
+use switchyard_proto::v1::{Failure, KeptObject, PrerequisiteResult, TargetResult, execute_response::Event};
+
+/// Whole phrases come before the words in them.
+const PHRASES: [(&str, &str); 16] = [
+    ("set `existing` to EXISTING_TAKE_OVER", "add --take-ownership"),
+    ("set `existing` to EXISTING_REFUSE", "leave out --existing"),
+    ("set `hooks` to HOOKS_NEVER", "add --no-hooks"),
+    ("set `prune` to PRUNE_DELETE", "add --prune"),
+    ("PRUNE_DELETE searches", "--prune searches"),
+    ("on_failure is ON_FAILURE_ROLL_BACK", "--on-failure is roll-back"),
+    ("prune has no effect", "--prune has no effect"),
+    ("its own `instance`", "its own --instance"),
+    ("set `instance`", "add --instance"),
+    ("unless `only` is set", "without --only"),
+    ("set `name` in the request (`--name` on the command line)", "give one with --name"),
+    ("default_namespace", "--namespace"),
+    ("step_timeout", "--timeout"),
+    ("create_namespaces", "--create-namespace"),
+    ("require_ready", "--wait"),
+    ("roll_back_on_cancel", "--rollback-on-cancel"),
+];
+
+/// Options whose flags have the same words.
+const OPTIONS: [&str; 16] = [
+    "allow_prune_all",
+    "delete_foreign",
+    "force_conflicts",
+    "include_dependencies",
+    "keep_crds_in_use",
+    "max_in_flight",
+    "on_disconnect",
+    "on_failure",
+    "prune_at_most",
+    "recreate_immutable",
+    "remove_dependencies",
+    "report_altered",
+    "take_over_managers",
+    "upgrade_dependencies",
+    "wait_until_ready",
+    "write_always",
+];
+
+pub(crate) fn with_flags(message: &str) -> String {
+    let flags =
+        OPTIONS.iter().filter(|it| message.contains(*it)).map(|&it| (it, format!("--{}", it.replace('_', "-"))));
+    let phrases = PHRASES.iter().filter(|(it, _)| message.contains(it)).map(|&(it, flag)| (it, flag.to_owned()));
+    phrases.chain(flags).fold(message.to_owned(), |text, (option, flag)| replaced(&text, option, &flag))
+}
+
+/// Replaces an option where it is a word of the sentence. Within a name, a path or quotes it is the user's text.
+fn replaced(text: &str, option: &str, flag: &str) -> String {
+    let (text, mut out, mut at) = (text.replace(&format!("`{option}`"), option), String::new(), 0);
+    for (start, _) in text.match_indices(option) {
+        let (before, behind) = (&text[..start], &text[start + option.len()..]);
+        if before.chars().next_back().is_none_or(|c| c == ' ')
+            && behind.chars().next().is_none_or(|c| " ,;".contains(c))
+        {
+            let head = &text[at..start];
+            out += &head
+                .strip_suffix("set ")
+                .filter(|_| flag.starts_with("--"))
+                .map_or(head.to_owned(), |head| format!("{head}add "));
+            out += flag;
+            at = start + option.len();
+        }
+    }
+    out + &text[at..]
+}
+
+/// Rewrites the messages of an event. Values in diffs, and logs, stay as they are.
+pub(crate) fn reword(event: &mut Event) {
+    match event {
+        Event::RunStarted(it) => it.warnings.iter_mut().for_each(text),
+        Event::RunResumed(it) => it.warnings.iter_mut().for_each(text),
+        Event::TargetResult(it) | Event::RecordedHook(it) => target(it),
+        Event::StepResult(it) => {
+            it.targets.iter_mut().chain(&mut it.rolled_back).for_each(target);
+            it.prerequisites.iter_mut().for_each(chart);
+            failure(&mut it.error);
+        }
+        Event::LeftOver(it) => {
+            failure(&mut it.error);
+            kept(&mut it.kept);
+        }
+        Event::StepProgress(it) => text(&mut it.waiting_for),
+        Event::Summary(it) => {
+            it.warnings.iter_mut().chain(it.rows.iter_mut().map(|row| &mut row.because)).for_each(text)
+        }
+        Event::StepStarted(_) => {}
+    }
+}
+
+fn text(message: &mut String) {
+    if !message.is_empty() {
+        *message = with_flags(message);
+    }
+}
+
+fn failure(failure: &mut Option<Failure>) {
+    failure.iter_mut().for_each(|it| text(&mut it.message));
+}
+
+fn kept(kept: &mut Option<KeptObject>) {
+    kept.iter_mut().for_each(|it| text(&mut it.message));
+}
+
+fn chart(result: &mut PrerequisiteResult) {
+    failure(&mut result.error);
+    text(&mut result.note);
+}
+
+fn target(result: &mut TargetResult) {
+    failure(&mut result.error);
+    failure(&mut result.would_fail);
+    kept(&mut result.kept);
+    result.warnings.iter_mut().for_each(text);
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+
+    use super::*;
+
+    #[test]
+    fn options_become_flags_and_names_stay() {
+        for (message, wanted) in [
+            ("create it, or set create_namespaces", "create it, or add --create-namespace"),
+            (
+                "set force_conflicts, or name it in take_over_managers; or",
+                "add --force-conflicts, or name it in --take-over-managers; or",
+            ),
+            ("delete it, or set `existing` to EXISTING_TAKE_OVER", "delete it, or add --take-ownership"),
+            ("3 would be removed, and `prune_at_most` is 2", "3 would be removed, and --prune-at-most is 2"),
+            (
+                "`data.on_failure` and \"step_timeout\" in my_on_failure",
+                "`data.on_failure` and \"step_timeout\" in my_on_failure",
+            ),
+        ] {
+            assert_eq!(with_flags(message), wanted);
+        }
+    }
+
+    #[test]
+    fn every_option_becomes_a_flag_that_exists() {
+        let command = crate::args::Args::command();
+        let flags: Vec<_> =
+            command.get_subcommands().flat_map(|it| it.get_arguments()).filter_map(|it| it.get_long()).collect();
+        let pool = prost_reflect::DescriptorPool::decode(switchyard_proto::FILE_DESCRIPTOR_SET).unwrap();
+        let options = pool.get_message_by_name("switchyard.v1.RunOptions").unwrap();
+        // The command sets these two by itself, and no message names them.
+        for option in options
+            .fields()
+            .filter(|it| it.name().contains('_') && !["is_rollback", "report_diff"].contains(&it.name()))
+        {
+            let flag = with_flags(option.name());
+            assert!(flag.strip_prefix("--").is_some_and(|flag| flags.contains(&flag)), "{flag}");
+        }
+    }
+}

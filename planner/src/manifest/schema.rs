@@ -1,0 +1,235 @@
+//! Checks an object against its OpenAPI schema: that of one of Kubernetes' own kinds, or that of a CRD.
+//!
+//! Messages contain names of fields, never values of the object.
+
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
+use super::{values, versions};
+use crate::document::{self, At, Limits, Map, Node, Path, Text, Value};
+use crate::problem::{Subcode, quoted, shortened};
+
+/// Version of Kubernetes whose kinds are known.
+const NEWEST: &str = "1.37";
+/// Maximum number of findings in one object.
+const MOST: usize = 100;
+
+/// The fields and types of Kubernetes' own kinds: by `apiVersion kind`, and by the names that `$ref` uses.
+static BUILT_IN: LazyLock<HashMap<String, Node<'static>>> = LazyLock::new(|| {
+    let text = include_str!("schemas.json");
+    match document::read(Text::new(text), &Limits::for_bytes(text.len())).0.map(|node| node.value) {
+        Some(Value::Map(map)) => map.0.into_iter().map(|entry| (entry.key.into_owned(), entry.node)).collect(),
+        _ => unreachable!("the table is a JSON object"),
+    }
+});
+
+/// Something that an API server refuses.
+pub(crate) struct Finding {
+    /// Path in the object. `None` is its apiVersion.
+    pub(crate) path: Option<Path>,
+    pub(crate) at: At,
+    pub(crate) message: String,
+}
+
+/// The CRDs of a design, by group and kind.
+#[derive(Default)]
+pub(crate) struct Schemas<'d, 't>(HashMap<(&'d str, &'d str), &'d [Node<'t>]>);
+
+impl<'d, 't> Schemas<'d, 't> {
+    pub(crate) fn add(&mut self, definition: &'d Map<'t>) {
+        let spec = |keys: &[&str]| definition.get("spec")?.get(keys);
+        let text = |keys| spec(keys).and_then(Node::as_str);
+        if let (Some(group), Some(kind), Some(versions)) =
+            (text(&["group"]), text(&["names", "kind"]), spec(&["versions"]).and_then(Node::as_list))
+        {
+            self.0.insert((group, kind), versions);
+        }
+    }
+
+    /// Returns what is wrong with an object. Kinds without a known schema have no findings.
+    pub(crate) fn check(&self, object: &Map<'_>, api_version: &str, kind: &str) -> Vec<Finding> {
+        let schema = match self.find(api_version, kind) {
+            Ok(Some(schema)) => schema,
+            Ok(None) => return Vec::new(),
+            Err(message) => return vec![Finding { path: None, at: At::START, message }],
+        };
+        let wrong = values::wrong(object, api_version, kind).into_iter();
+        let mut walk = Walk(wrong.map(|it| Finding { path: Some(it.path), at: it.at, message: it.message }).collect());
+        walk.fields(resolved(schema), (object, At::START), &Path::root, true);
+        walk.0
+    }
+
+    /// Returns the schema of a kind, or why no cluster serves it.
+    fn find(&self, api_version: &str, kind: &str) -> Result<Option<&Node<'t>>, String> {
+        let (group, version) = api_version.rsplit_once('/').unwrap_or(("", api_version));
+        if let Some(versions) = self.0.get(&(group, kind)) {
+            let served = versions.iter().filter(|it| is_set(it, "served"));
+            let names: Vec<_> = served.clone().filter_map(|it| text(it, "name")).map(quoted).take(10).collect();
+            let found = served.clone().find(|it| text(it, "name") == Some(version));
+            let unserved = || {
+                format!(
+                    "the CRD of {} does not serve {}; it serves {}",
+                    shortened(kind),
+                    quoted(version),
+                    names.join(", ")
+                )
+            };
+            return Ok(found.ok_or_else(unserved)?.get(&["schema", "openAPIV3Schema"]));
+        }
+        if let Some(schema) = BUILT_IN.get(&format!("{api_version} {kind}")) {
+            return Ok(Some(schema));
+        }
+        let kinds = || BUILT_IN.keys().filter_map(|key| key.split_once(' '));
+        let is_stable = |version: &str| !version.contains("alpha") && !version.contains("beta");
+        let instead = || {
+            kinds()
+                .filter(|it| it.1 == kind && is_stable(it.0))
+                .map(|it| it.0)
+                .max_by_key(|it| (super::group(it) == group, *it))
+        };
+        if let Some(release) = versions::removed_in(api_version, kind) {
+            let advice = instead().map_or("it has no successor".into(), |it| format!("use {it}"));
+            return Err(format!("{kind} in {api_version} was removed in Kubernetes {release}; {advice}"));
+        }
+        // Alpha and beta versions gain and lose kinds with each release.
+        if !is_stable(api_version) || kinds().all(|it| it.0 != api_version) {
+            return Ok(None);
+        }
+        let similar = || nearest(kind, kinds().filter(|it| it.0 == api_version).map(|it| it.1));
+        let advice = instead()
+            .map(|it| format!("; it is in {it}"))
+            .or_else(|| Some(format!("; did you mean `{}`?", similar()?)));
+        Err(format!(
+            "{api_version} has no kind {} up to Kubernetes {NEWEST}{}",
+            quoted(kind),
+            advice.unwrap_or_default()
+        ))
+    }
+}
+
+/// The path of the current value, which is built only for a finding.
+type Here<'a> = &'a dyn Fn() -> Path;
+
+struct Walk(Vec<Finding>);
+
+impl Walk {
+    fn add(&mut self, here: Here<'_>, at: At, message: impl FnOnce(&Path) -> String) {
+        if self.0.len() < MOST {
+            let path = Some(here());
+            if self.0.iter().all(|known| known.path != path) {
+                self.0.push(Finding { message: message(path.as_ref().expect("it was just set")), path, at });
+            }
+        }
+    }
+
+    fn value(&mut self, schema: &Node<'_>, node: &Node<'_>, here: Here<'_>) {
+        let schema = resolved(schema);
+        if let Some(wanted) = other_type(schema, &node.value) {
+            let is_unquoted = wanted == "a string" && matches!(node.value, Value::Bool(_) | Value::Number(_));
+            let advice = match &node.value {
+                _ if is_unquoted => "; put it in quotes",
+                Value::String(text) if text.parse::<f64>().is_ok() || text.parse::<bool>().is_ok() => {
+                    "; remove the quotes"
+                }
+                _ => "",
+            };
+            let found = node.value.type_name();
+            return self.add(here, node.at, |path| format!("`{path}` is {found} and must be {wanted}{advice}"));
+        }
+        match &node.value {
+            Value::Map(map) => {
+                self.fields(schema, (map, node.at), here, is_set(schema, "x-kubernetes-embedded-resource"))
+            }
+            Value::List(items) => {
+                let Some(schema) = schema.get(&["items"]) else { return };
+                items.iter().enumerate().for_each(|(ix, item)| self.value(schema, item, &|| here().index(ix)));
+            }
+            Value::String(found) if text(schema, "format") == Some("byte") && !values::is_base64(found) => {
+                self.add(here, node.at, |path| format!("`{path}` is not base64"));
+            }
+            Value::String(found)
+                if names(schema, "enum").next().is_some() && names(schema, "enum").all(|it| it != found) =>
+            {
+                let allowed = || names(schema, "enum").take(20).map(quoted).collect::<Vec<_>>().join(", ");
+                self.add(here, node.at, |path| format!("`{path}` must be one of {}", allowed()));
+            }
+            _ => {}
+        }
+    }
+
+    /// Checks a map. One that `is_object` has apiVersion, kind and metadata, whatever its schema says.
+    fn fields(&mut self, schema: &Node<'_>, (map, at): (&Map<'_>, At), here: Here<'_>, is_object: bool) {
+        let properties = schema.get(&["properties"]).and_then(Node::as_map).filter(|it| !it.is_empty());
+        let others = schema.get(&["additionalProperties"]);
+        // An API server may keep or drop the fields of a map that declares none.
+        let known = properties.filter(|_| others.is_none() && !is_set(schema, "x-kubernetes-preserve-unknown-fields"));
+        for entry in map.iter().filter(|entry| !entry.node.is_null()) {
+            let (key, here) = (entry.key.as_ref(), &|| here().key(&entry.key));
+            let of_entry = match key {
+                "apiVersion" | "kind" if is_object => continue,
+                "metadata" if is_object => BUILT_IN.get("meta.v1.ObjectMeta"),
+                _ => properties.and_then(|it| it.get(key)).or(others),
+            };
+            match (of_entry, known) {
+                (Some(schema), _) => self.value(schema, &entry.node, here),
+                (None, Some(known)) => self.add(here, entry.node.at, |_| {
+                    let similar = nearest(key, known.iter().map(|it| it.key.as_ref()));
+                    let advice = similar.map_or("the schema has no such field here".into(), |it| {
+                        format!("did you mean {}?", quoted(it))
+                    });
+                    Subcode::UnknownKey.message(format_args!("{}; {advice}", quoted(key)))
+                }),
+                (None, None) => {}
+            }
+        }
+        for key in
+            names(schema, "required").filter(|key| !(is_object && ["apiVersion", "kind", "metadata"].contains(key)))
+        {
+            if map.get(key).is_none() && schema.get(&["properties", key, "default"]).is_none() {
+                self.add(&|| here().key(key), at, |path| format!("`{path}` is missing, and the CRD requires it"));
+            }
+        }
+    }
+}
+
+/// Returns the type that the schema asks for, if the value has another. Null means that a field is absent.
+fn other_type(schema: &Node<'_>, value: &Value<'_>) -> Option<&'static str> {
+    let is_whole = matches!(value, Value::Number(text) if text.parse::<f64>().is_ok_and(|it| it.fract() == 0.0));
+    let (wanted, fits) = match text(schema, "type") {
+        _ if is_set(schema, "x-kubernetes-int-or-string") => {
+            ("a whole number or a string", is_whole || matches!(value, Value::String(_)))
+        }
+        Some("string") => ("a string", matches!(value, Value::String(_))),
+        Some("integer") => ("a whole number", is_whole),
+        Some("number") => ("a number", matches!(value, Value::Number(_))),
+        Some("boolean") => ("true or false", matches!(value, Value::Bool(_))),
+        Some("array") => ("a list", matches!(value, Value::List(_))),
+        Some("object") => ("a map", matches!(value, Value::Map(_))),
+        _ => return None,
+    };
+    (!fits && !matches!(value, Value::Null)).then_some(wanted)
+}
+
+fn resolved<'s, 't>(schema: &'s Node<'t>) -> &'s Node<'t> {
+    text(schema, "$ref").and_then(|name| BUILT_IN.get(name)).unwrap_or(schema)
+}
+
+fn text<'n>(node: &'n Node<'_>, key: &str) -> Option<&'n str> {
+    node.get(&[key])?.as_str()
+}
+
+fn is_set(node: &Node<'_>, key: &str) -> bool {
+    node.get(&[key]).is_some_and(|it| it.value == Value::Bool(true))
+}
+
+fn names<'n>(schema: &'n Node<'_>, key: &str) -> impl Iterator<Item = &'n str> {
+    schema.get(&[key]).and_then(Node::as_list).unwrap_or_default().iter().filter_map(Node::as_str)
+}
+
+/// Returns the name that is within a slip of the hand of `wrong`, whatever their case.
+fn nearest<'n>(wrong: &str, names: impl Iterator<Item = &'n str>) -> Option<&'n str> {
+    let (wrong, reach) = (wrong.to_lowercase(), (wrong.len() / 4).clamp(1, 3));
+    let names = names.filter(|name| name.len().abs_diff(wrong.len()) <= reach);
+    let distances = names.map(|name| (strsim::osa_distance(&wrong, &name.to_lowercase()), name));
+    distances.min().filter(|(distance, _)| *distance <= reach).map(|(_, name)| name)
+}

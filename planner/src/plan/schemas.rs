@@ -1,0 +1,63 @@
+//! Reports where the objects of a design do not match their schemas.
+
+use std::collections::HashSet;
+
+use super::draft::Draft;
+use super::{Code, Warning, Warnings};
+use crate::budget::{Budget, Spent};
+use crate::document::At;
+use crate::manifest::schema::{Finding, Schemas};
+use crate::problem::{Kind, Problem, Problems, Subcode};
+use crate::route::Route;
+
+/// Checks the objects that the executor applies itself. What an adapter makes of a component is its own matter. The findings are
+/// warnings, or problems if the request is `strict`.
+pub(super) fn check(
+    drafts: &[Draft<'_, '_>],
+    strict: bool,
+    (problems, warnings): (&mut Problems, &mut Warnings),
+    budget: &Budget,
+) -> Result<(), Spent> {
+    let mut schemas = Schemas::default();
+    for Draft { component, .. } in drafts {
+        if (&*component.api_version, &*component.kind) == ("apiextensions.k8s.io/v1", "CustomResourceDefinition") {
+            schemas.add(&component.configuration);
+        }
+    }
+    // Other checks have better advice for the fields that they know.
+    let of_problems =
+        problems.kept().iter().filter_map(|it| Some((it.component.as_ref()?.id.clone(), it.field.clone())));
+    let of_warnings = warnings.kept().iter().filter(|it| !strict && it.code == Code::ValueSuspicious);
+    let known: HashSet<_> = of_problems.chain(of_warnings.map(|it| (it.component.clone(), it.field.clone()))).collect();
+    for Draft { component, .. } in drafts.iter().filter(|draft| draft.route == Route::Direct) {
+        budget.check()?;
+        for Finding { path, at, message } in
+            schemas.check(&component.configuration, &component.api_version, &component.kind)
+        {
+            let (position, id) = (&component.position, component.id.to_string());
+            let (field, at) = match path {
+                Some(path) => (position.field(position.layout().configuration).join(&path.to_string()), at),
+                None => (component.path(component.api_version.location), component.at(component.api_version.location)),
+            };
+            // Values that were added while reading have no position.
+            let (field, at) = (String::from(field), if at == At::START { component.at } else { at });
+            if known.contains(&(id.clone(), field.clone())) {
+                continue;
+            }
+            let kind =
+                if Subcode::of(&message) == Some(Subcode::UnknownKey) { Kind::NotADesign } else { Kind::WrongType };
+            match strict {
+                true => problems.add(|| Problem::new(kind, field, at, message).of(component.subject())),
+                false => warnings.add(|| Warning {
+                    at,
+                    place: None,
+                    component: id,
+                    field,
+                    code: Code::ValueSuspicious,
+                    message,
+                }),
+            }
+        }
+    }
+    Ok(())
+}

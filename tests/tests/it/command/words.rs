@@ -1,0 +1,67 @@
+//! The command's messages and help.
+
+use serde_json::json;
+use switchyard_tests::fault::{Canned, Fault, Proxy, Rule};
+
+use super::{NEVER_READY, User, config_map};
+use crate::{
+    deletion::Api,
+    world::{World, eventually},
+};
+
+#[tokio::test]
+async fn help_fits_a_terminal_and_has_examples() {
+    let user = User::new("");
+    for verb in ["", "validate", "plan", "diff", "deploy", "undeploy", "test", "rollback", "runs"] {
+        let ran = user.run(&format!("COLUMNS=80 switchyard {verb} --help")).await;
+        ran.ends(0, &["Examples:", &format!("switchyard {verb}")]);
+        assert_eq!(ran.out.lines().find(|line| line.chars().count() > 80), None, "{verb}");
+    }
+}
+
+#[tokio::test]
+async fn refusal_is_json_too_and_advice_names_a_flag() {
+    let (user, ns) = User::of(World::shared().await.cluster(), "words-refusal").await;
+    user.write("a.yaml", &config_map("one", "a"));
+    let error = async |flags: &str, code: i32| {
+        let ran = user.run(&format!("switchyard deploy -f a.yaml --name words-refusal -o json {flags}")).await;
+        let [only] = &ran.ends(code, &[]).json()[..] else { panic!("{ran:?}") };
+        assert_eq!(only["error"]["exitCode"], code);
+        only["error"].clone()
+    };
+    assert!(error("", 2).await["message"].as_str().unwrap().contains("--yes"));
+    let unknown = error(&format!("-y -n {ns} --context nowhere"), 3).await;
+    assert!(unknown["reason"].is_string() && unknown.to_string().contains("nowhere"), "{unknown}");
+
+    let ran = user.run(&format!("COLUMNS=80 switchyard deploy -f a.yaml --name words-refusal -y -n {ns}-absent")).await;
+    ran.ends(4, &["--create-namespace"]);
+    assert!(!ran.out.contains("create_namespaces") && !ran.out.contains("\\\""), "{}", ran.out);
+}
+
+#[tokio::test]
+async fn crashing_container_shows_the_end_of_its_log_without_secrets() {
+    let cluster = World::shared().await.cluster();
+    let ((user, ns), api) = (User::of(cluster, "words-crash").await, Api::of(cluster).await);
+    let secret = "---\napiVersion: v1\nkind: Secret\nmetadata: {name: db}\nstringData: {key: canary-of-the-plan}\n";
+    user.write("a.yaml", &format!("{NEVER_READY}{secret}"));
+    user.run("switchyard deploy -f a.yaml --name words-crash -y").await.ends(0, &[]);
+    let pods = format!("/api/v1/namespaces/{ns}/pods");
+    let pod = async || api.send("GET", &pods, &json!(null)).await.unwrap()["items"][0]["metadata"]["name"].take();
+    eventually("a pod is created", async || pod().await.is_string()).await;
+    let path = format!("{pods}/{}", pod().await.as_str().unwrap());
+    let container = json!({"name": "web", "image": "i", "imageID": "", "ready": false, "restartCount": 4,
+        "state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": {"terminated": {"exitCode": 3}}});
+    api.send("PATCH", &format!("{path}/status"), &json!({"status": {"containerStatuses": [container]}})).await.unwrap();
+    let proxy = Proxy::before(cluster).await.unwrap();
+    let log = "login with canary-of-the-plan\nno such table\n";
+    proxy.add(Rule::get(&format!("{path}/log"), Fault::Answer(Canned::status(200).text(log))));
+    user.write("proxy", &proxy.kubeconfig().to_string());
+
+    let deploy =
+        format!("switchyard deploy -f a.yaml --name words-crash -y --wait --timeout 5s --kubeconfig proxy -n {ns}");
+    let ran = user.run(&format!("{deploy} --report r.html")).await;
+
+    ran.ends(4, &[&format!("not ready: Deployment {ns}/web"), "| login with [redacted]", "| no such table"]);
+    let report = user.run("cat r.html").await.out;
+    assert!(report.contains("no such table") && !report.contains("canary"));
+}
