@@ -1,8 +1,9 @@
 # syntax=docker/dockerfile:1
-# Two images, with the names that k8s/base uses. From the root of the repository:
+# The two services, with the names that k8s/base uses, and the command. From the root of the repository:
 #
 #   docker build -f k8s/Dockerfile --target planner -t switchyard-planner:dev .
 #   docker build -f k8s/Dockerfile --target executor -t switchyard-executor:dev .
+#   docker build -f k8s/Dockerfile --target command -t switchyard:dev .
 
 # The same Debian release as the final images below, so that the C library matches.
 FROM rust:1.95.0-slim-bookworm AS build
@@ -16,8 +17,8 @@ COPY . .
 # The build folder is gone after this step, so the programs are copied out of it.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
-    cargo build --release --locked --package switchyard-planner --package switchyard-executor \
-    && install -D --target-directory=/out target/release/switchyard-planner target/release/switchyard-executor
+    cargo build --release --locked --package switchyard-planner --package switchyard-executor --package switchyard-cli \
+    && install -D --target-directory=/out target/release/switchyard-planner target/release/switchyard-executor target/release/switchyard
 
 # For Include Dependencies: the same helm that the tests use, built from its pinned module. go.sum has the checksums of all
 # downloads, and the build fails if one differs.
@@ -28,6 +29,16 @@ ENV GOCACHE=/go/cache
 RUN --mount=type=cache,target=/go/pkg/mod \
     --mount=type=cache,target=/go/cache \
     CGO_ENABLED=0 go build -trimpath -ldflags="-s -w" -o /out/helm helm.sh/helm/v4/cmd/helm
+
+# CI systems run their jobs with a shell in the image.
+FROM debian:bookworm-slim AS command
+RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates git && rm -rf /var/lib/apt/lists/* \
+    && useradd --uid 65532 --create-home switchyard
+COPY --from=build /out/switchyard /usr/local/bin/switchyard
+COPY --from=helm /out/helm /usr/local/bin/helm
+USER 65532
+WORKDIR /home/switchyard
+ENTRYPOINT ["/usr/local/bin/switchyard"]
 
 # A C library, certificate authorities, and no shell.
 FROM gcr.io/distroless/cc-debian12:nonroot AS planner

@@ -12,6 +12,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "switchyard/v1/plan.proto",
         "switchyard/v1/planner_service.proto",
         "switchyard/v1/executor_service.proto",
+        "switchyard/v1/deployment_service.proto",
         "meshes/meshops.proto",
     ])?;
     let out = PathBuf::from(env::var("OUT_DIR")?);

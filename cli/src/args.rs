@@ -1,6 +1,7 @@
 //! The command line, and the request that it stands for.
 
 mod chart;
+mod deployments;
 mod examples;
 mod output;
 
@@ -16,6 +17,7 @@ use switchyard_service::config::duration;
 
 pub(crate) use self::{
     chart::Chart,
+    deployments::{Clusters, List, Named},
     output::{Format, Output, PlanFormat, RunOutput},
 };
 use crate::token::TokenFile;
@@ -78,7 +80,22 @@ pub(crate) enum Command {
     /// Run the test hooks of a deployment; --name alone runs those that were deployed
     #[command(after_help = examples::TEST)]
     Test(Test),
-    /// Show what would change, ask, and deploy the plan of an earlier run again
+    /// List the deployments on clusters
+    #[command(after_help = examples::LIST, alias = "ls")]
+    List(List),
+    /// Show the health of a deployment's objects; exits with 4 if one is unhealthy, and with 5 if that is not known
+    #[command(after_help = examples::STATUS)]
+    Status {
+        #[command(flatten)]
+        named: Named,
+        /// Show the status again whenever it changes, until interrupted
+        #[arg(short, long)]
+        watch: bool,
+    },
+    /// List the revisions that clusters keep of a deployment
+    #[command(after_help = examples::HISTORY)]
+    History(Named),
+    /// Show what would change, ask, and deploy an earlier revision, or the plan of an earlier run, again
     #[command(after_help = examples::ROLLBACK)]
     Rollback(Rollback),
     /// List runs, newest first
@@ -141,12 +158,12 @@ pub(crate) struct Input {
     /// Folder or URL that kustomize builds; can be repeated
     #[arg(short, long, value_name = "FOLDER", help_heading = "Input")]
     pub(crate) kustomize: Vec<PathBuf>,
-    /// Name of the deployment, like that of a Helm release; required for manifests and charts
+    /// Name of the deployment, like that of a Helm release; required for manifests and charts. Without files, also an id
     #[arg(long, help_heading = "Target")]
     pub(crate) name: Option<String>,
     /// Name of a further copy of the same design
     #[arg(long, value_name = "NAME", help_heading = "Target")]
-    instance: Option<String>,
+    pub(crate) instance: Option<String>,
     /// Namespace of objects that name none [default: that of the context]
     #[arg(short, long, value_name = "NAME", help_heading = "Target")]
     pub(crate) namespace: Option<String>,
@@ -314,6 +331,12 @@ pub(crate) struct Apply {
     /// Upgrade those charts if they are installed with another version or other values
     #[arg(long, requires = "include_dependencies", help_heading = "Writing")]
     upgrade_dependencies: bool,
+    /// Version that `list`, `status` and `history` show [default: that of the chart or design]
+    #[arg(long, value_name = "VERSION", help_heading = "History")]
+    pub(crate) app_version: Option<String>,
+    /// Number of revisions that each cluster keeps in Secrets; 0 stores none [default: 10]
+    #[arg(long, env = "SWITCHYARD_HISTORY_MAX", value_name = "N", value_parser = history_max(), help_heading = "History")]
+    pub(crate) history_max: Option<u32>,
 }
 
 /// Options of an undeploy.
@@ -425,12 +448,34 @@ pub(crate) struct Filters {
     pub(crate) max: usize,
 }
 
-/// A new run of an earlier run's plan.
+/// A new run of a revision, or of an earlier run's plan.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Rollback {
-    /// Id of the run to return to, or its first characters
-    #[arg(long, value_name = "RUN")]
-    pub(crate) to: String,
+    /// Name of the deployment, or the id of its design; the plan then comes from the cluster
+    #[arg(long, required_unless_present = "to", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(crate) name: Option<String>,
+    /// With --name, the number of a revision [default: the last good one]; without, the id of a run or its first characters
+    #[arg(long, value_name = "REVISION|RUN")]
+    pub(crate) to: Option<String>,
+    /// Instance of the deployment
+    #[arg(long, value_name = "NAME", requires = "name", help_heading = "Target")]
+    pub(crate) instance: Option<String>,
+    /// Namespace of the deployment, if there are several with this name
+    #[arg(short, long, value_name = "NAME", requires = "name", help_heading = "Target")]
+    pub(crate) namespace: Option<String>,
+    /// Contexts of the kubeconfig, one for each cluster [default: the current context]
+    #[arg(
+        long = "context",
+        alias = "kube-context",
+        value_name = "NAME",
+        value_delimiter = ',',
+        requires = "name",
+        help_heading = "Target"
+    )]
+    pub(crate) contexts: Vec<String>,
+    /// Number of revisions that each cluster keeps in Secrets; 0 stores none [default: as in that run]
+    #[arg(long, env = "SWITCHYARD_HISTORY_MAX", value_name = "N", value_parser = history_max(), help_heading = "History")]
+    history_max: Option<u32>,
     #[command(flatten)]
     pub(crate) approval: Approval,
     /// Delete the objects of this deployment that the run did not have
@@ -634,6 +679,8 @@ impl Rollback {
             hooks: self.hooks.option().unwrap_or(v1::Hooks::OnChange).into(),
             is_rollback: Some(true),
             report_diff: Some(false),
+            revision: None,
+            history_max: self.history_max,
         }
     }
 }
@@ -648,6 +695,9 @@ impl Command {
             Self::Test(Test { output, .. }) | Self::Rollback(Rollback { output, .. }) | Self::Watch { output, .. } => {
                 output.is_json()
             }
+            Self::List(List { clusters, .. })
+            | Self::Status { named: Named { clusters, .. }, .. }
+            | Self::History(Named { clusters, .. }) => clusters.output.is_json(),
             Self::Report { .. } | Self::Completion { .. } => false,
         }
     }
@@ -750,8 +800,14 @@ impl Run {
             hooks: self.hooks.option().unwrap_or_default().into(),
             is_rollback: false,
             report_diff: false,
+            history_max: apply.history_max.unwrap_or_default(),
+            app_version: apply.app_version.clone().unwrap_or_default(),
         });
     }
+}
+
+fn history_max() -> clap::builder::RangedI64ValueParser<u32> {
+    clap::value_parser!(u32).range(..=i64::from(switchyard_proto::MAX_HISTORY))
 }
 
 fn pair(text: &str) -> Result<(String, String), &'static str> {

@@ -7,6 +7,7 @@
 pub(crate) mod output;
 pub(crate) mod release;
 mod values;
+mod version;
 
 use std::{
     fs,
@@ -126,6 +127,11 @@ impl Chart {
         chart.run(pull.arg("--").arg(reference), &format!("download the chart {}", chart.shown)).await?;
         chart.path = fs::read_dir(&into).into_iter().flatten().flatten().next().map_or(into, |entry| entry.path());
         Ok(chart)
+    }
+
+    /// Returns the version in `Chart.yaml`; empty if there is none, which helm reports when it renders the chart.
+    pub(crate) fn version(&self) -> String {
+        version::read(&self.path).unwrap_or_default()
     }
 
     /// Returns the manifests and hooks, with one file for each template.

@@ -2,6 +2,7 @@
 
 mod calls;
 mod chart;
+mod deployments;
 mod from_helm;
 mod rollback;
 mod runs;
@@ -68,6 +69,11 @@ pub(crate) async fn run(command: Command, screen: &Screen, stop: &CancellationTo
         Command::Test(flags) => {
             Session::run(&flags.into(), (&Apply::default(), &Remove::default()), Task::Test, screen, stop).await
         }
+        Command::List(flags) => deployments::run(deployments::Task::List(flags), screen, stop).await,
+        Command::Status { named, watch } => {
+            deployments::run(deployments::Task::Status(named, watch), screen, stop).await
+        }
+        Command::History(named) => deployments::run(deployments::Task::History(named), screen, stop).await,
         Command::Rollback(flags) => rollback::run(&flags, screen, stop).await,
         Command::Runs { filters, history, output } => {
             let executor = interruptible(stop, Executor::history(&history, screen)).await?;

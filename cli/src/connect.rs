@@ -11,8 +11,8 @@ use std::{
 use switchyard_executor::embedded::{Embedded, Settings, StartError};
 use switchyard_planner::registry::watch::chain;
 use switchyard_proto::v1::{
-    ExecutorServiceGetCapabilitiesRequest, executor_service_client::ExecutorServiceClient,
-    planner_service_client::PlannerServiceClient,
+    ExecutorServiceGetCapabilitiesRequest, deployment_service_client::DeploymentServiceClient,
+    executor_service_client::ExecutorServiceClient, planner_service_client::PlannerServiceClient,
 };
 use switchyard_service::{program, status::ExtendedReason, telemetry};
 use tonic::{
@@ -44,6 +44,7 @@ pub(crate) enum Planner {
 
 pub(crate) struct Executor {
     pub(crate) client: Client,
+    pub(crate) deployments: DeploymentServiceClient<Transport>,
     embedded: Option<Embedded>,
 }
 
@@ -69,6 +70,19 @@ impl Executor {
         }
         let mut settings = Settings::default();
         store::configure(&mut settings, &flags.store, Need::History, screen)?;
+        Self::embed(settings).await
+    }
+
+    /// Returns an executor for reading what clusters record. It opens no store.
+    pub(crate) async fn reading(flags: &args::Clusters) -> Result<Self, Error> {
+        if let Some(url) = &flags.url {
+            return Self::server(url, &flags.credentials).await;
+        }
+        let mut settings = Settings::default();
+        settings.kubeconfig = find_kubeconfig(flags.kubeconfig.as_deref())?;
+        settings.lock_namespace = flags.lock_namespace.clone().unwrap_or(settings.lock_namespace);
+        settings.health_rules.clone_from(&flags.health_rules);
+        settings.interactive = io::stdin().is_terminal();
         Self::embed(settings).await
     }
 
@@ -114,7 +128,12 @@ impl Executor {
     }
 
     fn new(transport: Transport, embedded: Option<Embedded>) -> Self {
-        Self { client: ExecutorServiceClient::new(transport).max_decoding_message_size(MAX_BYTES), embedded }
+        let deployments = DeploymentServiceClient::new(transport.clone()).max_decoding_message_size(MAX_BYTES);
+        Self {
+            client: ExecutorServiceClient::new(transport).max_decoding_message_size(MAX_BYTES),
+            deployments,
+            embedded,
+        }
     }
 
     pub(crate) fn is_server(&self) -> bool {
@@ -126,9 +145,9 @@ impl Executor {
         Ok(capabilities.map_err(Error::Refused)?.into_inner().features.iter().any(|it| it == feature))
     }
 
-    /// Returns the clusters and the default namespace, as kubectl finds them.
-    pub(crate) fn destination(&self, input: &args::Input) -> Result<(Vec<String>, String), Error> {
-        let mut contexts = input.contexts.clone();
+    /// Returns the contexts that are named, or else the current one.
+    pub(crate) fn contexts(&self, named: &[String]) -> Result<Vec<String>, Error> {
+        let mut contexts = named.to_vec();
         if contexts.is_empty() {
             // Our current context says nothing about the contexts of a server.
             let no_default =
@@ -139,6 +158,12 @@ impl Executor {
                         with --context";
             contexts.push(current.or_else(in_pod).ok_or_else(|| Error::Usage(none.into()))?);
         }
+        Ok(contexts)
+    }
+
+    /// Returns the clusters and the default namespace, as kubectl finds them.
+    pub(crate) fn destination(&self, input: &args::Input) -> Result<(Vec<String>, String), Error> {
+        let contexts = self.contexts(&input.contexts)?;
         if let Some(namespace) = &input.namespace {
             return Ok((contexts, namespace.clone()));
         }

@@ -34,6 +34,9 @@ pub(crate) enum Error {
     /// The state of a cluster does not allow the command.
     #[error("{0}; nothing was changed")]
     Cluster(String),
+    /// The clusters have no such deployment or revision.
+    #[error("{0}")]
+    NotFound(String),
     /// `--from-helm` may have labelled objects before it failed.
     #[error(
         "{0}. Objects of the release may have the deployment's label now, and Helm's record stays; repeat the command"
@@ -118,6 +121,7 @@ impl Error {
             Self::Unreachable { .. }
             | Self::Refused(_)
             | Self::Cluster(_)
+            | Self::NotFound(_)
             | Self::Store(_)
             | Self::Declined
             | Self::Outdated

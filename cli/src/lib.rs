@@ -6,6 +6,7 @@ mod changes;
 mod chart;
 mod commands;
 mod connect;
+mod deployments;
 mod error;
 mod events;
 mod history;

@@ -2,6 +2,7 @@
 //! Whatever comes from a design, a cluster or a server passes through `text::escape`.
 
 mod changes;
+mod deployments;
 mod findings;
 pub(crate) mod json;
 mod live;
@@ -17,6 +18,7 @@ use self::markdown::markdown;
 pub use self::{changes::changes, findings::refusal, live::Live, screen::Screen, summary::summary, tables::plan};
 pub(crate) use self::{
     changes::question,
+    deployments::{deployments, history, status},
     findings::{caution, error, problem, quotation, remark, valid, warning},
     tables::runs,
 };

@@ -3,7 +3,7 @@
 use switchyard_proto::v1::{Failure, KeptObject, PrerequisiteResult, TargetResult, execute_response::Event};
 
 /// Whole phrases come before the words in them.
-const PHRASES: [(&str, &str); 16] = [
+const PHRASES: [(&str, &str); 17] = [
     ("set `existing` to EXISTING_TAKE_OVER", "add --take-ownership"),
     ("set `existing` to EXISTING_REFUSE", "leave out --existing"),
     ("set `hooks` to HOOKS_NEVER", "add --no-hooks"),
@@ -15,6 +15,7 @@ const PHRASES: [(&str, &str); 16] = [
     ("set `instance`", "add --instance"),
     ("unless `only` is set", "without --only"),
     ("set `name` in the request (`--name` on the command line)", "give one with --name"),
+    ("name the deployment's namespace", "name the deployment's namespace with --namespace"),
     ("default_namespace", "--namespace"),
     ("step_timeout", "--timeout"),
     ("create_namespaces", "--create-namespace"),
@@ -23,10 +24,12 @@ const PHRASES: [(&str, &str); 16] = [
 ];
 
 /// Options whose flags have the same words.
-const OPTIONS: [&str; 16] = [
+const OPTIONS: [&str; 18] = [
     "allow_prune_all",
+    "app_version",
     "delete_foreign",
     "force_conflicts",
+    "history_max",
     "include_dependencies",
     "keep_crds_in_use",
     "max_in_flight",

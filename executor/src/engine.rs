@@ -2,10 +2,13 @@
 //! clusters are checked ([`preflight`]) and locked ([`locks`]), and the run becomes a [`task`] of its own. [`runs`] holds it for
 //! those who watch it ([`feed`]), look it up or cancel it ([`queries`]).
 //!
+//! Clusters keep a [`record`] of each run, which [`deployments`] reads.
+//!
 //! With a store ([`history`]), executors hold [`claims`] on their runs, and a run can change hands ([`takeover`]).
 
 pub(crate) mod callers;
 mod claims;
+pub(crate) mod deployments;
 mod error;
 pub(crate) mod feed;
 pub(crate) mod history;
@@ -15,6 +18,7 @@ mod log;
 mod permissions;
 pub(crate) mod preflight;
 mod queries;
+mod record;
 mod request;
 pub(crate) mod runs;
 mod start;

@@ -94,6 +94,8 @@ pub(crate) struct Options {
     pub(crate) keep_crds_in_use: bool,
     pub(crate) hooks: v1::Hooks,
     pub(crate) is_rollback: bool,
+    pub(crate) history_max: usize,
+    pub(crate) app_version: String,
 }
 
 /// One step of a verified plan.

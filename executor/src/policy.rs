@@ -2,6 +2,7 @@
 
 pub(crate) mod crd;
 pub(crate) mod deletion;
+pub(crate) mod deployment;
 pub(crate) mod diff;
 pub(crate) mod fields;
 pub(crate) mod hooks;

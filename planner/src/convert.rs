@@ -508,6 +508,12 @@ fn options(mut options: v1::RunOptions, mistakes: &mut Mistakes) -> v1::RunOptio
         let message = "must be more than 0 and at most 7 days; omit it for the default";
         mistakes.add("options.step_timeout", message.into());
     }
+    if options.history_max > switchyard_proto::MAX_HISTORY {
+        mistakes.add("options.history_max", format!("must be at most {}", switchyard_proto::MAX_HISTORY));
+    }
+    if options.app_version.len() > switchyard_proto::MAX_APP_VERSION {
+        mistakes.add("options.app_version", format!("must have at most {} bytes", switchyard_proto::MAX_APP_VERSION));
+    }
     options
 }
 

@@ -72,6 +72,8 @@ impl Planner {
                 "strict",
                 "check_schemas",
                 "report_diff",
+                "history_max",
+                "app_version",
             ]
             .map(String::from)
             .into(),

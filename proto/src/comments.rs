@@ -47,6 +47,7 @@ fn of_absence(field: &FieldDescriptor) -> &'static [&'static str] {
         return &["Empty:", "Required"];
     }
     match field.kind() {
+        Kind::String if field.supports_presence() && field.containing_oneof().is_some() => &["Absent:"],
         Kind::String | Kind::Bytes => &["Empty:", "Empty only", "May be empty", "Never empty", "Required"],
         Kind::Bool | Kind::Uint32 if field.supports_presence() => &["Absent:"],
         Kind::Bool => &["False:"],

@@ -44,6 +44,12 @@ pub const LONGEST_STEP: std::time::Duration = std::time::Duration::from_secs(7 *
 /// Largest `Chart.values`, in bytes. Helm records the values of a release in one object, which has this limit.
 pub const MAX_CHART_VALUES: usize = 1024 * 1024;
 
+/// Highest value of `RunOptions.history_max`.
+pub const MAX_HISTORY: u32 = 100;
+
+/// Maximum length of `RunOptions.app_version`, in bytes.
+pub const MAX_APP_VERSION: usize = 253;
+
 /// Descriptors of both packages and their imports, for gRPC reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptor.bin"));
 

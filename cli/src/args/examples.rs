@@ -5,8 +5,9 @@ Examples:
   switchyard deploy -f shop.yaml
   switchyard deploy -f manifests/ --name shop --context east,west --prune --yes
   switchyard diff --name shop -k overlays/prod
-  switchyard runs --name shop
-  switchyard rollback --to 3f2a91c0
+  switchyard list --all-contexts
+  switchyard status shop
+  switchyard rollback --name shop
 
 Exit codes: 0 done or no difference, 1 differs, 2 invalid input or usage, 3 refused, 4 failed or would fail, 5 indeterminate, \
 130 interrupted.";
@@ -41,8 +42,24 @@ pub(super) const TEST: &str = "\
 Examples:
   switchyard test --name db -n shop";
 
+pub(super) const LIST: &str = "\
+Examples:
+  switchyard list
+  switchyard list --all-contexts -l team=web";
+
+pub(super) const STATUS: &str = "\
+Examples:
+  switchyard status shop --context east,west
+  switchyard status shop -n staging --watch";
+
+pub(super) const HISTORY: &str = "\
+Examples:
+  switchyard history shop";
+
 pub(super) const ROLLBACK: &str = "\
 Examples:
+  switchyard rollback --name shop
+  switchyard rollback --name shop --to 3 --context east,west --prune
   switchyard rollback --to 3f2a91c0 --prune";
 
 pub(super) const RUNS: &str = "\

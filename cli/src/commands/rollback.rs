@@ -1,9 +1,10 @@
-//! `rollback`: a new run of the plan that an earlier run has stored.
+//! `rollback`: a new run of a revision that a cluster keeps, or of the plan that an earlier run has stored.
 
-use switchyard_proto::v1::{GetRunResponse, Verdict};
+use switchyard_proto::v1::{self, DeploymentFilter, GetRunResponse, Verdict};
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    deployments::not_found,
     interruptible,
     runs::ReportFile,
     session::{Mode, Origin, Session},
@@ -11,6 +12,7 @@ use super::{
 use crate::{
     args,
     connect::Executor,
+    deployments,
     error::{Error, Exit},
     history,
     render::{self, Screen},
@@ -20,26 +22,142 @@ use crate::{
 pub(super) async fn run(flags: &args::Rollback, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
     let mode = Mode::of(&flags.approval, false)?;
     let report = flags.report.as_deref().map(ReportFile::prepare).transpose()?;
-    let executor =
-        interruptible(stop, Executor::start(&flags.executor, &flags.credentials, Need::History, screen)).await?;
+    let need = match (&flags.name, &mode) {
+        (None, _) => Need::History,
+        (Some(_), Mode::DryRun) => Need::Nothing,
+        (Some(_), _) => Need::Record,
+    };
+    let executor = interruptible(stop, Executor::start(&flags.executor, &flags.credentials, need, screen)).await?;
     let ended = async {
-        let GetRunResponse { run, header, .. } = interruptible(stop, earlier(&executor, &flags.to)).await?;
-        let (run, header) = (run.unwrap_or_default(), header.unwrap_or_default());
-        let caution = |text: &str| screen.note(&render::caution(&format!("run {} {text}", run.run_id)));
-        if run.verdict() != Verdict::Succeeded {
-            caution("has not succeeded, so the clusters may never have been as its plan says");
-        }
-        if header.partial {
-            caution("deployed only some components; the others stay as they are");
-        }
+        let (origins, to) = match &flags.name {
+            Some(name) => interruptible(stop, of_revisions(&executor, flags, name, screen)).await?,
+            None => interruptible(stop, of_run(&executor, flags, screen)).await?,
+        };
         let mut labels = flags.labels.clone();
-        labels.push((history::ROLLBACK_TO.into(), run.run_id.clone()));
-        let origins = vec![Origin::Run(flags.stored(run.run_id), header)];
+        labels.push((history::ROLLBACK_TO.into(), to));
         let (format, shows_diff) = (flags.output.format, flags.approval.show_diff);
         Session { executor: &executor, labels, format, shows_diff, screen, stop }.conduct(origins, report, mode).await
     };
     let ended = ended.await;
     executor.finish(ended).await
+}
+
+/// Returns the plan of the run that `--to` names, and its id.
+async fn of_run(
+    executor: &Executor,
+    flags: &args::Rollback,
+    screen: &Screen,
+) -> Result<(Vec<Origin<'static>>, String), Error> {
+    let GetRunResponse { run, header, .. } = earlier(executor, flags.to.as_deref().unwrap_or_default()).await?;
+    let (run, header) = (run.unwrap_or_default(), header.unwrap_or_default());
+    let caution = |text: &str| screen.note(&render::caution(&format!("run {} {text}", run.run_id)));
+    if run.verdict() != Verdict::Succeeded {
+        caution("has not succeeded, so the clusters may never have been as its plan says");
+    }
+    if header.partial {
+        caution("deployed only some components; the others stay as they are");
+    }
+    Ok((vec![Origin::Run(flags.stored(run.run_id.clone()), header)], run.run_id))
+}
+
+/// Returns a plan for each group of clusters that go back to the same objects, and the revision in words.
+async fn of_revisions(
+    executor: &Executor,
+    flags: &args::Rollback,
+    name: &str,
+    screen: &Screen,
+) -> Result<(Vec<Origin<'static>>, String), Error> {
+    let not_a_number =
+        |to| Error::Usage(format!("--to {to} is not the number of a revision; leave out --name to name a run"));
+    let to = flags.to.as_ref().map(|to| to.parse::<u32>().map_err(|_| not_a_number(to))).transpose()?;
+    let filter = DeploymentFilter {
+        clusters: executor.contexts(&flags.contexts)?,
+        name: name.to_owned(),
+        instance: Some(flags.instance.clone().unwrap_or_default()),
+        namespace: flags.namespace.clone().unwrap_or_default(),
+        ..DeploymentFilter::default()
+    };
+    let listed = deployments::list(executor, filter.clone()).await?;
+    let (mut groups, mut numbers) = (Vec::<(&v1::Deployment, &v1::Revision, Vec<String>)>::new(), Vec::new());
+    for cluster in &filter.clusters {
+        let deployment = only_one(&listed, cluster, &filter)?;
+        let revision =
+            chosen(deployment, to).map_err(|why| Error::Cluster(format!("on cluster {cluster}, {name} {why}")))?;
+        let version =
+            if revision.version.is_empty() { String::new() } else { format!(" (version {})", revision.version) };
+        screen.say(&format!("{cluster}: going back to revision {}{version}", revision.number));
+        if revision.state() != v1::DeploymentState::Deployed {
+            screen.note(&render::caution(&format!(
+                "revision {} was never deployed in full on {cluster}",
+                revision.number
+            )));
+        }
+        match groups.iter_mut().find(|(_, known, _)| known.digest == revision.digest) {
+            Some((.., clusters)) => clusters.push(cluster.clone()),
+            None => groups.push((deployment, revision, vec![cluster.clone()])),
+        }
+        numbers.push(revision.number);
+    }
+    let origin = |(deployment, revision, clusters): (&v1::Deployment, &v1::Revision, Vec<String>)| {
+        let v1::Deployment { design_id, name, instance, namespace, .. } = deployment.clone();
+        let stored = flags.stored(String::new());
+        let header = v1::PlanHeader {
+            operation: v1::Operation::Deploy.into(),
+            design: Some(v1::DesignRef { id: design_id.clone(), name, version: revision.version.clone() }),
+            clusters: clusters.clone(),
+            options: Some(v1::RunOptions { on_failure: stored.on_failure, ..Default::default() }),
+            instance,
+            ..Default::default()
+        };
+        let revision = Some(v1::StoredRevision { design_id, namespace, number: revision.number, clusters });
+        Origin::Run(v1::StoredPlan { revision, ..stored }, header)
+    };
+    numbers.dedup();
+    let to = if let [number] = numbers[..] {
+        format!("{} {number}", history::REVISION)
+    } else {
+        format!("{}s", history::REVISION)
+    };
+    Ok((groups.into_iter().map(origin).collect(), to))
+}
+
+fn only_one<'a>(
+    listed: &'a [v1::ListDeploymentsResponse],
+    cluster: &str,
+    filter: &DeploymentFilter,
+) -> Result<&'a v1::Deployment, Error> {
+    let there = || listed.iter().filter(|it| it.cluster == cluster);
+    if let Some(failed) = there().find(|it| !it.error.is_empty()) {
+        return Err(Error::Cluster(format!("cluster {cluster} cannot be read: {}", failed.error)));
+    }
+    match &there().filter_map(|it| it.deployment.as_ref()).collect::<Vec<_>>()[..] {
+        [] => Err(not_found(&DeploymentFilter { clusters: vec![cluster.to_owned()], ..filter.clone() })),
+        [one] => Ok(one),
+        several => {
+            let each: Vec<_> =
+                several.iter().map(|it| format!("design {} in namespace {}", it.design_id, it.namespace)).collect();
+            Err(Error::Usage(format!(
+                "cluster {cluster} has several deployments {}: {}; choose one with --namespace, or give its id to --name",
+                filter.name,
+                each.join(", ")
+            )))
+        }
+    }
+}
+
+/// Returns the revision with this number, or the last good one. The error follows the name of the deployment.
+fn chosen(deployment: &v1::Deployment, to: Option<u32>) -> Result<&v1::Revision, String> {
+    let (number, all) = (to.unwrap_or(deployment.last_good_revision), &deployment.revisions);
+    all.iter().find(|it| it.number == number).ok_or_else(|| {
+        let kept = all.iter().map(|it| it.number.to_string()).collect::<Vec<_>>().join(", ");
+        match to {
+            _ if all.is_empty() => {
+                "has no revisions; `switchyard runs` lists the runs that --to alone can name".to_owned()
+            }
+            Some(_) => format!("has no revision {number}; give --to one of {kept}"),
+            None => format!("has no earlier revision that was deployed in full; give --to one of {kept}"),
+        }
+    })
 }
 
 async fn earlier(executor: &Executor, run: &str) -> Result<GetRunResponse, Error> {

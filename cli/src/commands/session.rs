@@ -14,6 +14,7 @@ use crate::{
     changes::Changes,
     chart::{self, Chart},
     connect::{self, Executor, Planner},
+    deployments,
     error::{Error, Exit},
     events::{Events, target_name},
     plan::{self, Plan, Refusal},
@@ -24,6 +25,9 @@ use crate::{
 
 const NOT_WITH_A_SERVER: &str = "helm cannot see the clusters of --executor, so a chart would generate its passwords anew; leave out \
                                  --executor, or pipe `helm template` to `-f -` if the chart needs nothing from a cluster";
+
+/// Number of revisions that a cluster keeps unless `--history-max` names another, as with Helm.
+const HISTORY_MAX: u32 = 10;
 
 pub(super) enum Task {
     Diff,
@@ -157,6 +161,7 @@ impl Session<'_> {
             None => return usage(&format!("name what to {verb}, with --name or -f")),
         };
         let shows_diff = matches!(&task, Task::Deploy(approval) if approval.show_diff);
+        let deploys = matches!(task, Task::Deploy(_));
         let mode = match task {
             Task::Diff => Mode::Compare,
             Task::Test => Mode::Run,
@@ -172,6 +177,16 @@ impl Session<'_> {
             let mut request = input.request(files, clusters, namespace);
             request.set_operation(operation);
             flags.configure(&mut request, apply, remove);
+            if input.is_empty() {
+                interruptible(stop, deployments::resolve(&executor, &mut request)).await?;
+            }
+            // An earlier executor would refuse the plan.
+            if deploys
+                && apply.history_max.is_none()
+                && (!executor.is_server() || executor.has_feature("history_max").await.unwrap_or(false))
+            {
+                request.options.get_or_insert_default().history_max = HISTORY_MAX;
+            }
             let (labels, is_json, planner) = (flags.labels.clone(), flags.output.is_json(), &planner);
             let session =
                 Session { executor: &executor, labels, format: flags.output.format, shows_diff, screen, stop };
@@ -182,6 +197,9 @@ impl Session<'_> {
             let kubeconfig = connect::find_kubeconfig(flags.executor.kubeconfig.as_deref())?;
             let fetch = Chart::fetch(reference, &input.chart, flags.executor.helm.as_deref(), kubeconfig);
             let chart = interruptible(stop, fetch).await?;
+            if deploys && apply.app_version.is_none() {
+                request.options.get_or_insert_default().app_version = chart.version();
+            }
             request.dry_run = matches!(mode, Mode::Compare | Mode::DryRun);
             let calls = Calls { planner, executor: &executor, is_json, screen, stop };
             let requests = super::chart::requests(calls, (&chart, &input.chart), request, apply.from_helm);
@@ -215,9 +233,11 @@ impl Session<'_> {
         }
         if parts.len() > 1 {
             let clusters: Vec<_> = parts.iter().map(|part| part.plan.header.clusters.join(", ")).collect();
-            let text =
-                format!("the chart renders differently, so each of these has its own run: {}", clusters.join("; "));
-            self.screen.say(&text);
+            let why = match parts[0].origin {
+                Origin::Files { .. } => "the chart renders differently",
+                Origin::Run(..) => "the revisions differ",
+            };
+            self.screen.say(&format!("{why}, so each of these has its own run: {}", clusters.join("; ")));
         }
         match mode {
             Mode::Ask(terminal) => self.ask(&mut parts, terminal).await?,
@@ -400,8 +420,7 @@ fn removed_by_name(events: Events<'_>, screen: &Screen) -> Exit {
     let is_of_another_copy = |reason: Option<&String>| reason.is_some_and(|it| it == "OTHER_INSTANCE");
     if events.left_overs().next().is_none() {
         if events.results().next().is_none() {
-            screen
-                .say("nothing is deployed under this name; check --name and --instance. A design with an id needs -f");
+            screen.say("nothing is deployed under this name; `switchyard list` shows what is");
         }
     } else if events.left_overs().all(|it| is_of_another_copy(it.kept.as_ref().map(|kept| &kept.reason))) {
         screen.say("nothing was deleted: the objects were deployed with another --namespace");

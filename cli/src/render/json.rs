@@ -26,14 +26,14 @@ macro_rules! named {
         })*
     };
 }
-named!(ExecuteResponse, PlanHeader, PlanStep, Problem, RunInfo);
+named!(ExecuteResponse, GetStatusResponse, ListDeploymentsResponse, PlanHeader, PlanStep, Problem, RunInfo);
 
 /// Returns `{"key": message}`.
 pub(crate) fn line(key: &str, message: &impl Named) -> String {
     format!("{{\"{key}\":{}}}", object(message))
 }
 
-pub(super) fn object<T: Named>(message: &T) -> String {
+pub(crate) fn object<T: Named>(message: &T) -> String {
     let descriptor = POOL.get_message_by_name(&format!("switchyard.v1.{}", T::NAME)).expect("it is a message of ours");
     let dynamic = DynamicMessage::decode(descriptor, &*message.encode_to_vec()).expect("both are of the same build");
     // The mapping refuses times that are out of range.

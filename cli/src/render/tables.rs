@@ -8,7 +8,7 @@ use switchyard_proto::v1::{PlanHeader, PlanStep, RunInfo, plan_step::Route};
 use super::text::{FAINT, escape, paint, some_of, words};
 use crate::{
     events::{Labels, ending, with_instance},
-    history::ROLLBACK_TO,
+    history::{REVISION, ROLLBACK_TO},
 };
 
 /// Number of names in one cell.
@@ -41,10 +41,11 @@ pub fn plan(header: &PlanHeader, steps: &[PlanStep]) -> String {
 pub(crate) fn runs(runs: &[RunInfo]) -> String {
     let has_callers = runs.iter().any(|run| !run.caller.is_empty());
     let rows = runs.iter().map(|run| {
-        let started =
-            run.started.and_then(|it| SystemTime::try_from(it).ok()).filter(|it| *it >= SystemTime::UNIX_EPOCH);
         let design = run.design.clone().unwrap_or_default();
-        let rollback = run.labels.get(ROLLBACK_TO).map(|to| format!("rollback to {to:.8}"));
+        let rollback = run.labels.get(ROLLBACK_TO).map(|to| match to.starts_with(REVISION) {
+            true => format!("rollback to {to}"),
+            false => format!("rollback to {to:.8}"),
+        });
         let operation = rollback.unwrap_or_else(|| words(run.operation().as_str_name()));
         let operation = match (run.comparison, run.dry_run) {
             (true, _) => "diff".to_owned(),
@@ -53,7 +54,7 @@ pub(crate) fn runs(runs: &[RunInfo]) -> String {
         };
         let cells = [
             run.run_id.clone(),
-            started.map(|it| humantime::format_rfc3339_seconds(it).to_string()).unwrap_or_default(),
+            time(run.started),
             operation,
             with_instance(if design.name.is_empty() { &design.id } else { &design.name }, &run.instance),
             some_of(&run.clusters, IN_CELL),
@@ -65,7 +66,14 @@ pub(crate) fn runs(runs: &[RunInfo]) -> String {
     table(head.into_iter().chain(has_callers.then_some("caller")), rows)
 }
 
-fn table(
+pub(super) fn time(time: Option<prost_types::Timestamp>) -> String {
+    // The format has no room for other years.
+    let time =
+        time.filter(|it| (0..253_402_300_800).contains(&it.seconds)).and_then(|it| SystemTime::try_from(it).ok());
+    time.map(|it| humantime::format_rfc3339_seconds(it).to_string()).unwrap_or_default()
+}
+
+pub(super) fn table(
     head: impl IntoIterator<Item = &'static str>,
     rows: impl Iterator<Item = impl IntoIterator<Item = String>>,
 ) -> String {

@@ -100,9 +100,11 @@ async fn get_past<W: Writer>(
             Ok(Settled::Force { from }) => {
                 force = true;
                 outcome = writer.send(task, force).await;
-                outcome
-                    .warnings
-                    .extend(from.map(|design| format!("it belonged to design {design} and was taken over")));
+                if let Some(design) = from {
+                    outcome
+                        .warnings
+                        .push(format!("it belonged to {} and was taken over", task.describe(&design).await));
+                }
             }
             Ok(Settled::Share(shared)) => {
                 shared_with = Some(shared.with.clone());

@@ -223,7 +223,7 @@ pub(super) async fn compare(mut task: Task<'_>) -> Result<Attempt, Verdict> {
                 ..attempt
             });
         }
-        let text = format!("{name} belongs to design {other}");
+        let text = format!("{name} belongs to {}", task.describe(other).await);
         if task.options().existing != switchyard_proto::v1::Existing::TakeOver {
             return differs(Standing::OfAnotherDesign, text, Differences::default());
         }

@@ -21,7 +21,7 @@ use crate::{
         target::{ClusterIx, Clusters, StepIx},
     },
     policy::{
-        deletion::{Judge, State},
+        deletion::{Judge, Kept, State},
         diff::observed,
         fields::{self, Policy, ignore, others::Taken},
         ownership,
@@ -99,6 +99,14 @@ impl Context {
 
     pub(super) fn judge(&self, at: ClusterIx, step: Option<StepIx>) -> Judge<'_> {
         Judge { state: &self.state, at, step }
+    }
+
+    /// Names the deployment for which an object is kept. The decision knows only the id of its design.
+    pub(super) async fn name_other(&self, at: ClusterIx, kept: &mut Kept, namespace: &str) {
+        if let Some(design) = &kept.shared_with {
+            let named = self.cluster(at).describe(design, namespace).await;
+            kept.message = kept.message.replacen(&format!("design {design}"), &named, 1);
+        }
     }
 
     /// Returns the field managers whose fields the run takes over.

@@ -125,12 +125,15 @@ impl Direct {
             }),
         };
         subject.api_version = other_version.get().map_or(subject.api_version, String::as_str);
-        let attempt = match found {
+        let mut attempt = match found {
             Ok(Some(resource)) => self.act(self.task((object, at), order, subject, resource), act).await,
             Ok(None) => Attempt::done(absent(&subject), 0),
             Err(verdict) => Attempt::ended(verdict),
         };
         self.left_overs.note(cx, at, &attempt);
+        if let Some(kept) = &mut attempt.kept {
+            Box::pin(cx.name_other(at, kept, cx.plan.namespace_of(object))).await;
+        }
         match attempt.result {
             // An attempt that sent nothing proves nothing about an earlier one whose response was lost.
             Err(Verdict::Refused(failure)) if order.lost_since.is_some() && attempt.sent == 0 => {

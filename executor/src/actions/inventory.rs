@@ -5,7 +5,7 @@
 
 mod items;
 pub(super) mod left_overs;
-mod list;
+pub(super) mod list;
 pub(super) mod needs;
 pub(super) mod order;
 mod prove;
@@ -156,7 +156,7 @@ impl Inventory {
     }
 
     async fn list(&self, cx: &Context, at: ClusterIx, deadline: Instant) -> Lists {
-        let (plan, namespaces) = (&cx.plan, &namespaces(&cx.plan));
+        let (plan, namespaces) = (&cx.plan, &namespaces(cx, at));
         let label = (DESIGN_LABEL, plan.design.id.as_str());
         let query = &Query { cluster: cx.cluster(at), label, namespaces, budget: &self.budget, deadline };
         let mut requests = Vec::new();
@@ -268,12 +268,14 @@ fn wants_others(plan: &Plan) -> bool {
 }
 
 /// Returns the namespaces to list one by one if the credentials may not list all at once.
-fn namespaces(plan: &Plan) -> BTreeSet<String> {
+fn namespaces(cx: &Context, at: ClusterIx) -> BTreeSet<String> {
+    let plan = &cx.plan;
     let named = plan.steps.iter().filter_map(|step| step.object()?.head.metadata.namespace.as_ref());
     let mut namespaces: BTreeSet<_> = named.collect();
     // The credentials of one namespace may not list `default`.
     if namespaces.is_empty() || plan.options.default_namespace != "default" {
         namespaces.insert(&plan.options.default_namespace);
     }
+    namespaces.extend(cx.cluster(at).scope.get().into_iter().flatten());
     namespaces.into_iter().cloned().collect()
 }

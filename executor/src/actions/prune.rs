@@ -285,7 +285,7 @@ impl<'a> Prune<'a> {
         }
         let decision = judge.decide(object, None);
         judge.record(object, &decision);
-        let kept = match decision {
+        let mut kept = match decision {
             Decision::Keep(kept) => kept,
             _ if !self.cx.plan.prunes() => return (Fate::Left, None),
             _ => match self.remove_left_over(at, found).await {
@@ -297,6 +297,7 @@ impl<'a> Prune<'a> {
                 Err(verdict) => return (Fate::Failed(v1::Outcome::Failed, verdict.failure().clone()), None),
             },
         };
+        Box::pin(self.cx.name_other(at, &mut kept, &found.metadata.namespace)).await;
         let fate = match kept.as_failure(&object.label()).filter(|_| self.cx.plan.prunes()) {
             None => Fate::Left,
             Some(failure) if failure.reason == Reason::Cancelled => Fate::Failed(v1::Outcome::Cancelled, failure),

@@ -92,6 +92,11 @@ impl<'a> Task<'a> {
         ownership::tracking::address(api_version, kind, namespace, name)
     }
 
+    /// Names the deployment of another design that the object belongs to.
+    pub(super) async fn describe(&self, design: &str) -> String {
+        self.cluster.describe(design, self.subject.namespace).await
+    }
+
     /// Returns what a write does with the object, by who owns it.
     pub(super) fn treatment<'m>(&self, metadata: &'m Metadata) -> Treatment<'m> {
         write::treatment(self.cx.state.instance.owner_of_planned(metadata), self.options().existing, &self.object.head)

@@ -154,13 +154,15 @@ impl Embedded {
             plan_timeout: duration(config::PLAN_TIMEOUT).expect("the default is valid"),
         };
         let ahead = Arc::<Ahead>::default();
+        let deployments = grpc::Deployments::server(engine.clone(), limits.max_message_bytes);
         // `finish` does not wait for streams: its caller may hold one that it no longer reads.
-        let routes =
-            Routes::new(grpc::Executor::server(engine.clone(), ahead.clone(), limits, TaskTracker::new())).prepare();
+        let routes = Routes::new(grpc::Executor::server(engine.clone(), ahead.clone(), limits, TaskTracker::new()))
+            .add_service(deployments)
+            .prepare();
         Ok(Self { engine, ahead, routes })
     }
 
-    /// Returns `switchyard.v1.ExecutorService` as a tower service, which a tonic client takes in place of a channel.
+    /// Returns `switchyard.v1.ExecutorService` and `switchyard.v1.DeploymentService` as a tower service, which a tonic client takes in place of a channel.
     pub fn routes(&self) -> Routes {
         self.routes.clone()
     }

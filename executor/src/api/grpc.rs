@@ -1,8 +1,12 @@
 //! The gRPC front end: streams and messages in and out. No other module handles streams or returns a `tonic::Status`.
 
+mod deployments;
 mod incoming;
 mod refuse;
 mod service;
 mod session;
 
-pub(crate) use self::service::{Executor, Limits};
+pub(crate) use self::{
+    deployments::Deployments,
+    service::{Executor, Limits},
+};

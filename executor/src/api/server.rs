@@ -38,6 +38,8 @@ const ABOUT_RUNS: [&str; 5] = [
 /// Paths of the methods that check what their caller may do. With authentication, any other is denied.
 const WITH_RULE: &[&str] = &[
     EXECUTE,
+    "/switchyard.v1.DeploymentService/GetStatus",
+    "/switchyard.v1.DeploymentService/ListDeployments",
     "/switchyard.v1.ExecutorService/Compare",
     "/switchyard.v1.ExecutorService/GetCapabilities",
     "/switchyard.v1.ExecutorService/GetRun",
@@ -134,6 +136,7 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
     };
     // The drain waits for streams as it does for runs.
     let tasks = engine.tasks.clone();
+    let server = server.add(grpc::Deployments::server(engine.clone(), limits.max_message_bytes));
     let service = grpc::Executor::server(engine, Arc::default(), limits, tasks.clone());
     let server = ABOUT_RUNS.into_iter().fold(server, Server::to_the_end);
     let drained = server.add(service).parent_in_first_message(EXECUTE).tasks(tasks).serve(listener).await?;

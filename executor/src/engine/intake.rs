@@ -6,6 +6,7 @@
 
 mod bounds;
 mod restore;
+pub(crate) mod revision;
 mod start;
 pub(crate) mod stored;
 
@@ -18,7 +19,7 @@ use std::{
 use bytes::Bytes;
 use prost::Message;
 use switchyard_proto::{
-    LONGEST_STEP,
+    LONGEST_STEP, MAX_APP_VERSION, MAX_HISTORY,
     digest::PlanDigest,
     unknown_fields,
     v1::{self, cluster_access, execute_request::Part, plan_step::Route},
@@ -80,7 +81,7 @@ pub(crate) struct Accepted {
     pub(crate) header: v1::PlanHeader,
     /// The plan's share of the memory budget of all requests. Keep it as long as the plan.
     pub(crate) share: Share,
-    /// The plan for the store, if the intake was [keeping](Intake::keeping) it.
+    /// The plan for the store, if the intake was [keeping](Intake::keeping) it, or for a revision.
     pub(crate) parts: Option<stored::Parts>,
 }
 
@@ -204,6 +205,13 @@ impl Intake {
         Ok(self.share.take(self.keeper.as_mut().map_or(0, part))?)
     }
 
+    fn keep_header(&mut self, header: &v1::PlanHeader, encoded: impl FnOnce() -> Vec<u8>) -> Result<(), Error> {
+        if revision::is_wanted(header) {
+            self.keeper.get_or_insert_default();
+        }
+        self.keep(|keeper| keeper.header(encoded()))
+    }
+
     /// Takes the next message. Returns the plan once its trailer was received.
     pub(crate) fn take(&mut self, part: Option<Part>) -> Result<Option<Accepted>, Error> {
         if let Some(part) = &part {
@@ -214,7 +222,7 @@ impl Intake {
             None => invalid("part", "the message is empty; send a header, step, trailer, cluster, expect or cancel")?,
             Some(Part::Header(header)) => {
                 let digest = PlanDigest::new(&header);
-                self.keep(|keeper| keeper.header(header.encode_to_vec()))?;
+                self.keep_header(&header, || header.encode_to_vec())?;
                 self.header(header, digest)?;
                 self.restored = self.header.as_ref().and_then(|(header, _)| restore::digest(header));
             }
@@ -261,7 +269,7 @@ impl Intake {
             v1::PlanPartKind::Header => {
                 let header = decode("switchyard.v1.PlanHeader", "header", bytes)?;
                 let digest = PlanDigest::of_encoded_header(bytes).or_else(|_| not_encoded("header"))?;
-                self.keep(|keeper| keeper.header(bytes.clone()))?;
+                self.keep_header(&header, || bytes.clone())?;
                 self.header(header, digest)?;
                 Ok(None)
             }
@@ -640,7 +648,15 @@ fn options(options: v1::RunOptions) -> Result<Options, Error> {
         on_failure => on_failure,
     };
     check_managers(&options.take_over_managers, "header.options.take_over_managers")?;
+    if options.history_max > MAX_HISTORY {
+        return invalid("header.options.history_max", format!("must be at most {MAX_HISTORY}"));
+    }
+    if options.app_version.len() > MAX_APP_VERSION {
+        return invalid("header.options.app_version", format!("must have at most {MAX_APP_VERSION} bytes"));
+    }
     Ok(Options {
+        history_max: options.history_max as usize,
+        app_version: options.app_version,
         on_failure,
         require_ready: options.require_ready,
         recreate_immutable: options.recreate_immutable,

@@ -15,28 +15,30 @@ use crate::{
         objects::{Cluster, lease::LastRun},
     },
     plan::{Mode, Plan, target::Clusters},
+    policy::deployment::Deployment,
 };
 
 /// Locks the design on its clusters. A run that writes nothing only reads what the Leases record.
 pub(super) async fn lock(
     engine: &Engine,
     plan: &Plan,
-    (run_id, epoch): (&str, u32),
+    (deployment, epoch): (&Deployment, u32),
     sites: &Clusters<Site>,
     may_give_up: bool,
 ) -> Result<Locks, Error> {
     let Some(locking) = &engine.locking else { return Ok(Locks::none(engine.tasks.clone(), Vec::new())) };
     let clusters: Clusters<_> = sites.iter().map(|site| site.cluster.clone()).collect();
-    let design = plan.design_key();
+    let is_whole = plan.deploys() && !plan.partial;
     let kinds = plan.clusters.keys().map(|cluster| plan.kinds_on(cluster).collect()).collect();
     if plan.mode() == Mode::DryRun {
-        return Ok(Locks::none(engine.tasks.clone(), locking.past(design, &clusters.raw, kinds).await));
+        return Ok(Locks::none(engine.tasks.clone(), locking.past(deployment, is_whole, &clusters.raw, kinds).await));
     }
     read_ahead(engine, plan, &clusters);
-    let run = LastRun::begin(run_id, &plan.id, &plan.design.version, plan.operation, user_agent::executor());
+    let run = LastRun::begin(&deployment.run, &plan.id, &plan.design.version, plan.operation, user_agent::executor());
     let hooks = plan.records_hooks().then(|| plan.home_of_hooks().unwrap_or_default().to_owned());
     let (stop, removes) = (engine.shutdown.token(), plan.undeploys());
-    let for_run = ForRun { design, run, epoch, stop, removes, may_give_up, kinds, hooks };
+    let for_run =
+        ForRun { deployment: deployment.clone(), is_whole, run, epoch, stop, removes, may_give_up, kinds, hooks };
     Ok(locking.lock(for_run, &clusters.raw).await?)
 }
 

@@ -28,7 +28,8 @@ use crate::{
     kubernetes::{
         client::{
             self, Connection,
-            access::{Access, Reader, Source},
+            access::{Access, Reader, Source, Way},
+            discovery::Discovery,
         },
         objects::{
             Cluster,
@@ -336,6 +337,21 @@ fn for_caller(engine: &Engine, error: client::access::Error) -> client::access::
     }
 }
 
+/// Returns how a caller reaches a cluster, and what is known of its kinds.
+pub(super) async fn way(
+    engine: &Engine,
+    (name, source): (&str, &Source),
+    caller: Option<&Identity>,
+) -> Result<(Way, Arc<Discovery>), client::Error> {
+    // A credential plugin has its own time limit.
+    let mut way = engine.access.way(name, source).await.map_err(|error| for_caller(engine, error))?;
+    if engine.callers.impersonates {
+        way.act_as(caller)?;
+    }
+    let known = engine.known.of(Access::asker(name, source, &way, caller));
+    Ok((way, known))
+}
+
 pub(crate) async fn check(
     engine: &Engine,
     (name, source): (&str, &Source),
@@ -343,13 +359,8 @@ pub(crate) async fn check(
     caller: Option<&Identity>,
     may_give_up: bool,
 ) -> Result<Connection, client::Error> {
-    // A credential plugin has its own time limit.
-    let mut way = engine.access.way(name, source).await.map_err(|error| for_caller(engine, error))?;
-    if engine.callers.impersonates {
-        way.act_as(caller)?;
-    }
+    let (mut way, known) = way(engine, (name, source), caller).await?;
     way.config.headers.push((USER_AGENT, user_agent::of_run(run_id)));
-    let known = engine.known.of(Access::asker(name, source, &way, caller));
     match may_give_up {
         true => Connection::connect_or_give_up(name, way, known, Instant::now() + CHECK_TIMEOUT).await,
         false => Connection::connect(name, way, known, Instant::now() + CHECK_TIMEOUT).await,

@@ -25,6 +25,7 @@ use crate::{
     in_use::InUse,
     kubernetes::locks::Conflict,
     plan::Plan,
+    policy::deployment::describe,
     run::{driver::Control, journal::Journal, report::Finished},
 };
 
@@ -150,7 +151,8 @@ impl Runs {
         let conflicts = plan.clusters.iter().zip(&servers).filter_map(|(cluster, server)| {
             let other = others.iter().find(|run| run.servers.iter().any(|its| its.may_be(server)))?;
             let (cluster, run_id) = (cluster.clone(), other.id.clone());
-            Some(Conflict { design: design.into(), cluster, run_id, free_in: None })
+            let named = describe(&plan.design.name, &plan.instance, design);
+            Some(Conflict { design: design.into(), named, cluster, run_id, free_in: None })
         });
         let conflicts: Vec<_> = conflicts.collect();
         if !conflicts.is_empty() {

@@ -20,6 +20,7 @@ use super::{
     locks, log,
     permissions::Origin,
     preflight::{self, CHECK_TIMEOUT, Checked, Preflight},
+    record::{self, Recording},
     runs::{Entry, Follower, Run, Server, Stored},
     state::Engine,
     task::Task,
@@ -27,7 +28,7 @@ use super::{
 use crate::{
     actions::{Changed, Context, Direct, Site},
     kubernetes::{locks::Locks, objects::lease::Leave},
-    policy::resume::Earlier,
+    policy::{deployment::Deployment, resume::Earlier},
     run::driver::Control,
     store,
 };
@@ -43,6 +44,8 @@ struct Start {
     span: Span,
     /// Empty until the clusters are locked.
     locks: Locks,
+    /// What the clusters record of the run.
+    recording: Recording,
     /// Held from the beginning, so that a drain either waits for this run or prevents it.
     _awaited: TaskTrackerToken,
 }
@@ -87,7 +90,8 @@ impl Start {
     fn new(accepted: Accepted, preflight: Preflight) -> Self {
         let engine = preflight.engine.clone();
         let (locks, _awaited) = (Locks::none(engine.tasks.clone(), Vec::new()), engine.tasks.token());
-        Self { engine, accepted, preflight, slot: None, span: Span::none(), locks, _awaited }
+        let recording = Recording::new(&accepted, engine.access.is_of_a_user());
+        Self { engine, accepted, preflight, slot: None, span: Span::none(), locks, recording, _awaited }
     }
 
     async fn new_run(&mut self, is_gone: impl Fn() -> bool) -> Result<Follower, Error> {
@@ -148,10 +152,15 @@ impl Start {
         if engine.shutdown.is_draining() {
             return Err(Error::ShuttingDown);
         }
-        let locking = locks::lock(engine, plan, (&self.preflight.run_id, epoch), sites, self.preflight.may_give_up);
+        self.recording.deployment = self.deployment();
+        let locking = locks::lock(engine, plan, (&self.recording.deployment, epoch), sites, self.preflight.may_give_up);
         self.locks = locking.instrument(self.span.clone()).await?;
         self.locks.warnings.extend(sites.iter().flat_map(|it| preflight::warnings(&engine.access, plan, &it.cluster)));
         Ok(())
+    }
+
+    fn deployment(&self) -> Deployment {
+        record::deployment(&self.accepted, &self.preflight.run_id, self.caller())
     }
 
     async fn unlock(&self) {
@@ -248,7 +257,8 @@ impl Start {
         let (plan, options, share) = (plan.clone(), header.options.take(), share.hand_over());
         let locks = mem::replace(&mut self.locks, Locks::none(self.engine.tasks.clone(), Vec::new()));
         let (engine, span) = (self.engine.clone(), self.span.clone());
-        Task { engine, run, plan, options, controls, locks, share, claim, earlier, span }
+        let recording = mem::take(&mut self.recording);
+        Task { engine, run, plan, options, controls, locks, recording, share, claim, earlier, span }
     }
 
     fn caller(&self) -> &str {

@@ -16,6 +16,7 @@ use super::{
     history::Role,
     log::Logged,
     preflight::{self, Checked},
+    record::Recording,
     runs::{self, Run},
     state::Engine,
 };
@@ -44,6 +45,7 @@ pub(super) struct Task {
     pub(super) options: Option<v1::RunOptions>,
     pub(super) controls: mpsc::Receiver<driver::Control>,
     pub(super) locks: Locks,
+    pub(super) recording: Recording,
     /// The plan's share of the memory budget of all requests.
     pub(super) share: Share,
     /// What earlier owners of the run have recorded.
@@ -75,7 +77,7 @@ impl Task {
 
     /// Writes the first event and starts the task. `actions` carries out the steps.
     fn spawn_with(self, sites: &Clusters<Site>, actions: impl Actions) {
-        let Self { engine, run, plan, options, controls, locks, share, claim, earlier, span } = self;
+        let Self { engine, run, plan, options, controls, locks, recording, share, claim, earlier, span } = self;
         let epoch = claim.as_ref().map_or(0, |claim| claim.stored.epoch);
         let logged = Logged::begin(&run, &plan, epoch, &span);
         let (has_begun, warnings) = (run.journal.last_sequence() > 0, locks.warnings.clone());
@@ -119,6 +121,7 @@ impl Task {
             let _active = ActiveRun::begin();
             let _held = share;
             let driving = async {
+                let stored = recording.store(&plan, &locks).boxed().shared();
                 // Released before the summary, so that a client can deploy again as soon as it has read that.
                 let release = async |ending: RunEnding| {
                     let within = shutdown.time_left().map_or(Duration::MAX, |left| left / 2);
@@ -128,17 +131,30 @@ impl Task {
                         None if tests => Leave::NotBegun,
                         None => leave(removes_all, &ending),
                     };
+                    let mut warnings = Vec::new();
+                    if matches!(leave, Leave::Ended(_) | Leave::AllGone) {
+                        warnings = recording.end(&plan, &locks, (stored.clone(), &ending), within / 2).await;
+                    }
                     if matches!(leave, Leave::Ended(_)) {
                         locks.note(&ending.inventories, within / 2).await;
                     }
                     locks.release(within, leave).await;
+                    warnings
                 };
                 let driver = async {
                     if awaits_start {
                         journal.flush().await;
                     }
-                    driver::run(Account::new(plan, ids, journal, earlier), Arc::new(actions), limits, controls, release)
-                        .await
+                    let account = Account::new(plan.clone(), ids, journal, earlier);
+                    let beside = async {
+                        stored.clone().await;
+                        std::future::pending().await
+                    };
+                    tokio::select! {
+                        biased;
+                        finished = driver::run(account, Arc::new(actions), limits, controls, release) => finished,
+                        never = beside => never,
+                    }
                 };
                 tokio::select! {
                     // A panic must not look like a normal end: without a verdict, readers get an error.

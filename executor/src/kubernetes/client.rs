@@ -176,7 +176,7 @@ impl Reply {
 
 impl Connection {
     /// Creates the connection without sending a request.
-    fn unproven(name: &str, way: Way, discovery: Arc<Discovery>) -> Result<Self, Error> {
+    pub(crate) fn unproven(name: &str, way: Way, discovery: Arc<Discovery>) -> Result<Self, Error> {
         Ok(Self {
             name: name.to_owned(),
             server: without_credentials(&way.config.cluster_url),
@@ -229,7 +229,8 @@ impl Connection {
         Ok(cluster)
     }
 
-    async fn check(&mut self, deadline: Instant) -> Result<(), Error> {
+    /// Checks that the API server answers and accepts the credentials.
+    pub(crate) async fn check(&mut self, deadline: Instant) -> Result<(), Error> {
         let mut answers = self.prove(deadline).await;
         if matches!(&answers.0, Err(Error::Unanswered(why)) if is_worth_retrying(why)) {
             // Servers and proxies without HTTP/2 fail in many ways. If HTTP/2 was not the reason, the second attempt fails with

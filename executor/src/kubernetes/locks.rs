@@ -4,8 +4,12 @@
 //! the run begins (L2).
 //!
 //! A run that cannot prove that it holds a Lease starts nothing more. The proof is an answered renewal. It is valid for
-//! less than the Lease's term, counted from when the renewal was sent. After that the cluster's [`Fence`] is shut, so
+//! less than the Lease's term, counted from when the renewal was sent. After that the cluster's fence is shut, so
 //! that nothing is written there even before the run has been stopped.
+
+mod acquire;
+mod held;
+pub(crate) mod record;
 
 use std::{
     collections::BTreeMap,
@@ -17,27 +21,22 @@ use std::{
 };
 
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
-use sha2::{Digest, Sha256};
 use switchyard_service::status::capped;
-use tokio::{
-    sync::Mutex,
-    time::{Duration, Instant, sleep},
-};
+use tokio::time::Duration;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::Instrument;
 
-use crate::kubernetes::{
-    client::{
-        Deadline,
-        fence::{self, Fence},
-    },
-    objects::{
+use self::{
+    acquire::{Acquired, Pair, Wish},
+    held::{Held, State},
+    record::OnCluster,
+};
+use crate::{
+    kubernetes::objects::{
         Cluster,
-        lease::{
-            self, Claim, HELD_FOR, Inventory, Kinds, LastRun, Leave, LeftBehind, RENEWAL, RENEWAL_AGAIN, Record, TERM,
-            Taken,
-        },
+        lease::{self, Claim, HELD_FOR, Inventory, Kinds, LastRun, Leave, LeftBehind, RENEWAL, Record, TERM, Taken},
     },
+    policy::deployment::{self, Deployment},
 };
 
 /// How long a run relies on a renewal of its Lease, and the pause between renewals.
@@ -70,6 +69,8 @@ const MAX_QUOTED: usize = 255;
 #[derive(Debug)]
 pub(crate) struct Conflict {
     pub(crate) design: String,
+    /// The deployment, as messages name it.
+    pub(crate) named: String,
     pub(crate) cluster: String,
     pub(crate) run_id: String,
     /// Time until the lock expires if the other run's executor is gone. None if that run is in this executor.
@@ -78,8 +79,8 @@ pub(crate) struct Conflict {
 
 impl fmt::Display for Conflict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { design, cluster, run_id, free_in } = self;
-        write!(f, "run {run_id} is already working on design {design} on cluster {cluster}; wait for it or cancel it")?;
+        let Self { named, cluster, run_id, free_in, .. } = self;
+        write!(f, "run {run_id} is already working on {named} on cluster {cluster}; wait for it or cancel it")?;
         match free_in {
             Some(free_in) => write!(f, " (if its executor is gone, its lock expires in {free_in:.0?})"),
             None => Ok(()),
@@ -106,9 +107,10 @@ pub(crate) struct Locking {
 }
 
 /// The run that takes the locks.
-pub(crate) struct ForRun<'a> {
-    /// Id of the design.
-    pub(crate) design: &'a str,
+pub(crate) struct ForRun {
+    pub(crate) deployment: Deployment,
+    /// Whether the plan deploys all objects of the design.
+    pub(crate) is_whole: bool,
     pub(crate) run: LastRun,
     /// Number of the run's owner; 0 if the run is not stored.
     pub(crate) epoch: u32,
@@ -140,6 +142,8 @@ pub(crate) struct Locks {
     held: Arc<Vec<Held>>,
     /// Past of the design, by cluster.
     pub(crate) past: Vec<Past>,
+    /// What is recorded of its deployments, by cluster; `None` where the run cannot add to that.
+    pub(crate) records: Vec<Option<OnCluster>>,
     /// Clusters without a lock, with what can be done about it, and previous runs that never recorded their end.
     pub(crate) warnings: Vec<String>,
     tasks: TaskTracker,
@@ -147,40 +151,15 @@ pub(crate) struct Locks {
     has_begun: AtomicBool,
 }
 
-struct Held {
-    cluster: Arc<Cluster>,
-    claim: Claim,
-    fence: Arc<Fence>,
-    lease: Mutex<State>,
-}
-
-/// Result of acquiring a Lease.
-struct Acquired {
-    cluster: Arc<Cluster>,
-    claim: Claim,
-    /// Until when the run may rely on the Lease, by the clock of the fence.
-    until: Duration,
-    taken: Result<Taken, lease::Error>,
-    /// An error if the Lease was taken, but the run cannot begin with it.
-    usable: Result<(), lease::Error>,
-}
-
-/// State of a run's Lease, as far as it is known.
-enum State {
-    /// The run holds it. This is its last known state.
-    Ours(Taken),
-    /// It is unknown whether the run holds it.
-    Unknown,
-    /// It was lost to another run, or released.
-    Over,
-}
-
-/// Reason why a renewal proved nothing.
-enum Unproven {
-    /// The Lease is lost, so no later renewal will prove anything either.
-    Lost(String),
-    /// The next renewal may succeed.
-    NotNow(String),
+/// The results of all clusters so far.
+#[derive(Default)]
+struct Taking {
+    held: Vec<Held>,
+    past: Vec<Past>,
+    records: Vec<Option<OnCluster>>,
+    warnings: Vec<String>,
+    /// By the name of the cluster.
+    errors: Vec<(String, lease::Error)>,
 }
 
 impl Locking {
@@ -188,74 +167,25 @@ impl Locking {
     /// log and the run's warnings report it, and the runs of this executor are still kept apart. A removal also goes on
     /// without a Lease if a webhook that does not answer keeps the Lease from being written: the webhook may be part of
     /// the design (case 286).
-    pub(crate) async fn lock(&self, what: ForRun<'_>, clusters: &[Arc<Cluster>]) -> Result<Locks, Error> {
-        let ForRun { design, run, epoch, stop, removes, may_give_up, kinds, hooks } = what;
-        let name = name_of(design);
+    pub(crate) async fn lock(&self, what: ForRun, clusters: &[Arc<Cluster>]) -> Result<Locks, Error> {
+        let ForRun { deployment, is_whole, mut run, epoch, stop, removes, may_give_up, kinds, hooks } = what;
+        run.deployment = Some(Deployment { objects: None, ..deployment.clone() });
         let claim = |kinds| Claim {
-            namespace: self.namespace.clone(),
-            name: name.clone(),
-            purpose: format!("one run of design {design} at a time"),
-            holder: holder(&run.run, epoch),
-            term: TIMES.term,
-            record: Some(Record { run: run.clone(), kinds, hooks: hooks.clone() }),
-            left_behind: self.left_behind.clone(),
+            purpose: lease::purpose_of(&deployment.design),
+            record: Some(Record { run: run.clone(), kinds, hooks: hooks.clone(), is_beside: false, deployments: None }),
+            ..self.to_read(&deployment.design, &holder(&run.run, epoch))
         };
         let claims: Vec<_> = clusters.iter().cloned().zip(kinds.into_iter().map(claim)).collect();
+        clusters.iter().for_each(|cluster| self.lend_names(cluster));
+        let (tasks, own) = (self.tasks.clone(), deployment.clone());
         let taking = async move {
-            let acquired = acquire_all(claims, removes, &stop).await;
-            let (mut held, mut warnings, mut errors) = (Vec::new(), Vec::new(), Vec::new());
-            let mut past = Vec::new();
-            for Acquired { cluster, claim, until, taken, usable } in acquired {
-                let hold = |state| {
-                    let fence = Arc::new(Fence::open_until(until));
-                    let (cluster, claim) = (cluster.clone(), claim.clone());
-                    Held { cluster, claim, fence, lease: Mutex::new(state) }
-                };
-                past.push(match &taken {
-                    Ok(taken) => past_of(taken, claim.record.as_ref()),
-                    Err(_) => Past::Unknown,
-                });
-                match taken {
-                    Ok(taken) => {
-                        let other = taken.before.as_ref().filter(|before| before.run != run_of(&claim.holder));
-                        warnings.extend(other.and_then(|before| without_end(&cluster.name, before)));
-                        cluster.ahead.locked_after(taken.before.as_deref());
-                        let held_now = hold(State::Ours(taken));
-                        cluster.guard_with(held_now.fence.clone());
-                        held.push(held_now);
-                        errors.extend(usable.err().map(|error| (cluster.name.clone(), error)));
-                    }
-                    Err(lease::Error::Forbidden) => {
-                        let warning = without_rights(&cluster.name, &claim.namespace);
-                        tracing::warn!(cluster = cluster.name, namespace = claim.namespace, "{warning}");
-                        warnings.push(warning);
-                    }
-                    Err(lease::Error::Barred(webhook)) if removes => {
-                        let warning = barred(&cluster.name, &webhook);
-                        tracing::warn!(cluster = cluster.name, webhook, "{warning}");
-                        warnings.push(warning);
-                    }
-                    Err(error) => {
-                        errors.push((cluster.name.clone(), error.clone()));
-                        if matches!(error, lease::Error::Failed(_)) && cluster.given_up().is_none() {
-                            // It may have been acquired although the answer was lost. Then it is released with the
-                            // others.
-                            held.push(hold(State::Unknown));
-                        }
-                    }
-                }
-            }
-            (held, past, warnings, errors)
+            let (wish, mut taking) = (Wish { deployment: &own, is_whole, removes, stop: &stop }, Taking::default());
+            acquire::all(claims, wish).await.into_iter().for_each(|pair| taking.add(pair, wish));
+            let Taking { held, past, records, warnings, errors } = taking;
+            (Locks { held: Arc::new(held), past, records, warnings, tasks, has_begun: AtomicBool::new(false) }, errors)
         };
         // A task of its own, so that the Leases are released even if the caller stops waiting.
-        let tasks = self.tasks.clone();
-        let taking = self.tasks.spawn(
-            async move {
-                let (held, past, warnings, errors) = taking.await;
-                (Locks { held: Arc::new(held), past, warnings, tasks, has_begun: AtomicBool::new(false) }, errors)
-            }
-            .in_current_span(),
-        );
+        let taking = self.tasks.spawn(taking.in_current_span());
         let (locks, errors) =
             taking.await.map_err(|error| Error::Unusable(vec![(String::new(), error.to_string())]))?;
         if errors.is_empty() {
@@ -263,7 +193,7 @@ impl Locking {
         }
         if may_give_up && errors.len() < clusters.len() {
             for (name, error) in errors {
-                let why = match self.refusal(design, vec![(name.clone(), error)]) {
+                let why = match self.refusal(&deployment, vec![(name.clone(), error)]) {
                     Error::Unusable(whys) => {
                         whys.iter().map(|(name, why)| format!("cluster {name} cannot be locked: {why}")).collect()
                     }
@@ -274,20 +204,45 @@ impl Locking {
             return Ok(locks);
         }
         locks.release(Duration::MAX, Leave::NotBegun).await;
-        Err(self.refusal(design, errors))
+        Err(self.refusal(&deployment, errors))
     }
 
     /// Returns the design's past on each cluster without locking anything, for runs that write nothing. `kinds` are those of the plan.
-    pub(crate) async fn past(&self, design: &str, clusters: &[Arc<Cluster>], kinds: Vec<Kinds>) -> Vec<Past> {
-        let claim = self.to_read(design, "");
+    pub(crate) async fn past(
+        &self,
+        run: &Deployment,
+        is_whole: bool,
+        clusters: &[Arc<Cluster>],
+        kinds: Vec<Kinds>,
+    ) -> Vec<Past> {
+        let claim = &self.to_read(&run.design, "");
         let read = clusters.iter().zip(kinds).map(async |(cluster, of_plan)| {
-            match claim.kinds(cluster, &mut lease::deadline()).await {
-                Ok(None) => Past::Nothing,
-                Ok(Some(kinds)) => Past::Kinds(kinds.and(&of_plan)),
-                Err(_) => Past::Unknown,
+            self.lend_names(cluster);
+            let read = async |claim: &Claim| claim.read(cluster, &mut lease::deadline()).await;
+            let beside =
+                async |home: &str| if home == claim.namespace { None } else { read(&claim.beside(home)).await.ok() };
+            let (first, beside) = if is_whole {
+                tokio::join!(read(claim), beside(&run.namespace))
+            } else {
+                let first = read(claim).await;
+                let beside = beside(&acquire::home(first.as_ref().ok().and_then(Option::as_ref), run)).await;
+                (first, beside)
+            };
+            match (first, beside) {
+                (Ok(first), beside) => past_of(first.as_ref(), beside.flatten().as_ref(), &of_plan),
+                (Err(lease::Error::Forbidden), Some(only)) => {
+                    record::limit_scope(cluster, only.as_ref(), run);
+                    past_of(only.as_ref(), None, &of_plan)
+                }
+                (Err(_), _) => Past::Unknown,
             }
         });
         join_all(read).await
+    }
+
+    /// Lets messages about a cluster name the deployments of other designs.
+    fn lend_names(&self, cluster: &Cluster) {
+        cluster.names.claim.get_or_init(|| self.to_read("", ""));
     }
 
     /// Returns the design's last run before the one with the id `run`, if no other is going on.
@@ -298,7 +253,7 @@ impl Locking {
     fn to_read(&self, design: &str, holder: &str) -> Claim {
         Claim {
             namespace: self.namespace.clone(),
-            name: name_of(design),
+            name: lease::name_of(design),
             purpose: String::new(),
             holder: holder.to_owned(),
             term: TIMES.term,
@@ -307,20 +262,25 @@ impl Locking {
         }
     }
 
-    fn refusal(&self, design: &str, errors: Vec<(String, lease::Error)>) -> Error {
+    fn refusal(
+        &self,
+        Deployment { design, name, instance, .. }: &Deployment,
+        errors: Vec<(String, lease::Error)>,
+    ) -> Error {
         let (mut unusable, mut conflicts) = (Vec::new(), Vec::new());
         for (cluster, error) in errors {
             let why = match error {
                 lease::Error::Held { holder, free_in } => {
                     let run_id = run_of(&holder).to_owned();
-                    conflicts.push(Conflict { design: design.to_owned(), cluster, run_id, free_in: Some(free_in) });
+                    let (design, named) = (design.clone(), deployment::describe(name, instance, design));
+                    conflicts.push(Conflict { design, named, cluster, run_id, free_in: Some(free_in) });
                     continue;
                 }
                 lease::Error::NoNamespace => format!(
                     "namespace {} for its Lease does not exist; create it, or choose another with --lock-namespace",
                     self.namespace
                 ),
-                lease::Error::Failed(why) => format!("cannot acquire its Lease: {why}"),
+                lease::Error::Failed(why) | lease::Error::Denied(why) => format!("cannot acquire its Lease: {why}"),
                 lease::Error::Barred(webhook) => format!(
                     "its Lease cannot be written, because the API server cannot call webhook {webhook}; repair its backend, or \
                      delete its configuration (undeploying its design needs no Lease)"
@@ -333,12 +293,64 @@ impl Locking {
     }
 }
 
+impl Taking {
+    fn add(&mut self, Pair { first, beside }: Pair, wish: Wish<'_>) {
+        let lock_namespace = first.claim.namespace.clone();
+        let (lock, second) = match beside {
+            Some(only) if first.taken == Err(lease::Error::Forbidden) => (only, None),
+            beside => (first, beside),
+        };
+        let Acquired { cluster, claim, taken, usable, .. } = &lock;
+        let (name, is_only) = (&cluster.name, claim.is_beside());
+        let of_second = second.as_ref().and_then(|it| it.taken.as_ref().ok());
+        let (mut error, mut warning, mut past) = (usable.clone().err(), None, Past::Unknown);
+        let kinds = claim.record.as_ref().map(|it| it.kinds.clone()).unwrap_or_default();
+        let held = Held::of(&lock, false);
+        match taken {
+            Ok(taken) => {
+                let mut runs: Vec<_> =
+                    [Some(taken), of_second].into_iter().flatten().filter_map(|it| it.before.as_deref()).collect();
+                runs.dedup_by_key(|it| it.run.clone());
+                cluster.ahead.locked_after(taken.before.as_deref().filter(|_| runs.len() == 1));
+                runs.retain(|it| it.run != run_of(&claim.holder));
+                self.warnings.extend(runs.into_iter().filter_map(|before| without_end(name, before)));
+                held.iter().for_each(|held| cluster.guard_with(held.fence.clone()));
+                past = past_of(Some(taken), of_second, &kinds);
+            }
+            Err(lease::Error::Forbidden) => warning = Some(without_rights(name, &lock_namespace, &claim.namespace)),
+            Err(lease::Error::Barred(webhook)) if wish.removes || is_only => {
+                warning = Some(without_lease(name, &format!("the API server cannot call webhook {webhook}")));
+            }
+            Err(lease::Error::Denied(why)) if is_only => warning = Some(without_lease(name, why)),
+            Err(lease::Error::NoNamespace) if is_only => {
+                let why = format!("namespace {} does not exist yet", claim.namespace);
+                (warning, past) = ((!wish.removes).then(|| without_lease(name, &why)), Past::Nothing);
+            }
+            Err(other) => error = Some(other.clone()),
+        }
+        if is_only && past != Past::Unknown {
+            record::limit_scope(cluster, taken.as_ref().ok(), wish.deployment);
+        }
+        // What keeps the run from a second Lease for good keeps everybody else from it too.
+        let of_second = second.iter().filter_map(|it| it.taken.as_ref().err().or(it.usable.as_ref().err()));
+        let mut in_the_way = of_second.filter(|it| matches!(it, lease::Error::Held { .. } | lease::Error::Failed(_)));
+        self.errors.extend(error.or_else(|| in_the_way.next().cloned()).map(|error| (name.clone(), error)));
+        if let Some(warning) = warning {
+            tracing::warn!(cluster = name, namespace = claim.namespace, "{warning}");
+            self.warnings.push(warning);
+        }
+        self.held.extend(held.into_iter().chain(second.as_ref().and_then(|it| Held::of(it, true))));
+        self.records.push(OnCluster::of(&lock, second.as_ref(), wish.deployment));
+        self.past.push(past);
+    }
+}
+
 impl Locks {
     /// No Leases: for a run that writes nothing, or that other executors need not be kept off. `past` is the design's past on each
     /// cluster, if it was read.
     pub(crate) fn none(tasks: TaskTracker, past: Vec<Past>) -> Self {
         let (held, warnings) = (Arc::default(), Vec::new());
-        Self { held, past, warnings, tasks, has_begun: AtomicBool::new(false) }
+        Self { held, past, records: Vec::new(), warnings, tasks, has_begun: AtomicBool::new(false) }
     }
 
     /// Reports whether it is known of every cluster that the design had no Lease there.
@@ -350,29 +362,34 @@ impl Locks {
     /// what shows that.
     pub(crate) async fn superseded(&self, run_id: &str, removes: bool) -> Vec<(&Cluster, String)> {
         let mut found = Vec::new();
-        for Held { cluster, lease, .. } in self.held.iter().filter(|held| held.cluster.given_up().is_none()) {
+        for Held { cluster, claim, lease, .. } in self.held.iter().filter(|held| held.cluster.given_up().is_none()) {
             let State::Ours(taken) = &*lease.lock().await else { continue };
             let why = match &taken.before {
                 Some(before) if before.run != run_id => {
                     format!("run {} has worked on cluster {} since", capped(&before.run, MAX_QUOTED), cluster.name)
                 }
-                // An undeploy deletes the Lease.
-                None if !removes => format!("the design's Lease on cluster {} was deleted since", cluster.name),
+                // An undeploy deletes the Lease. The run may have created the namespace of one beside the objects.
+                None if !removes && !claim.is_beside() => {
+                    format!("the design's Lease on cluster {} was deleted since", cluster.name)
+                }
                 Some(_) | None => continue,
             };
             found.push((&**cluster, why));
         }
+        found.dedup_by_key(|(cluster, _)| cluster.name.clone());
         found
     }
 
     /// Goes on without a cluster, and leaves its Lease as it was found. Nobody waits for that, since the cluster may not respond.
     pub(crate) fn give_up(&self, cluster: &Cluster, why: String) {
         cluster.give_up(why);
-        let Some(position) = self.held.iter().position(|held| held.cluster.name == cluster.name) else { return };
-        let held = self.held.clone();
-        held[position].fence.shut();
-        self.tasks
-            .spawn(async move { held[position].release(Leave::NotBegun, lease::deadline()).await }.in_current_span());
+        for position in (0..self.held.len()).filter(|ix| self.held[*ix].cluster.name == cluster.name) {
+            let held = self.held.clone();
+            held[position].fence.shut();
+            self.tasks.spawn(
+                async move { held[position].release(Leave::NotBegun, lease::deadline()).await }.in_current_span(),
+            );
+        }
     }
 
     /// Marks the run as begun: from now on it may have done something.
@@ -404,7 +421,14 @@ impl Locks {
 
     /// Releases the Leases within a time limit. A Lease that cannot be reached expires by itself.
     pub(crate) async fn release(&self, within: Duration, end: Leave) {
-        release(&self.held, within, end).await;
+        let others = self.records.iter().flatten().map(|record| record.finish(end, lease::deadline().at_most(within)));
+        for held in self.held.iter() {
+            let mut records = self.records.iter().flatten().filter(|it| Arc::ptr_eq(&it.cluster, &held.cluster));
+            if let Some(deployments) = records.next().and_then(|it| it.for_lease(&held.claim)) {
+                held.deployments.get_or_init(|| deployments);
+            }
+        }
+        tokio::join!(release(&self.held, within, end), join_all(others));
     }
 }
 
@@ -418,15 +442,6 @@ impl Drop for Locks {
     }
 }
 
-/// Acquires the Leases of all clusters at the same time.
-async fn acquire_all(claims: Vec<(Arc<Cluster>, Claim)>, removes: bool, stop: &CancellationToken) -> Vec<Acquired> {
-    let began = Instant::now();
-    let all = claims.into_iter().map(|(cluster, claim)| Acquired::after_earlier_owner(cluster, claim, removes, stop));
-    let all = join_all(all).await;
-    // While one cluster kept the run waiting, the Leases of all may have come close to their end.
-    if began.elapsed() < TIMES.renewal { all } else { join_all(all.into_iter().map(Acquired::renewed)).await }
-}
-
 /// Returns the holder of a run's Leases. Each owner of a stored run is another one, so that two never hold a Lease together.
 fn holder(run_id: &str, epoch: u32) -> String {
     if epoch == 0 { run_id.to_owned() } else { format!("{run_id}.{epoch}") }
@@ -436,65 +451,23 @@ fn run_of(holder: &str) -> &str {
     holder.rsplit_once('.').filter(|(_, epoch)| epoch.parse::<u32>().is_ok()).map_or(holder, |(run_id, _)| run_id)
 }
 
-impl Acquired {
-    /// Takes the Lease. If an earlier owner of the same run has it, waits until it expires.
-    async fn after_earlier_owner(cluster: Arc<Cluster>, claim: Claim, removes: bool, stop: &CancellationToken) -> Self {
-        let end = Instant::now() + 2 * TERM;
-        loop {
-            let acquired = Self::take(cluster.clone(), claim.clone(), removes).await;
-            let Err(lease::Error::Held { holder, .. }) = &acquired.taken else { return acquired };
-            let waits = run_of(holder) == run_of(&claim.holder) && Instant::now() < end;
-            if !waits || stop.run_until_cancelled(sleep(Duration::from_millis(500))).await.is_none() {
-                return acquired;
-            }
-        }
-    }
-
-    async fn take(cluster: Arc<Cluster>, claim: Claim, removes: bool) -> Self {
-        let mut deadline = lease::deadline();
-        // Read before the request is sent, so that the server's clock starts no earlier.
-        let until = fence::now() + TIMES.held_for;
-        let taken = match cluster.given_up() {
-            Some(why) => Err(lease::Error::Failed(why)),
-            None => claim.take(&cluster, &mut deadline).await,
-        };
-        // Recorded before the first object of a new kind is written.
-        let usable = match &taken {
-            Ok(taken) if !removes => claim.note_kinds(&cluster, taken, &mut deadline).await.map_err(not_noted),
-            Ok(_) | Err(_) => Ok(()),
-        };
-        Self { cluster, claim, until, taken, usable }
-    }
-
-    /// Renews the Lease before the run begins. That succeeds only if no other run has had it in between.
-    async fn renewed(self) -> Self {
-        let (Ok(taken), Ok(())) = (&self.taken, &self.usable) else { return self };
-        let until = fence::now() + TIMES.held_for;
-        let renewed = self.claim.renew(&self.cluster, taken, &mut Deadline::fixed(Instant::now() + RENEWAL)).await;
-        let error = match renewed {
-            Ok(renewed) => return Self { until, taken: Ok(renewed), ..self },
-            Err(error @ lease::Error::Failed(_)) => error,
-            Err(_) => lease::Error::Failed("it was lost while an API server was throttling; try again".into()),
-        };
-        Self { usable: Err(error), ..self }
-    }
-}
-
 async fn release(held: &[Held], within: Duration, end: Leave) {
     let deadline = lease::deadline().at_most(within);
     let kept = held.iter().filter(|held| held.cluster.given_up().is_none());
     join_all(kept.map(|held| held.release(end, deadline))).await;
 }
 
-/// Returns the name of a design's Lease.
-fn name_of(design: &str) -> String {
-    format!("switchyard-{}", &hex::encode(Sha256::digest(design))[..16])
-}
-
-fn past_of(taken: &Taken, record: Option<&Record>) -> Past {
-    match (&taken.before, record) {
-        (Some(_), Some(Record { kinds, .. })) => Past::Kinds(taken.inventory.and(kinds)),
-        _ => Past::Nothing,
+/// Returns what the Leases of a cluster say of the design. `kinds` are those of the plan.
+fn past_of(lock: Option<&Taken>, second: Option<&Taken>, kinds: &Kinds) -> Past {
+    let [lock, second] = [lock, second].map(|it| it.filter(|it| it.before.is_some()).map(|it| it.inventory.and(kinds)));
+    match (lock, second) {
+        (None, None) => Past::Nothing,
+        (Some(lock), None) => Past::Kinds(lock),
+        // A search with fewer rights may have confirmed the list of the second Lease.
+        (lock, Some(second)) => {
+            let Inventory { kinds, is_complete, hooks } = lock.unwrap_or_default();
+            Past::Kinds(Inventory { kinds: kinds.and(&second.kinds), is_complete, hooks: hooks.or(second.hooks) })
+        }
     }
 }
 
@@ -513,120 +486,19 @@ fn without_end(cluster: &str, before: &LastRun) -> Option<String> {
     ))
 }
 
-/// Turns missing rights into a failure: a run must not create kinds that are not recorded, because their objects would
-/// never be found again.
-fn not_noted(error: lease::Error) -> lease::Error {
-    match error {
-        lease::Error::Forbidden => {
-            lease::Error::Failed("the credentials do not permit recording the design's kinds in it".into())
-        }
-        error => error,
-    }
-}
-
-/// Returns the warning for a cluster where a webhook keeps the Lease from being written (case 286).
-fn barred(cluster: &str, webhook: &str) -> String {
+/// Returns the warning for a cluster where the Lease cannot be written.
+fn without_lease(cluster: &str, why: &str) -> String {
     format!(
-        "on cluster {cluster} the run has no Lease, because the API server cannot call webhook {webhook}; other executors can \
-         run this design there at the same time"
+        "on cluster {cluster} the run has no Lease, because {why}; other executors can run this design there at the same time"
     )
 }
 
-/// Returns the warning for a cluster where the credentials have no rights to Leases (case 262).
-fn without_rights(cluster: &str, namespace: &str) -> String {
+/// Returns the warning for a cluster where the credentials have no rights to Leases in the lock namespace, nor in that of the objects.
+fn without_rights(cluster: &str, lock_namespace: &str, home: &str) -> String {
+    let namespaces = if home == lock_namespace { home.to_owned() } else { format!("{home} or {lock_namespace}") };
     format!(
-        "the credentials for cluster {cluster} have no rights to Leases in namespace {namespace}, so other executors can run this \
-         design there at the same time; grant get, create, patch and delete on leases.coordination.k8s.io in that namespace"
+        "the credentials for cluster {cluster} have no rights to Leases in namespace {namespaces}, so the run is not recorded there, \
+         and other executors can run this design at the same time; grant get, create, patch and delete on \
+         leases.coordination.k8s.io in namespace {home}, or name another with --lock-namespace"
     )
-}
-
-impl Held {
-    /// Reports whether the Lease may be another run's by now.
-    fn is_over(&self) -> bool {
-        self.fence.left(fence::now()).is_none()
-    }
-
-    /// Renews the Lease for as long as it is proven to be ours. Returns the reason why it no longer is.
-    async fn keep(&self) -> String {
-        let mut trouble = String::new();
-        let mut pause = None;
-        loop {
-            let Some(left) = self.fence.left(fence::now()) else { return self.stale(&trouble) };
-            // Counted from the last proven renewal, however late this future is polled again.
-            sleep(pause.take().unwrap_or(left.saturating_sub(TIMES.held_for - TIMES.renewal)).min(left)).await;
-            let Some(left) = self.fence.left(fence::now()) else { return self.stale(&trouble) };
-            // A busy API server takes its time. What remains is enough for another attempt, if the answer was lost.
-            match self.renew(left * 2 / 3).await {
-                Ok(()) => trouble.clear(),
-                Err(Unproven::NotNow(why)) => {
-                    tracing::warn!(cluster = self.cluster.name, why, "cannot renew the run's Lease");
-                    trouble = why;
-                    pause = Some(RENEWAL_AGAIN);
-                }
-                Err(Unproven::Lost(why)) => {
-                    self.fence.shut();
-                    return why;
-                }
-            }
-        }
-    }
-
-    fn stale(&self, trouble: &str) -> String {
-        let (cluster, seconds) = (&self.cluster.name, TIMES.held_for.as_secs());
-        let why = if trouble.is_empty() { String::new() } else { format!(" ({trouble})") };
-        format!(
-            "its Lease on cluster {cluster} was not renewed for {seconds} s{why}, so another run may have taken over there"
-        )
-    }
-
-    async fn renew(&self, within: Duration) -> Result<(), Unproven> {
-        let Self { cluster, claim, fence, lease: state } = self;
-        let mut state = state.lock().await;
-        // Otherwise it is being released.
-        let State::Ours(known) = &*state else { return std::future::pending().await };
-        let sent = fence::now();
-        match claim.renew(cluster, known, &mut Deadline::fixed(Instant::now() + within)).await {
-            Ok(renewed) => {
-                *state = State::Ours(renewed);
-                // If the fence has been shut meanwhile, the next check notices.
-                fence.extend(sent + TIMES.held_for, fence::now());
-                Ok(())
-            }
-            Err(lease::Error::Held { holder, .. }) => {
-                *state = State::Over;
-                Err(Unproven::Lost(format!("run {} has taken over cluster {}", run_of(&holder), cluster.name)))
-            }
-            Err(lease::Error::Gone) => {
-                *state = State::Unknown;
-                let name = &cluster.name;
-                Err(Unproven::Lost(format!(
-                    "its Lease on cluster {name} is gone, so another run may have been there since"
-                )))
-            }
-            Err(lease::Error::Failed(why)) => Err(Unproven::NotNow(why)),
-            Err(lease::Error::Forbidden) => Err(Unproven::NotNow("the credentials no longer permit writing it".into())),
-            Err(lease::Error::NoNamespace) => Err(Unproven::NotNow("its namespace is gone".into())),
-            Err(lease::Error::Barred(webhook)) => {
-                Err(Unproven::NotNow(format!("the API server cannot call webhook {webhook}")))
-            }
-        }
-    }
-
-    async fn release(&self, end: Leave, mut deadline: Deadline) {
-        let Self { cluster, claim, fence, lease: state } = self;
-        fence.shut();
-        // Waits for a renewal in flight.
-        let released = match tokio::time::timeout_at(deadline.at(), state.lock()).await {
-            Ok(mut state) => match std::mem::replace(&mut *state, State::Over) {
-                State::Ours(taken) => claim.release(cluster, Some(taken), end, &mut deadline).await,
-                State::Unknown => claim.release(cluster, None, end, &mut deadline).await,
-                State::Over => Ok(()),
-            },
-            Err(_) => Err(lease::Error::Failed("there was no time left".into())),
-        };
-        let Err(error) = released else { return };
-        let why = format!("{error:?}");
-        claim.left_behind.add(&claim.holder);
-        tracing::warn!(cluster = cluster.name, why, "cannot release the run's Lease; it expires by itself");
-    }
 }

@@ -14,6 +14,7 @@ pub(crate) mod logs;
 pub(crate) mod look;
 pub(crate) mod look_back;
 pub(crate) mod metadata;
+mod names;
 pub(crate) mod namespace;
 pub(crate) mod object;
 pub(crate) mod owners;
@@ -21,15 +22,20 @@ pub(crate) mod pods;
 pub(crate) mod readiness;
 pub(crate) mod remove;
 mod replace;
+pub(crate) mod revisions;
 mod states;
 mod user;
 mod watch;
 
-use std::{ops::Deref, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    ops::Deref,
+    sync::{Arc, OnceLock},
+};
 
 use tokio::sync::OnceCell;
 
-use self::{ahead::Ahead, deletions::Deletions, pods::Pods, readiness::Definitions, states::Watches};
+use self::{ahead::Ahead, deletions::Deletions, names::Names, pods::Pods, readiness::Definitions, states::Watches};
 use crate::{kubernetes::client::Connection, plan::removal::User, policy::readiness::Rules};
 
 /// A cluster during one run: the connection to it, and what the run's waits share.
@@ -44,6 +50,10 @@ pub(crate) struct Cluster {
     pods: Pods,
     /// Who the run is there; `None` if the API server does not say.
     user: OnceCell<Option<User>>,
+    pub(crate) names: Names,
+    /// Set if the run has no rights in the lock namespace, so that its only record is beside its objects: the namespaces that this
+    /// record names. Such credentials can rarely search further, and need not.
+    pub(crate) scope: OnceLock<BTreeSet<String>>,
 }
 
 /// Whether the API server stores the result of a request. `No` is a dry run.
@@ -77,6 +87,8 @@ impl Cluster {
             ahead: Ahead::default(),
             pods: Pods::default(),
             user: OnceCell::new(),
+            names: Names::default(),
+            scope: OnceLock::new(),
         }
     }
 }

@@ -43,6 +43,7 @@ use crate::{
         removal::OwnRights,
         target::{Clusters, StepIx, Target, Targets},
     },
+    policy::deployment::Left,
     policy::{
         responses::{
             classify::Verdict,
@@ -76,19 +77,21 @@ pub(crate) struct RunEnding {
     pub(crate) verdict: v1::Verdict,
     /// Whether nothing of the design can be left besides the plan's own objects.
     pub(crate) none_left: bool,
+    pub(crate) left: Left,
+    pub(crate) states: Clusters<v1::DeploymentState>,
     /// What the Leases should record, by the names of their clusters.
     pub(crate) inventories: BTreeMap<String, Inventory>,
 }
 
 /// Takes the run of `account` to its end, from where earlier owners have left it, and reports every event, the summary last.
 /// `before_summary` is called with the result when all work is done, and completes before the summary is written, so clients that
-/// have read the summary can rely on it.
+/// have read the summary can rely on it. It returns warnings for the summary.
 pub(crate) async fn run<F: Actions>(
     account: Account,
     actions: Arc<F>,
     limits: Clusters<Limit>,
     mut controls: mpsc::Receiver<Control>,
-    before_summary: impl AsyncFnOnce(RunEnding),
+    before_summary: impl AsyncFnOnce(RunEnding) -> Vec<String>,
 ) -> Finished {
     let journal = &*account.journal.clone();
     // Only work in flight sends updates, and the driver takes all of them before it lets that work go on.
@@ -143,13 +146,15 @@ pub(crate) async fn run<F: Actions>(
     driver.end_hooks(&mut controls).await;
     let verdict = verdict::decide(driver.account.facts());
     let left_overs = &driver.account.left_overs;
-    before_summary(RunEnding {
+    let warnings = before_summary(RunEnding {
         verdict,
+        left: left_overs.left(),
+        states: driver.account.final_states(verdict),
         none_left: left_overs.none_left(),
         inventories: left_overs.inventories.clone(),
     })
     .await;
-    driver.account.run_ended(verdict, driver.actions.is_first_run())
+    driver.account.run_ended(verdict, driver.actions.is_first_run(), warnings)
 }
 
 /// Executes the schedule's commands until it is finished.

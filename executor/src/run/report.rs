@@ -18,6 +18,7 @@ use switchyard_proto::v1;
 pub(crate) use self::{
     account::{Account, Finished, RunIds, Waiting, without_rows},
     unit::UnitEnd,
+    unit::object_status,
 };
 use crate::{
     actions::{Need, NeedDone, NeedFailed, ObjectId},

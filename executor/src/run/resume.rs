@@ -140,7 +140,7 @@ pub(crate) fn conclude(
     let facts = account.facts();
     let verdict =
         verdict::decide(Facts { gives_up, cancelled_in_doubt: facts.cancelled_in_doubt || lacks_tests, ..facts });
-    account.run_ended(verdict, false)
+    account.run_ended(verdict, false, Vec::new())
 }
 
 fn schedule(plan: &Plan, earlier: &Earlier, lanes: &Lanes, in_flight: &[At], own: &OwnRights) -> Schedule {

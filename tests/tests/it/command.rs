@@ -2,9 +2,13 @@
 
 mod applications;
 mod approval;
+mod ci;
+mod deployments;
 mod diffs;
 mod files;
 mod history;
+mod revisions;
+mod rights;
 mod servers;
 mod traces;
 mod words;
@@ -175,6 +179,25 @@ spec:
 
 async fn config_maps(cluster: &Cluster, namespace: &str) -> Api<ConfigMap> {
     Api::namespaced(cluster.client().await.unwrap(), namespace)
+}
+
+/// Returns kind and namespace of the Leases and revisions of a deployment, such as `Lease kube-system`, sorted.
+async fn records(cluster: &Cluster, name: &str) -> Vec<String> {
+    let (api, mut found) = (crate::deletion::Api::of(cluster).await, Vec::new());
+    let start = crate::deletion::lease(&switchyard_proto::derived::id(name, ""))["metadata"]["name"].clone();
+    for (kind, path) in [("Lease", "/apis/coordination.k8s.io/v1/leases"), ("Secret", "/api/v1/secrets")] {
+        let path = format!("{path}?labelSelector=app.kubernetes.io/managed-by=switchyard");
+        for item in api.send("GET", &path, &Value::Null).await.unwrap()["items"].as_array().unwrap() {
+            let [name, namespace] = ["name", "namespace"].map(|key| item["metadata"][key].as_str().unwrap());
+            found.extend(name.starts_with(start.as_str().unwrap()).then(|| format!("{kind} {namespace}")));
+        }
+    }
+    found.sort();
+    found
+}
+
+async fn mode(cluster: &Cluster, namespace: &str) -> String {
+    config_maps(cluster, namespace).await.get("one").await.unwrap().data.unwrap()["mode"].clone()
 }
 
 #[tokio::test]

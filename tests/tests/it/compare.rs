@@ -192,3 +192,17 @@ fn asked(cluster: &Cluster) -> anyhow::Result<usize> {
     let is_theirs = |event: &audit::Event| event.user.username == USER;
     Ok(cluster.audit().context("there is an audit log")?.iter().filter(|event| is_theirs(event)).count())
 }
+
+#[tokio::test]
+async fn list_takes_one_request() -> anyhow::Result<()> {
+    let _turn = crate::world::heavy().await;
+    let out = Folder::new("compare-records")?;
+    let mut compare = tokio::process::Command::new(env!("CARGO_BIN_EXE_compare"));
+    compare.arg("records").arg(crate::readme::root().join("tests/examples/web.yaml")).arg("--out").arg(out.path());
+    compare.args(["--rounds", "1", "--deployments", "3"]);
+    let output = compare.env("SWITCHYARD_SANDBOX_CLI", programs::command().await?).output().await?;
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let text = std::fs::read_to_string(out.path().join("records.md"))?;
+    assert!(text.contains("list of 3 deployments") && text.ends_with("requests: 1\n"), "{text}");
+    Ok(())
+}

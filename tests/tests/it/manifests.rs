@@ -174,6 +174,17 @@ fn images_are_built_with_the_pinned_toolchain_and_named_as_the_base_names_them()
 }
 
 #[test]
+fn release_builds_every_image_of_the_dockerfile() {
+    let workflow: serde_json::Value = serde_saphyr::from_str(&file(".github/workflows/release.yml")).unwrap();
+    let steps = workflow["jobs"]["images"]["steps"].to_string();
+    let dockerfile = file("k8s/Dockerfile");
+    let stages = dockerfile.split("\nFROM ").skip(1).filter(|stage| stage.contains("ENTRYPOINT"));
+    let targets: Vec<_> = stages.map(|stage| stage.lines().next().unwrap().split_once(" AS ").unwrap().1).collect();
+    assert_eq!(targets, ["command", "planner", "executor"]);
+    assert!(targets.iter().all(|target| steps.contains(&format!(" {target}:switchyard"))), "{steps}");
+}
+
+#[test]
 fn every_source_of_a_copy_is_in_the_context_of_the_images() {
     let ignore = file(".dockerignore");
     let patterns: Vec<_> = ignore.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();

@@ -159,7 +159,7 @@ fn example_adapter_gets_the_declaration_that_is_printed() {
 }
 
 /// Returns a page's code blocks in one language. There must be at least one.
-fn examples(page: &str, language: &str) -> Vec<String> {
+pub(crate) fn examples(page: &str, language: &str) -> Vec<String> {
     let text = read(page);
     let blocks = text.split("```").skip(1).step_by(2);
     let found: Vec<_> = blocks.filter_map(|block| block.strip_prefix(language)).map(str::to_owned).collect();

@@ -13,7 +13,7 @@ use crate::{
     kubernetes::{
         client::discovery::Absence,
         objects::{
-            Change,
+            Change, Cluster,
             look::{Place, Unseen},
             metadata::Records,
             object::{Bare, DESIGN_LABEL, Found, METADATA_ONLY},
@@ -160,7 +160,7 @@ impl ByAdapter<'_> {
             Treatment::TakeOver(other) => Some(Taken::From(other.to_owned())),
             Treatment::Share(other) => return self.shared(at, object, other, task, deadline).await,
             Treatment::RefuseUnlabelled => return Before::Barred(classify::unmarked(&subject)),
-            Treatment::Refuse(other) => return owned_by(&subject, other, &[]),
+            Treatment::Refuse(other) => return owned_by(cluster, &subject, other, &[]).await,
         };
         Before::there(metadata, taken)
     }
@@ -183,7 +183,7 @@ impl ByAdapter<'_> {
                 let differs: Vec<_> =
                     differs.iter().map(|field| field.path.as_str()).filter(|path| !is_mark(path)).collect();
                 if !differs.is_empty() {
-                    return owned_by(&subject, other, &differs);
+                    return owned_by(cluster, &subject, other, &differs).await;
                 }
                 let Ok(Place { subject, resource }) = &cluster.locate(&subject, deadline).await else {
                     return Before::Barred(classify::changed_meanwhile(&subject));
@@ -251,7 +251,8 @@ impl ByAdapter<'_> {
 }
 
 /// Refuses an object of the design `other`, which `differs` from the declaration in these fields.
-fn owned_by(subject: &Subject<'_>, other: &str, differs: &[&str]) -> Before {
+async fn owned_by(cluster: &Cluster, subject: &Subject<'_>, other: &str, differs: &[&str]) -> Before {
+    let other = &cluster.describe(other, subject.namespace).await;
     Before::Barred(classify::owned_by_design(subject, other, differs, Failure::new(Reason::OwnedByDesign, "")))
 }
 

@@ -82,7 +82,9 @@ pub(super) async fn settle(task: &Task<'_>, failure: Failure) -> Result<Settled,
         Resolution::Force => Ok(Settled::Force { from: design }),
         Resolution::Fail => Err(Verdict::Refused(failure)),
         Resolution::Share(other) => Ok(Settled::Share(share(task, other, failure).await?.into())),
-        Resolution::Refuse(other) => Err(classify::owned_by_design(&task.subject, other, &[], failure)),
+        Resolution::Refuse(other) => {
+            Err(classify::owned_by_design(&task.subject, &task.describe(other).await, &[], failure))
+        }
     }
 }
 
@@ -121,12 +123,14 @@ pub(in crate::actions) async fn share(task: &Task<'_>, other: &str, conflict: Fa
     let dry_run = adjust::dry_run(task, &task.patch(true).await, Marks::Aside, None).await;
     let Rehearsed { applied, diff, before, .. } = match dry_run.result {
         Ok(result) => result,
-        Err(Verdict::Refused(_)) => return Err(classify::owned_by_design(&task.subject, other, &[], conflict)),
+        Err(Verdict::Refused(_)) => {
+            return Err(classify::owned_by_design(&task.subject, &task.describe(other).await, &[], conflict));
+        }
         Err(verdict) => return Err(verdict),
     };
     if !diff.is_empty() {
         let differs: Vec<_> = diff.iter().take(NAMED).map(|field| field.path.as_str()).collect();
-        return Err(classify::owned_by_design(&task.subject, other, &differs, conflict));
+        return Err(classify::owned_by_design(&task.subject, &task.describe(other).await, &differs, conflict));
     }
     let metadata = before.as_ref().map(Metadata::of).filter(|it| it.deletion_timestamp.is_none());
     Ok(Shared { applied, with: other.into(), metadata: metadata.ok_or_else(|| classify::gone_meanwhile(conflict))? })

@@ -36,10 +36,7 @@ use crate::{
     },
     policy::{
         deletion::{Kept, Live},
-        ownership::{
-            COMPONENT_ID, Owner, owner,
-            tracking::{Tracking, user_key},
-        },
+        ownership::tracking::{Tracking, user_key},
         proof::DESIGN_LABEL,
         responses::failure::capped,
     },
@@ -209,18 +206,24 @@ impl Search<'_> {
         let Self { cx, inventory, at, deadline, ref mut dropped } = *self;
         let user = user_key(&cx.plan.design.id);
         let (owns, uses) = ((DESIGN_LABEL, cx.plan.design.id.as_str()), (user.as_str(), "true"));
+        // Where the record is beside the objects, it names their namespaces, and what the credentials may not list is not theirs.
+        let is_scoped = cx.cluster(at).scope.get().is_some();
+        let judged = |kind: &(String, String), result: Result<bool, Unlisted>| match result {
+            Err(Unlisted::Forbidden(_)) if is_scoped && !lists.kinds.contains_key(kind) => Ok(true),
+            result => result.map(|is_whole| is_whole || is_scoped),
+        };
         let mut wanted = Vec::new();
         for (kind, result) in &lists.kinds {
             match result {
                 Err(Unlisted::Failed(_)) => wanted.push((kind, owns)),
-                result => dropped.listed(&kind.1, result),
+                result => dropped.listed(&kind.1, &judged(kind, result.clone())),
             }
         }
         wanted.extend(unrecorded.iter().map(|kind| (kind, owns)));
         if with_shared {
             wanted.extend(lists.kinds.keys().chain(unrecorded).map(|kind| (kind, uses)));
         }
-        let (cluster, namespaces, budget) = (cx.cluster(at), &namespaces(&cx.plan), &inventory.budget);
+        let (cluster, namespaces, budget) = (cx.cluster(at), &namespaces(cx, at), &inventory.budget);
         let requests: Vec<_> = wanted
             .iter()
             .map(|&(kind, label)| Query { cluster, label, namespaces, budget, deadline }.labelled(kind).boxed())
@@ -236,7 +239,7 @@ impl Search<'_> {
                 let why = format!("objects of kind {} could not be listed and may need it; run again", kind.1);
                 cx.state.hold(at, Kept::not_attempted(KeepReason::RunIncomplete, why));
             }
-            dropped.listed(&kind.1, &result);
+            dropped.listed(&kind.1, &judged(kind, result));
         }
     }
 }
@@ -245,9 +248,6 @@ impl Search<'_> {
 /// neither is a hook.
 fn is_left_over(cx: &Context, at: ClusterIx, object: Live<'_>) -> bool {
     let (instance, metadata) = (&cx.state.instance, object.metadata);
-    let is_derived = !metadata.owner_references.is_empty()
-        || (object.kind == "Endpoints" && !metadata.annotations.contains_key(COMPONENT_ID));
-    let is_labelled = owner(metadata, &instance.id) == Owner::Ours && (instance.has_applied(metadata) || !is_derived);
     let is_recorded = || Tracking::of(&instance.id, metadata, &object.address()).is_some();
     // It was an ordinary object when it was listed, and the hook may have taken it over since.
     let has_name_of_hook = || {
@@ -256,7 +256,7 @@ fn is_left_over(cx: &Context, at: ClusterIx, object: Live<'_>) -> bool {
         hooks.any(|it| it.head.metadata.name == metadata.name && is_there(it))
     };
     !metadata.name.is_empty()
-        && (is_labelled || is_recorded())
+        && (object.is_labelled_by(instance) || is_recorded())
         && cx.state.step_of(at, object).is_none()
         && !(object.is_hook() || (cx.plan.deploys() && has_name_of_hook()))
 }

@@ -24,15 +24,15 @@ use crate::{
 const LONGEST_ANNOTATION: usize = 1024;
 
 /// Where and what to list.
-pub(super) struct Query<'a> {
-    pub(super) cluster: &'a Cluster,
+pub(in crate::actions) struct Query<'a> {
+    pub(in crate::actions) cluster: &'a Cluster,
     /// Key and value of the label.
-    pub(super) label: (&'a str, &'a str),
+    pub(in crate::actions) label: (&'a str, &'a str),
     /// Namespaces to list one by one if the credentials may not list all at once.
-    pub(super) namespaces: &'a BTreeSet<String>,
+    pub(in crate::actions) namespaces: &'a BTreeSet<String>,
     /// Budget that pages count against while they are read.
-    pub(super) budget: &'a Budget,
-    pub(super) deadline: Instant,
+    pub(in crate::actions) budget: &'a Budget,
+    pub(in crate::actions) deadline: Instant,
 }
 
 /// Kind, metadata and relations of an object that a list has shown.
@@ -45,7 +45,10 @@ pub(in crate::actions) struct Labelled {
 
 impl Query<'_> {
     /// Returns the kind as it is served, preferably in the given version. `None` if it is not served, so that it has no objects.
-    pub(super) async fn served(&self, (api_version, kind): &(String, String)) -> Result<Option<Arc<Kind>>, Unlisted> {
+    pub(in crate::actions) async fn served(
+        &self,
+        (api_version, kind): &(String, String),
+    ) -> Result<Option<Arc<Kind>>, Unlisted> {
         let Self { cluster, deadline, .. } = *self;
         let (api_version, resource) = match cluster.find(api_version, kind, Instant::now(), deadline).await {
             Ok(resource) => (api_version.clone(), resource),
@@ -64,7 +67,7 @@ impl Query<'_> {
     }
 
     /// Calls `keep` with each object of a kind as JSON, and returns what it keeps.
-    pub(super) async fn objects<T>(
+    pub(in crate::actions) async fn objects<T>(
         &self,
         Kind { api_version, kind, resource }: &Kind,
         metadata_only: bool,

@@ -101,6 +101,9 @@ impl Incoming {
                 waiting.taken_out();
             }
             let Some(message) = message else { return Err(refuse::intake(&intake.cut_short())) };
+            if let Some(Part::Stored(stored @ v1::StoredPlan { revision: Some(revision), .. })) = &message.part {
+                return Ok((Box::pin(self.load_revision(caller, (stored, revision), intake)).await?, Vec::new()));
+            }
             if let (Some(Part::Stored(stored)), Some(history)) = (&message.part, &self.engine.history) {
                 let permitted = self.engine.permit(caller, Action::Repeat, &stored.run_id).await?;
                 permitted.ok_or_else(|| refuse::unknown_run(&stored.run_id))?;
@@ -116,6 +119,21 @@ impl Incoming {
                 Err(error) => return Err(refuse::intake(&error)),
             }
         }
+    }
+
+    /// Completes a request with a revision that a cluster keeps.
+    async fn load_revision(
+        &self,
+        caller: Option<&Identity>,
+        (stored, revision): (&v1::StoredPlan, &v1::StoredRevision),
+        mut intake: Intake,
+    ) -> Result<Accepted, Status> {
+        let refuse = |error: intake::Error| refuse::intake(&error);
+        let (cluster, source) = intake.source_of_revision(stored, revision).map_err(refuse)?;
+        let loaded = self.engine.revision(caller, (cluster, &source), revision).await?;
+        let (digest, content) =
+            loaded.map_err(|what| refuse(intake::Error::Invalid { field: intake::revision::FIELD.into(), what }))?;
+        intake.take_revision(stored, &digest, &content).map_err(refuse)
     }
 
     fn enter(&self, caller: Option<&Identity>) -> Result<Receiving<'_>, Status> {

@@ -37,7 +37,7 @@ const ANSWERS: usize = 256 / BATCH;
 const RECHECK: Duration = Duration::from_millis(250);
 
 /// Features of the contract, beyond its first version, that this executor supports.
-const FEATURES: [&str; 20] = [
+const FEATURES: [&str; 22] = [
     "encoded",
     "start",
     "existing",
@@ -58,6 +58,8 @@ const FEATURES: [&str; 20] = [
     "keep_crds_in_use",
     "hooks",
     "report_diff",
+    "deployments",
+    "history_max",
 ];
 
 /// Further features, with a store.
@@ -83,7 +85,7 @@ pub(crate) struct Executor {
     capabilities: v1::ExecutorServiceGetCapabilitiesResponse,
 }
 
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+pub(super) type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl Executor {
     /// Returns the service of an engine. The tasks that serve its streams are added to `streams`.
@@ -117,14 +119,6 @@ impl Executor {
             .max_decoding_message_size(max_message_bytes)
     }
 
-    /// Returns who makes a call; `None` without authentication.
-    fn caller<T>(&self, request: &Request<T>) -> Result<Option<Arc<Identity>>, Status> {
-        match request.extensions().get::<Arc<Identity>>() {
-            None if self.engine.callers.auth.is_some() => Err(status::internal().into_status()),
-            caller => Ok(caller.cloned()),
-        }
-    }
-
     /// Checks that the caller may act on a run, and returns the permissions that allow it.
     async fn permit(&self, caller: Option<&Identity>, action: Action, run_id: &str) -> Result<Vec<Permission>, Status> {
         self.engine.permit(caller, action, run_id).await?.ok_or_else(|| refuse::unknown_run(run_id))
@@ -136,7 +130,7 @@ impl Executor {
         request: Request<Streaming<v1::ExecuteRequest>>,
         compares: bool,
     ) -> Result<Response<Answers<Kept<v1::ExecuteResponse>>>, Status> {
-        let caller = self.caller(&request)?;
+        let caller = caller(&self.engine, &request)?;
         // Answered before the first message is read: a client may wait for headers before it sends (case 108).
         let (answers, batches) = mpsc::channel(ANSWERS);
         let deadline = deadline(request.metadata());
@@ -173,7 +167,7 @@ impl ExecutorService for Executor {
     }
 
     async fn watch_run(&self, request: Request<v1::WatchRunRequest>) -> Result<Response<Self::WatchRunStream>, Status> {
-        let (engine, caller) = (self.engine.clone(), self.caller(&request)?);
+        let (engine, caller) = (self.engine.clone(), caller(&self.engine, &request)?);
         let credential = request.extensions().get::<Credential>().cloned();
         let v1::WatchRunRequest { run_id, after_sequence } = request.into_inner();
         let permissions = self.permit(caller.as_deref(), Action::Read, &run_id).await?;
@@ -200,13 +194,13 @@ impl ExecutorService for Executor {
     }
 
     async fn list_runs(&self, request: Request<v1::ListRunsRequest>) -> Result<Response<v1::ListRunsResponse>, Status> {
-        let caller = self.caller(&request)?;
+        let caller = caller(&self.engine, &request)?;
         let page = Page::of(request.get_ref()).map_err(|(field, what)| refuse::request(field, what))?;
         Ok(Response::new(self.engine.list(caller.as_deref(), &page).await?))
     }
 
     async fn get_run(&self, request: Request<v1::GetRunRequest>) -> Result<Response<v1::GetRunResponse>, Status> {
-        let caller = self.caller(&request)?;
+        let caller = caller(&self.engine, &request)?;
         let v1::GetRunRequest { run_id } = request.into_inner();
         self.permit(caller.as_deref(), Action::Read, &run_id).await?;
         self.engine.get(&run_id).await?.map(Response::new).ok_or_else(|| refuse::unknown_run(&run_id))
@@ -216,7 +210,7 @@ impl ExecutorService for Executor {
         &self,
         request: Request<v1::ExecutorServiceGetCapabilitiesRequest>,
     ) -> Result<Response<v1::ExecutorServiceGetCapabilitiesResponse>, Status> {
-        let caller = self.caller(&request)?;
+        let caller = caller(&self.engine, &request)?;
         let mut contexts = self.engine.callers.usable(caller.as_deref(), &self.engine.access.contexts()).await?;
         contexts.truncate(MAX_LISTED);
         let helm = self.engine.helm.clone();
@@ -232,12 +226,20 @@ impl ExecutorService for Executor {
         &self,
         request: Request<v1::CancelRunRequest>,
     ) -> Result<Response<v1::CancelRunResponse>, Status> {
-        let caller = self.caller(&request)?;
+        let caller = caller(&self.engine, &request)?;
         let v1::CancelRunRequest { run_id, reason } = request.into_inner();
         self.permit(caller.as_deref(), Action::Cancel, &run_id).await?;
         let reason = if reason.is_empty() { "cancelled by CancelRun".into() } else { reason };
         let run = self.engine.cancel(&run_id, &reason).await?.ok_or_else(|| refuse::unknown_run(&run_id))?;
         Ok(Response::new(v1::CancelRunResponse { run: Some(run) }))
+    }
+}
+
+/// Returns who makes a call; `None` without authentication.
+pub(super) fn caller<T>(engine: &Engine, request: &Request<T>) -> Result<Option<Arc<Identity>>, Status> {
+    match request.extensions().get::<Arc<Identity>>() {
+        None if engine.callers.auth.is_some() => Err(status::internal().into_status()),
+        caller => Ok(caller.cloned()),
     }
 }
 

@@ -35,7 +35,7 @@ pub(crate) struct Parts {
 /// There is no trailer, since it only repeats the header.
 #[derive(Message)]
 #[prost(skip_debug)]
-struct Head {
+pub(super) struct Head {
     /// The `PlanHeader`, as it arrived.
     #[prost(bytes = "vec", tag = "1")]
     header: Vec<u8>,
@@ -133,16 +133,27 @@ impl Intake {
         head: &[u8],
         steps: &Bytes,
     ) -> Result<Accepted, Error> {
+        let (head, header, steps) = read(head, steps)?;
+        self.take_again(stored, head, header, &steps)
+    }
+
+    /// Takes an earlier plan with the options of `stored`.
+    pub(super) fn take_again(
+        &mut self,
+        stored: &v1::StoredPlan,
+        head: Head,
+        header: v1::PlanHeader,
+        steps: &[Bytes],
+    ) -> Result<Accepted, Error> {
         if self.header.is_some() {
             return invalid("stored", "a stored plan was sent after a header; a stream carries one plan");
         }
-        let (head, header, steps) = read(head, steps)?;
         let mut header = again(header, stored)?;
         let mut digest = PlanDigest::new(&header);
         steps.iter().for_each(|step| digest.encoded_step(step));
         header.plan_id = digest.plan_id();
         self.take(encoded(v1::PlanPartKind::Header, header.encode_to_vec()))?;
-        self.rest_of_stored(head, &header, &steps)
+        self.rest_of_stored(head, &header, steps)
     }
 
     /// Takes what follows the header. An access that has arrived replaces the stored one.
@@ -193,6 +204,7 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
     options.keep_crds_in_use = stored.keep_crds_in_use.unwrap_or(options.keep_crds_in_use);
     options.is_rollback = stored.is_rollback.unwrap_or(options.is_rollback);
     options.report_diff = stored.report_diff.unwrap_or(options.report_diff);
+    options.history_max = stored.history_max.unwrap_or(options.history_max);
     match known(stored.hooks, "stored.hooks")? {
         v1::Hooks::Unspecified => {}
         hooks => options.set_hooks(hooks),
@@ -209,7 +221,7 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
     Ok(v1::PlanHeader { plan_id: String::new(), traceparent: String::new(), dry_run: stored.dry_run, ..header })
 }
 
-fn read(head: &[u8], steps: &Bytes) -> Result<(Head, v1::PlanHeader, Vec<Bytes>), Error> {
+pub(super) fn read(head: &[u8], steps: &Bytes) -> Result<(Head, v1::PlanHeader, Vec<Bytes>), Error> {
     let head = Head::decode(head).or_else(|_| damaged())?;
     let header = decode("switchyard.v1.PlanHeader", "header", &head.header)?;
     Ok((head, header, Steps::decode(steps.clone()).or_else(|_| damaged())?.steps))

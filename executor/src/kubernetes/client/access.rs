@@ -125,6 +125,11 @@ impl Access {
         Ok(Self { user, own: own.map(Own::read).transpose()?, reach: Reach::All, ..Self::default() })
     }
 
+    /// Reports whether the kubeconfig is that of the person or job that runs this process.
+    pub(crate) fn is_of_a_user(&self) -> bool {
+        self.user != plugin::User::Remote
+    }
+
     /// Returns the `current-context` of the executor's own kubeconfig.
     pub(crate) fn current_context(&self) -> Option<String> {
         self.own.as_ref()?.last().current_context.clone()

@@ -7,7 +7,8 @@
 //! clock alone: from the time of the holder's last write, which has its own field manager, and the `Date` of the response. Clocks
 //! of different machines are never compared. The holder itself relies on a shorter time: see [`HELD_FOR`].
 
-mod record;
+pub(crate) mod list;
+pub(crate) mod record;
 
 use std::{
     collections::BTreeMap,
@@ -18,19 +19,29 @@ use std::{
 use http::{Method, Request, StatusCode, header};
 use kube::client::Body;
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 use switchyard_proto::v1;
 use tokio::time::{Duration, Instant, sleep};
 
-use self::record::{HOOKS, KINDS, KINDS_COMPLETE, LAST_RUN, RUN_BEFORE};
+use self::record::{DEPLOYMENTS, HOOKS, KINDS, KINDS_COMPLETE, LAST_RUN, RUN_BEFORE};
 pub(crate) use self::record::{Inventory, Kinds, LastRun};
 use super::{Cluster, object};
 use crate::{
     kubernetes::client::{Deadline, Reply, discovery::Resource},
-    policy::responses::classify::Subject,
+    policy::{
+        deletion::hook::BESIDE_OBJECTS,
+        deployment::{self, Deployment},
+        responses::classify::Subject,
+    },
     wire::{Lease, Metadata},
 };
 
 const API_VERSION: &str = "coordination.k8s.io/v1";
+/// Annotation that says what a Lease is for, and the words around the id in that of a design.
+const PURPOSE: &str = "switchyard.meshery.io/purpose";
+const OF_DESIGN: [&str; 2] = ["one run of design ", " at a time"];
+/// Label of all Leases, and of the Secrets with revisions.
+pub(super) const MANAGED_BY: (&str, &str) = ("app.kubernetes.io/managed-by", "switchyard");
 /// Time after which a Lease expires without a renewal. Long enough for an API server to restart.
 pub(crate) const TERM: Duration = Duration::from_secs(30);
 /// Time for which the holder relies on the Lease after it has sent a renewal. Shorter than the term, to allow for clock skew
@@ -61,6 +72,8 @@ pub(crate) enum Error {
     NoNamespace,
     /// The API server cannot call this admission webhook for Leases (case 286).
     Barred(String),
+    /// A quota, a policy or the state of its namespace keeps everybody from writing it, for this reason.
+    Denied(String),
     /// Any other failure, with its reason.
     Failed(String),
 }
@@ -88,6 +101,10 @@ pub(crate) struct Record {
     pub(crate) kinds: Kinds,
     /// Where the run records its hooks, if it does.
     pub(crate) hooks: Option<String>,
+    /// Whether the Lease is the one in the namespace of the design's objects.
+    pub(crate) is_beside: bool,
+    /// The deployments as the run leaves them, as text. Set when it has ended.
+    pub(crate) deployments: Option<String>,
 }
 
 /// State of the run when its Lease is released.
@@ -133,9 +150,30 @@ pub(crate) struct Taken {
     pub(crate) inventory: Inventory,
     /// The previous run, if there was one.
     pub(crate) before: Option<Box<LastRun>>,
+    /// As the runs that have ended left them.
+    pub(crate) deployments: Vec<Deployment>,
+}
+
+/// Returns the name of a design's Leases.
+pub(crate) fn name_of(design: &str) -> String {
+    format!("switchyard-{}", &hex::encode(Sha256::digest(design))[..16])
+}
+
+pub(crate) fn purpose_of(design: &str) -> String {
+    OF_DESIGN.join(design)
 }
 
 impl Claim {
+    /// Returns the claim on the design's Lease in the namespace of its objects.
+    pub(crate) fn beside(&self, namespace: &str) -> Self {
+        let record = self.record.clone().map(|record| Record { is_beside: true, ..record });
+        Self { namespace: namespace.to_owned(), record, ..self.clone() }
+    }
+
+    pub(crate) fn is_beside(&self) -> bool {
+        self.record.as_ref().is_some_and(|record| record.is_beside)
+    }
+
     /// Acquires the Lease, and creates it if it does not exist.
     pub(crate) async fn take(&self, cluster: &Cluster, deadline: &mut Deadline) -> Result<Taken, Error> {
         let mut seen = None;
@@ -194,26 +232,31 @@ impl Claim {
         if !object::is_not_found(&reply, &self.subject(cluster)) {
             return Ok(reply);
         }
-        let mut annotations = json!({ "switchyard.meshery.io/purpose": self.purpose });
-        if let Some(Record { run, kinds, hooks }) = &self.record {
+        self.create(cluster, self.spec(), deadline).await
+    }
+
+    async fn create(&self, cluster: &Cluster, spec: Value, deadline: &mut Deadline) -> Result<Reply, Error> {
+        let (mut labels, mut annotations) = (json!({ MANAGED_BY.0: MANAGED_BY.1 }), json!({ PURPOSE: self.purpose }));
+        if let Some(Record { run, kinds, hooks, is_beside, deployments }) = &self.record {
             annotations[LAST_RUN] = run.to_string().into();
             annotations[KINDS] = kinds.to_string().into();
-            if let Some(hooks) = hooks {
-                annotations[HOOKS] = hooks.as_str().into();
+            for (key, text) in [(HOOKS, hooks), (DEPLOYMENTS, deployments)] {
+                text.iter().for_each(|text| annotations[key] = text.as_str().into());
+            }
+            if *is_beside {
+                labels[BESIDE_OBJECTS] = "true".into();
             }
         }
-        let lease = json!({
-            "apiVersion": API_VERSION,
-            "kind": "Lease",
-            "metadata": {
-                "name": self.name,
-                "namespace": self.namespace,
-                "labels": { "app.kubernetes.io/managed-by": "switchyard" },
-                "annotations": annotations,
-            },
-            "spec": self.spec(),
-        });
+        let metadata =
+            json!({"name": self.name, "namespace": self.namespace, "labels": labels, "annotations": annotations});
+        let lease = json!({"apiVersion": API_VERSION, "kind": "Lease", "metadata": metadata, "spec": spec});
         self.send(cluster, Method::POST, lease.to_string(), deadline).await
+    }
+
+    /// Creates the Lease without a holder, as a run that has ended would have left it.
+    pub(crate) async fn create_released(&self, cluster: &Cluster, deadline: &mut Deadline) -> Result<(), Error> {
+        let reply = self.create(cluster, json!({"holderIdentity": ""}), deadline).await?;
+        if reply.status.is_success() { Ok(()) } else { Err(refusal(&reply)) }
     }
 
     fn spec(&self) -> Value {
@@ -255,9 +298,9 @@ impl Claim {
         if reply.status == StatusCode::OK { Ok(()) } else { Err(refusal(&reply)) }
     }
 
-    /// Returns the kinds that the Lease records, without acquiring it; `None` if there is no Lease.
-    pub(crate) async fn kinds(&self, cluster: &Cluster, deadline: &mut Deadline) -> Result<Option<Inventory>, Error> {
-        Ok(self.holder_now(cluster, deadline).await?.map(|(lease, _)| Taken::from(lease).inventory))
+    /// Returns what the Lease records, without acquiring it; `None` if there is no Lease.
+    pub(crate) async fn read(&self, cluster: &Cluster, deadline: &mut Deadline) -> Result<Option<Taken>, Error> {
+        Ok(self.holder_now(cluster, deadline).await?.map(|(lease, _)| Taken::with_run_in(LAST_RUN, lease)))
     }
 
     /// Returns the last run other than the holder's own; `None` if that cannot be read, or another run has the Lease.
@@ -358,7 +401,10 @@ impl Claim {
             Leave::NotBegun => {
                 changes.push(json!({"op": "move", "from": annotation(RUN_BEFORE), "path": annotation(LAST_RUN)}));
             }
-            Leave::Ended(verdict) => changes.push(set(LAST_RUN, &record.run.ended(verdict))),
+            Leave::Ended(verdict) => {
+                changes.push(set(LAST_RUN, &record.run.ended(verdict)));
+                changes.extend(record.deployments.as_ref().map(|text| set(DEPLOYMENTS, text)));
+            }
             Leave::Unknown | Leave::AllGone => {}
         }
         changes.push(json!({"op": "add", "path": "/spec/holderIdentity", "value": ""}));
@@ -482,12 +528,28 @@ fn left(lease: &Lease, date: Option<SystemTime>) -> Option<Duration> {
 
 impl From<Lease> for Taken {
     fn from(lease: Lease) -> Self {
+        Self::with_run_in(RUN_BEFORE, lease)
+    }
+}
+
+impl Taken {
+    /// Reads a Lease whose previous run is in the annotation `key`.
+    fn with_run_in(key: &str, lease: Lease) -> Self {
         let Metadata { uid, resource_version, annotations, .. } = lease.metadata;
         let kinds = annotations.get(KINDS).map(|kinds| Kinds::parse(kinds)).unwrap_or_default();
-        let before = annotations.get(RUN_BEFORE).and_then(|run| LastRun::parse(run)).map(Box::new);
+        let before = annotations.get(key).and_then(|run| LastRun::parse(run)).map(Box::new);
         let is_complete = annotations.get(KINDS_COMPLETE).map(|text| text == "true");
         let hooks = annotations.get(HOOKS).cloned();
-        Self { uid, resource_version, inventory: Inventory { kinds, is_complete, hooks }, before }
+        let deployments = annotations.get(DEPLOYMENTS).map(|text| deployment::parse(text)).unwrap_or_default();
+        Self { uid, resource_version, inventory: Inventory { kinds, is_complete, hooks }, before, deployments }
+    }
+
+    /// Returns the deployments of the design, with what the previous run has done to them unless it is the one with the id `run`.
+    pub(crate) fn deployments_before(&self, design: &str, run: &str) -> Vec<Deployment> {
+        let mut all = self.deployments.clone();
+        self.before.iter().filter(|before| before.run != run).for_each(|before| before.add_to(&mut all, design));
+        all.retain(|it| it.design == design);
+        all
     }
 }
 
@@ -497,18 +559,18 @@ fn refusal(reply: &Reply) -> Error {
     let text = String::from_utf8_lossy(&reply.body);
     match reply.status {
         StatusCode::FORBIDDEN if text.contains("NamespaceTerminating") => {
-            Error::Failed("its namespace is being terminated".into())
+            Error::Denied("its namespace is being terminated".into())
         }
         StatusCode::FORBIDDEN if text.contains("denied the request") || text.contains("ValidatingAdmissionPolicy") => {
-            Error::Failed("an admission webhook or policy denies it".into())
+            Error::Denied("an admission webhook or policy denies it".into())
         }
-        StatusCode::FORBIDDEN if let Some(quota) = quota(&reply.body) => Error::Failed(format!(
+        StatusCode::FORBIDDEN if let Some(quota) = quota(&reply.body) => Error::Denied(format!(
             "the ResourceQuota {quota} in its namespace does not admit it; raise that quota, or choose another namespace with \
              --lock-namespace"
         )),
         // An authorizer names the user whom it denies something, and an admission plugin does not.
         StatusCode::FORBIDDEN if text.contains("is forbidden: ") && !text.contains("is forbidden: User ") => {
-            Error::Failed("an admission plugin of the API server denies it".into())
+            Error::Denied("an admission plugin of the API server denies it".into())
         }
         StatusCode::FORBIDDEN => Error::Forbidden,
         StatusCode::NOT_FOUND => Error::NoNamespace,
@@ -604,7 +666,7 @@ mod tests {
             (429, ""),
             (503, ""),
         ] {
-            assert!(matches!(refused(code, body), Error::Failed(_)), "{code} {body}");
+            assert!(matches!(refused(code, body), Error::Failed(_) | Error::Denied(_)), "{code} {body}");
         }
         let away =
             r#"{"message": "Internal error occurred: failed calling webhook \"a.b\": failed to call webhook: EOF"}"#;

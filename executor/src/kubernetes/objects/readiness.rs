@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 pub(super) use self::context::{Definitions, list};
 use super::{
     Cluster,
+    listing::Kind,
     object::{self, Found},
     states::{Look, Looks},
     watch::Selector,
@@ -185,6 +186,11 @@ pub(crate) async fn now(
         None => None,
     };
     Report::of(&what, &state, "now", cause.as_deref())
+}
+
+/// Reports whether the objects of a kind are ready once they are stored, whatever they hold.
+pub(crate) fn is_configuration(cluster: &Cluster, kind: &Kind) -> bool {
+    Judge::new(&cluster.rules, &kind.api_version, &kind.kind, kind.resource.has_status).is_configuration()
 }
 
 /// Reports whether an object that is left as it is says that it will not become ready, and no other change may repair it.

@@ -9,10 +9,15 @@ use tokio::time::{Duration, Instant};
 use super::Cluster;
 use crate::{kubernetes::client::Target, plan::removal::User};
 
-/// The response only decides an order, so a cluster that is down must not hold up the others for long.
+/// The response only decides an order and names a caller, so a cluster that is down must not hold up the others for long.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Cluster {
+    /// Returns the run's user if the API server has been asked.
+    pub(crate) fn known_user(&self) -> Option<&User> {
+        self.user.get()?.as_ref()
+    }
+
     /// Returns the run's user; `None` if the API server does not respond, or is older than Kubernetes 1.28.
     pub(crate) async fn user(&self) -> Option<&User> {
         let ask = async || {

@@ -17,6 +17,10 @@ use crate::{
 pub(crate) const RUN: &str = "switchyard.dev/hook-run";
 /// Label of the Secret with the record of a design's hooks. Its value is the design's id.
 pub(crate) const RECORD_OF: &str = "switchyard.dev/hooks-of";
+/// Label of the Secrets with a design's revisions. Its value is the design's id.
+pub(crate) const REVISION_OF: &str = "switchyard.dev/revision-of";
+/// Label of the Lease that a design has in the namespace of its objects.
+pub(crate) const BESIDE_OBJECTS: &str = "switchyard.dev/beside-objects";
 /// Annotation of the ordinary objects of a Helm release.
 pub(crate) const HELM_RELEASE: &str = "meta.helm.sh/release-name";
 
@@ -148,8 +152,20 @@ impl Live<'_> {
         owner(self.metadata, &instance.id) == Owner::Ours && self.is_hook()
     }
 
+    /// Reports whether the object is a record that may go with its namespace. The Lease of another design only describes objects,
+    /// which keep the namespace themselves if there are any.
     pub(crate) fn is_record_of(&self, instance: &Instance) -> bool {
-        self.metadata.labels.get(RECORD_OF) == Some(&instance.id)
+        let labels = &self.metadata.labels;
+        [RECORD_OF, REVISION_OF].iter().any(|label| labels.get(*label) == Some(&instance.id))
+            || (self.kind == "Lease" && labels.contains_key(BESIDE_OBJECTS))
+    }
+
+    /// Reports whether the object has the design's label from a run, and not from a controller that copies labels.
+    pub(crate) fn is_labelled_by(&self, instance: &Instance) -> bool {
+        let metadata = self.metadata;
+        let is_derived = !metadata.owner_references.is_empty()
+            || (self.kind == "Endpoints" && !metadata.annotations.contains_key(COMPONENT_ID));
+        owner(metadata, &instance.id) == Owner::Ours && (instance.has_applied(metadata) || !is_derived)
     }
 
     /// Reports whether the object has a keep annotation of any tool.

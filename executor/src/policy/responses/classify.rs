@@ -171,7 +171,7 @@ pub(crate) fn changed_meanwhile(subject: &Subject<'_>) -> Verdict {
     Verdict::Again { failure, after: Some(Duration::ZERO), patience: CONTROLLER, lost: false }
 }
 
-/// Returns the verdict on an object of another design (L1). `differs` has the fields that differ from the manifest, if
+/// Returns the verdict on an object of another design, which `design` names in words. `differs` has the fields that differ from the manifest, if
 /// that was checked.
 pub(crate) fn owned_by_design(subject: &Subject<'_>, design: &str, differs: &[&str], conflict: Failure) -> Verdict {
     let difference = match differs {
@@ -179,7 +179,7 @@ pub(crate) fn owned_by_design(subject: &Subject<'_>, design: &str, differs: &[&s
         fields => format!(" and differs from the manifest in {}", fields.join(", ")),
     };
     let text = format!(
-        "{} belongs to design {design}{difference}; remove the component from one of the two designs, undeploy that design, \
+        "{} belongs to {design}{difference}; remove the component from one of the two designs, undeploy that design, \
          or set `existing` to EXISTING_TAKE_OVER",
         name(subject)
     );

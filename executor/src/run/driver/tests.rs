@@ -122,6 +122,8 @@ fn plan(text: &str) -> Arc<Plan> {
         options: Options {
             allow_prune_all: false,
             report_diff: false,
+            history_max: 0,
+            app_version: String::new(),
             step_timeout: Some(Duration::from_secs(60)),
             max_in_flight: None,
             force_conflicts: false,
@@ -223,8 +225,10 @@ async fn carry_out_within(
         });
     }
     let limits = plan.clusters.iter().map(|_| Limit::Fixed(bound)).collect();
-    run(Account::new(plan, ids, journal.clone(), Arc::default()), actions.clone(), limits, controls, async |_| {})
-        .await;
+    run(Account::new(plan, ids, journal.clone(), Arc::default()), actions.clone(), limits, controls, async |_| {
+        Vec::new()
+    })
+    .await;
     journal.close();
     let started = actions.started.lock().unwrap().clone();
     (read(journal.read_all()).await, started)

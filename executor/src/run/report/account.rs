@@ -304,7 +304,7 @@ impl Account {
     /// Adds to a unit what only the whole run shows, and counts the objects that it has kept.
     fn annotate(&mut self, step: StepIx, target: Target, unit: &mut UnitEnd) {
         for kept in unit.kept.iter().chain(unit.checked.iter().flat_map(|checked| &checked.kept)) {
-            self.left_overs.count_kept(kept.is_of_others());
+            self.left_overs.count_kept(&super::kept_object(kept), kept.is_of_others());
         }
         match &mut unit.last {
             Some(Ok(_)) if unit.hook.is_some() => {}
@@ -544,9 +544,15 @@ impl Account {
         (self.states.marks(plan, of_left_overs.chain(self.hooks.marks())), run)
     }
 
+    /// Returns the state in which the run leaves each cluster.
+    pub(crate) fn final_states(&self, verdict: v1::Verdict) -> Clusters<v1::DeploymentState> {
+        let (marks, run) = self.marks(verdict);
+        marks.into_iter().map(|mark| state::of_cluster(mark, run)).collect()
+    }
+
     /// Writes the summary, which is the last event. Every step must have ended. `is_first_run` means that the design had no
     /// Lease on any cluster.
-    pub(crate) fn run_ended(self, verdict: v1::Verdict, is_first_run: bool) -> Finished {
+    pub(crate) fn run_ended(self, verdict: v1::Verdict, is_first_run: bool, more_warnings: Vec<String>) -> Finished {
         let (Facts { steps: counts, stopped_by, .. }, elapsed) = (self.facts(), self.elapsed());
         let (marks, run) = self.marks(verdict);
         self.spans.run_ended(verdict, self.causes.stop.as_ref().map(|stop| (stop.by, stop.reason.as_str())));
@@ -554,6 +560,7 @@ impl Account {
         let cancel_reason = causes.stop.map(|stop| stop.reason).unwrap_or_default();
         let LeftOvers { total, kept, is_searched, mut warnings, .. } = left_overs;
         warnings.splice(..0, hooks.into_warnings(run.is_rolled_back));
+        warnings.extend(more_warnings);
         let (state, clusters) = States::decide(&plan, &marks, run);
         // A prune or an undeploy does not rely on the absence of a Lease, which may have been lost.
         let may_have_left_overs = !(is_first_run || earlier.is_first_run) || plan.prunes() || plan.undeploys();

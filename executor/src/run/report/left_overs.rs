@@ -9,7 +9,7 @@ use crate::{
     actions::{Fate, LeftOver, Search},
     kubernetes::objects::lease::Inventory,
     plan::Plan,
-    policy::{deletion::Kept, responses::failure::Failure, resume::Earlier},
+    policy::{deletion::Kept, deployment::Left, responses::failure::Failure, resume::Earlier},
     run::{journal::Journal, state::Mark, verdict::Prune},
 };
 
@@ -22,6 +22,9 @@ pub(crate) struct LeftOvers {
     pub(super) kept: u32,
     /// Those that still exist, and the objects of the plan that an undeploy has kept.
     left: usize,
+    /// Objects of the design that were deployed with another default namespace, and how many of them count in `left`.
+    of_copies: usize,
+    left_of_copies: usize,
     /// Those that should have been removed, but were not.
     failed: usize,
     pub(super) is_searched: bool,
@@ -82,8 +85,11 @@ impl LeftOvers {
     }
 
     /// Counts an object that is not deleted. One that `is_of_others` is not the design's to remove.
-    pub(super) fn count_kept(&mut self, is_of_others: bool) {
+    pub(super) fn count_kept(&mut self, kept: &v1::KeptObject, is_of_others: bool) {
+        let is_of_a_copy = kept.reason == keep_reason_name(v1::KeepReason::OtherInstance);
         self.kept += 1;
+        self.of_copies += usize::from(is_of_a_copy);
+        self.left_of_copies += usize::from(is_of_a_copy && !is_of_others);
         self.left += usize::from(!is_of_others);
     }
 
@@ -95,6 +101,14 @@ impl LeftOvers {
     /// Reports whether nothing of the design can be left besides the plan's own objects.
     pub(crate) fn none_left(&self) -> bool {
         self.is_complete() && self.left == 0
+    }
+
+    pub(crate) fn left(&self) -> Left {
+        Left {
+            of_its_own: self.left > self.left_of_copies,
+            of_copies: self.of_copies > 0,
+            is_nothing: self.none_left(),
+        }
     }
 
     pub(super) fn prune(&self, plan: &Plan) -> Prune {
@@ -123,8 +137,8 @@ impl LeftOvers {
         let mark = Mark::of(left_over.outcome(), left_over.change(), left_over.error.as_ref());
         self.marks.entry(left_over.cluster.clone()).and_modify(|known| *known = known.and(mark)).or_insert(mark);
         self.failed += usize::from(left_over.error.is_some());
-        match left_over.kept {
-            Some(_) => self.count_kept(is_of_others),
+        match &left_over.kept {
+            Some(kept) => self.count_kept(kept, is_of_others),
             None => self.left += usize::from(left_over.outcome() != v1::Outcome::Succeeded),
         }
     }

@@ -7,7 +7,7 @@ use tracing::Span;
 
 use super::{cause, duration, failure, kept_object, object, target_result};
 use crate::{
-    actions::{Checked, Done, Observed, Ready},
+    actions::{Checked, Done, Observed, Ready, status::ObjectStatus},
     plan::{
         Plan,
         target::{StepIx, Target},
@@ -128,6 +128,26 @@ fn field_diff(field: FieldDiff) -> v1::FieldDiff {
         unified_diff: unified,
         lines_left_out,
         changed_by: changed_by.map(|owner| field_owner(*owner)),
+    }
+}
+
+/// Returns the status of an object outside of a run.
+pub(crate) fn object_status(status: ObjectStatus) -> v1::ObjectStatus {
+    const MANAGERS: usize = 5;
+    const FIELDS: usize = 10;
+    let change = |(owner, mut fields): (FieldOwner, Vec<String>)| {
+        let fields_left_out = u32::try_from(fields.len().saturating_sub(FIELDS)).unwrap_or(u32::MAX);
+        fields.truncate(FIELDS);
+        v1::ForeignChange { owner: Some(field_owner(owner)), fields, fields_left_out }
+    };
+    v1::ObjectStatus {
+        object: Some(object(status.object)),
+        health: status.health.into(),
+        readiness: status.readiness.into(),
+        missing: status.missing,
+        left_over: status.left_over,
+        cause: status.cause,
+        changed_by: status.changed_by.into_iter().take(MANAGERS).map(change).collect(),
     }
 }
 

@@ -24,6 +24,7 @@ mod contestant;
 mod distance;
 mod entrant;
 mod null;
+mod records;
 mod redeploy;
 mod report;
 mod samples;
@@ -78,6 +79,8 @@ pub(crate) enum Named {
     Apps(apps::Args),
     /// Helm charts, beside helm.
     Charts(charts::Args),
+    /// What `list`, `status` and revisions cost, for one application.
+    Records(records::Args),
     /// Reviews for each repeated call, and refusals beside a caller that is at its limit.
     Callers(callers::Args),
     /// Three executors on PostgreSQL under load and with kills; fails if a run is lost or memory grows.
@@ -148,6 +151,10 @@ async fn run(args: Args) -> anyhow::Result<()> {
     }
     if let Some(Named::Charts(charts)) = &args.named {
         println!("{}written to {}", charts::measure(charts, &out).await?, out.display());
+        return Ok(());
+    }
+    if let Some(Named::Records(records)) = &args.named {
+        println!("{}written to {}", records::measure(records, &out).await?, out.display());
         return Ok(());
     }
     if let Some(Named::Callers(callers)) = &args.named {

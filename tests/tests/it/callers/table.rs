@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use prost::Message;
 use prost_reflect::DescriptorPool;
 use switchyard_proto::v1::{
-    CancelRunRequest, ExecuteRequest, GetRunRequest, ListRunsRequest, Verdict, WatchRunRequest,
+    CancelRunRequest, DeploymentFilter, ExecuteRequest, GetRunRequest, ListDeploymentsRequest, ListRunsRequest,
+    StoredPlan, StoredRevision, Verdict, WatchRunRequest, execute_request::Part,
 };
 use switchyard_tests::{
     client,
@@ -29,17 +30,21 @@ const TENANTS: [(&str, &[&str], &[&str]); 5] = [
 ];
 
 /// A method, its request, and the results on east and on west. Results have a letter for each caller: `+` OK, `-` OK but
-/// without the run, `U` UNAUTHENTICATED, `D` PERMISSION_DENIED, `N` NOT_FOUND. The run is that of the cluster's team.
+/// without the run, `U` UNAUTHENTICATED, `D` PERMISSION_DENIED, `N` NOT_FOUND, `I` the revision does not exist.
+/// The run is that of the cluster's team.
 const ROWS: &[(&str, Ask, [&str; 2])] = &[
     ("switchyard.v1.ExecutorService/Execute", Ask::Deploy, ["UD+DDD", "UDD+DD"]),
     ("switchyard.v1.ExecutorService/Execute", Ask::Undeploy, ["UD+DDD", "UDDDDD"]),
     ("switchyard.v1.ExecutorService/Execute", Ask::DryRun, ["UD+D+D", "UDDD+D"]),
+    ("switchyard.v1.ExecutorService/Execute", Ask::Revision, ["UDIDDD", "UDDIDD"]),
     ("switchyard.v1.ExecutorService/Compare", Ask::Deploy, ["UD+D+D", "UDDD+D"]),
     ("switchyard.v1.ExecutorService/WatchRun", Ask::Watch, ["UN+N++", "UNN++N"]),
     ("switchyard.v1.ExecutorService/GetRun", Ask::Get, ["UN+N++", "UNN++N"]),
     ("switchyard.v1.ExecutorService/ListRuns", Ask::List, ["U-+-++", "U--++-"]),
     ("switchyard.v1.ExecutorService/CancelRun", Ask::Cancel, ["UN+ND+", "UNN+DN"]),
     ("switchyard.v1.ExecutorService/GetCapabilities", Ask::Nothing, ["U+++++"; 2]),
+    ("switchyard.v1.DeploymentService/ListDeployments", Ask::Deployments, ["UD+D++", "UDDD+D"]),
+    ("switchyard.v1.DeploymentService/GetStatus", Ask::Deployments, ["UD+D++", "UDDD+D"]),
     ("switchyard.v1.PlannerService/Plan", Ask::Plan, ["U+++++"; 2]),
     ("switchyard.v1.PlannerService/GetCapabilities", Ask::Nothing, ["U+++++"; 2]),
     ("grpc.reflection.v1.ServerReflection/ServerReflectionInfo", Ask::Services, ["U+++++"; 2]),
@@ -52,6 +57,8 @@ enum Ask {
     Deploy,
     Undeploy,
     DryRun,
+    Revision,
+    Deployments,
     Watch,
     Get,
     List,
@@ -71,6 +78,18 @@ impl Ask {
             Self::Deploy => return execute(stage.draft(&[cluster])),
             Self::Undeploy => return execute(stage.draft(&[cluster]).undeploy()),
             Self::DryRun => return execute(stage.draft(&[cluster]).dry_run()),
+            Self::Revision => {
+                let (design_id, namespace) = ("none".to_owned(), "default".to_owned());
+                let revision = Some(StoredRevision { design_id, namespace, number: 1, clusters: vec![cluster.into()] });
+                let stored = StoredPlan { revision, dry_run: true, ..Default::default() };
+                ExecuteRequest { part: Some(Part::Stored(stored)) }.encode_to_vec()
+            }
+            // The request of GetStatus has the same field.
+            Self::Deployments => {
+                let filter =
+                    DeploymentFilter { clusters: vec![cluster.into()], name: "none".into(), ..Default::default() };
+                ListDeploymentsRequest { filter: Some(filter) }.encode_to_vec()
+            }
             Self::Watch => WatchRunRequest { run_id, after_sequence: 0 }.encode_to_vec(),
             Self::Get => GetRunRequest { run_id }.encode_to_vec(),
             Self::List => ListRunsRequest { page_size: 100, ..Default::default() }.encode_to_vec(),
@@ -118,8 +137,8 @@ async fn each_caller_gets_what_rbac_allows() {
         assert_eq!((outcome.verdict(), &outcome.started().unwrap().caller), (Verdict::Succeeded, &team.name));
         let run_id = &outcome.summary.run_id;
         for &(method, ask, expected) in ROWS {
-            let services = [(&planner, "ExecutorService"), (&executor, "PlannerService")];
-            for (service, _) in services.into_iter().filter(|(_, other)| !method.contains(other)) {
+            let services = [(&planner, method.contains("Planner")), (&executor, !method.contains("Planner"))];
+            for (service, _) in services.into_iter().filter(|(_, serves)| *serves || method.starts_with("grpc.")) {
                 for protocol in [Protocol::Grpc, Protocol::Web] {
                     let mut results = String::new();
                     for header in &headers {
@@ -133,6 +152,7 @@ async fn each_caller_gets_what_rbac_allows() {
                             Err(status) if is(&status, UNAUTHENTICATED) => "U".to_owned(),
                             Err(status) if is(&status, DENIED) => "D".to_owned(),
                             Err(status) if is(&status, UNKNOWN) => "N".to_owned(),
+                            Err(status) if status.message().contains("has no revision 1") => "I".to_owned(),
                             Err(status) => format!("({status})"),
                         };
                     }

@@ -11,6 +11,7 @@ use switchyard_proto::{
 
 use super::{RELEASES, since};
 use crate::{
+    command::User,
     deletion::{Api, Request, lease, text, until, with},
     readme::read,
     world::World,
@@ -60,6 +61,27 @@ impl Stored {
 
     async fn live(&self, component: usize) -> Value {
         self.api.get(&self.objects[component]).await.unwrap()
+    }
+}
+
+#[tokio::test]
+async fn deployment_is_found_by_its_name_and_a_later_run_completes_its_record() {
+    for release in RELEASES {
+        let stored = Stored::by(release, |name| derived::id(name, "")).await;
+        let (name, id) = (&stored.namespace, derived::id(&stored.namespace, ""));
+        let user = User::new(&World::shared().await.cluster().kubeconfig_admin().to_string());
+
+        let status = user.run(&format!("switchyard status {name}")).await;
+        assert!(
+            status.out.contains(&format!("Deployment {name}/")) && status.out.starts_with(&id),
+            "{release}: {status:?}"
+        );
+        let listed = user.run("switchyard list").await;
+        assert_eq!(listed.ends(0, &[]).out.contains(&id), release != "9fe7bad", "{release}: {}", listed.out);
+
+        stored.request().run(Succeeded).await;
+        let listed = user.run(&format!("switchyard history {id} -o json")).await.ends(0, &[]).json();
+        assert_eq!((listed.len(), text(&listed[0]["deployment"]["namespace"])), (1, name.as_str()), "{release}");
     }
 }
 

@@ -8,12 +8,16 @@ use std::{collections::BTreeSet, fmt, time::SystemTime};
 use serde::{Deserialize, Serialize};
 use switchyard_proto::v1;
 
+use crate::policy::deployment::{self, Deployment};
+
 /// Every kind that the design ever had in the cluster.
 pub(super) const KINDS: &str = "switchyard.dev/kinds";
 /// `true` once a search of all kinds has confirmed the list of kinds, `false` if the list is known to have been lost. Absent otherwise.
 pub(super) const KINDS_COMPLETE: &str = "switchyard.dev/kinds-complete";
 /// Present once the design has had hooks: the namespace of their record, or empty if that is the default namespace of a run.
 pub(super) const HOOKS: &str = "switchyard.dev/hooks";
+/// The copies of the design, as the runs that have ended left them.
+pub(super) const DEPLOYMENTS: &str = "switchyard.dev/deployments";
 /// The current run, or else the last one.
 pub(super) const LAST_RUN: &str = "switchyard.dev/last-run";
 /// The run before that one.
@@ -60,7 +64,7 @@ impl Kinds {
         self.0.iter().map(|(api_version, kind)| (api_version.as_str(), kind.as_str()))
     }
 
-    pub(super) fn holds(&self, others: &Self) -> bool {
+    pub(crate) fn holds(&self, others: &Self) -> bool {
         others.0.is_subset(&self.0)
     }
 
@@ -106,6 +110,12 @@ pub(crate) struct LastRun {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) end: String,
     pub(crate) executor: String,
+    /// What the run says of its deployment until it has ended. Earlier releases say nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) deployment: Option<Deployment>,
+    /// Whether its end is in [`DEPLOYMENTS`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_recorded: bool,
 }
 
 impl LastRun {
@@ -126,17 +136,43 @@ impl LastRun {
             start: now(),
             end: String::new(),
             executor,
+            ..Self::default()
         }
     }
 
     /// Returns the record with this verdict and the current time as the end.
     pub(crate) fn ended(&self, verdict: v1::Verdict) -> Self {
         let verdict = verdict.as_str_name().trim_start_matches("VERDICT_").into();
-        Self { verdict, end: now(), ..self.clone() }
+        Self { verdict, end: now(), deployment: None, is_recorded: true, ..self.clone() }
     }
 
     pub(crate) fn has_ended(&self) -> bool {
         self.verdict != GOING_ON
+    }
+
+    pub(crate) fn undeploys(&self) -> bool {
+        self.operation == "UNDEPLOY"
+    }
+
+    /// Adds this run of a design to the deployments of its Lease, unless they have it.
+    pub(crate) fn add_to(&self, deployments: &mut Vec<Deployment>, design: &str) {
+        if self.is_recorded || self.operation == "TEST" {
+            return;
+        }
+        let of_an_earlier_release = || Deployment {
+            design: design.to_owned(),
+            version: self.design_version.clone(),
+            run: self.run.clone(),
+            time: if self.end.is_empty() { &self.start } else { &self.end }.clone(),
+            state: match self.verdict.as_str() {
+                "SUCCEEDED" if self.undeploys() => v1::DeploymentState::Undeployed,
+                "SUCCEEDED" => v1::DeploymentState::Deployed,
+                _ => v1::DeploymentState::Unknown,
+            },
+            ..Deployment::default()
+        };
+        let run = self.deployment.clone().unwrap_or_else(of_an_earlier_release);
+        deployment::add_unrecorded(deployments, run, self.undeploys());
     }
 
     pub(super) fn parse(text: &str) -> Option<Self> {
@@ -150,7 +186,8 @@ impl fmt::Display for LastRun {
     }
 }
 
-fn now() -> String {
+/// Returns the time as the record has it.
+pub(crate) fn now() -> String {
     humantime::format_rfc3339_seconds(SystemTime::now()).to_string()
 }
 

@@ -198,7 +198,7 @@ async fn own(case: &Case, owner: Owner, past: &[Act]) -> Vec<Act> {
         account.recorder = Recorder(Some(log.clone()));
         let limits = plan.clusters.iter().map(|_| Limit::Fixed(case.bound)).collect();
         let actions = Arc::new(Logged { scripted, log: log.clone() });
-        run(account, actions, limits, controls, async |_| {}).await;
+        run(account, actions, limits, controls, async |_| Vec::new()).await;
     }
     journal.close();
     let (mut acts, mut reader) = (Vec::new(), journal.read_all());

@@ -65,7 +65,7 @@ impl Account {
             self.first_writer(step, target, &object.uid);
         }
         for kept in unit.results.iter().flat_map(|(_, result)| &result.kept) {
-            self.left_overs.count_kept(!own.shared_with.is_empty() || is_protected(kept));
+            self.left_overs.count_kept(kept, !own.shared_with.is_empty() || is_protected(kept));
         }
         self.add_results(step, target, unit.outcome, unit.results.clone(), unit.sent);
     }

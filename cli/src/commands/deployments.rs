@@ -1,0 +1,160 @@
+//! `list`, `status` and `history`.
+
+use std::time::{Duration, SystemTime};
+
+use futures::TryStreamExt as _;
+use switchyard_proto::v1::{DeploymentFilter, GetStatusRequest, GetStatusResponse, Health, ListDeploymentsResponse};
+use tokio_util::sync::CancellationToken;
+
+use super::interruptible;
+use crate::{
+    args::{Clusters, List, Named},
+    connect::Executor,
+    deployments::{self, refused},
+    error::{Error, Exit},
+    render::{self, Screen, json},
+};
+
+/// Pause between two reads of `--watch`. It grows with the time that a read takes, so that a large deployment is no load.
+const PAUSE: Duration = Duration::from_secs(2);
+
+pub(super) enum Task {
+    List(List),
+    Status(Named, bool),
+    History(Named),
+}
+
+pub(super) async fn run(task: Task, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
+    let (flags, mut filter) = match &task {
+        Task::List(List { selector, clusters }) => {
+            (clusters, DeploymentFilter { labels: selector.iter().cloned().collect(), ..Default::default() })
+        }
+        Task::Status(named, _) | Task::History(named) => {
+            let (name, instance) = (named.name().to_owned(), named.instance.clone());
+            (&named.clusters, DeploymentFilter { name, instance, ..Default::default() })
+        }
+    };
+    let executor = interruptible(stop, Executor::reading(flags)).await?;
+    let ended = async {
+        filter.namespace = flags.namespace.clone().unwrap_or_default();
+        filter.clusters = match flags.all_contexts || (executor.is_server() && flags.contexts.is_empty()) {
+            true => Vec::new(),
+            false => executor.contexts(&flags.contexts)?,
+        };
+        match &task {
+            Task::List(_) => list(&executor, filter, flags, screen).await,
+            Task::History(_) => history(&executor, filter, flags, screen).await,
+            Task::Status(_, watches) => status(&executor, filter, (flags, *watches), screen).await,
+        }
+    };
+    let ended = match (interruptible(stop, ended).await, &task) {
+        // That is how a watch ends.
+        (Err(Error::Interrupted), Task::Status(_, true)) => Ok(Exit::Interrupted),
+        (ended, _) => ended,
+    };
+    executor.finish(ended).await
+}
+
+/// Shows the responses as JSON, or their warnings. Returns the exit code of a command that has read what it could.
+fn note(responses: &[ListDeploymentsResponse], flags: &Clusters, screen: &Screen) -> Exit {
+    for it in responses {
+        if flags.output.is_json() {
+            screen.result(&json::object(it));
+        } else if !it.warning.is_empty() {
+            screen.note(&render::caution(&format!(
+                "cluster {}: {}; --namespace searches another",
+                it.cluster, it.warning
+            )));
+        }
+    }
+    if responses.iter().all(|it| it.error.is_empty()) { Exit::Done } else { Exit::Indeterminate }
+}
+
+async fn list(executor: &Executor, filter: DeploymentFilter, flags: &Clusters, screen: &Screen) -> Result<Exit, Error> {
+    let responses = deployments::list(executor, filter).await?;
+    let exit = note(&responses, flags, screen);
+    match responses.iter().any(|it| it.warning.is_empty()) {
+        _ if flags.output.is_json() => {}
+        true => screen.result(&render::deployments(&responses)),
+        false => screen.note("no deployments"),
+    }
+    Ok(exit)
+}
+
+async fn history(
+    executor: &Executor,
+    filter: DeploymentFilter,
+    flags: &Clusters,
+    screen: &Screen,
+) -> Result<Exit, Error> {
+    let responses = deployments::list(executor, filter.clone()).await?;
+    let exit = note(&responses, flags, screen);
+    if responses.iter().all(|it| !it.warning.is_empty()) {
+        return Err(not_found(&filter));
+    }
+    if !flags.output.is_json() {
+        screen.result(&render::history(&responses));
+    }
+    Ok(exit)
+}
+
+async fn status(
+    executor: &Executor,
+    filter: DeploymentFilter,
+    (flags, watches): (&Clusters, bool),
+    screen: &Screen,
+) -> Result<Exit, Error> {
+    let mut shown = None;
+    loop {
+        let began = std::time::Instant::now();
+        let responses =
+            executor.deployments.clone().get_status(GetStatusRequest { filter: Some(filter.clone()) }).await;
+        let mut responses: Vec<_> = responses.map_err(refused)?.into_inner().try_collect().await.map_err(refused)?;
+        let is_absent = |it: &GetStatusResponse| it.deployment.is_none() && it.error.is_empty();
+        if responses.iter().all(is_absent) && !watches {
+            let warnings = responses
+                .iter()
+                .flat_map(|it| it.warnings.iter().map(|text| format!("cluster {}: {text}", it.cluster)));
+            warnings.for_each(|warning| screen.note(&render::caution(&warning)));
+            return Err(not_found(&filter));
+        }
+        // Nobody expects a deployment on every cluster of a kubeconfig.
+        if filter.clusters.is_empty() && !responses.iter().all(is_absent) {
+            responses.retain(|it| !is_absent(it));
+        }
+        let text = render::status(&filter.name, &responses);
+        if shown.as_ref() != Some(&text) {
+            match flags.output.is_json() {
+                true => responses.iter().for_each(|it| screen.result(&json::object(it))),
+                false if watches => {
+                    screen.result(&format!("{}\n{text}\n\n", humantime::format_rfc3339_seconds(SystemTime::now())))
+                }
+                false => screen.result(&text),
+            }
+            shown = Some(text);
+        }
+        if !watches {
+            return Ok(exit(&responses));
+        }
+        tokio::time::sleep(PAUSE.max(began.elapsed() * 2)).await;
+    }
+}
+
+/// What is known to be wrong counts for more than what is not known.
+fn exit(responses: &[GetStatusResponse]) -> Exit {
+    let is_bad =
+        |it: &GetStatusResponse| it.error.is_empty() && matches!(it.health(), Health::Unhealthy | Health::Unspecified);
+    match responses.iter().all(|it| it.health() == Health::Healthy) {
+        true => Exit::Done,
+        false if responses.iter().any(is_bad) => Exit::Failed,
+        false => Exit::Indeterminate,
+    }
+}
+
+pub(super) fn not_found(DeploymentFilter { name, clusters, namespace, .. }: &DeploymentFilter) -> Error {
+    let clusters = if clusters.is_empty() { "any cluster".to_owned() } else { clusters.join(", ") };
+    let within = if namespace.is_empty() { String::new() } else { format!(" in namespace {namespace}") };
+    Error::NotFound(format!(
+        "there is no deployment {name}{within} on {clusters}; `switchyard list` shows what there is"
+    ))
+}

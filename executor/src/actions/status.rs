@@ -1,0 +1,326 @@
+//! The health of a deployment's objects, from the cluster's record and one list per kind. It needs no plan.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use futures::{FutureExt as _, StreamExt as _, stream};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use switchyard_proto::v1::{DeploymentState, Health, Readiness};
+use switchyard_service::budget::Budget;
+use tokio::time::Instant;
+
+use super::{ObjectId, inventory::list::Query};
+use crate::{
+    kubernetes::objects::{
+        Cluster,
+        lease::{Kinds, list::Recorded},
+        listing::{self, Kind, Unlisted},
+        object::{self, Found, METADATA_ONLY},
+        readiness,
+    },
+    mask::{OfDesign, Secrets, Unmasked},
+    plan::kind::{self, group},
+    policy::{
+        deletion::Live,
+        deployment::{
+            Deployment, health,
+            objects::{Object, Objects},
+        },
+        diff::owners::FieldOwner,
+        ownership::{self, Instance},
+        proof::DESIGN_LABEL,
+        responses::{
+            classify::Subject,
+            failure::{Reason, capped},
+        },
+    },
+    wire::Metadata,
+};
+
+/// Number of kinds, and of objects of one kind, that are read concurrently.
+const AT_ONCE: usize = 16;
+
+/// Reads the objects of deployments on one cluster.
+pub(crate) struct Status<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) budget: &'a Budget,
+    /// Namespaces to search if the credentials may not search all, and the record names none.
+    pub(crate) fallback: &'a BTreeSet<String>,
+    pub(crate) deadline: Instant,
+}
+
+/// The status of one deployment.
+pub(crate) struct Report {
+    pub(crate) health: Health,
+    pub(crate) objects: Vec<ObjectStatus>,
+    pub(crate) warnings: Vec<String>,
+}
+
+pub(crate) struct ObjectStatus {
+    pub(crate) object: ObjectId,
+    pub(crate) health: Health,
+    pub(crate) readiness: Readiness,
+    pub(crate) missing: bool,
+    pub(crate) left_over: bool,
+    pub(crate) cause: String,
+    pub(crate) changed_by: Vec<(FieldOwner, Vec<String>)>,
+    /// The cause until it is masked, with the secrets of the object itself.
+    note: Option<(Unmasked, Secrets)>,
+    /// Whether it counts for the health of the deployment.
+    counts: bool,
+}
+
+/// The work on one kind.
+struct OfKind<'a> {
+    status: &'a Status<'a>,
+    deployment: &'a Deployment,
+    kind: Arc<Kind>,
+    /// Whether its objects are ready once they are stored, so that their metadata is enough.
+    is_configuration: bool,
+}
+
+/// What is judged of a CRD. Parsing its schemas would take longer than everything else.
+#[derive(Deserialize)]
+struct Definition {
+    metadata: Value,
+    #[serde(default)]
+    status: Value,
+}
+
+impl Status<'_> {
+    fn query<'a>(&'a self, design: &'a str, namespaces: &'a BTreeSet<String>) -> Query<'a> {
+        let namespaces = if namespaces.is_empty() { self.fallback } else { namespaces };
+        Query {
+            cluster: self.cluster,
+            label: (DESIGN_LABEL, design),
+            namespaces,
+            budget: self.budget,
+            deadline: self.deadline,
+        }
+    }
+
+    /// Searches all kinds for a design with one of these ids that has no Lease: the first release kept none.
+    pub(crate) async fn unrecorded(&self, ids: &[String]) -> Option<Recorded> {
+        let (all, _) = listing::all_kinds(self.cluster, self.deadline).await;
+        for id in ids {
+            let (query, mut lists) = (self.query(id, self.fallback), Vec::new());
+            for kind in &all {
+                let list = query.objects(kind, true, |_: &str| Some(()));
+                lists.push(async move { list.await.is_ok_and(|it| !it.kept.is_empty()).then_some(kind) }.boxed());
+            }
+            let found: Vec<_> = stream::iter(lists).buffer_unordered(AT_ONCE).collect().await;
+            let kinds: Kinds =
+                found.into_iter().flatten().map(|it| (it.api_version.as_str(), it.kind.as_str())).collect();
+            if kinds != Kinds::default() {
+                let deployment =
+                    Deployment { design: id.clone(), state: DeploymentState::Unknown, ..Deployment::default() };
+                return Some(Recorded { deployment, kinds, in_progress: false });
+            }
+        }
+        None
+    }
+
+    pub(crate) async fn of(&self, Recorded { deployment, kinds, .. }: &Recorded) -> Report {
+        let planned = deployment.objects.as_ref().and_then(Objects::unpack);
+        // The objects of a kind are the same in every version.
+        let mut by_kind = BTreeMap::<_, (&str, Vec<&Object>)>::new();
+        for it in planned.iter().flatten() {
+            by_kind
+                .entry((group(&it.api_version), it.kind.as_str()))
+                .or_insert((&it.api_version, Vec::new()))
+                .1
+                .push(it);
+        }
+        for (api_version, kind) in kinds.iter() {
+            by_kind.entry((group(api_version), kind)).or_insert((api_version, Vec::new()));
+        }
+        let mut reads = Vec::new();
+        for ((_, kind), (api_version, objects)) in by_kind {
+            reads.push(
+                self.of_kind(deployment, (api_version.into(), kind.into()), planned.is_some().then_some(objects))
+                    .boxed(),
+            );
+        }
+        let results: Vec<_> = stream::iter(reads).buffered(AT_ONCE).collect().await;
+        let (mut objects, mut warnings, mut all) = (Vec::new(), Vec::new(), Vec::new());
+        for (found, unlisted) in results {
+            objects.extend(found);
+            all.extend(unlisted.as_ref().filter(|_| planned.is_none()).map(|_| Health::Unknown));
+            warnings.extend(unlisted);
+        }
+        if planned.is_none() {
+            let text = "the cluster's record does not name the objects of the last run, so missing ones and left-overs are not shown";
+            warnings.push(text.into());
+        }
+        self.mask(deployment, &mut objects).await;
+        all.extend(objects.iter().filter(|it| it.counts).map(|it| it.health));
+        Report { health: health::of_deployment(&all), objects, warnings }
+    }
+
+    /// Returns the objects of a kind, and why there may be more. `planned` is `None` if it is not known what should be there.
+    async fn of_kind(
+        &self,
+        deployment: &Deployment,
+        name: (String, String),
+        planned: Option<Vec<&Object>>,
+    ) -> (Vec<ObjectStatus>, Option<String>) {
+        let query = self.query(&deployment.design, &deployment.namespaces);
+        let unlisted = |why: Unlisted| {
+            Some(capped(&format!("there may be more objects of kind {}: {}", name.1, String::from(why))))
+        };
+        let kind = match query.served(&name).await {
+            Ok(Some(kind)) => kind,
+            unserved => {
+                let why = unserved.err();
+                let each = |it: &&Object| match &why {
+                    Some(why) => ObjectStatus::unread(id(it, &it.namespace), String::from(why.clone()), true),
+                    None => ObjectStatus::missing(id(it, &it.namespace), "the cluster does not serve its kind"),
+                };
+                return (planned.iter().flatten().map(each).collect(), why.and_then(unlisted));
+            }
+        };
+        let is_configuration = readiness::is_configuration(self.cluster, &kind);
+        let of_kind = OfKind { status: self, deployment, kind: kind.clone(), is_configuration };
+        let namespace = |it: &Object| match (kind.resource.namespaced, it.namespace.as_str()) {
+            (false, _) => String::new(),
+            (true, "") => deployment.default_namespace().to_owned(),
+            (true, named) => named.to_owned(),
+        };
+        let mut unseen: BTreeMap<_, _> =
+            planned.iter().flatten().map(|it| ((namespace(it), it.name.clone()), *it)).collect();
+        let listed = query.objects(&kind, is_configuration, |text: &str| of_kind.parse(text)).await;
+        let (listed, why) = listed.map_or_else(|why| (Vec::new(), Some(why)), |it| (it.kept, None));
+        let mut reads = Vec::new();
+        for object in listed {
+            let metadata = Metadata::of(&object);
+            let is_planned = unseen.remove(&(metadata.namespace.clone(), metadata.name.clone())).is_some();
+            if is_planned || of_kind.is_ours(&metadata) {
+                reads.push(of_kind.judge(object, !is_planned && planned.is_some()).map(Some).boxed());
+            }
+        }
+        // These lack the label if they are shared with another design, or are namespaces of Kubernetes.
+        for ((namespace, _), object) in unseen {
+            reads.push(of_kind.read(object, namespace).boxed());
+        }
+        let found: Vec<_> = stream::iter(reads).buffered(AT_ONCE).collect().await;
+        (found.into_iter().flatten().collect(), why.and_then(unlisted))
+    }
+
+    /// Masks the causes, which may quote a value of any Secret of the design.
+    async fn mask(&self, deployment: &Deployment, objects: &mut [ObjectStatus]) {
+        if objects.iter().all(|it| it.note.is_none()) {
+            return;
+        }
+        let (design, query) = (OfDesign::default(), self.query(&deployment.design, &deployment.namespaces));
+        if let Ok(Some(kind)) = query.served(&("v1".into(), "Secret".into())).await {
+            let learn = |text: &str| serde_json::from_str(text).ok().map(|secret| design.add_former(&secret));
+            query.objects(&kind, false, learn).await.ok();
+        }
+        for object in objects {
+            if let Some((note, own)) = object.note.take() {
+                object.cause = capped(&own.and(Secrets::clone(&design.secrets())).render(&note));
+            }
+        }
+    }
+}
+
+impl OfKind<'_> {
+    fn parse(&self, text: &str) -> Option<Value> {
+        let mut object = match kind::is_definition(&self.kind.api_version, &self.kind.kind) {
+            true => serde_json::from_str(text)
+                .map(|Definition { metadata, status }| json!({"metadata": metadata, "status": status}))
+                .ok()?,
+            false => serde_json::from_str(text).ok().filter(Value::is_object)?,
+        };
+        // Items of a list do not always name their kind.
+        (object["apiVersion"], object["kind"]) =
+            (self.kind.api_version.as_str().into(), self.kind.kind.as_str().into());
+        Some(object)
+    }
+
+    fn is_ours(&self, metadata: &Metadata) -> bool {
+        let (Kind { api_version, kind, resource }, id) = (&*self.kind, &self.deployment.design);
+        let live = Live { api_version, kind, plural: &resource.plural, metadata };
+        let instance = Instance { id: id.clone(), manager: ownership::manager(id), ..Instance::default() };
+        live.is_labelled_by(&instance) && !live.is_hook() && self.deployment.has(metadata, &live.address())
+    }
+
+    /// Reads an object that no list has shown; `None` if it is gone as planned.
+    async fn read(&self, planned: &Object, namespace: String) -> Option<ObjectStatus> {
+        let (Status { cluster, deadline, .. }, Kind { api_version, kind, resource }) = (self.status, &*self.kind);
+        let subject = Subject::new(&cluster.name, api_version, kind, &namespace, &planned.name);
+        let accept = if self.is_configuration { METADATA_ONLY } else { "application/json" };
+        Some(match object::read::<Value>(cluster, &subject, resource, accept, *deadline).await {
+            Ok(Found::There(object)) => self.judge(self.parse(&object.to_string())?, false).await,
+            Ok(Found::NotThere) if planned.expires => return None,
+            Ok(Found::NotThere) => ObjectStatus::missing(id(planned, &namespace), "it does not exist"),
+            Err(verdict) if verdict.failure().reason == Reason::Forbidden => ObjectStatus::unread(
+                id(planned, &namespace),
+                "the credentials may not read it".into(),
+                !self.is_configuration,
+            ),
+            Err(verdict) => ObjectStatus::unread(id(planned, &namespace), verdict.failure().message.clone(), true),
+        })
+    }
+
+    async fn judge(&self, object: Value, left_over: bool) -> ObjectStatus {
+        let (Status { cluster, deadline, .. }, Kind { api_version, kind, resource }) = (self.status, &*self.kind);
+        let Metadata { name, namespace, uid, resource_version, deletion_timestamp, .. } = Metadata::of(&object);
+        let subject = Subject::new(&cluster.name, api_version, kind, &namespace, &name);
+        let readiness::Report { mut readiness, mut note } =
+            readiness::now(cluster, subject, resource, &object, *deadline).await;
+        if deletion_timestamp.is_some() && readiness == Readiness::Ready {
+            (readiness, note) = (Readiness::Progressing, Some("it is being deleted".into()));
+        }
+        let secrets = || cluster.secrets_around(object.to_string().as_bytes());
+        let mut changed_by = health::foreign_changes(&object);
+        if !changed_by.is_empty() {
+            let secrets = secrets();
+            changed_by.iter_mut().flat_map(|(_, paths)| paths).for_each(|path| *path = secrets.mask(path));
+        }
+        ObjectStatus {
+            health: health::of_object(readiness),
+            readiness,
+            missing: false,
+            left_over,
+            cause: String::new(),
+            changed_by,
+            note: note.filter(|_| readiness != Readiness::Ready).map(|note| (note, secrets())),
+            counts: !left_over,
+            object: ObjectId {
+                api_version: api_version.clone(),
+                kind: kind.clone(),
+                namespace,
+                name,
+                uid,
+                resource_version,
+            },
+        }
+    }
+}
+
+impl ObjectStatus {
+    fn unread(object: ObjectId, cause: String, counts: bool) -> Self {
+        let (health, readiness, changed_by) = (Health::Unknown, Readiness::Unspecified, Vec::new());
+        Self { object, health, readiness, missing: false, left_over: false, cause, changed_by, note: None, counts }
+    }
+
+    fn missing(object: ObjectId, cause: &str) -> Self {
+        Self { health: Health::Unhealthy, missing: true, ..Self::unread(object, cause.into(), true) }
+    }
+}
+
+fn id(planned: &Object, namespace: &str) -> ObjectId {
+    let Object { api_version, kind, name, .. } = planned.clone();
+    ObjectId {
+        api_version,
+        kind,
+        namespace: namespace.into(),
+        name,
+        uid: String::new(),
+        resource_version: String::new(),
+    }
+}

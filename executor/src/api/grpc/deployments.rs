@@ -1,0 +1,115 @@
+//! The gRPC service for what clusters record of their deployments.
+
+use std::sync::Arc;
+
+use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream};
+use switchyard_proto::v1::{
+    self,
+    deployment_service_server::{DeploymentService, DeploymentServiceServer},
+};
+use switchyard_service::auth::Identity;
+use tokio::sync::Semaphore;
+use tonic::{Request, Response, Status, codec::CompressionEncoding};
+use tracing::{Instrument as _, Span};
+
+use super::{
+    refuse,
+    service::{Answers, caller},
+};
+use crate::engine::Engine;
+
+/// Maximum number of clusters of a request.
+const MOST_CLUSTERS: usize = 10_000;
+/// Number of clusters that one call reads at the same time, and that all calls together do.
+const AT_ONCE: usize = 64;
+const ALL_AT_ONCE: usize = 256;
+
+/// Serves `switchyard.v1.DeploymentService`.
+#[derive(Clone)]
+pub(crate) struct Deployments {
+    engine: Arc<Engine>,
+    places: Arc<Semaphore>,
+}
+
+/// Returns the messages about one cluster.
+type Read<T> = for<'a> fn(&'a Engine, Option<&'a Identity>, &'a str, &'a v1::DeploymentFilter) -> BoxFuture<'a, Vec<T>>;
+
+impl Deployments {
+    pub(crate) fn server(engine: Arc<Engine>, max_message_bytes: usize) -> DeploymentServiceServer<Self> {
+        DeploymentServiceServer::new(Self { engine, places: Arc::new(Semaphore::new(ALL_AT_ONCE)) })
+            .accept_compressed(CompressionEncoding::Gzip)
+            .max_decoding_message_size(max_message_bytes)
+    }
+
+    async fn answer<T: Send + 'static>(
+        &self,
+        caller: Option<Arc<Identity>>,
+        filter: v1::DeploymentFilter,
+        read: Read<T>,
+    ) -> Result<Response<Answers<T>>, Status> {
+        check(&filter)?;
+        let clusters = self.engine.readable(caller.as_deref(), &filter.clusters).await?;
+        let (call, span) = (Arc::new((self.clone(), caller, filter)), Span::current());
+        let of_cluster = move |cluster: String| {
+            let call = call.clone();
+            let reading = async move {
+                let (Self { engine, places }, caller, filter) = &*call;
+                let _place = places.acquire().await;
+                read(engine, caller.as_deref(), &cluster, filter).await
+            };
+            // In a task, so that a caller who stops reading holds no place.
+            tokio_util::task::AbortOnDropHandle::new(tokio::spawn(reading.instrument(span.clone())))
+        };
+        let messages = stream::iter(clusters).map(of_cluster).buffered(AT_ONCE).flat_map(|read| {
+            stream::iter(match read {
+                Ok(messages) => messages.into_iter().map(Ok).collect(),
+                Err(_) => vec![Err(switchyard_service::status::internal().into_status())],
+            })
+        });
+        Ok(Response::new(Box::pin(messages)))
+    }
+}
+
+fn check(
+    v1::DeploymentFilter { clusters, name, instance, namespace, .. }: &v1::DeploymentFilter,
+) -> Result<(), Status> {
+    if clusters.len() > MOST_CLUSTERS || clusters.iter().any(|name| !(1..=253).contains(&name.len())) {
+        return Err(refuse::request("filter.clusters", "must be at most 10,000 names of 1 to 253 bytes"));
+    }
+    let instance = instance.as_deref().unwrap_or_default();
+    for (field, text, most) in [("name", &**name, 1024), ("instance", instance, 1024), ("namespace", namespace, 63)] {
+        if text.len() > most {
+            return Err(refuse::request(&format!("filter.{field}"), &format!("must have at most {most} bytes")));
+        }
+    }
+    Ok(())
+}
+
+#[tonic::async_trait]
+impl DeploymentService for Deployments {
+    type ListDeploymentsStream = Answers<v1::ListDeploymentsResponse>;
+    type GetStatusStream = Answers<v1::GetStatusResponse>;
+
+    async fn list_deployments(
+        &self,
+        request: Request<v1::ListDeploymentsRequest>,
+    ) -> Result<Response<Self::ListDeploymentsStream>, Status> {
+        let (caller, filter) = (caller(&self.engine, &request)?, request.into_inner().filter.unwrap_or_default());
+        self.answer(caller, filter, |engine, caller, cluster, filter| {
+            engine.deployments(caller, cluster, filter).boxed()
+        })
+        .await
+    }
+
+    async fn get_status(
+        &self,
+        request: Request<v1::GetStatusRequest>,
+    ) -> Result<Response<Self::GetStatusStream>, Status> {
+        let (caller, filter) = (caller(&self.engine, &request)?, request.into_inner().filter.unwrap_or_default());
+        if filter.name.is_empty() {
+            return Err(refuse::request("filter.name", "name the deployment, or give the id of its design"));
+        }
+        self.answer(caller, filter, |engine, caller, cluster, filter| engine.status(caller, cluster, filter).boxed())
+            .await
+    }
+}

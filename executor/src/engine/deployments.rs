@@ -1,0 +1,249 @@
+//! Calls about what clusters record of their deployments: who may make them, and their responses. Nothing is written.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use http::header::USER_AGENT;
+use switchyard_proto::v1;
+use switchyard_service::auth::{Identity, Verb};
+use tokio::time::Instant;
+
+use super::{
+    callers::allowed,
+    error::Error,
+    permissions,
+    preflight::{self, CHECK_TIMEOUT},
+    state::Engine,
+};
+use crate::{
+    actions::status::Status,
+    clients::user_agent,
+    kubernetes::{
+        client::{Connection, access::Source},
+        objects::{
+            Cluster,
+            lease::list::{self, Recorded, Records},
+            listing::Unlisted,
+            revisions::{Content, Revisions},
+        },
+    },
+    policy::{
+        deployment::{self, Deployment, revisions::Revision},
+        responses::failure::capped,
+    },
+    run::{journal::fit::keep_within, report},
+};
+
+/// Time limit for reading the objects of a deployment, or a revision.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum size of the objects in one message, in bytes.
+const MOST_OBJECTS: usize = 3 * 1024 * 1024;
+
+/// A revision, or why the request names none that can be read.
+pub(crate) type Loaded = Result<(String, Content), String>;
+
+impl Engine {
+    /// Returns the clusters of a request, if the caller may read them all, or else all that it may read.
+    pub(crate) async fn readable(&self, caller: Option<&Identity>, named: &[String]) -> Result<Vec<String>, Error> {
+        let mut clusters = if named.is_empty() { self.access.contexts() } else { named.to_vec() };
+        let mut seen = BTreeSet::new();
+        clusters.retain(|name| seen.insert(name.clone()));
+        let Some((auth, caller)) = self.callers.auth.as_ref().zip(caller) else { return Ok(clusters) };
+        let mut without = seen;
+        for verb in [Verb::Get, Verb::Compare] {
+            let with = allowed(auth, caller, verb, &without).await?;
+            without.retain(|name| !with.contains(name));
+        }
+        if !named.is_empty() {
+            auth.require(caller, &Vec::from_iter(without.iter().map(|name| permissions::on(Verb::Get, name)))).await?;
+        }
+        clusters.retain(|name| !without.contains(name));
+        Ok(clusters)
+    }
+
+    pub(crate) async fn deployments(
+        &self,
+        caller: Option<&Identity>,
+        cluster: &str,
+        filter: &v1::DeploymentFilter,
+    ) -> Vec<v1::ListDeploymentsResponse> {
+        let response = v1::ListDeploymentsResponse { cluster: cluster.into(), ..Default::default() };
+        match self.records(caller, (cluster, &Source::Name), &filter.namespace).await {
+            Err(error) => vec![v1::ListDeploymentsResponse { error, ..response }],
+            Ok((_, records)) => {
+                let warning = limited(&records, filter)
+                    .map(|warning| v1::ListDeploymentsResponse { warning, ..response.clone() });
+                let wanted = records.all.iter().filter(|it| it.deployment.matches(filter));
+                let found =
+                    wanted.map(|it| v1::ListDeploymentsResponse { deployment: Some(message(it)), ..response.clone() });
+                found.chain(warning).collect()
+            }
+        }
+    }
+
+    pub(crate) async fn status(
+        &self,
+        caller: Option<&Identity>,
+        name: &str,
+        filter: &v1::DeploymentFilter,
+    ) -> Vec<v1::GetStatusResponse> {
+        let response = v1::GetStatusResponse { cluster: name.into(), ..Default::default() };
+        let (cluster, mut records) = match self.records(caller, (name, &Source::Name), &filter.namespace).await {
+            Ok(found) => found,
+            Err(error) => return vec![v1::GetStatusResponse { error, ..response }],
+        };
+        let fallback = BTreeSet::from([self.namespace_to_search(&cluster, &filter.namespace)]);
+        let status =
+            Status { cluster: &cluster, budget: &self.budget, fallback: &fallback, deadline: Instant::now() + TIMEOUT };
+        let has_record = records
+            .all
+            .iter()
+            .any(|it| it.deployment.name == filter.name || deployment::ids_of(filter).contains(&it.deployment.design));
+        records.all.retain(|it| it.deployment.matches(filter));
+        if !has_record && filter.labels.is_empty() {
+            records.all.extend(status.unrecorded(&deployment::ids_of(filter)).await);
+        }
+        let mut responses = Vec::new();
+        for recorded in &records.all {
+            let found = status.of(recorded).await;
+            let mut objects: Vec<_> = found.objects.into_iter().map(report::object_status).collect();
+            let total = objects.len();
+            objects.sort_by_key(|it| it.health() == v1::Health::Healthy);
+            keep_within(&mut objects, MOST_OBJECTS);
+            responses.push(v1::GetStatusResponse {
+                deployment: Some(message(recorded)),
+                warnings: found.warnings,
+                health: found.health.into(),
+                objects_left_out: u32::try_from(total - objects.len()).unwrap_or(u32::MAX),
+                objects,
+                ..response.clone()
+            });
+        }
+        if responses.is_empty() {
+            responses.push(v1::GetStatusResponse { warnings: Vec::from_iter(limited(&records, filter)), ..response });
+        }
+        responses
+    }
+
+    /// Reads a revision and its digest from a cluster. It holds secrets, which a dry run would send to the other clusters of the
+    /// request, so the permission to compare is not enough.
+    pub(crate) async fn revision(
+        &self,
+        caller: Option<&Identity>,
+        (name, source): (&String, &Source),
+        v1::StoredRevision { design_id, namespace, number, .. }: &v1::StoredRevision,
+    ) -> Result<Loaded, Error> {
+        if let Some((auth, caller)) = self.callers.auth.as_ref().zip(caller) {
+            auth.require(caller, &permissions::of_plan(v1::Operation::Deploy, false, [(name, source)].into_iter()))
+                .await?;
+        }
+        let unusable = |why: String| Error::Unusable(vec![(name.clone(), why)]);
+        let (cluster, records) = self.records(caller, (name, source), namespace).await.map_err(unusable)?;
+        let mut all = records.all.iter().map(|it| &it.deployment);
+        let deployment = all.find(|it| it.design == *design_id && it.namespace == *namespace);
+        let Some(revision) = deployment.and_then(|it| it.revisions.iter().find(|it| it.number == *number)) else {
+            return Ok(Err(format!(
+                "cluster {name} has no revision {number} of design {design_id} in namespace {namespace}"
+            )));
+        };
+        let revisions = Revisions { cluster: &cluster, design: design_id, deadline: Instant::now() + TIMEOUT };
+        let unread = |message| unusable(format!("revision {number} cannot be read: {message}"));
+        let content = revisions.read(revision).await.map_err(|failure| unread(failure.message))?;
+        let gone = || {
+            format!(
+                "the Secrets of revision {number} in namespace {} on cluster {name} are gone or damaged",
+                revision.namespace
+            )
+        };
+        Ok(content.map(|content| (revision.digest.clone(), content)).ok_or_else(gone))
+    }
+
+    /// Connects to a cluster and lists its deployments. The error says why that failed.
+    async fn records(
+        &self,
+        caller: Option<&Identity>,
+        (name, source): (&str, &Source),
+        namespace: &str,
+    ) -> Result<(Arc<Cluster>, Records), String> {
+        let (mut way, known) = preflight::way(self, (name, source), caller).await.map_err(|error| error.to_string())?;
+        way.config.headers.extend(user_agent::program().parse().ok().map(|agent| (USER_AGENT, agent)));
+        let mut connection = Connection::unproven(name, way, known).map_err(|error| error.to_string())?;
+        let list = async |connection: &Connection| {
+            let cluster = Arc::new(Cluster::new(connection.for_reads(), self.rules.clone()));
+            let own = self.namespace_to_search(&cluster, namespace);
+            let mut namespaces: Vec<_> =
+                self.locking.iter().map(|it| it.namespace.as_str()).chain([own.as_str()]).collect();
+            namespaces.dedup();
+            match list::all(&cluster, &namespaces, Instant::now() + CHECK_TIMEOUT).await {
+                Ok(records) => Ok((cluster, records)),
+                Err(Unlisted::Forbidden(_)) => Err(Unlisted::Forbidden(format!(
+                    "the credentials may not list leases.coordination.k8s.io in namespace {}; grant that, or name the deployment's namespace",
+                    namespaces.join(" or ")
+                ))),
+                Err(failed) => Err(failed),
+            }
+        };
+        let began = Instant::now();
+        match list(&connection).await {
+            // The check costs requests, so it only follows a failure: it explains that, or finds a way, such as HTTP/1.1.
+            Err(Unlisted::Failed(_)) if began.elapsed() < CHECK_TIMEOUT => {
+                connection.check(Instant::now() + CHECK_TIMEOUT).await.map_err(|error| capped(&error.to_string()))?;
+                list(&connection).await.map_err(String::from)
+            }
+            listed => listed.map_err(String::from),
+        }
+    }
+
+    /// Returns the namespace that is searched if the credentials may not search all.
+    fn namespace_to_search(&self, cluster: &Cluster, named: &str) -> String {
+        let way = cluster.way();
+        let of_context = || way.known_as.as_deref().and_then(|context| self.access.namespace_of(context));
+        Some(named.to_owned())
+            .filter(|it| !it.is_empty())
+            .or_else(of_context)
+            .unwrap_or_else(|| way.config.default_namespace.clone())
+    }
+}
+
+/// Says that deployments may be missing from a list, unless the request has asked only for the namespace that was searched.
+fn limited(records: &Records, filter: &v1::DeploymentFilter) -> Option<String> {
+    let searched = records.only_in.as_ref().filter(|searched| !searched.contains(&filter.namespace))?;
+    Some(format!(
+        "only namespace {} was searched, because the credentials may not list Leases in all",
+        searched.join(" and ")
+    ))
+}
+
+fn message(Recorded { deployment, in_progress, .. }: &Recorded) -> v1::Deployment {
+    let timestamp = |time: &str| humantime::parse_rfc3339(time).ok().map(prost_types::Timestamp::from);
+    let revision = |it: Revision| v1::Revision {
+        number: it.number,
+        digest: it.digest,
+        version: it.version,
+        state: it.state.into(),
+        time: timestamp(&it.time),
+        caller: it.caller,
+        run_id: it.run,
+        is_rollback: it.is_rollback,
+        namespace: it.namespace,
+    };
+    let (default_namespace, last_good) = (deployment.default_namespace().to_owned(), deployment.last_good());
+    let it: Deployment = deployment.clone();
+    v1::Deployment {
+        design_id: it.design,
+        name: it.name,
+        instance: it.instance,
+        namespace: it.namespace,
+        default_namespace,
+        version: it.version,
+        labels: it.labels.into_iter().collect(),
+        caller: it.caller,
+        time: timestamp(&it.time),
+        run_id: it.run,
+        state: it.state.into(),
+        in_progress: *in_progress,
+        partial: it.partial,
+        revision: it.revision,
+        revisions: it.revisions.into_iter().map(revision).collect(),
+        last_good_revision: last_good.map_or(0, |it| it.number),
+    }
+}

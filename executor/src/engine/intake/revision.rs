@@ -1,0 +1,224 @@
+//! A plan as a revision of one cluster, and the way back. This is a stored format.
+//!
+//! A revision has the steps of its cluster alone, so that no cluster holds the secrets of another, and no names of clusters, since
+//! these differ from one kubeconfig to the next. Its header is a `PlanHeader`. Its steps are `PlanStep`s, each after its length as a
+//! varint, compressed with zstd.
+
+use std::{
+    collections::HashSet,
+    io::{Read as _, Write as _},
+};
+
+use bytes::Bytes;
+use prost::Message as _;
+use ring::digest::{Context, SHA256};
+use switchyard_proto::v1::{self, plan_step::Route};
+
+use super::{
+    Accepted, Error, Intake, decode, invalid,
+    stored::{self, Parts},
+};
+use crate::kubernetes::{client::access, objects::revisions::Content};
+
+/// The field that refusals of a revision name.
+pub(crate) const FIELD: &str = "stored.revision";
+/// The fastest level, since it takes processor time from the run.
+const LEVEL: i32 = 1;
+/// Bytes that are decompressed at a time.
+const CHUNK: u64 = 1 << 20;
+
+/// A plan, and one of its clusters.
+#[derive(Clone)]
+pub(crate) struct Source {
+    pub(crate) parts: Parts,
+    pub(crate) cluster: String,
+}
+
+/// Reports whether a plan with this header has to be kept, to become a revision.
+pub(super) fn is_wanted(header: &v1::PlanHeader) -> bool {
+    header.options.as_ref().is_some_and(|it| it.history_max > 0) && !header.dry_run
+}
+
+impl Source {
+    pub(crate) fn digest(&self) -> Option<String> {
+        let (header, steps) = self.read()?;
+        let mut digest = digest_of(&header);
+        self.narrow(steps, |step| {
+            digest.update(step);
+            Some(())
+        })?;
+        Some(hex::encode(digest.finish()))
+    }
+
+    pub(crate) fn content(&self) -> Option<Content> {
+        let (header, steps) = self.read()?;
+        let mut encoder = zstd::Encoder::new(Vec::new(), LEVEL).ok()?;
+        self.narrow(steps, |step| encoder.write_all(step).ok())?;
+        Some(Content { header: header.encode_to_vec().into(), steps: encoder.finish().ok()?.into() })
+    }
+
+    fn read(&self) -> Option<(v1::PlanHeader, Vec<Bytes>)> {
+        let (_, header, steps) = stored::read(&self.parts.head, &self.parts.steps).ok()?;
+        let v1::PlanHeader { operation, design, include_dependencies, options, instance, .. } = header;
+        Some((
+            v1::PlanHeader { operation, design, include_dependencies, options, instance, ..Default::default() },
+            steps,
+        ))
+    }
+
+    /// Calls `each` with the steps of the cluster, encoded. What they wait for on other clusters is left out.
+    fn narrow(&self, steps: Vec<Bytes>, mut each: impl FnMut(&[u8]) -> Option<()>) -> Option<()> {
+        let mut kept = HashSet::new();
+        for bytes in steps {
+            let mut step = v1::PlanStep::decode(bytes).ok()?;
+            if std::mem::take(clusters_of(&mut step)?).contains(&self.cluster) {
+                step.depends_on.retain(|id| kept.contains(id));
+                step.runs_after.retain(|id| kept.contains(id));
+                each(&step.encode_length_delimited_to_vec())?;
+                kept.insert(step.id);
+            }
+        }
+        Some(())
+    }
+}
+
+/// Begins the digest. It leaves out the options that only say how a plan is carried out.
+fn digest_of(header: &v1::PlanHeader) -> Context {
+    let v1::RunOptions { default_namespace, app_version, .. } = header.options.clone().unwrap_or_default();
+    let options = Some(v1::RunOptions { default_namespace, app_version, ..Default::default() });
+    let mut digest = Context::new(&SHA256);
+    digest.update(&v1::PlanHeader { options, ..header.clone() }.encode_length_delimited_to_vec());
+    digest
+}
+
+fn clusters_of(step: &mut v1::PlanStep) -> Option<&mut Vec<String>> {
+    Some(match step.route.as_mut()? {
+        Route::Direct(route) => &mut route.clusters,
+        Route::Adapter(route) => &mut route.clusters,
+    })
+}
+
+impl Intake {
+    /// Checks the request for a revision, and returns the cluster to read it from, with the access that has arrived for it.
+    pub(crate) fn source_of_revision<'a>(
+        &self,
+        stored: &v1::StoredPlan,
+        v1::StoredRevision { design_id, namespace, number, clusters }: &'a v1::StoredRevision,
+    ) -> Result<(&'a String, access::Source), Error> {
+        if !stored.run_id.is_empty() {
+            return invalid(FIELD, "name a run or a revision, not both");
+        }
+        let fits = |text: &str, most: usize| (1..=most).contains(&text.len());
+        match clusters.first() {
+            Some(first) if fits(first, 253) && fits(design_id, 1024) && fits(namespace, 63) && *number > 0 => {
+                Ok((first, self.access.get(first).cloned().unwrap_or(access::Source::Name)))
+            }
+            _ => invalid(
+                FIELD,
+                "design_id, namespace, number and clusters are required, as ListDeployments returns them",
+            ),
+        }
+    }
+
+    /// Takes the part that stands for a revision. `digest` is what the cluster's record says of `content`.
+    pub(crate) fn take_revision(
+        &mut self,
+        stored: &v1::StoredPlan,
+        digest: &str,
+        content: &Content,
+    ) -> Result<Accepted, Error> {
+        let v1::StoredRevision { design_id, clusters, number, .. } = stored.revision.clone().unwrap_or_default();
+        let damaged = || Error::Invalid {
+            field: FIELD.into(),
+            what: format!("the Secrets of revision {number} are damaged or were replaced; choose another revision"),
+        };
+        let mut header: v1::PlanHeader = decode("switchyard.v1.PlanHeader", "header", &content.header)?;
+        let (mut decoder, mut all) = (zstd::Decoder::new(&*content.steps).map_err(|_| damaged())?, Vec::new());
+        // Memory is reserved as it is needed, since a few bytes can stand for gigabytes.
+        while let read @ 1.. = decoder.by_ref().take(CHUNK).read_to_end(&mut all).map_err(|_| damaged())? {
+            self.share.take(read)?;
+        }
+        let mut found = digest_of(&header);
+        found.update(&all);
+        if hex::encode(found.finish()) != digest {
+            return Err(damaged());
+        }
+        if header.design.as_ref().is_none_or(|design| crate::plan::design_key(design, "") != design_id) {
+            return invalid(FIELD, format!("revision {number} is a plan of another design"));
+        }
+        let (mut rest, mut steps) = (&all[..], Vec::new());
+        while !rest.is_empty() {
+            let length = prost::decode_length_delimiter(&mut rest).map_err(|_| damaged())?;
+            let bytes = rest.split_off(..length).ok_or_else(damaged)?;
+            let mut step: v1::PlanStep = decode("switchyard.v1.PlanStep", &format!("steps[{}]", steps.len()), bytes)?;
+            clusters_of(&mut step).ok_or_else(damaged)?.clone_from(&clusters);
+            self.share.take(step.encoded_len() + size_of::<Bytes>())?;
+            steps.push(Bytes::from(step.encode_to_vec()));
+        }
+        (header.clusters, header.step_count) = (clusters, u32::try_from(steps.len()).map_err(|_| damaged())?);
+        self.take_again(stored, stored::Head::default(), header, &steps)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use switchyard_service::budget::Budget;
+
+    use super::*;
+    use crate::engine::intake::tests::{assert_invalid, intake, plan_with, step};
+
+    /// Returns a plan with the step `a` on east, and `b`, which depends on it, on east and west.
+    fn source(cluster: &str, change: impl FnOnce(&mut v1::RunOptions)) -> Source {
+        let mut steps = vec![step("a", &[]), step("b", &["a"])];
+        *clusters_of(&mut steps[0]).unwrap() = vec!["east".into()];
+        *clusters_of(&mut steps[1]).unwrap() = vec!["east".into(), "west".into()];
+        let parts = plan_with(steps, |header| {
+            header.clusters = vec!["east".into(), "west".into()];
+            header.design = Some(v1::DesignRef { id: "shop".into(), ..Default::default() });
+            change(header.options.insert(v1::RunOptions { history_max: 1, ..Default::default() }));
+        });
+        let mut intake = intake();
+        let accepted = parts.into_iter().find_map(|part| intake.take(Some(part)).unwrap()).unwrap();
+        Source { parts: accepted.parts.unwrap(), cluster: cluster.into() }
+    }
+
+    fn stored(design_id: &str) -> v1::StoredPlan {
+        let revision =
+            v1::StoredRevision { design_id: design_id.into(), clusters: vec!["prod".into()], ..Default::default() };
+        v1::StoredPlan { revision: Some(revision), ..Default::default() }
+    }
+
+    #[test]
+    fn revision_has_the_steps_of_its_cluster_under_any_name() {
+        for (cluster, wanted) in [("east", &["a", "b"][..]), ("west", &["b"])] {
+            let source = source(cluster, |_| ());
+            let digest = source.digest().unwrap();
+            let accepted = intake().take_revision(&stored("shop"), &digest, &source.content().unwrap()).unwrap();
+            assert_eq!(accepted.plan.steps.iter().map(|it| &it.id).collect::<Vec<_>>(), wanted);
+            assert_eq!(Source { parts: accepted.parts.unwrap(), cluster: "prod".into() }.digest(), Some(digest));
+        }
+    }
+
+    #[test]
+    fn only_what_is_deployed_makes_another_revision() {
+        let digest = source("east", |_| ()).digest();
+        assert_eq!(source("east", |it| it.require_ready = true).digest(), digest);
+        assert_ne!(source("east", |it| it.app_version = "2".into()).digest(), digest);
+        assert_ne!(source("west", |_| ()).digest(), digest);
+    }
+
+    #[test]
+    fn revision_that_is_not_the_recorded_one_is_refused() {
+        let (east, west) = (source("east", |_| ()), source("west", |_| ()));
+        let (digest, Content { header, steps }) = (east.digest().unwrap(), east.content().unwrap());
+        let with = |steps: Bytes| Content { header: header.clone(), steps };
+        assert_invalid(intake().take_revision(&stored("other"), &digest, &with(steps.clone())), FIELD);
+        assert_invalid(intake().take_revision(&stored("shop"), &digest, &west.content().unwrap()), FIELD);
+        for length in 0..steps.len() {
+            assert_invalid(intake().take_revision(&stored("shop"), &digest, &with(steps.slice(..length))), FIELD);
+        }
+        let bomb = with(zstd::bulk::compress(&vec![0; 64 << 20], 1).unwrap().into());
+        let refused = Intake::new(Budget::new(1 << 30).share(4 << 20)).take_revision(&stored("shop"), &digest, &bomb);
+        assert!(matches!(refused, Err(Error::TooLarge(_))));
+    }
+}

@@ -1,0 +1,250 @@
+//! What a run adds to the record of its clusters: its plan as a revision, while it works, and how it has ended.
+//!
+//! Nothing here fails a run, since its objects are what counts. What cannot be recorded is a warning.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures::future::{OptionFuture, join_all};
+use switchyard_proto::v1::DeploymentState as State;
+use tokio::{
+    sync::OnceCell,
+    task::spawn_blocking,
+    time::{Instant, timeout_at},
+};
+
+use super::intake::{Accepted, revision::Source, stored::Parts};
+use crate::{
+    kubernetes::{
+        locks::{Locks, record::OnCluster},
+        objects::{
+            lease,
+            revisions::{Content, MOST_PARTS, Revisions},
+        },
+    },
+    plan::{
+        Plan,
+        target::{ClusterIx, Clusters},
+    },
+    policy::{
+        deployment::{
+            Deployment, End,
+            objects::{self, Objects},
+            revisions::Revision,
+        },
+        responses::failure::{Failure, Reason, capped},
+    },
+    run::driver::RunEnding,
+};
+
+/// Time limit for the requests beside the run, and for those at its end.
+const BESIDE: Duration = Duration::from_secs(30);
+const AT_THE_END: Duration = Duration::from_secs(10);
+
+/// What a run has to record.
+#[derive(Default)]
+pub(super) struct Recording {
+    pub(super) deployment: Deployment,
+    /// The plan, if it is to become a revision.
+    parts: Option<Parts>,
+    /// Whether the credentials for the clusters are the caller's, so that the clusters know who that is.
+    asks_clusters: bool,
+    /// The revision of each group of clusters that get the same steps.
+    drafts: Clusters<Arc<Draft>>,
+}
+
+#[derive(Default)]
+struct Draft {
+    digest: OnceCell<Option<String>>,
+    content: OnceCell<Option<Content>>,
+}
+
+/// The revision on each cluster, or why it could not be stored; `None` where there is to be none.
+type Stored = Arc<Vec<Option<Result<Revision, Failure>>>>;
+
+/// Returns what a run says of its deployment when it begins.
+pub(super) fn deployment(Accepted { plan, start, .. }: &Accepted, run_id: &str, caller: &str) -> Deployment {
+    let has_no_namespace =
+        plan.steps.iter().filter_map(|it| it.object()).all(|it| it.head.metadata.namespace.is_none());
+    Deployment {
+        labels: start.labels.clone().into_iter().collect(),
+        caller: caller.to_owned(),
+        run: run_id.to_owned(),
+        time: lease::record::now(),
+        // Then nothing else shows that runs with different default namespaces work on the same objects.
+        objects: (has_no_namespace && !plan.steps.is_empty())
+            .then(|| Objects::pack(&objects::of_plan(plan, 0.into())))
+            .flatten(),
+        ..Deployment::of(plan)
+    }
+}
+
+impl Recording {
+    pub(super) fn new(Accepted { plan, parts, .. }: &Accepted, asks_clusters: bool) -> Self {
+        let is_revision = plan.options.history_max > 0 && plan.deploys() && !plan.partial && !plan.dry_run;
+        let (parts, mut groups) = (parts.clone().filter(|_| is_revision), HashMap::<Vec<bool>, Arc<Draft>>::new());
+        let steps_on =
+            |at: ClusterIx| plan.steps.iter().map(|step| step.clusters().binary_search(&at).is_ok()).collect();
+        let drafts =
+            plan.clusters.keys().filter(|_| is_revision).map(|at| groups.entry(steps_on(at)).or_default().clone());
+        Self { deployment: Deployment::default(), parts, asks_clusters, drafts: drafts.collect() }
+    }
+
+    /// Stores the plan on the clusters that do not have it.
+    pub(super) async fn store(&self, plan: &Plan, locks: &Locks) -> Stored {
+        let deadline = Instant::now() + BESIDE;
+        let on = async |(at, record): (usize, &Option<OnCluster>)| {
+            let record = record.as_ref().filter(|_| !plan.tests())?;
+            let user = OptionFuture::from(self.asks_clusters.then(|| record.cluster.user()));
+            tokio::join!(self.store_on(plan, at.into(), record, deadline), user).0
+        };
+        let mut all = Vec::new();
+        for it in locks.records.iter().enumerate() {
+            all.push(on(it));
+        }
+        Arc::new(join_all(all).await)
+    }
+
+    async fn store_on(
+        &self,
+        plan: &Plan,
+        at: ClusterIx,
+        record: &OnCluster,
+        deadline: Instant,
+    ) -> Option<Result<Revision, Failure>> {
+        let (former, draft) = (record.former.as_ref(), self.drafts.get(at)?);
+        if let Some(applied) = former.filter(|it| it.plan == plan.id).and_then(Deployment::applied) {
+            return Some(Ok(applied.clone()));
+        }
+        let source = Source { parts: self.parts.clone()?, cluster: plan.clusters[at].clone() };
+        let copy = source.clone();
+        let digest = draft.digest.get_or_init(|| async { spawn_blocking(move || copy.digest()).await.ok()? }).await;
+        let failed = |text: &str| Some(Err(Failure::new(Reason::TooLarge, text)));
+        let Some(digest) = digest else { return failed("the plan cannot be read") };
+        if let Some(repeated) = former.and_then(|it| it.repeated(digest)) {
+            return Some(Ok(repeated.clone()));
+        }
+        let content =
+            draft.content.get_or_init(|| async { spawn_blocking(move || source.content()).await.ok()? }).await;
+        let Some(content) = content.as_ref().filter(|it| it.parts() <= MOST_PARTS) else {
+            return failed(&format!("the compressed plan does not fit into {MOST_PARTS} Secrets"));
+        };
+        let revisions = Revisions { cluster: &record.cluster, design: &self.deployment.design, deadline };
+        let mut result = None;
+        for namespace in &record.namespaces {
+            let revision = Revision {
+                digest: digest.clone(),
+                namespace: namespace.clone(),
+                parts: content.parts(),
+                ..Revision::default()
+            };
+            let written = revisions.write(namespace, digest, content).await.map(|()| revision);
+            if !result.insert(written).as_ref().is_err_and(|failure| failure.reason == Reason::Forbidden) {
+                break;
+            }
+        }
+        result
+    }
+
+    /// Decides what each cluster records of the run's end, and deletes the revisions that it then no longer names. Returns warnings.
+    pub(super) async fn end(
+        &self,
+        plan: &Plan,
+        locks: &Locks,
+        (stored, ending): (impl Future<Output = Stored>, &RunEnding),
+        within: Duration,
+    ) -> Vec<String> {
+        let deadline = Instant::now() + within.min(AT_THE_END);
+        let stored = timeout_at(deadline, stored).await.ok();
+        let mut all = Vec::new();
+        for (at, record) in locks.records.iter().enumerate() {
+            let Some(record) = record.as_ref().filter(|it| it.cluster.given_up().is_none()) else { continue };
+            let late = || {
+                self.parts.as_ref().map(|_| Err(Failure::new(Reason::Timeout, "the cluster did not answer in time")))
+            };
+            let stored = stored.as_ref().map_or_else(late, |all| all[at].clone());
+            all.push(self.end_on(plan, (at.into(), record), (stored, ending), deadline));
+        }
+        join_all(all).await.concat()
+    }
+
+    async fn end_on(
+        &self,
+        plan: &Plan,
+        (at, record): (ClusterIx, &OnCluster),
+        (mut stored, ending): (Option<Result<Revision, Failure>>, &RunEnding),
+        deadline: Instant,
+    ) -> Vec<String> {
+        let (cluster, state, mut warnings) = (&record.cluster, ending.states[at], Vec::new());
+        let has_effect = !matches!(state, State::Untouched | State::RolledBack);
+        if has_effect && matches!(stored, Some(Err(_))) {
+            // The run may have created their namespace, or its own rights.
+            stored = self.store_on(plan, at, record, deadline).await;
+        }
+        if let Some(Err(Failure { message, .. })) = stored.as_ref().filter(|_| has_effect) {
+            warnings.push(capped(&format!(
+                "the plan was not stored as a revision on cluster {}, so a rollback cannot return to it from there: {message}; \
+                 history_max 0 turns revisions off",
+                cluster.name
+            )));
+        }
+        let mut run = self.deployment.clone();
+        if self.asks_clusters {
+            run.caller = cluster.known_user().map(|it| it.username.clone()).unwrap_or_default();
+        }
+        let time = lease::record::now();
+        let revision = stored.and_then(Result::ok).map(|it| Revision {
+            version: run.version.clone(),
+            time: time.clone(),
+            caller: run.caller.clone(),
+            run: run.run.clone(),
+            is_rollback: plan.options.is_rollback,
+            ..it
+        });
+        let end = End {
+            undeploys: plan.undeploys(),
+            partial: plan.partial,
+            state,
+            time,
+            objects: objects::of_plan(plan, at),
+            left: ending.left,
+            revision,
+            history_max: plan.options.history_max,
+        };
+        let after = record.after.get_or_init(|| run.after(record.former.as_ref(), &end));
+        if let Err(Failure { message, .. }) = self.delete_unnamed(record, after.as_ref(), deadline).await {
+            warnings.push(capped(&format!(
+                "a revision that is no longer needed stays on cluster {}: {message}",
+                cluster.name
+            )));
+        }
+        warnings
+    }
+
+    async fn delete_unnamed(
+        &self,
+        record: &OnCluster,
+        after: Option<&Deployment>,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let Some(former) = &record.former else { return Ok(()) };
+        let revisions = Revisions { cluster: &record.cluster, design: &self.deployment.design, deadline };
+        let named: Vec<_> = record.others.iter().chain(after).flat_map(|it| &it.revisions).collect();
+        // A run without rights in the lock namespace leaves those there to the undeploy of one that has them.
+        let is_in_reach = |it: &&Revision| record.cluster.scope.get().is_none_or(|scope| scope.contains(&it.namespace));
+        let mut unnamed: Vec<_> = former.revisions.iter().filter(is_in_reach).collect();
+        unnamed.retain(|it| !named.iter().any(|named| named.shares_secrets_with(it)));
+        if after.is_none() && record.others.is_empty() {
+            let mut namespaces: BTreeSet<_> = unnamed.iter().map(|it| &it.namespace).collect();
+            namespaces.extend(record.namespaces.first().filter(|_| former.is_removed));
+            if join_all(namespaces.into_iter().map(|it| revisions.delete_all(it))).await.iter().all(Result::is_ok) {
+                return Ok(());
+            }
+        }
+        let deletions: Vec<_> = unnamed.into_iter().map(|it| revisions.delete(it)).collect();
+        join_all(deletions).await.into_iter().collect()
+    }
+}

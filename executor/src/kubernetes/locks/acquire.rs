@@ -1,0 +1,173 @@
+//! Acquires the two Leases that a design has on a cluster.
+//!
+//! One is in the lock namespace, and is the same for all copies of the design. The other is in the namespace of the objects, where
+//! those have rights who have none in the lock namespace. A run takes each one that it may, so any two runs on the same objects meet
+//! in at least one of them.
+
+use std::sync::Arc;
+
+use futures::future::{OptionFuture, join_all};
+use tokio::time::{Duration, Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use super::{TIMES, run_of};
+use crate::{
+    kubernetes::{
+        client::{Deadline, fence},
+        objects::{
+            Cluster,
+            lease::{self, Claim, Error, RENEWAL, TERM, Taken},
+        },
+    },
+    policy::deployment::{self, Deployment},
+};
+
+/// Of two runs that start together, each may get one Lease. The one that has got the first waits this long for the other to give up.
+const FOR_THE_LOSER: Duration = Duration::from_secs(2);
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// What a run says of itself.
+#[derive(Clone, Copy)]
+pub(super) struct Wish<'a> {
+    pub(super) deployment: &'a Deployment,
+    /// Whether the plan has all objects, and so shows their namespace. Otherwise the record does.
+    pub(super) is_whole: bool,
+    pub(super) removes: bool,
+    /// Ends the wait for the Lease of an earlier owner.
+    pub(super) stop: &'a CancellationToken,
+}
+
+/// The results on one cluster.
+pub(super) struct Pair {
+    pub(super) first: Acquired,
+    /// `None` if the objects are in the lock namespace, or if the run is refused anyway.
+    pub(super) beside: Option<Acquired>,
+}
+
+/// Result of acquiring a Lease.
+pub(super) struct Acquired {
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) claim: Claim,
+    /// Until when the run may rely on the Lease, by the clock of the fence.
+    pub(super) until: Duration,
+    pub(super) taken: Result<Taken, Error>,
+    /// An error if the Lease was taken, but the run cannot begin with it.
+    pub(super) usable: Result<(), Error>,
+}
+
+/// Acquires the Leases of all clusters at the same time.
+pub(super) async fn all(claims: Vec<(Arc<Cluster>, Claim)>, wish: Wish<'_>) -> Vec<Pair> {
+    let began = Instant::now();
+    let all = join_all(claims.into_iter().map(|(cluster, claim)| Pair::take(cluster, claim, wish))).await;
+    // While one cluster kept the run waiting, the Leases of all may have come close to their end.
+    if began.elapsed() < TIMES.renewal { all } else { join_all(all.into_iter().map(Pair::renewed)).await }
+}
+
+/// Returns the namespace of a deployment's objects, by the record in a Lease if that has it.
+pub(super) fn home(lease: Option<&Taken>, run: &Deployment) -> String {
+    let all = lease.map(|it| it.deployments_before(&run.design, &run.run)).unwrap_or_default();
+    let recorded = deployment::position(&all, run).map(|ix| &all[ix].namespace);
+    recorded.filter(|it| !it.is_empty()).unwrap_or(&run.namespace).clone()
+}
+
+impl Pair {
+    async fn take(cluster: Arc<Cluster>, claim: Claim, wish: Wish<'_>) -> Self {
+        let take = |claim: Claim| Acquired::after_earlier_owner(cluster.clone(), claim, wish);
+        let beside = |home: &str| OptionFuture::from((home != claim.namespace).then(|| take(claim.beside(home))));
+        let (first, mut beside) = if wish.is_whole {
+            tokio::join!(take(claim.clone()), beside(&wish.deployment.namespace))
+        } else {
+            let first = take(claim.clone()).await;
+            if !matches!(first.taken, Ok(_) | Err(Error::Forbidden | Error::Barred(_))) {
+                return Self { first, beside: None };
+            }
+            let beside = beside(&home(first.taken.as_ref().ok(), wish.deployment)).await;
+            (first, beside)
+        };
+        let end = Instant::now() + FOR_THE_LOSER;
+        while let (Ok(_), Some(Acquired { taken: Err(Error::Held { .. }), claim, .. })) = (&first.taken, &beside)
+            && Instant::now() < end
+        {
+            sleep(PAUSE).await;
+            beside = Some(take(claim.clone()).await);
+        }
+        let mut pair = Self { first, beside };
+        if !wish.removes {
+            pair.share_kinds().await;
+        }
+        pair
+    }
+
+    /// Tells the Lease beside the objects of the kinds that only the other one records.
+    async fn share_kinds(&mut self) {
+        let (Ok(first), Some(Acquired { cluster, claim, taken: Ok(taken), usable: usable @ Ok(()), .. })) =
+            (&self.first.taken, &mut self.beside)
+        else {
+            return;
+        };
+        let Some(record) = claim.record.as_mut() else { return };
+        if !taken.inventory.kinds.and(&record.kinds).holds(&first.inventory.kinds) {
+            record.kinds = record.kinds.and(&first.inventory.kinds);
+            *usable = claim.note_kinds(cluster, taken, &mut lease::deadline()).await.map_err(not_noted);
+        }
+    }
+
+    async fn renewed(self) -> Self {
+        let (first, beside) =
+            tokio::join!(self.first.renewed(), OptionFuture::from(self.beside.map(Acquired::renewed)));
+        Self { first, beside }
+    }
+}
+
+impl Acquired {
+    /// Takes the Lease. If an earlier owner of the same run has it, waits until it expires.
+    async fn after_earlier_owner(cluster: Arc<Cluster>, claim: Claim, wish: Wish<'_>) -> Self {
+        let end = Instant::now() + 2 * TERM;
+        loop {
+            let acquired = Self::take(cluster.clone(), claim.clone(), wish.removes).await;
+            let Err(Error::Held { holder, .. }) = &acquired.taken else { return acquired };
+            let waits = run_of(holder) == run_of(&claim.holder) && Instant::now() < end;
+            if !waits || wish.stop.run_until_cancelled(sleep(Duration::from_millis(500))).await.is_none() {
+                return acquired;
+            }
+        }
+    }
+
+    async fn take(cluster: Arc<Cluster>, claim: Claim, removes: bool) -> Self {
+        let mut deadline = lease::deadline();
+        // Read before the request is sent, so that the server's clock starts no earlier.
+        let until = fence::now() + TIMES.held_for;
+        let taken = match cluster.given_up() {
+            Some(why) => Err(Error::Failed(why)),
+            None => claim.take(&cluster, &mut deadline).await,
+        };
+        // Recorded before the first object of a new kind is written.
+        let usable = match &taken {
+            Ok(taken) if !removes => claim.note_kinds(&cluster, taken, &mut deadline).await.map_err(not_noted),
+            Ok(_) | Err(_) => Ok(()),
+        };
+        Self { cluster, claim, until, taken, usable }
+    }
+
+    /// Renews the Lease before the run begins. That succeeds only if no other run has had it in between.
+    async fn renewed(self) -> Self {
+        let (Ok(taken), Ok(())) = (&self.taken, &self.usable) else { return self };
+        let until = fence::now() + TIMES.held_for;
+        let renewed = self.claim.renew(&self.cluster, taken, &mut Deadline::fixed(Instant::now() + RENEWAL)).await;
+        let error = match renewed {
+            Ok(renewed) => return Self { until, taken: Ok(renewed), ..self },
+            Err(error @ (Error::Failed(_) | Error::Denied(_))) => error,
+            Err(_) => Error::Failed("it was lost while an API server was throttling; try again".into()),
+        };
+        Self { usable: Err(error), ..self }
+    }
+}
+
+/// Turns missing rights into a failure: a run must not create kinds that are not recorded, because their objects would
+/// never be found again.
+fn not_noted(error: Error) -> Error {
+    match error {
+        Error::Forbidden => Error::Failed("the credentials do not permit recording the design's kinds in it".into()),
+        error => error,
+    }
+}

@@ -1,0 +1,108 @@
+//! The record of a design's deployments on one cluster while a run holds the lock: what its Leases said, and what each will say.
+
+use std::sync::{Arc, OnceLock};
+
+use switchyard_proto::v1::Verdict;
+
+use super::acquire::Acquired;
+use crate::{
+    kubernetes::{
+        client::Deadline,
+        objects::{
+            Cluster,
+            lease::{self, Claim, Leave, Taken},
+        },
+    },
+    policy::deployment::{self, Deployment},
+};
+
+pub(crate) struct OnCluster {
+    pub(crate) cluster: Arc<Cluster>,
+    /// What was recorded of the run's deployment.
+    pub(crate) former: Option<Deployment>,
+    /// The other copies of the design.
+    pub(crate) others: Vec<Deployment>,
+    /// Namespaces of the run's Leases, the lock namespace first.
+    pub(crate) namespaces: Vec<String>,
+    /// What the run leaves of its deployment, once it has ended.
+    pub(crate) after: OnceLock<Option<Deployment>>,
+    /// That of the Lease which the run relies on.
+    claim: Claim,
+    /// That of the Lease beside the objects, if their namespace did not exist when the run began.
+    late: Option<Claim>,
+}
+
+/// Notes that a run has only the Lease beside its objects.
+pub(super) fn limit_scope(cluster: &Cluster, lease: Option<&Taken>, run: &Deployment) {
+    let all = lease.map(|it| it.deployments_before(&run.design, "")).unwrap_or_default();
+    cluster.scope.get_or_init(|| all.into_iter().flat_map(|it| it.namespaces).collect());
+}
+
+impl OnCluster {
+    /// Returns `None` if the run has no Lease, and will not create one.
+    pub(super) fn of(lock: &Acquired, second: Option<&Acquired>, run: &Deployment) -> Option<Self> {
+        let is_late = |it: &Acquired| it.claim.is_beside() && it.taken == Err(lease::Error::NoNamespace);
+        if lock.taken.is_err() && !is_late(lock) {
+            return None;
+        }
+        let (leases, mut others) = ([lock].into_iter().chain(second), Vec::new());
+        for taken in leases.clone().filter_map(|it| it.taken.as_ref().ok()) {
+            let more = taken.deployments_before(&run.design, &run.run);
+            if others.is_empty() { others = more } else { deployment::merge(&mut others, more) }
+        }
+        Some(Self {
+            cluster: lock.cluster.clone(),
+            former: deployment::position(&others, run).map(|ix| others.remove(ix)),
+            others,
+            namespaces: leases.clone().map(|it| it.claim.namespace.clone()).collect(),
+            after: OnceLock::new(),
+            claim: lock.claim.clone(),
+            late: leases.into_iter().find(|it| is_late(it)).map(|it| it.claim.clone()),
+        })
+    }
+
+    /// Returns the deployments that a Lease of the run is to record; `None` until the run has ended.
+    pub(super) fn for_lease(&self, claim: &Claim) -> Option<Vec<Deployment>> {
+        let has_lock_namespace = !self.claim.is_beside();
+        let own = match self.after.get()?.clone() {
+            Some(own) => Some(Deployment { is_shared: own.is_shared || has_lock_namespace, ..own }),
+            None => self.former.as_ref().filter(|it| it.is_shared && !has_lock_namespace).map(Deployment::removed),
+        };
+        let others = self.others.iter().filter(|it| !claim.is_beside() || it.namespace == claim.namespace);
+        Some(others.cloned().chain(own).collect())
+    }
+
+    /// Lets the Lease beside the objects follow them: into a namespace that the run has created, and out of one that they have left.
+    pub(super) async fn finish(&self, end: Leave, mut deadline: Deadline) {
+        let (Leave::Ended(verdict), Some(Some(own))) = (end, self.after.get()) else { return };
+        if self.cluster.given_up().is_some() {
+            return;
+        }
+        let mut result = Ok(());
+        if let Some(late) = &self.late {
+            result = self.ended(late.clone(), verdict).create_released(&self.cluster, &mut deadline).await;
+        }
+        let is_left = |it: &&Deployment| {
+            let is_used = self.others.iter().chain([own]).any(|other| other.namespace == it.namespace);
+            !it.namespace.is_empty() && !is_used && !self.namespaces.contains(&it.namespace)
+        };
+        if let Some(former) = self.former.as_ref().filter(is_left) {
+            let claim = self.claim.beside(&former.namespace);
+            result = match claim.take(&self.cluster, &mut deadline).await {
+                Ok(taken) => claim.release(&self.cluster, Some(taken), Leave::AllGone, &mut deadline).await,
+                Err(error) => Err(error),
+            };
+        }
+        if let Some(error) = result.err().filter(|error| *error != lease::Error::NoNamespace) {
+            tracing::warn!(cluster = self.cluster.name, ?error, "cannot move the Lease beside the design's objects");
+        }
+    }
+
+    fn ended(&self, mut claim: Claim, verdict: Verdict) -> Claim {
+        let deployments = self.for_lease(&claim).map(|all| deployment::text(&all));
+        if let Some(record) = &mut claim.record {
+            (record.run, record.deployments) = (record.run.ended(verdict), deployments);
+        }
+        claim
+    }
+}

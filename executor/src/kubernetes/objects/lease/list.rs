@@ -1,0 +1,108 @@
+//! Lists the Leases of all designs on a cluster, and returns the deployments that they record.
+
+use std::collections::BTreeMap;
+
+use tokio::time::Instant;
+
+use super::{API_VERSION, Kinds, LAST_RUN, MANAGED_BY, OF_DESIGN, PURPOSE, Taken, left, name_of};
+use crate::{
+    kubernetes::{
+        client::discovery::Resource,
+        objects::{
+            Cluster,
+            listing::{self, Ask, Kind, Piece, Unlisted},
+        },
+    },
+    policy::{
+        deletion::hook::BESIDE_OBJECTS,
+        deployment::{self, Deployment},
+    },
+    wire::{Lease, List},
+};
+
+/// What the Leases record of one deployment.
+#[derive(Default)]
+pub(crate) struct Recorded {
+    pub(crate) deployment: Deployment,
+    /// Of all copies of its design.
+    pub(crate) kinds: Kinds,
+    pub(crate) in_progress: bool,
+}
+
+/// The deployments of a cluster, by name.
+pub(crate) struct Records {
+    pub(crate) all: Vec<Recorded>,
+    /// The namespaces that were searched, if the credentials may not search all.
+    pub(crate) only_in: Option<Vec<String>>,
+}
+
+/// The Lease of a design.
+struct Found {
+    design: String,
+    is_beside: bool,
+    is_held: bool,
+    taken: Taken,
+}
+
+/// Lists the deployments in all namespaces or, if that is forbidden, in those of `namespaces` where it is not.
+pub(crate) async fn all(cluster: &Cluster, namespaces: &[&str], deadline: Instant) -> Result<Records, Unlisted> {
+    let forbidden = match list(cluster, "", deadline).await {
+        Err(forbidden @ Unlisted::Forbidden(_)) => forbidden,
+        found => return Ok(Records { all: combine(found?), only_in: None }),
+    };
+    let (mut found, mut only_in) = (Vec::new(), Vec::new());
+    for namespace in namespaces {
+        match list(cluster, namespace, deadline).await {
+            Err(Unlisted::Forbidden(_)) => continue,
+            more => found.extend(more?),
+        }
+        only_in.push((*namespace).to_owned());
+    }
+    if only_in.is_empty() { Err(forbidden) } else { Ok(Records { all: combine(found), only_in: Some(only_in) }) }
+}
+
+async fn list(cluster: &Cluster, namespace: &str, deadline: Instant) -> Result<Vec<Found>, Unlisted> {
+    let resource = Resource { plural: "leases".into(), namespaced: true, has_status: false };
+    let kind = Kind { api_version: API_VERSION.into(), kind: "Lease".into(), resource };
+    let (ask, mut found) = (Ask { accept: "application/json", label: Some(MANAGED_BY), whole: true }, Vec::new());
+    let take = |piece: Piece<'_>| {
+        let Piece::Page(reply) = piece else {
+            found.clear();
+            return Ok(None);
+        };
+        let page: List<Lease> = listing::page(&kind, reply)?;
+        let next = page.next();
+        found.extend(page.items.into_iter().filter_map(|lease| {
+            let purpose = lease.metadata.annotations.get(PURPOSE)?;
+            let design = purpose.strip_prefix(OF_DESIGN[0])?.strip_suffix(OF_DESIGN[1])?.to_owned();
+            let (is_beside, is_held) =
+                (lease.metadata.labels.contains_key(BESIDE_OBJECTS), left(&lease, reply.date()).is_some());
+            let is_its_lease = lease.metadata.name == name_of(&design);
+            is_its_lease.then(|| Found { design, is_beside, is_held, taken: Taken::with_run_in(LAST_RUN, lease) })
+        }));
+        Ok(next)
+    };
+    listing::pages(cluster, &kind, namespace, ask, deadline, take).await?;
+    Ok(found)
+}
+
+fn combine(mut found: Vec<Found>) -> Vec<Recorded> {
+    found.sort_by_key(|it| it.is_beside);
+    let mut designs = BTreeMap::<_, (Vec<Deployment>, Kinds, Vec<String>)>::new();
+    for Found { design, is_held, taken, .. } in found {
+        let deployments = taken.deployments_before(&design, "");
+        let (all, kinds, going) = designs.entry(design).or_default();
+        deployment::merge(all, deployments);
+        *kinds = kinds.and(&taken.inventory.kinds);
+        going.extend(taken.before.filter(|_| is_held).map(|run| run.run));
+    }
+    let mut all = Vec::new();
+    for (deployments, kinds, going) in designs.into_values() {
+        for deployment in deployments {
+            all.push(Recorded { in_progress: going.contains(&deployment.run), kinds: kinds.clone(), deployment });
+        }
+    }
+    let key = |it: &Deployment| (it.name.is_empty(), it.name.clone(), it.instance.clone(), it.namespace.clone());
+    all.sort_by_cached_key(|it| key(&it.deployment));
+    all
+}

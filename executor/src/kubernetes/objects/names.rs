@@ -1,0 +1,43 @@
+//! The names of other deployments, for messages. Objects have only the id of their design, so the name is read from its Lease.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, OnceLock},
+};
+
+use tokio::sync::OnceCell;
+
+use super::{
+    Cluster,
+    lease::{self, Claim},
+};
+use crate::policy::{deployment::describe, responses::failure::capped};
+
+/// The names that a run has read.
+#[derive(Default)]
+pub(crate) struct Names {
+    /// A claim in the lock namespace; unset if the executor keeps no Leases.
+    pub(crate) claim: OnceLock<Claim>,
+    by_design: Mutex<HashMap<String, Arc<OnceCell<String>>>>,
+}
+
+impl Cluster {
+    /// Names the deployment of a design that has an object in `namespace`, or only the design if no Lease tells.
+    pub(crate) async fn describe(&self, design: &str, namespace: &str) -> String {
+        let Names { claim, by_design } = &self.names;
+        let once =
+            by_design.lock().expect("nothing panics while it holds the lock").entry(design.into()).or_default().clone();
+        let read = async || {
+            let claim = Claim { name: lease::name_of(design), ..claim.get()?.clone() };
+            for claim in [claim.clone(), claim.beside(namespace)].iter().filter(|it| !it.namespace.is_empty()) {
+                let Ok(Some(lease)) = claim.read(self, &mut lease::deadline()).await else { continue };
+                if let Some(it) = lease.deployments_before(design, "").pop().filter(|it| !it.name.is_empty()) {
+                    return Some(capped(&describe(&it.name, &it.instance, design)));
+                }
+            }
+            None
+        };
+        let named = once.get_or_init(|| Box::pin(async { read().await.unwrap_or_else(|| describe("", "", design)) }));
+        named.await.clone()
+    }
+}

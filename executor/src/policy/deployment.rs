@@ -1,0 +1,289 @@
+//! What a cluster records of a deployment between runs, and how a run changes that. Pure.
+//!
+//! The record is JSON in an annotation of the design's Leases. It is a stored format, so fields may only be added. A design that is
+//! deployed to several namespaces has one [`Deployment`] for each copy.
+
+pub(crate) mod health;
+pub(crate) mod objects;
+pub(crate) mod revisions;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use switchyard_proto::{
+    derived,
+    v1::{self, DeploymentState as State},
+};
+
+use self::{objects::Objects, revisions::Revision};
+use crate::plan::Plan;
+
+/// Maximum size of the record in bytes. All annotations of an object may have 256 KiB, and the list of kinds takes up to half.
+const MOST_BYTES: usize = 96 * 1024;
+
+/// One copy of a design on a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Deployment {
+    pub(crate) design: String,
+    pub(crate) name: String,
+    pub(crate) instance: String,
+    /// Namespace of its objects; empty if only an earlier release has deployed it.
+    pub(crate) namespace: String,
+    /// Default namespaces of its runs, the latest last.
+    pub(crate) default_namespaces: Vec<String>,
+    /// All namespaces in which it may have objects.
+    pub(crate) namespaces: BTreeSet<String>,
+    /// Counts its runs. Of two Leases that differ, the one with the higher number is current, whatever the clocks say.
+    pub(crate) serial: u64,
+    pub(crate) version: String,
+    pub(crate) labels: BTreeMap<String, String>,
+    pub(crate) caller: String,
+    pub(crate) run: String,
+    /// RFC 3339.
+    pub(crate) time: String,
+    #[serde(with = "state_by_name")]
+    pub(crate) state: State,
+    pub(crate) partial: bool,
+    /// Whether it is recorded in the lock namespace too, where some users cannot write.
+    pub(crate) is_shared: bool,
+    /// Set by the undeploy of such a user. It hides what the lock namespace still records.
+    pub(crate) is_removed: bool,
+    /// What was last applied; `None` if that is not known.
+    pub(crate) objects: Option<Objects>,
+    /// Id of the plan that was last applied.
+    pub(crate) plan: String,
+    /// The revision that was last applied, and the one that the last run tried; 0 for none.
+    pub(crate) revision: u32,
+    pub(crate) attempted: u32,
+    pub(crate) revisions: Vec<Revision>,
+}
+
+/// How a run has ended on a cluster.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct End {
+    pub(crate) undeploys: bool,
+    pub(crate) partial: bool,
+    pub(crate) state: State,
+    pub(crate) time: String,
+    /// The objects of the plan.
+    pub(crate) objects: BTreeSet<objects::Object>,
+    pub(crate) left: Left,
+    /// The plan as a revision; `None` if the cluster does not have it as one.
+    pub(crate) revision: Option<Revision>,
+    pub(crate) history_max: usize,
+}
+
+/// What a run has found of the design and left in place, beside the objects that it deploys.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Left {
+    pub(crate) of_its_own: bool,
+    /// Objects that were deployed with another default namespace.
+    pub(crate) of_copies: bool,
+    /// Whether a search has proven that there is nothing.
+    pub(crate) is_nothing: bool,
+}
+
+/// Names a deployment in a message, with the id that its objects have in their label.
+pub(crate) fn describe(name: &str, instance: &str, design: &str) -> String {
+    match (name, instance) {
+        ("", _) => format!("design {design}"),
+        (name, "") => format!("the deployment {name} (design {design})"),
+        (name, instance) => format!("the deployment {name}, instance {instance} (design {design})"),
+    }
+}
+
+/// Reads a record. One that somebody has damaged is empty.
+pub(crate) fn parse(text: &str) -> Vec<Deployment> {
+    serde_json::from_str(text).unwrap_or_default()
+}
+
+/// Returns the text of a record. If it is too long, the first deployments are left out: the Leases beside their objects have them too.
+pub(crate) fn text(all: &[Deployment]) -> String {
+    let mut texts: Vec<_> = all.iter().map(|it| serde_json::to_string(it).expect("keys are strings")).collect();
+    while texts.len() > 1 && texts.iter().map(String::len).sum::<usize>() > MOST_BYTES {
+        texts.remove(0);
+    }
+    format!("[{}]", texts.join(","))
+}
+
+/// Returns the position of the deployment that a run works on. The default namespace tells copies apart, but it comes from each
+/// person's kubeconfig, and means nothing to a design whose objects name their namespace or have none.
+pub(crate) fn position(all: &[Deployment], run: &Deployment) -> Option<usize> {
+    let find = |is_same: &dyn Fn(&Deployment) -> bool| all.iter().position(is_same);
+    find(&|it| it.default_namespaces.iter().any(|it| it == run.default_namespace()))
+        .or_else(|| find(&|it| it.namespace == run.namespace))
+        .or_else(|| find(&|it| it.objects.is_some() && it.objects == run.objects))
+        .or_else(|| find(&|it| it.namespace.is_empty()))
+}
+
+/// Adds the deployments of another Lease of the design.
+pub(crate) fn merge(all: &mut Vec<Deployment>, more: Vec<Deployment>) {
+    for other in more {
+        match position(all, &other) {
+            Some(ix) if all[ix].namespace.is_empty() || all[ix].serial < other.serial => all[ix] = other,
+            Some(_) => {}
+            None if other.namespace.is_empty() && !all.is_empty() => {}
+            None => all.push(other),
+        }
+    }
+}
+
+/// Adds a run that has not recorded its end, or a run of an earlier release, which does not say to which copy it went.
+pub(crate) fn add_unrecorded(all: &mut Vec<Deployment>, run: Deployment, undeploys: bool) {
+    let ix = match run.namespace.is_empty() {
+        true if all.len() > 1 => return,
+        true => all.len().checked_sub(1),
+        false => position(all, &run),
+    };
+    let Some(known) = ix.map(|ix| &mut all[ix]) else {
+        if !undeploys || run.namespace.is_empty() {
+            all.push(Deployment { serial: 1, ..run });
+        }
+        return;
+    };
+    let Deployment { labels, caller, run: id, time, state, version, namespaces, .. } = run;
+    (known.labels, known.caller, known.run, known.time, known.state) = (labels, caller, id, time, state);
+    (known.serial, known.is_removed) = (known.serial + 1, known.is_removed && undeploys);
+    (known.revision, known.attempted, known.plan) = (0, 0, String::new());
+    if !undeploys {
+        (known.version, known.objects) = (version, None);
+        known.namespaces.extend(namespaces);
+    }
+}
+
+impl Deployment {
+    /// Returns what a plan says of its deployment.
+    pub(crate) fn of(plan: &Plan) -> Self {
+        let default = &plan.options.default_namespace;
+        let named = plan.steps.iter().filter_map(|step| step.object_or_hook()?.head.metadata.namespace.as_ref());
+        let (version, namespace) = (&plan.options.app_version, plan.home_of_hooks().unwrap_or(default).to_owned());
+        Self {
+            design: plan.design_key().to_owned(),
+            name: plan.design.name.clone(),
+            instance: plan.instance.clone(),
+            namespaces: named.chain([&namespace]).collect::<BTreeSet<_>>().into_iter().cloned().collect(),
+            namespace,
+            default_namespaces: vec![default.clone()],
+            version: if version.is_empty() { &plan.design.version } else { version }.clone(),
+            plan: plan.id.clone(),
+            state: State::Unknown,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn default_namespace(&self) -> &str {
+        self.default_namespaces.last().map_or("", String::as_str)
+    }
+
+    pub(crate) fn matches(&self, filter: &v1::DeploymentFilter) -> bool {
+        let v1::DeploymentFilter { name, instance, namespace, labels, .. } = filter;
+        // Earlier releases have recorded only the id, which may be derived from the name.
+        let is_derived = self.name.is_empty() && ids_of(filter).contains(&self.design);
+        let is_named = name.is_empty() || self.name == *name;
+        let is_in = |name: &String| self.namespace == *name || self.default_namespaces.contains(name);
+        !self.is_removed
+            && (is_derived
+                || self.design == *name
+                || (is_named && instance.as_ref().is_none_or(|it| self.instance == *it)))
+            && (namespace.is_empty() || self.namespace.is_empty() || is_in(namespace))
+            && labels.iter().all(|(key, value)| self.labels.get(key) == Some(value))
+    }
+
+    /// Returns what is recorded once this run has ended; `None` for nothing. `former` is what was recorded before it.
+    pub(crate) fn after(&self, former: Option<&Self>, end: &End) -> Option<Self> {
+        let serial = former.map_or(0, |it| it.serial) + 1;
+        let (labels, caller, run) = (self.labels.clone(), self.caller.clone(), self.run.clone());
+        let former = former.filter(|it| !it.is_removed);
+        let known = former.cloned().unwrap_or_default();
+        let next =
+            Self { serial, labels, caller, run, time: end.time.clone(), state: end.state, attempted: 0, ..known };
+        if end.undeploys { self.undeployed(former?, next, end) } else { Some(self.deployed(former, next, end)) }
+    }
+
+    fn deployed(&self, former: Option<&Self>, mut next: Self, end: &End) -> Self {
+        (next.design, next.name, next.instance) = (self.design.clone(), self.name.clone(), self.instance.clone());
+        if !end.partial || next.namespace.is_empty() {
+            next.namespace.clone_from(&self.namespace);
+        }
+        next.default_namespaces.retain(|it| it != self.default_namespace());
+        next.default_namespaces.push(self.default_namespace().to_owned());
+        if end.left.is_nothing && !end.partial && end.state == State::Deployed {
+            next.namespaces.clear();
+        }
+        next.namespaces.extend(self.namespaces.iter().cloned());
+        next.attempted = match &end.revision {
+            Some(revision) => revisions::add(&mut next, Revision { state: end.state, ..revision.clone() }),
+            None if next.plan == self.plan => next.revision,
+            None => 0,
+        };
+        if !matches!(end.state, State::Untouched | State::RolledBack) {
+            (next.revision, next.plan, next.partial) = (next.attempted, self.plan.clone(), end.partial);
+            if !end.partial || !self.version.is_empty() {
+                next.version.clone_from(&self.version);
+            }
+            next.objects = match former {
+                Some(former) if end.partial => {
+                    let all = former.objects.as_ref().and_then(Objects::unpack);
+                    all.and_then(|all| Objects::pack(all.union(&end.objects)))
+                }
+                _ => Objects::pack(&end.objects),
+            };
+        }
+        if end.revision.is_some() {
+            revisions::limit(&mut next, end.history_max);
+        }
+        next
+    }
+
+    fn undeployed(&self, former: &Self, mut next: Self, end: &End) -> Option<Self> {
+        let mut others = former.default_namespaces.clone();
+        others.retain(|it| it != self.default_namespace());
+        match end.state {
+            State::Undeployed if end.left.of_copies && (!others.is_empty() || former.namespace.is_empty()) => {
+                // The objects stay, for the runs with another default namespace.
+                return Some(Self { serial: next.serial, default_namespaces: others, ..former.clone() });
+            }
+            State::Undeployed if end.partial => {
+                let all = former.objects.as_ref().and_then(Objects::unpack);
+                next.objects = all.and_then(|all| Objects::pack(all.difference(&end.objects)));
+                (next.state, next.partial) = (former.state, true);
+            }
+            State::Undeployed if end.left.of_its_own => next.objects = Objects::pack([]),
+            State::Undeployed => return None,
+            State::Untouched => return Some(next),
+            _ => {}
+        }
+        Some(Self { revision: 0, plan: String::new(), ..next })
+    }
+
+    /// Returns what hides this deployment from those who still find it in the lock namespace.
+    pub(crate) fn removed(&self) -> Self {
+        let Self { design, namespace, default_namespaces, .. } = self.clone();
+        let serial = self.serial + 1;
+        Self { design, namespace, default_namespaces, serial, is_shared: true, is_removed: true, ..Self::default() }
+    }
+}
+
+/// Returns the ids that the name in a filter may stand for: the one derived from it, and itself.
+pub(crate) fn ids_of(v1::DeploymentFilter { name, instance, .. }: &v1::DeploymentFilter) -> [String; 2] {
+    [derived::id(name, ""), name.clone()].map(|id| derived::instance_id(&id, instance.as_deref().unwrap_or_default()))
+}
+
+/// Writes a state as its name in the API, without the prefix. The name of a later release is read as unknown.
+mod state_by_name {
+    use serde::{Deserialize as _, Deserializer, Serializer};
+    use switchyard_proto::v1::DeploymentState as State;
+
+    const PREFIX: &str = "DEPLOYMENT_STATE_";
+
+    pub(super) fn serialize<S: Serializer>(state: &State, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(state.as_str_name().trim_start_matches(PREFIX))
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<State, D::Error> {
+        Ok(State::from_str_name(&format!("{PREFIX}{}", String::deserialize(from)?)).unwrap_or(State::Unknown))
+    }
+}

@@ -1,0 +1,57 @@
+//! The names of the objects that were applied, small enough for an annotation. They show which objects are missing or left over,
+//! also to those who may not read a revision.
+
+use std::collections::BTreeSet;
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde::{Deserialize, Serialize};
+
+use crate::plan::{Plan, Step, target::ClusterIx};
+
+/// Maximum size of the packed list, and of its JSON, in bytes.
+const MOST_PACKED: usize = 48 * 1024;
+const MOST_UNPACKED: usize = 8 * 1024 * 1024;
+
+/// A list of objects as JSON, compressed with zstd, in base64.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Objects(String);
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Object {
+    pub(crate) kind: String,
+    pub(crate) api_version: String,
+    /// Empty if the manifest names none.
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+    /// Whether it is a Job that is deleted when it has ended.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) expires: bool,
+}
+
+/// Returns the objects that a plan has on a cluster, without its hooks.
+pub(crate) fn of_plan(plan: &Plan, at: ClusterIx) -> BTreeSet<Object> {
+    let there = plan.steps.iter().filter_map(Step::object).filter(|object| object.is_on(at));
+    let has_ttl = |manifest: &[u8]| String::from_utf8_lossy(manifest).contains("\"ttlSecondsAfterFinished\"");
+    let objects = there.map(|object| Object {
+        kind: object.head.kind.clone(),
+        api_version: object.head.api_version.clone(),
+        namespace: object.head.metadata.namespace.clone().unwrap_or_default(),
+        name: object.head.metadata.name.clone(),
+        expires: object.head.runs_to_an_end() && has_ttl(&object.manifest),
+    });
+    objects.collect()
+}
+
+impl Objects {
+    /// Returns `None` if there are too many.
+    pub(crate) fn pack<'a>(objects: impl IntoIterator<Item = &'a Object>) -> Option<Self> {
+        let json = serde_json::to_vec(&Vec::from_iter(objects)).ok().filter(|json| json.len() <= MOST_UNPACKED)?;
+        Some(Self(STANDARD.encode(zstd::bulk::compress(&json, 1).ok()?))).filter(|it| it.0.len() <= MOST_PACKED)
+    }
+
+    /// Returns `None` if the list is damaged.
+    pub(crate) fn unpack(&self) -> Option<BTreeSet<Object>> {
+        serde_json::from_slice(&zstd::bulk::decompress(&STANDARD.decode(&self.0).ok()?, MOST_UNPACKED).ok()?).ok()
+    }
+}

@@ -1,0 +1,81 @@
+//! The list of a deployment's revisions: when a plan becomes one, which ones expire, and which one a rollback goes to.
+
+use serde::{Deserialize, Serialize};
+use switchyard_proto::v1::DeploymentState as State;
+
+use super::{Deployment, state_by_name};
+
+/// A plan that a cluster keeps in Secrets.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Revision {
+    pub(crate) number: u32,
+    /// Digest of what it deploys. The Secrets are named after it, so equal revisions share them.
+    pub(crate) digest: String,
+    /// Namespace and number of the Secrets.
+    pub(crate) namespace: String,
+    pub(crate) parts: u32,
+    pub(crate) version: String,
+    #[serde(with = "state_by_name")]
+    pub(crate) state: State,
+    pub(crate) time: String,
+    pub(crate) caller: String,
+    pub(crate) run: String,
+    pub(crate) is_rollback: bool,
+}
+
+impl Revision {
+    fn is_good(&self) -> bool {
+        self.state == State::Deployed
+    }
+
+    pub(crate) fn shares_secrets_with(&self, other: &Self) -> bool {
+        (&self.digest, &self.namespace) == (&other.digest, &other.namespace)
+    }
+}
+
+impl Deployment {
+    /// Returns the revision that a plan with this digest repeats: the one that was last applied, or the newest.
+    pub(crate) fn repeated(&self, digest: &str) -> Option<&Revision> {
+        self.applied().into_iter().chain(self.revisions.last()).find(|it| it.digest == digest)
+    }
+
+    pub(crate) fn applied(&self) -> Option<&Revision> {
+        self.revisions.iter().find(|it| it.number == self.revision)
+    }
+
+    /// Returns the revision to go back to. After a run that was rolled back, that is the one in place: going further back would
+    /// surprise whoever has not noticed that rollback.
+    pub(crate) fn last_good(&self) -> Option<&Revision> {
+        let unwanted = self.applied().filter(|it| it.number == self.attempted);
+        self.revisions.iter().rfind(|it| it.is_good() && unwanted.is_none_or(|unwanted| unwanted.digest != it.digest))
+    }
+}
+
+/// Notes a run of a revision, and returns its number.
+pub(super) fn add(deployment: &mut Deployment, revision: Revision) -> u32 {
+    let repeated = deployment.repeated(&revision.digest).map(|it| it.number);
+    let all = &mut deployment.revisions;
+    if let Some(known) = all.iter_mut().find(|it| Some(it.number) == repeated) {
+        known.state = if known.is_good() { known.state } else { revision.state };
+        return known.number;
+    }
+    let number = all.last().map_or(0, |it| it.number).saturating_add(1);
+    all.push(Revision { number, ..revision });
+    number
+}
+
+/// Drops revisions until `most` are left: first those that a later one repeats, then the oldest. The newest, the one that is applied
+/// and the newest good one stay, so that failures never use up the way back.
+pub(super) fn limit(Deployment { revisions: all, revision: applied, .. }: &mut Deployment, most: usize) {
+    while all.len() > most {
+        let needed = [all.last(), all.iter().rfind(|it| it.is_good())].map(|it| it.map_or(0, |it| it.number));
+        let mut spare = all.iter().filter(|it| it.number != *applied && !needed.contains(&it.number));
+        let is_repeated = |it: &&Revision| {
+            let replaces = |later: &Revision| later.digest == it.digest && (later.is_good() || !it.is_good());
+            all.iter().any(|later| later.number > it.number && replaces(later))
+        };
+        let Some(number) = spare.clone().find(is_repeated).or_else(|| spare.next()).map(|it| it.number) else { return };
+        all.retain(|it| it.number != number);
+    }
+}

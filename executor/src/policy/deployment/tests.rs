@@ -1,0 +1,169 @@
+use proptest::{prelude::*, sample::select, test_runner::RngSeed};
+use serde_json::json;
+
+use super::{objects::Object, *};
+
+fn run(default: &str, namespace: &str, plan: &str) -> Deployment {
+    Deployment {
+        design: "id".into(),
+        name: "shop".into(),
+        namespace: namespace.into(),
+        default_namespaces: vec![default.into()],
+        version: plan.into(),
+        plan: plan.into(),
+        ..Deployment::default()
+    }
+}
+
+fn object(name: &str) -> Object {
+    Object {
+        kind: "ConfigMap".into(),
+        api_version: "v1".into(),
+        namespace: "a".into(),
+        name: name.into(),
+        expires: false,
+    }
+}
+
+fn deploy(former: Option<&Deployment>, plan: &str, state: State, history_max: usize) -> Deployment {
+    let revision = Some(Revision { digest: plan.into(), ..Revision::default() });
+    let end = End { state, revision, history_max, objects: [object(plan)].into(), ..End::default() };
+    run("a", "a", plan).after(former, &end).unwrap()
+}
+
+fn history(runs: &[(&str, State)]) -> Deployment {
+    runs.iter().fold(None, |former, (plan, state)| Some(deploy(former.as_ref(), plan, *state, 10))).unwrap()
+}
+
+#[test]
+fn rollback_goes_to_the_last_good_revision() {
+    use State::{Deployed, PartlyChanged, RolledBack, Untouched};
+    for (runs, wanted) in [
+        (&[("a", Deployed)][..], None),
+        (&[("a", Deployed), ("b", Deployed)], Some(1)),
+        (&[("a", Deployed), ("b", Deployed), ("b", Untouched)], Some(1)),
+        (&[("a", Deployed), ("b", PartlyChanged), ("c", PartlyChanged)], Some(1)),
+        (&[("a", Deployed), ("b", Deployed), ("c", RolledBack)], Some(2)),
+        (&[("a", Deployed), ("b", Deployed), ("c", RolledBack), ("b", Deployed)], Some(1)),
+        (&[("a", Deployed), ("b", PartlyChanged), ("a", Deployed)], None),
+    ] {
+        assert_eq!(history(runs).last_good().map(|it| it.number), wanted, "{runs:?}");
+    }
+}
+
+#[test]
+fn copies_are_told_apart_and_one_deployment_is_found_from_any_context() {
+    let all = [run("test", "test", ""), run("prod", "prod", ""), run("ada", "shop", "")];
+    for (default, namespace, wanted) in
+        [("prod", "prod", Some(1)), ("prod", "shop", Some(1)), ("bob", "shop", Some(2)), ("new", "new", None)]
+    {
+        assert_eq!(position(&all, &run(default, namespace, "")), wanted);
+    }
+}
+
+#[test]
+fn undeploy_removes_the_record_only_if_nothing_of_it_stays() {
+    let former = history(&[("a", State::Deployed)]);
+    let undeploy = |default: &str, partial, left| {
+        let end = End {
+            undeploys: true,
+            state: State::Undeployed,
+            partial,
+            left,
+            objects: [object("a")].into(),
+            ..End::default()
+        };
+        run(default, "a", "").after(Some(&former), &end).map(|it| (it.state, it.revision, it.revisions.len()))
+    };
+    let (own, copies) = (Left { of_its_own: true, ..Left::default() }, Left { of_copies: true, ..Left::default() });
+    assert_eq!(undeploy("a", false, Left::default()), None);
+    assert_eq!(undeploy("a", false, copies), None);
+    assert_eq!(undeploy("a", false, own), Some((State::Undeployed, 0, 1)));
+    assert_eq!(undeploy("a", true, Left::default()), Some((State::Deployed, 0, 1)));
+    assert_eq!(undeploy("other", false, copies), Some((State::Deployed, 1, 1)));
+}
+
+#[test]
+fn later_record_wins_in_either_order() {
+    let first = history(&[("a", State::Deployed)]);
+    let of_a_release = Deployment { serial: 9, ..Deployment::default() };
+    for (old, new) in
+        [(&first, &deploy(Some(&first), "b", State::Deployed, 10)), (&first, &first.removed()), (&of_a_release, &first)]
+    {
+        for (one, other) in [(old, new), (new, old)] {
+            let mut all = vec![one.clone()];
+            merge(&mut all, vec![other.clone()]);
+            assert_eq!(all, std::slice::from_ref(new));
+        }
+    }
+}
+
+/// Clusters hold this text, so it has to stay readable.
+#[test]
+fn stored_record_is_read() {
+    let stored = json!([{
+        "design": "id", "name": "shop", "namespace": "a", "default_namespaces": ["a"], "serial": 2, "version": "1.2",
+        "state": "ROLLED_BACK", "revision": 1, "attempted": 2, "of_a_later_release": true,
+        "revisions": [{"number": 1, "digest": "ab", "namespace": "kube-system", "parts": 1, "state": "DEPLOYED"}, {"number": 2, "state": "NEW"}],
+    }]);
+    let all = parse(&stored.to_string());
+    assert_eq!((all[0].state, all[0].revisions[1].state), (State::RolledBack, State::Unknown));
+    assert_eq!(all[0].last_good().map(|it| (it.number, it.parts)), Some((1, 1)));
+    assert_eq!(parse(&text(&all)), all);
+    assert_eq!(parse("[{"), []);
+}
+
+#[test]
+fn record_of_many_copies_fits_into_an_annotation() {
+    let all: Vec<_> = (0..2_000).map(|number| run(&number.to_string(), "a", "")).collect();
+    assert!(text(&all).len() < MOST_BYTES + 2_000);
+    assert_eq!(parse(&text(&all)).last(), all.last());
+    let many: BTreeSet<_> = (0..10_000).map(|number| object(&format!("settings-{number}"))).collect();
+    assert_eq!(Objects::pack(&many).unwrap().unpack(), Some(many));
+}
+
+#[test]
+fn only_fields_that_others_own_alone_are_foreign_changes() {
+    let entry = |manager: &str, subresource: &str, fields| json!({"manager": manager, "subresource": subresource, "fieldsV1": fields});
+    let object = json!({"metadata": {"managedFields": [
+        entry("switchyard/id", "", json!({"f:spec": {"f:paused": {}}})),
+        entry("helm", "", json!({"f:spec": {"f:paused": {}}})),
+        entry("kubectl", "scale", json!({"f:spec": {"f:replicas": {}}})),
+        entry("operator", "status", json!({"f:metadata": {"f:labels": {"f:a": {}}}})),
+        entry("kube-controller-manager", "", json!({"f:metadata": {"f:annotations": {"f:revision": {}}}})),
+    ]}});
+    let changes: Vec<_> = health::foreign_changes(&object).into_iter().map(|(by, paths)| (by.manager, paths)).collect();
+    assert_eq!(changes, [("kubectl".to_owned(), vec!["spec.replicas".to_owned()])]);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn record_says_what_is_applied_and_keeps_the_way_back(
+        runs in prop::collection::vec((
+            select(vec!["a", "b", "c", "d", "e", "f"]),
+            select(vec![State::Deployed, State::PartlyChanged, State::RolledBack, State::Untouched]),
+        ), 1..40),
+        most in 1..6_usize,
+    ) {
+        let (mut record, mut applied, mut good) = (None::<Deployment>, "", None);
+        for (plan, state) in runs {
+            let next = deploy(record.as_ref(), plan, state, most);
+            let newest = |it: &Deployment| it.revisions.last().map_or(0, |it| it.number);
+            let before = record.as_ref().map_or(0, newest);
+            prop_assert!(newest(&next) == before || (newest(&next) == before + 1 && plan != applied));
+            if matches!(state, State::Deployed | State::PartlyChanged) {
+                applied = plan;
+                prop_assert_eq!(next.objects.as_ref().unwrap().unpack().unwrap(), [object(plan)].into());
+            }
+            good = if state == State::Deployed { Some(plan) } else { good };
+            prop_assert_eq!(next.applied().map_or("", |it| &it.digest), applied);
+            prop_assert_eq!(&next.version, applied);
+            prop_assert_eq!(next.revisions.iter().rfind(|it| it.state == State::Deployed).map(|it| &*it.digest), good);
+            let needed = if state == State::Deployed { 2 } else { 3 };
+            prop_assert!(next.revisions.len() <= most.max(needed));
+            record = Some(next);
+        }
+    }
+}

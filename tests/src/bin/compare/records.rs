@@ -1,0 +1,133 @@
+//! What the record of deployments costs: the requests of `list`, the time of `status`, and that of storing a revision.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, ensure};
+use switchyard_tests::{
+    programs,
+    sandbox::{ControlPlane, Folder},
+};
+
+use super::{apps, samples::Spread, table::Table};
+
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct Args {
+    /// File or folder with the manifests of an application.
+    application: PathBuf,
+    /// Number of small deployments that are listed.
+    #[arg(long, default_value_t = 200)]
+    deployments: usize,
+    /// Number of times that each command is timed.
+    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u16).range(1..))]
+    rounds: u16,
+}
+
+/// The command with a cluster of its own.
+struct Bench {
+    command: PathBuf,
+    home: Folder,
+    control_plane: ControlPlane,
+}
+
+impl Bench {
+    async fn start(has_audit: bool) -> anyhow::Result<Self> {
+        let builder = ControlPlane::builder();
+        let control_plane = if has_audit { builder.audit() } else { builder }.start().await?;
+        let home = Folder::new("compare")?;
+        home.write("kubeconfig", &control_plane.kubeconfig().to_string())?;
+        Ok(Self { command: programs::command().await?, home, control_plane })
+    }
+
+    /// Runs the command, and returns its milliseconds and its output.
+    fn run(&self, arguments: &str, input: Option<&Path>) -> anyhow::Result<(f64, String)> {
+        let mut process = Command::new(&self.command);
+        process.args(arguments.split(' ')).args(input.iter().flat_map(|path| [Path::new("-f"), path]));
+        process.env_clear().env("KUBECONFIG", self.home.path().join("kubeconfig")).env("HOME", self.home.path());
+        let start = Instant::now();
+        let output = process.stdin(Stdio::null()).output()?;
+        let time = start.elapsed().as_secs_f64() * 1e3;
+        // No pod runs here, so workloads are unhealthy.
+        let is_judged = arguments.starts_with("status") && output.status.code() == Some(4);
+        ensure!(
+            output.status.success() || is_judged,
+            "{process:?} failed: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        Ok((time, String::from_utf8(output.stdout)?))
+    }
+
+    fn config_map(&self, name: &str, value: usize) -> anyhow::Result<PathBuf> {
+        let metadata = format!("{{name: {name}, namespace: default}}");
+        self.home.write(
+            "one.yaml",
+            &format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {metadata}\ndata: {{mode: v{value}}}\n"),
+        )
+    }
+
+    /// Runs two commands in turn, each after one object has changed if `changes` is set. Returns their median times.
+    async fn pair(&self, args: &Args, lines: [&str; 2], changes: bool) -> anyhow::Result<[f64; 2]> {
+        let mut times: [Vec<f64>; 2] = Default::default();
+        for round in 0..usize::from(args.rounds) {
+            for who in [round % 2, 1 - round % 2] {
+                let mut line = lines[who].to_owned();
+                let deploys = line.starts_with("deploy");
+                if deploys {
+                    let changed = self.config_map("changing", if changes { 1 + 2 * round + who } else { 0 })?;
+                    line += &format!(" --yes --name application -f {}", changed.display());
+                }
+                apps::until_idle(&self.control_plane).await;
+                times[who].push(self.run(&line, deploys.then_some(&args.application))?.0);
+            }
+        }
+        let [one, other] = times.map(|times| Spread::of(times).map(|it| it.median).context("there are no rounds"));
+        Ok([one?, other?])
+    }
+}
+
+/// Measures, and writes `records.md` into `out`. Returns its text.
+pub(super) async fn measure(args: &Args, out: &Path) -> anyhow::Result<String> {
+    let bench = Bench::start(false).await?;
+    let first = format!("deploy --yes --name application -f {}", bench.config_map("changing", 0)?.display());
+    bench.run(&first, Some(&args.application))?;
+    let mut table = Table::new(&["what", "ms", "beside", "its ms", "ratio"]);
+    for (what, beside, lines, changes) in [
+        ("status", "unchanged deployment", ["status application", "deploy"], false),
+        ("one changed object, with its revision", "--history-max 0", ["deploy", "deploy --history-max 0"], true),
+    ] {
+        let [time, other] = bench.pair(args, lines, changes).await?;
+        table.row([
+            what.into(),
+            format!("{time:.0}"),
+            beside.into(),
+            format!("{other:.0}"),
+            format!("{:.2}", time / other),
+        ]);
+    }
+    drop(bench);
+    let text = format!("{}\n{}\n", table.markdown(), list(args.deployments).await?);
+    fs::write(out.join("records.md"), &text)?;
+    Ok(text)
+}
+
+async fn list(deployments: usize) -> anyhow::Result<String> {
+    let bench = Bench::start(true).await?;
+    for number in 0..deployments {
+        let name = format!("listed-{number}");
+        bench.run(&format!("deploy --yes --store none --name {name}"), Some(&bench.config_map(&name, 0)?))?;
+    }
+    let requests = async || {
+        // The API server writes its audit log shortly after each response.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let events = bench.control_plane.first().audit()?;
+        anyhow::Ok(events.iter().filter(|it| it.user_agent.starts_with("switchyard-executor")).count())
+    };
+    let before = requests().await?;
+    let (time, listed) = bench.run("list", None)?;
+    ensure!(listed.matches(" deployed ").count() == deployments, "deployments are missing:\n{listed}");
+    Ok(format!("list of {deployments} deployments: {time:.0} ms, requests: {}", requests().await? - before))
+}

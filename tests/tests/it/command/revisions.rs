@@ -1,0 +1,119 @@
+//! Revisions in the cluster: `history` and `rollback --name`.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+use switchyard_proto::derived;
+use switchyard_tests::sandbox::{Cluster, Sandbox};
+
+use super::{NEVER_READY, User, config_map, mode, records};
+use crate::{deletion::Api, world::World};
+
+async fn numbers(user: &User, name: &str) -> Vec<u64> {
+    let found = user.found(name).await;
+    found[0]["revisions"].as_array().into_iter().flatten().map(|it| it["number"].as_u64().unwrap()).collect()
+}
+
+async fn secrets(cluster: &Cluster, name: &str) -> usize {
+    records(cluster, name).await.iter().filter(|it| it.starts_with("Secret")).count()
+}
+
+#[tokio::test]
+async fn another_machine_rolls_back_to_the_last_good_revision() {
+    let cluster = World::shared().await.cluster();
+    let (user, ns) = User::of(cluster, "revisions").await;
+    let deploy = async |version: &str, more: &str, flags: &str| {
+        let secret = format!(
+            "---\napiVersion: v1\nkind: Secret\nmetadata: {{name: login}}\nstringData: {{pin: planted-pin-{version}}}\n"
+        );
+        user.write("a.yaml", &(config_map("one", version) + &secret + more));
+        user.run(&format!("switchyard deploy -f a.yaml --name {ns} -y --app-version {version} {flags}")).await
+    };
+    deploy("a", "", "").await.ends(0, &[]);
+    deploy("a", "", "--wait").await.ends(0, &["2 unchanged"]);
+    let runner = User::new(&cluster.kubeconfig_admin().to_string().replace("main", "prod"));
+    let rollback = format!("switchyard rollback --name {ns}");
+    runner.run(&format!("{rollback} -y")).await.ends(3, &[]).notes(&["no earlier revision"]);
+    deploy("b", "", "").await.ends(0, &[]);
+    deploy("c", NEVER_READY, "--wait --timeout 2s").await.ends(4, &[]);
+    deploy("d", NEVER_READY, "--dry-run").await.ends(0, &[]);
+    assert_eq!((numbers(&user, &ns).await, secrets(cluster, &ns).await), (vec![1, 2, 3], 3));
+
+    let preview = runner.run(&format!("{rollback} --prune --dry-run")).await;
+    preview
+        .ends(0, &[r#"data.mode: "c" → "b""#, "data.pin", "1 to DELETE"])
+        .notes(&["prod: going back to revision 2 (version b)"]);
+    assert!(!preview.out.contains("planted-pin") && !preview.out.contains(&STANDARD.encode("planted-pin-b")));
+    runner.run(&format!("{rollback} --prune -y")).await.ends(0, &["1 deleted"]);
+    assert_eq!(mode(cluster, &ns).await, "b");
+    let history = runner.run(&format!("switchyard history {ns}")).await;
+    history.ends(
+        0,
+        &["\n3 c failed, partly changed", "\n4 b deployed", "current, rollback to 2", "default of rollback\n2 b"],
+    );
+    runner.run("switchyard runs").await.ends(0, &[&format!("rollback to revision 2 {ns}")]);
+    runner.run(&format!("{rollback} --to 9 -y")).await.ends(3, &[]).notes(&["no revision 9", "1, 2, 3, 4"]);
+    runner.run(&format!("{rollback} --to 1 -y")).await.ends(0, &[]);
+    assert_eq!(mode(cluster, &ns).await, "a");
+
+    deploy("e", "", "--history-max 0").await.ends(0, &[]);
+    assert_eq!((numbers(&user, &ns).await.len(), &user.found(&ns).await[0]["revision"]), (5, &Value::Null));
+    deploy("f", "", "--history-max 2").await.ends(0, &[]);
+    assert_eq!((numbers(&user, &ns).await, secrets(cluster, &ns).await), (vec![5, 6], 2));
+    deploy("g", NEVER_READY, "--atomic --timeout 2s").await.ends(4, &[]);
+    user.run(&format!("switchyard list -n {ns}")).await.ends(0, &[&format!("{ns} f 6 failed, rolled back")]);
+
+    user.run(&format!("switchyard undeploy --name {ns} -y")).await.ends(0, &[]);
+    assert_eq!(records(cluster, &ns).await, [""; 0]);
+}
+
+#[tokio::test]
+async fn large_revision_is_split_and_one_that_lacks_a_part_is_refused() {
+    let cluster = World::shared().await.cluster();
+    let (user, ns) = User::of(cluster, "large-revision").await;
+    let noise = |seed: u32| {
+        (0..14_000_u32).map(|ix| STANDARD.encode(Sha256::digest(format!("{seed} {ix}")))).collect::<String>()
+    };
+    let large: String = (0..3).map(|seed| config_map(&format!("large-{seed}"), &noise(seed))).collect();
+    for (version, more) in [("a", &*large), ("b", "")] {
+        user.write("a.yaml", &(config_map("one", version) + more));
+        user.run(&format!("switchyard deploy -f a.yaml --name {ns} -y --prune")).await.ends(0, &[]);
+    }
+    assert_eq!(secrets(cluster, &ns).await, 3);
+    user.run(&format!("switchyard rollback --name {ns} -y")).await.ends(0, &["3 created"]);
+
+    let (api, id) = (Api::of(cluster).await, derived::id(&ns, ""));
+    let path = "/api/v1/namespaces/kube-system/secrets";
+    let all =
+        api.send("GET", &format!("{path}?labelSelector=switchyard.dev/revision-of={id}"), &Value::Null).await.unwrap();
+    let mut names = all["items"].as_array().unwrap().iter().map(|it| it["metadata"]["name"].as_str().unwrap());
+    api.send("DELETE", &format!("{path}/{}", names.find(|it| it.ends_with("-2")).unwrap()), &Value::Null)
+        .await
+        .unwrap();
+    user.run(&format!("switchyard rollback --name {ns} --to 1 -y")).await.ends(2, &[]).notes(&["gone or damaged"]);
+    user.run(&format!("switchyard undeploy --name {ns} -y")).await.ends(0, &[]);
+    assert_eq!(records(cluster, &ns).await, [""; 0]);
+}
+
+#[tokio::test]
+async fn each_cluster_goes_back_to_its_own_revision_and_has_only_its_own_objects() {
+    let control_plane = Sandbox::shared().await.unwrap().control_plane();
+    let [east, west] = [0, 1].map(|ix| &control_plane.clusters()[ix]);
+    let (user, ns) = (User::new(&control_plane.kubeconfig().to_string()), "own-revisions");
+    let both = format!("{},{}", east.name(), west.name());
+    let placed = format!("{both} --placement ConfigMap/{ns}/only={}", east.name());
+    for (version, contexts) in [("a", &*placed), ("b", east.name()), ("c", &*placed)] {
+        user.write("a.yaml", &(config_map("one", version) + &config_map("only", version)));
+        user.run(&format!(
+            "switchyard deploy -f a.yaml --name {ns} -n {ns} --create-namespace -y --context {contexts}"
+        ))
+        .await
+        .ends(0, &[]);
+    }
+
+    let back = user.run(&format!("switchyard rollback --name {ns} --context {both} -y")).await;
+
+    back.ends(0, &[]).notes(&["the revisions differ"]);
+    assert_eq!([mode(east, ns).await, mode(west, ns).await], ["b", "a"]);
+    assert!(super::config_maps(west, ns).await.get_opt("only").await.unwrap().is_none());
+}
