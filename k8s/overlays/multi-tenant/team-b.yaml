@@ -41,6 +41,20 @@ subjects:
     name: deployer
     namespace: team-b
 ---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: switchyard-leases
+  namespace: team-b
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: switchyard-leases
+subjects:
+  - kind: ServiceAccount
+    name: switchyard-executor
+    namespace: switchyard
+---
 # The executor may act as this ServiceAccount, and with the group of its namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role

@@ -44,3 +44,17 @@ rules:
   - apiGroups: [""]
     resources: ["events"]
     verbs: ["list"]
+  # They record the team's deployments.
+  - apiGroups: ["coordination.k8s.io"]
+    resources: ["leases"]
+    verbs: ["list"]
+---
+# The executor keeps that record, bound in each team's namespace.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: switchyard-leases
+rules:
+  - apiGroups: ["coordination.k8s.io"]
+    resources: ["leases"]
+    verbs: ["get", "create", "patch", "delete"]

@@ -134,7 +134,7 @@ impl Run<'_> {
         let (metadata, deadline) = (metadata.unwrap_or_default(), Instant::now() + plan.time_of_hook());
         let applied = match treatment {
             Treatment::Leave(why) => return Ok(Err(why)),
-            Treatment::Refuse => return Err(self.refusal(&place.subject, &metadata)),
+            Treatment::Refuse => return Err(self.refusal(&place.subject, &metadata).await),
             _ if plan.dry_run => {
                 let is_new = live.is_none() || treatment == Treatment::Replace;
                 return self.rehearse(&patch, is_new).await.map(Ok);
@@ -187,9 +187,12 @@ impl Run<'_> {
         }
     }
 
-    fn refusal(&self, subject: &Subject<'_>, present: &Metadata) -> Verdict {
+    async fn refusal(&self, subject: &Subject<'_>, present: &Metadata) -> Verdict {
         let (reason, whose) = match owner(present, &self.there.plan.design.id) {
-            Owner::Design(other) => (Reason::OwnedByDesign, format!("belongs to design {other}")),
+            Owner::Design(other) => (
+                Reason::OwnedByDesign,
+                format!("belongs to {}", self.cluster().describe(other, subject.namespace).await),
+            ),
             _ => (Reason::NotOurs, "is no hook, and was not deployed with this design".to_owned()),
         };
         let text = format!(

@@ -25,7 +25,12 @@ async fn jobs_of_the_manual_work_without_a_warning_on_fresh_runners() {
         let script = script.replace(" web ", &format!(" {ns} ")).replace("shop", &ns);
         let ran = runner.run(&format!("set -e; VERSION={version}\n{script}")).await;
         let page = std::fs::read_to_string(runner.folder.path().join("diff.md")).unwrap_or_default();
-        assert!(![&ran.out, &ran.err, &page].iter().any(|it| it.to_lowercase().contains("warning")), "{ran:?}\n{page}");
+        assert!(
+            ![&ran.out, &ran.err, &page]
+                .iter()
+                .any(|it| it.to_lowercase().replace(" 0 warnings", "").contains("warning")),
+            "{ran:?}\n{page}"
+        );
         (ran, page)
     };
     let [review, merge, back] = examples("docs/ci.md", "sh").try_into().unwrap();
