@@ -30,9 +30,9 @@ impl Seen {
         self.method == Method::PATCH && self.path.ends_with(end)
     }
 
-    /// Reports whether it could have changed something.
+    /// Reports whether it could have changed something. Asking who the user is takes a POST, but stores nothing.
     pub fn is_write(&self) -> bool {
-        self.method != Method::GET
+        self.method != Method::GET && !self.path.ends_with("/selfsubjectreviews")
     }
 
     /// Reports whether it reads or writes the Lease with which an executor locks a design.

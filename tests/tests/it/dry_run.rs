@@ -129,8 +129,9 @@ async fn every_component_is_answered_and_nothing_changes() {
         .collect();
     assert!(writes.len() >= 4);
     let real: Vec<_> = writes.iter().filter(|event| !event.uri.contains("dryRun=All")).collect();
-    // Only what the test itself deployed.
-    assert_eq!(real.len(), 2, "{real:#?}");
+    // Only what the test itself deployed, and three requests for the Lease beside the first of them.
+    assert_eq!(real.len(), 2 + 3, "{real:#?}");
+    assert!(real.iter().all(|event| !event.user_agent.contains(&outcome.summary.run_id)), "{real:#?}");
 }
 
 /// L11: objects whose definition is in the design are checked without an API server, with the result that an API server would

@@ -56,9 +56,9 @@ async fn what_was_deployed_goes_dependents_first_and_comes_again() {
         .filter(|event| event.verb == "delete" && event.user.username == "sandbox-admin")
         .filter_map(|event| event.object)
         .filter(|object| object.namespace == namespace || object.name == namespace)
-        .map(|object| object.name)
+        .map(|object| if object.resource == "leases" { "the Lease".into() } else { object.name })
         .collect();
-    assert_eq!(deleted, ["web", "api", "db", namespace.as_str()]);
+    assert_eq!(deleted, ["web", "api", "db", namespace.as_str(), "the Lease"]);
 
     let again = world.run(undeploy(&design)).await;
     assert_eq!(again.verdict(), Verdict::Succeeded);

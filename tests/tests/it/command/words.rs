@@ -46,7 +46,7 @@ async fn crashing_container_shows_the_end_of_its_log_without_secrets() {
     user.write("a.yaml", &format!("{NEVER_READY}{secret}"));
     user.run("switchyard deploy -f a.yaml --name words-crash -y").await.ends(0, &[]);
     let pods = format!("/api/v1/namespaces/{ns}/pods");
-    let pod = async || api.send("GET", &pods, &json!(null)).await.unwrap()["items"][0]["metadata"]["name"].take();
+    let pod = async || api.send("GET", &pods, &json!(null)).await.unwrap()["items"][0]["metadata"]["name"].clone();
     eventually("a pod is created", async || pod().await.is_string()).await;
     let path = format!("{pods}/{}", pod().await.as_str().unwrap());
     let container = json!({"name": "web", "image": "i", "imageID": "", "ready": false, "restartCount": 4,

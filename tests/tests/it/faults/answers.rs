@@ -87,7 +87,7 @@ async fn a_lost_answer_is_looked_into_also_after_other_troubles() {
 #[tokio::test]
 async fn a_lost_answer_that_cannot_be_looked_into_for_lack_of_credentials_is_indeterminate() {
     let stage = Stage::set("lost-and-expired").await;
-    stage.east.add(Rule::patch("/lost", Fault::Lose(Loss::HalfBody)).times(1));
+    stage.east.add(Rule::patch("/configmaps/lost", Fault::Lose(Loss::HalfBody)).times(1));
     let unauthorised = Canned::refusal(401, "Unauthorized", "Unauthorized", Value::Null);
     stage.east.add(Rule::patch("/configmaps/", Fault::Answer(unauthorised)));
     let draft = Draft::on(&["east"]).apply("lost", &[], &stage.config_map("lost")).apply(

@@ -159,8 +159,8 @@ async fn a_drain_that_runs_out_of_time_gives_every_run_its_account() {
         assert!(error.reason == "ANSWER_LOST" && error.message.contains("cluster east"), "{error:?}");
         assert_eq!(outcome.summary.cancelled_by(), CancelledBy::Shutdown);
         let frees = |seen: &Seen| seen.path.contains("/leases/") && seen.body.ends_with(br#""value":""}]"#);
-        stage.east.wait_for(1, frees).await.unwrap();
-        assert_eq!(stage.east.count(frees), 1, "the lock is let go of");
+        stage.east.wait_for(2, frees).await.unwrap();
+        assert_eq!(stage.east.count(frees), 2, "both Leases are released");
         let status = program.process().wait(LIMIT).await;
         assert!(status.is_some_and(|status| !status.success()), "not all was waited for: {}", program.log());
     }

@@ -238,8 +238,8 @@ async fn lock_needs_its_namespace_and_not_the_right() {
         let outcome = stage.try_run(&draft, access()).await.unwrap();
         // Case 262: it is reported in the run, not only in the log.
         let warnings = &outcome.started().unwrap().warnings;
-        let text = "the credentials for cluster east have no rights to Leases in namespace kube-system";
-        assert!(warnings.len() == 1 && warnings[0].contains(text), "{warnings:?}");
+        let text = format!("cluster east have no rights to Leases in namespace {} or kube-system", stage.namespace);
+        assert!(warnings.len() == 1 && warnings[0].contains(&text), "{warnings:?}");
         outcome.verdict() == Verdict::Succeeded
     })
     .await;
@@ -269,7 +269,9 @@ async fn lock_whose_taking_was_not_answered_is_taken_and_let_go_of() {
         let id = design();
         let draft = chain(&stage, &["east"], 1).design(&id);
         // One request creates it, and the other takes the existing one.
-        for rule in [Rule::any("/leases", fault.clone()).after(1).times(1), Rule::patch("/leases/", fault).times(1)] {
+        for rule in
+            [Rule::any("/kube-system/leases", fault.clone()).after(1).times(1), Rule::patch("/leases/", fault).times(1)]
+        {
             stage.east.add(rule);
             let outcome = stage.try_run(&draft, stage.access_for(&draft)).await.unwrap();
             assert_eq!(outcome.verdict(), Verdict::Succeeded, "{name}");
@@ -284,14 +286,15 @@ async fn lock_whose_taking_was_not_answered_is_taken_and_let_go_of() {
 async fn long_retry_after_delays_the_taking_of_a_lease_and_fails_nothing() {
     let stage = Stage::set_with("taking-throttled", &[]).await;
     let (_program, client) = with_short_terms(Some(10)).await;
-    stage.east.add(Rule::patch("/leases/", Fault::Answer(Canned::status(429).retry_after(10))).times(1));
+    let lock = "/kube-system/leases/";
+    stage.east.add(Rule::patch(lock, Fault::Answer(Canned::status(429).retry_after(10))).times(1));
     let id = design();
     let draft = chain(&stage, &["east", "west"], 1).design(&id);
 
     let outcome = client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap().finish().await.unwrap();
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:?}", outcome.summary);
-    let sent: Vec<_> = stage.east.seen().into_iter().filter(|seen| seen.path.contains("/leases/")).collect();
+    let sent: Vec<_> = stage.east.seen().into_iter().filter(|seen| seen.path.contains(lock)).collect();
     assert!(sent[1].at - sent[0].at >= Duration::from_secs(10));
     assert!(is_free(&stage, "east", &id).await && is_free(&stage, "west", &id).await);
 }
@@ -303,7 +306,9 @@ async fn long_retry_after_delays_the_release_of_a_lease_and_leaves_none_behind()
     let draft = chain(&stage, &["east"], 1).design(&id);
     assert_eq!(stage.run(&draft).await.verdict(), Verdict::Succeeded);
     // The first PATCH takes the Lease.
-    stage.east.add(Rule::patch("/leases/", Fault::Answer(Canned::status(429).retry_after(5))).after(1).times(1));
+    stage
+        .east
+        .add(Rule::patch("/kube-system/leases/", Fault::Answer(Canned::status(429).retry_after(5))).after(1).times(1));
 
     assert_eq!(stage.run(&draft).await.verdict(), Verdict::Succeeded);
 
@@ -384,7 +389,7 @@ fn assert_lost(stage: &Stage, outcome: &client::Outcome, why: &str) {
 #[tokio::test]
 async fn run_that_cannot_renew_its_lock_starts_nothing_more() {
     let stage = Stage::set_with("no-renewal", &[]).await;
-    stage.east.add(Rule::patch("/leases/", Fault::Answer(Canned::status(503))).after(1));
+    stage.east.add(Rule::patch("/kube-system/leases/", Fault::Answer(Canned::status(503))).after(1));
     let (_program, client) = with_short_terms(Some(11)).await;
     let locked = Locked::begin(&stage, &client).await;
     let design = locked.design.clone();
@@ -412,12 +417,12 @@ async fn run_whose_lock_has_gone_stops_and_makes_none_anew() {
 #[tokio::test]
 async fn renewal_whose_answer_is_lost_is_made_up_for() {
     let stage = Stage::set_with("renewal-lost", &[]).await;
-    stage.east.add(Rule::patch("/leases/", Fault::Lose(Loss::GatewayTimeout)).after(1).times(1));
+    stage.east.add(Rule::patch("/kube-system/leases/", Fault::Lose(Loss::GatewayTimeout)).after(1).times(1));
     let (_program, client) = with_short_terms(None).await;
     let locked = Locked::begin(&stage, &client).await;
     let design = locked.design.clone();
     // Two requests create it.
-    within(stage.east.wait_for(3, |seen| seen.is_write() && seen.path.contains("/leases"))).await.unwrap();
+    within(stage.east.wait_for(3, |seen| seen.is_write() && seen.path.contains("/kube-system/leases"))).await.unwrap();
     locked.gate.open();
     let outcome = locked.end().await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded);

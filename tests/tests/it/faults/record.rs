@@ -60,7 +60,7 @@ async fn lease_stays_between_runs_and_says_what_the_design_has_and_how_its_last_
     let second = first.clone().apply("secret", &[], &marked(secret(&stage), &id));
     let about_leases = |seen: &Seen| seen.path.contains("/leases");
 
-    // The Lease is created, taken by the second run, and updated once more if there are new kinds.
+    // Each of the two Leases is created, taken by the second run, and updated once more if there are new kinds.
     for (draft, requests, kinds) in
         [(&first, 3, "v1/ConfigMap"), (&first, 2, "v1/ConfigMap"), (&second, 3, "v1/ConfigMap,v1/Secret")]
     {
@@ -68,7 +68,7 @@ async fn lease_stays_between_runs_and_says_what_the_design_has_and_how_its_last_
         let outcome = stage.run(draft).await;
         assert_eq!(outcome.verdict(), Verdict::Succeeded);
         assert_eq!(outcome.started().unwrap().warnings, [""; 0]);
-        assert_eq!(stage.east.count(about_leases), requests);
+        assert_eq!(stage.east.count(about_leases), 2 * requests);
         let Said { holder, kinds: known, last_run } = said(&stage, "east", &id).await.unwrap();
         assert_eq!((holder.as_str(), known.as_str()), ("", kinds));
         assert_eq!(last_run["run"], outcome.summary.run_id.as_str());

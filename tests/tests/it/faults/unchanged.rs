@@ -92,14 +92,14 @@ async fn design_that_is_as_it_was_costs_lists_and_no_write_and_one_change_costs_
     let (outcome, lists, patches) = deployed.again().await;
     assert_eq!((lists, patches), (1, 0));
     (0..200).for_each(|ix| assert_left(&outcome, &format!("component-{ix}")));
-    // In addition to the lists: the check of the cluster, one request for the kinds' schemas, and the Lease.
+    // In addition to the lists: the check of the cluster, one request for the kinds' schemas, and the two Leases.
     let seen = deployed.stage.east.seen();
     let of_a_run = |seen: &Seen| {
         let asked = ["/version", "/api", "/api/v1", "/api/v1/replicationcontrollers", "/openapi/v3"];
         asked.contains(&seen.path.as_str()) || seen.path.contains("/leases/")
     };
     let rest: Vec<_> = seen.iter().filter(|seen| !is_list(seen) && !of_a_run(seen)).collect();
-    assert!(rest.is_empty() && seen.len() <= 8, "{rest:?}");
+    assert!(rest.is_empty() && seen.len() <= 10, "{rest:?}");
 
     deployed.objects[77]["data"]["key"] = json!("changed");
     let (outcome, lists, patches) = deployed.again().await;
