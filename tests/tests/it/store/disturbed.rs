@@ -158,7 +158,8 @@ async fn disturb(
         stage.fleet.member(owner).log().lines().any(|line| line.contains(LOST) && line.contains(&id))
     };
     let writes = |stage: &Stage| {
-        let is_ours = |seen: &Seen| seen.is_write() && seen.path.contains(&app.namespace);
+        // It tries to release its Leases, which changes nothing once they have another holder.
+        let is_ours = |seen: &Seen| seen.is_write() && !seen.is_about_a_lock() && seen.path.contains(&app.namespace);
         stage.proxies.iter().map(|proxy| proxy.count(is_ours)).sum::<usize>()
     };
     let outcome = match disturbance {
