@@ -118,6 +118,7 @@ pub enum Fault {
 pub struct Rule {
     method: Option<Method>,
     path: String,
+    spares_locks: bool,
     is_whole: bool,
     watches: bool,
     skip: u32,
@@ -132,6 +133,7 @@ impl Rule {
         Self {
             method: None,
             path: path.to_owned(),
+            spares_locks: false,
             is_whole: false,
             watches: false,
             skip: 0,
@@ -167,6 +169,12 @@ impl Rule {
         Self { is_whole: true, ..self }
     }
 
+    /// Leaves out the requests about the Leases of a design.
+    #[must_use]
+    pub fn sparing_locks(self) -> Self {
+        Self { spares_locks: true, ..self }
+    }
+
     /// Skips the first `skip` matching requests.
     #[must_use]
     pub fn after(self, skip: u32) -> Self {
@@ -184,6 +192,7 @@ impl Rule {
         let fits = self.method.as_ref().is_none_or(|method| *method == seen.method)
             && if self.is_whole { seen.path == self.path } else { seen.path.contains(&self.path) }
             && (!self.watches || seen.is_watch())
+            && !(self.spares_locks && seen.is_about_a_lock())
             && self.times != Some(0);
         if !fits {
             return false;

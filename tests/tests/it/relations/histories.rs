@@ -222,7 +222,9 @@ impl History<'_> {
         moment: usize,
     ) -> anyhow::Result<(Outcome, bool)> {
         let (proxy, gate, scope) = (Proxy::before(&self.clusters[at]).await?, Gate::shut(), format!("/{}/", self.id));
-        proxy.add(Rule::any(&scope, Fault::Hold(gate.clone())).after(moment.try_into().unwrap_or(u32::MAX)));
+        proxy.add(
+            Rule::any(&scope, Fault::Hold(gate.clone())).sparing_locks().after(moment.try_into().unwrap_or(u32::MAX)),
+        );
         let access = self.clusters.iter().enumerate().map(|(ix, cluster)| {
             let kubeconfig = if ix == at { proxy.kubeconfig() } else { cluster.kubeconfig_admin() };
             client::kubeconfig(cluster.name(), kubeconfig.to_string())
@@ -233,7 +235,11 @@ impl History<'_> {
             async |holder: &str| self.apis[at].patch(&lease, &json!({"spec": {"holderIdentity": holder}})).await;
         let mut is_disturbed = false;
         let disturb = async {
-            while proxy.wait_for(moment.saturating_add(1), |seen| seen.path.contains(&scope)).await.is_err() {}
+            while proxy
+                .wait_for(moment.saturating_add(1), |seen| seen.path.contains(&scope) && !seen.is_about_a_lock())
+                .await
+                .is_err()
+            {}
             is_disturbed = true;
             match trouble {
                 Trouble::Paused => proxy.add(Rule::any("/", Fault::Ignore)),
