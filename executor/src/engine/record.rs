@@ -31,7 +31,7 @@ use crate::{
     },
     policy::{
         deployment::{
-            Deployment, End,
+            Deployment, End, Left,
             objects::{self, Objects},
             revisions::Revision,
         },
@@ -215,7 +215,7 @@ impl Recording {
             history_max: plan.options.history_max,
         };
         let after = record.after.get_or_init(|| run.after(record.former.as_ref(), &end));
-        if let Err(Failure { message, .. }) = self.delete_unnamed(record, after.as_ref(), deadline).await {
+        if let Err(Failure { message, .. }) = self.delete_unnamed(record, after.as_ref(), end.left, deadline).await {
             warnings.push(capped(&format!(
                 "a revision that is no longer needed stays on cluster {}: {message}",
                 cluster.name
@@ -228,6 +228,7 @@ impl Recording {
         &self,
         record: &OnCluster,
         after: Option<&Deployment>,
+        left: Left,
         deadline: Instant,
     ) -> Result<(), Failure> {
         let Some(former) = &record.former else { return Ok(()) };
@@ -237,7 +238,8 @@ impl Recording {
         let is_in_reach = |it: &&Revision| record.cluster.scope.get().is_none_or(|scope| scope.contains(&it.namespace));
         let mut unnamed: Vec<_> = former.revisions.iter().filter(is_in_reach).collect();
         unnamed.retain(|it| !named.iter().any(|named| named.shares_secrets_with(it)));
-        if after.is_none() && record.others.is_empty() {
+        // A Lease that was lost or is full does not name every copy, so only the search shows that no other has revisions.
+        if after.is_none() && record.others.is_empty() && left.is_nothing && !left.of_copies {
             let mut namespaces: BTreeSet<_> = unnamed.iter().map(|it| &it.namespace).collect();
             namespaces.extend(record.namespaces.first().filter(|_| former.is_removed));
             if join_all(namespaces.into_iter().map(|it| revisions.delete_all(it))).await.iter().all(Result::is_ok) {

@@ -7,7 +7,10 @@ use switchyard_proto::derived;
 use switchyard_tests::sandbox::{Cluster, Sandbox};
 
 use super::{NEVER_READY, User, config_map, mode, records};
-use crate::{deletion::Api, world::World};
+use crate::{
+    deletion::{Api, lease},
+    world::World,
+};
 
 async fn numbers(user: &User, name: &str) -> Vec<u64> {
     let found = user.found(name).await;
@@ -116,4 +119,21 @@ async fn each_cluster_goes_back_to_its_own_revision_and_has_only_its_own_objects
     back.ends(0, &[]).notes(&["the revisions differ"]);
     assert_eq!([mode(east, ns).await, mode(west, ns).await], ["b", "a"]);
     assert!(super::config_maps(west, ns).await.get_opt("only").await.unwrap().is_none());
+}
+
+#[tokio::test]
+async fn undeploy_of_one_copy_keeps_the_revisions_of_another_that_the_lock_has_forgotten() {
+    let cluster = World::shared().await.cluster();
+    let (user, name) = User::of(cluster, "forgotten").await;
+    let flags = |copy: &str| format!("--name {name} -n {name}-{copy} -y");
+    for (copy, version) in [("prod", "a"), ("prod", "b"), ("test", "a")] {
+        user.write("a.yaml", &config_map("one", version));
+        user.run(&format!("switchyard deploy -f a.yaml --create-namespace {}", flags(copy))).await.ends(0, &[]);
+    }
+    Api::of(cluster).await.delete(&lease(&derived::id(&name, ""))).await;
+
+    user.run(&format!("switchyard undeploy {}", flags("test"))).await.ends(0, &["1 deleted"]);
+
+    user.run(&format!("switchyard rollback {}", flags("prod"))).await.ends(0, &[]);
+    assert_eq!(mode(cluster, &format!("{name}-prod")).await, "a");
 }
