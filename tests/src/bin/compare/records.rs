@@ -3,15 +3,17 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
-    time::{Duration, Instant},
+    process::Stdio,
+    time::Instant,
 };
 
 use anyhow::{Context as _, ensure};
 use switchyard_tests::{
+    fault::Proxy,
     programs,
     sandbox::{ControlPlane, Folder},
 };
+use tokio::process::Command;
 
 use super::{apps, samples::Spread, table::Table};
 
@@ -35,21 +37,20 @@ struct Bench {
 }
 
 impl Bench {
-    async fn start(has_audit: bool) -> anyhow::Result<Self> {
-        let builder = ControlPlane::builder();
-        let control_plane = if has_audit { builder.audit() } else { builder }.start().await?;
+    async fn start() -> anyhow::Result<Self> {
+        let control_plane = ControlPlane::builder().start().await?;
         let home = Folder::new("compare")?;
         home.write("kubeconfig", &control_plane.kubeconfig().to_string())?;
         Ok(Self { command: programs::command().await?, home, control_plane })
     }
 
     /// Runs the command, and returns its milliseconds and its output.
-    fn run(&self, arguments: &str, input: Option<&Path>) -> anyhow::Result<(f64, String)> {
+    async fn run(&self, arguments: &str, input: Option<&Path>) -> anyhow::Result<(f64, String)> {
         let mut process = Command::new(&self.command);
         process.args(arguments.split(' ')).args(input.iter().flat_map(|path| [Path::new("-f"), path]));
         process.env_clear().env("KUBECONFIG", self.home.path().join("kubeconfig")).env("HOME", self.home.path());
         let start = Instant::now();
-        let output = process.stdin(Stdio::null()).output()?;
+        let output = process.stdin(Stdio::null()).output().await?;
         let time = start.elapsed().as_secs_f64() * 1e3;
         // No pod runs here, so workloads are unhealthy.
         let is_judged = arguments.starts_with("status") && output.status.code() == Some(4);
@@ -81,7 +82,7 @@ impl Bench {
                     line += &format!(" --yes --name application -f {}", changed.display());
                 }
                 apps::until_idle(&self.control_plane).await;
-                times[who].push(self.run(&line, deploys.then_some(&args.application))?.0);
+                times[who].push(self.run(&line, deploys.then_some(&args.application)).await?.0);
             }
         }
         let [one, other] = times.map(|times| Spread::of(times).map(|it| it.median).context("there are no rounds"));
@@ -91,9 +92,9 @@ impl Bench {
 
 /// Measures, and writes `records.md` into `out`. Returns its text.
 pub(super) async fn measure(args: &Args, out: &Path) -> anyhow::Result<String> {
-    let bench = Bench::start(false).await?;
+    let bench = Bench::start().await?;
     let first = format!("deploy --yes --name application -f {}", bench.config_map("changing", 0)?.display());
-    bench.run(&first, Some(&args.application))?;
+    bench.run(&first, Some(&args.application)).await?;
     let mut table = Table::new(&["what", "ms", "beside", "its ms", "ratio"]);
     for (what, beside, lines, changes) in [
         ("status", "unchanged deployment", ["status application", "deploy"], false),
@@ -115,19 +116,14 @@ pub(super) async fn measure(args: &Args, out: &Path) -> anyhow::Result<String> {
 }
 
 async fn list(deployments: usize) -> anyhow::Result<String> {
-    let bench = Bench::start(true).await?;
+    let bench = Bench::start().await?;
     for number in 0..deployments {
         let name = format!("listed-{number}");
-        bench.run(&format!("deploy --yes --store none --name {name}"), Some(&bench.config_map(&name, 0)?))?;
+        bench.run(&format!("deploy --yes --store none --name {name}"), Some(&bench.config_map(&name, 0)?)).await?;
     }
-    let requests = async || {
-        // The API server writes its audit log shortly after each response.
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        let events = bench.control_plane.first().audit()?;
-        anyhow::Ok(events.iter().filter(|it| it.user_agent.starts_with("switchyard-executor")).count())
-    };
-    let before = requests().await?;
-    let (time, listed) = bench.run("list", None)?;
+    let proxy = Proxy::before(bench.control_plane.first()).await?;
+    bench.home.write("kubeconfig", &proxy.kubeconfig().to_string())?;
+    let (time, listed) = bench.run("list", None).await?;
     ensure!(listed.matches(" deployed ").count() == deployments, "deployments are missing:\n{listed}");
-    Ok(format!("list of {deployments} deployments: {time:.0} ms, requests: {}", requests().await? - before))
+    Ok(format!("list of {deployments} deployments: {time:.0} ms, requests: {}", proxy.seen().len()))
 }
