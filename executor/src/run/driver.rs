@@ -43,8 +43,8 @@ use crate::{
         removal::OwnRights,
         target::{Clusters, StepIx, Target, Targets},
     },
-    policy::deployment::Left,
     policy::{
+        deployment::Left,
         responses::{
             classify::Verdict,
             failure::{Failure, Reason},
@@ -149,7 +149,7 @@ pub(crate) async fn run<F: Actions>(
     let warnings = before_summary(RunEnding {
         verdict,
         left: left_overs.left(),
-        states: driver.account.final_states(verdict),
+        states: driver.account.cluster_states(),
         none_left: left_overs.none_left(),
         inventories: left_overs.inventories.clone(),
     })

@@ -544,12 +544,6 @@ impl Account {
         (self.states.marks(plan, of_left_overs.chain(self.hooks.marks())), run)
     }
 
-    /// Returns the state in which the run leaves each cluster.
-    pub(crate) fn final_states(&self, verdict: v1::Verdict) -> Clusters<v1::DeploymentState> {
-        let (marks, run) = self.marks(verdict);
-        marks.into_iter().map(|mark| state::of_cluster(mark, run)).collect()
-    }
-
     /// Writes the summary, which is the last event. Every step must have ended. `is_first_run` means that the design had no
     /// Lease on any cluster.
     pub(crate) fn run_ended(self, verdict: v1::Verdict, is_first_run: bool, more_warnings: Vec<String>) -> Finished {
