@@ -162,7 +162,9 @@ impl ByAdapter<'_> {
             }
         }
         if !removes && attempt.result.is_ok() {
-            attempt.warnings.extend(looks.iter().filter_map(|look| look.taken(called)));
+            for look in &looks {
+                attempt.warnings.extend(look.taken(self.cx.cluster(look.at), called).await);
+            }
             if self.cx.plan.options.wait_until_ready {
                 order.progress.written();
                 join_all(attempt.checked.iter_mut().map(|checked| self.until_ready(work, checked, order))).await;

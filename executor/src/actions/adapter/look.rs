@@ -131,8 +131,9 @@ impl Look {
     }
 
     /// Returns a warning if an existing object has become the design's (L1).
-    pub(super) fn taken(&self, before: &[&(ClusterIx, Before)]) -> Option<String> {
+    pub(super) async fn taken(&self, on: &Cluster, before: &[&(ClusterIx, Before)]) -> Option<String> {
         self.as_declared()?;
+        let Seen::There(there) = &self.seen else { return None };
         let (_, before) = before.iter().find(|(at, _)| *at == self.at)?;
         let Before::There { taken: Some(taken), .. } = before else { return None };
         let cluster = &self.cluster;
@@ -143,7 +144,10 @@ impl Look {
                      design"
                 )
             }
-            Taken::From(other) => format!("on cluster {cluster} it belonged to design {other} and was taken over"),
+            Taken::From(other) => {
+                let other = on.describe(other, &there.object.namespace).await;
+                format!("on cluster {cluster} it belonged to {other} and was taken over")
+            }
         })
     }
 }
@@ -216,7 +220,7 @@ impl ByAdapter<'_> {
             let next = Instant::now() + PAUSE;
             if next > (began + limit).min(deadline) || task.order.stop.is_cancelled() {
                 let lingers = is_deleted.then(|| remove::lingering(cluster, &object));
-                return self.there(&subject, object.metadata, before, Vec::new(), lingers);
+                return self.there(cluster, &subject, object.metadata, before, Vec::new(), lingers).await;
             }
             if is_deleted {
                 task.order.progress.written();
@@ -236,7 +240,7 @@ impl ByAdapter<'_> {
         match Metadata::deserialize(&found["metadata"]) {
             Ok(metadata) => {
                 let lingers = metadata.deletion_timestamp.as_ref().map(|since| format!("being deleted since {since}"));
-                self.there(&subject, metadata, before, self.differs(object, &found), lingers)
+                self.there(cluster, &subject, metadata, before, self.differs(object, &found), lingers).await
             }
             Err(_) => Seen::Unknown("the answer is not an object".into()),
         }
@@ -254,8 +258,9 @@ impl ByAdapter<'_> {
         compare::to_diffs(&differs, &secrets)
     }
 
-    fn there(
+    async fn there(
         &self,
+        cluster: &Cluster,
         subject: &Subject<'_>,
         metadata: Metadata,
         before: &Before,
@@ -276,7 +281,10 @@ impl ByAdapter<'_> {
         let foreign = match owner(&metadata, &self.cx.plan.design.id) {
             Owner::Ours => None,
             Owner::Nobody => Some((Reason::NotOurs, "an object without the design's mark".to_owned())),
-            Owner::Design(other) => Some((Reason::OwnedByDesign, format!("an object of design {other}"))),
+            Owner::Design(other) => Some((
+                Reason::OwnedByDesign,
+                format!("an object of {}", cluster.describe(other, subject.namespace).await),
+            )),
         };
         let object = ObjectId {
             api_version: subject.api_version.into(),

@@ -9,7 +9,7 @@ use kube::{
     api::{DeleteParams, Patch, PatchParams, PostParams},
 };
 use serde_json::json;
-use switchyard_proto::v1::{Change, Outcome, PlanRequest, RunOptions, Verdict};
+use switchyard_proto::v1::{Change, Existing, Outcome, PlanRequest, RunOptions, Verdict};
 use switchyard_tests::{client, sandbox::Cluster};
 
 use super::{
@@ -67,6 +67,21 @@ async fn object_of_another_design_on_one_cluster_keeps_the_adapter_from_being_ca
 
     assert_eq!(run(undeploy(&of_other)).await.verdict(), Verdict::Succeeded);
     up_and_down(&request).await;
+}
+
+#[tokio::test]
+async fn takeover_through_an_adapter_names_the_deployment_that_had_the_object() {
+    let namespace = namespace("foreign-named").await;
+    let other = Design::new().config_map("routes", &namespace, &[]);
+    assert_eq!(run(client::deploy(other.text(), &["east", "west"])).await.verdict(), Verdict::Succeeded);
+    let (design, named) = (routes_and_front(&namespace), format!("the deployment Test (design {})", other.id()));
+    for (knobs, words) in [(&["--ok-nothing"][..], "has an object of"), (&[], "it belonged to")] {
+        let adapter = adapter(knobs).await;
+        let options = Some(RunOptions { existing: Existing::TakeOver.into(), ..RunOptions::default() });
+        let outcome = run(PlanRequest { options, ..deploy(&design, of(&adapter)) }).await;
+        let result = format!("{:?}", by_adapter(&outcome, "routes"));
+        assert!(result.contains(&format!("{words} {named}")), "{result}");
+    }
 }
 
 #[tokio::test]
