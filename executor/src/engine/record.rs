@@ -62,6 +62,12 @@ struct Draft {
     content: OnceCell<Option<Content>>,
 }
 
+/// The plan as a revision of one cluster.
+enum Prepared<'a> {
+    Known(&'a Revision),
+    New { digest: &'a String, content: &'a Content },
+}
+
 /// The revision on each cluster, or why it could not be stored; `None` where there is to be none.
 type Stored = Arc<Vec<Option<Result<Revision, Failure>>>>;
 
@@ -108,16 +114,22 @@ impl Recording {
         Arc::new(join_all(all).await)
     }
 
-    async fn store_on(
-        &self,
+    /// Does the part of [`store`](Self::store) that takes processor time, for the first cluster. Most others get the same steps.
+    pub(super) async fn prepare(&self, plan: &Plan, locks: &Locks) {
+        if let Some(Some(record)) = locks.records.first() {
+            self.prepare_for(plan, 0.into(), record).await;
+        }
+    }
+
+    async fn prepare_for<'a>(
+        &'a self,
         plan: &Plan,
         at: ClusterIx,
-        record: &OnCluster,
-        deadline: Instant,
-    ) -> Option<Result<Revision, Failure>> {
+        record: &'a OnCluster,
+    ) -> Option<Result<Prepared<'a>, Failure>> {
         let (former, draft) = (record.former.as_ref(), self.drafts.get(at)?);
         if let Some(applied) = former.filter(|it| it.plan == plan.id).and_then(Deployment::applied) {
-            return Some(Ok(applied.clone()));
+            return Some(Ok(Prepared::Known(applied)));
         }
         let source = Source { parts: self.parts.clone()?, cluster: plan.clusters[at].clone() };
         let copy = source.clone();
@@ -125,12 +137,27 @@ impl Recording {
         let failed = |text: &str| Some(Err(Failure::new(Reason::TooLarge, text)));
         let Some(digest) = digest else { return failed("the plan cannot be read") };
         if let Some(repeated) = former.and_then(|it| it.repeated(digest)) {
-            return Some(Ok(repeated.clone()));
+            return Some(Ok(Prepared::Known(repeated)));
         }
         let content =
             draft.content.get_or_init(|| async { spawn_blocking(move || source.content()).await.ok()? }).await;
         let Some(content) = content.as_ref().filter(|it| it.parts() <= MOST_PARTS) else {
             return failed(&format!("the compressed plan does not fit into {MOST_PARTS} Secrets"));
+        };
+        Some(Ok(Prepared::New { digest, content }))
+    }
+
+    async fn store_on(
+        &self,
+        plan: &Plan,
+        at: ClusterIx,
+        record: &OnCluster,
+        deadline: Instant,
+    ) -> Option<Result<Revision, Failure>> {
+        let (digest, content) = match self.prepare_for(plan, at, record).await? {
+            Ok(Prepared::New { digest, content }) => (digest, content),
+            Ok(Prepared::Known(revision)) => return Some(Ok(revision.clone())),
+            Err(failure) => return Some(Err(failure)),
         };
         let revisions = Revisions { cluster: &record.cluster, design: &self.deployment.design, deadline };
         let mut result = None;

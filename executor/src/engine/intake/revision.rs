@@ -24,6 +24,8 @@ use crate::kubernetes::{client::access, objects::revisions::Content};
 pub(crate) const FIELD: &str = "stored.revision";
 /// The fastest level, since it takes processor time from the run.
 const LEVEL: i32 = 1;
+/// Matches are searched in the last 2 MiB. The CRDs of one operator repeat each other's schemas, further apart than that level looks.
+const WINDOW_LOG: u32 = 21;
 /// Bytes that are decompressed at a time.
 const CHUNK: u64 = 1 << 20;
 
@@ -53,6 +55,7 @@ impl Source {
     pub(crate) fn content(&self) -> Option<Content> {
         let (header, steps) = self.read()?;
         let mut encoder = zstd::Encoder::new(Vec::new(), LEVEL).ok()?;
+        encoder.window_log(WINDOW_LOG).ok()?;
         self.narrow(steps, |step| encoder.write_all(step).ok())?;
         Some(Content { header: header.encode_to_vec().into(), steps: encoder.finish().ok()?.into() })
     }
