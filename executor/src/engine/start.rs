@@ -231,7 +231,7 @@ impl Start {
         let (plan, header) = (store::Plan { head, steps }, self.accepted.header.clone());
         let (request_id, contexts) = (run.request_key.clone(), run.origin.contexts.clone());
         let new = store::NewRun { info: run.info(), request_id, contexts, header, plan, secrets };
-        // The commit mostly waits for a disk, and later the revision would compete with the run for the processor.
+        // Nothing is applied until the run is stored. After that, the revision would compete with the run for the processor.
         let (claim, ()) = tokio::join!(
             HeldClaim::of_new_run(&history, &new),
             self.recording.prepare(&self.accepted.plan, &self.locks)
