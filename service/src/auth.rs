@@ -56,7 +56,7 @@ pub struct AuthArgs {
     pub auth_audience: Vec<String>,
 
     /// Time for which an answer of the auth cluster is reused, and so for which a revoked token or permission can still
-    /// work. A denial is reused for at most 5s. 0s: no cache.
+    /// work. A denial is reused for at most 5s, except in lists. 0s: no cache.
     #[arg(long, env = "SWITCHYARD_AUTH_CACHE", value_name = "DURATION", help_heading = "Callers")]
     #[arg(default_value = "30s", requires = "auth_cluster", value_parser = config::duration)]
     pub auth_cache: Duration,
@@ -147,6 +147,7 @@ pub struct Auth {
     cluster: Cluster,
     tokens: Arc<Cache<Arc<Identity>>>,
     permissions: Arc<Cache<()>>,
+    keeps_denials: bool,
 }
 
 /// Why the context of `--auth-cluster` cannot be used.
@@ -175,7 +176,21 @@ impl Auth {
         let cluster = Cluster::new(context, kubeconfig, &args.auth_audience)
             .await
             .map_err(|why| UnusableContext { context: context.clone(), why })?;
-        Ok(Some(Self { cluster, tokens: Cache::new(args.auth_cache), permissions: Cache::new(args.auth_cache) }))
+        // An alert on an increase would miss the first value of a series.
+        [true, false].into_iter().for_each(|is_answered| crate::metrics::reviewed(0, is_answered));
+        Ok(Some(Self {
+            keeps_denials: false,
+            cluster,
+            tokens: Cache::new(args.auth_cache),
+            permissions: Cache::new(args.auth_cache),
+        }))
+    }
+
+    /// Returns access that reuses a denial for as long as a grant. It is for what a list shows: most of those permissions are missing,
+    /// and none of them refuses a call.
+    #[must_use]
+    pub fn for_lists(&self) -> Self {
+        Self { keeps_denials: true, ..self.clone() }
     }
 
     /// Returns those of the `wanted` permissions that the caller lacks, each once.
@@ -213,6 +228,9 @@ impl Auth {
     async fn allows(&self, caller: &Identity, permission: &Permission) -> Result<bool, Error> {
         let review = cluster::access_review(caller, permission);
         let key = cache::key(&review);
+        if self.keeps_denials && self.permissions.was_denied(&key) {
+            return Ok(false);
+        }
         let cluster = self.cluster.clone();
         let review = async move { Ok(cluster.allows(review).await?.then_some(())) };
         Ok(self.permissions.get(key, review).await?.is_some())

@@ -5,7 +5,16 @@
 
 mod process;
 
-use std::{convert::Infallible, io, net::SocketAddr, sync::LazyLock, time::Duration};
+use std::{
+    convert::Infallible,
+    io,
+    net::SocketAddr,
+    sync::{
+        LazyLock,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode, header};
@@ -35,6 +44,13 @@ pub const SECONDS: [f64; 20] = [
 const CONNECTIONS: usize = 16;
 /// Time limit for receiving a request.
 const READ_LIMIT: Duration = Duration::from_secs(5);
+
+/// Whether the program accepts calls. `/readyz` shows it, because Kubernetes' gRPC probes cannot use TLS.
+static IS_SERVING: AtomicBool = AtomicBool::new(false);
+
+pub(crate) fn set_serving(is_serving: bool) {
+    IS_SERVING.store(is_serving, Ordering::Relaxed);
+}
 
 /// Reason why metrics cannot be served.
 #[derive(Debug, thiserror::Error)]
@@ -107,8 +123,11 @@ fn answer(registry: &Registry, request: &Request<Incoming>) -> Response<Full<Byt
         *response.status_mut() = status;
         response
     };
-    if request.uri().path() != "/metrics" {
-        return plain(StatusCode::NOT_FOUND, "metrics are at /metrics\n");
+    match request.uri().path() {
+        "/metrics" => {}
+        "/readyz" if IS_SERVING.load(Ordering::Relaxed) => return plain(StatusCode::OK, "serving\n"),
+        "/readyz" => return plain(StatusCode::SERVICE_UNAVAILABLE, "starting or shutting down\n"),
+        _ => return plain(StatusCode::NOT_FOUND, "metrics are at /metrics\n"),
     }
     if request.method() != Method::GET {
         return plain(StatusCode::METHOD_NOT_ALLOWED, "only GET is supported\n");
@@ -140,6 +159,18 @@ static REFUSED: LazyLock<Counter<u64>> = LazyLock::new(|| {
         .with_description("Connections refused or failed before the first call, by reason")
         .build()
 });
+
+static REVIEWS: LazyLock<Counter<u64>> = LazyLock::new(|| {
+    global::meter(METER)
+        .u64_counter("switchyard.auth.reviews")
+        .with_description("Reviews of tokens and permissions by the auth cluster, by result")
+        .build()
+});
+
+/// Counts reviews of the auth cluster. A denial is an answer.
+pub(crate) fn reviewed(count: u64, is_answered: bool) {
+    REVIEWS.add(count, &[KeyValue::new("result", if is_answered { "answered" } else { "failed" })]);
+}
 
 /// Counts a connection that was refused or failed before its first call. `why` is `places`, `handshake`, `timeout` or
 /// `protocol`.

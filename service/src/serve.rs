@@ -208,6 +208,7 @@ impl Server {
             .layer(GuardLayer(Arc::clone(&watch)))
             .service(routes.routes().prepare());
 
+        crate::metrics::set_serving(true);
         tracing::info!(%address, tls = tls.is_some(), "listening");
         let serving = connection::serve(listener, tls, service, bounds, watch.closing.clone());
         Drain { watch, health, tasks, grace: args.grace_period() }.conduct(serving).await
@@ -258,6 +259,7 @@ impl Drain {
     async fn until_quiet(&self) -> Drained {
         let Self { watch, health, tasks, grace } = self;
         watch.shutdown.draining().await;
+        crate::metrics::set_serving(false);
         let last = (*grace / LAST_CALL_SHARE).min(LONGEST_LAST_CALL);
         let last_call = Instant::now() + (*grace - last);
         for name in watch.services.iter().copied().chain([""]) {

@@ -19,8 +19,8 @@ use tokio::{
 
 use super::Error;
 
-/// Maximum number of grants, and of denials.
-const ENTRIES: usize = 8192;
+/// Maximum number of grants, and of denials. On an executor with 200 contexts, one caller can have 1,000 denials.
+const ENTRIES: usize = 65_536;
 /// Maximum time for which a denial is reused, so that a new permission works soon.
 const DENIAL_LIFETIME: Duration = Duration::from_secs(5);
 /// Maximum number of requests in progress for renewals, and for unknown keys.
@@ -64,6 +64,11 @@ impl<T: Clone + Send + Sync + 'static> Cache<T> {
         Arc::new(Self { lifetime, renewals, unknown, state: Mutex::new(state) })
     }
 
+    /// Reports whether the last answer was a denial, and is as young as a grant would have to be.
+    pub(super) fn was_denied(&self, key: &Key) -> bool {
+        self.state().denials.younger_than(self.lifetime, key).is_some()
+    }
+
     /// Returns the cached answer, that of the review in progress for the same key, or that of `review`.
     pub(super) async fn get(
         self: &Arc<Self>,
@@ -102,10 +107,14 @@ impl<T: Clone + Send + Sync + 'static> Cache<T> {
         });
         let late = |_| Err(Error::Unavailable(format!("the auth cluster did not answer within {TIME_LIMIT:?}")));
         let answer = answer.await.unwrap_or_else(late);
+        crate::metrics::reviewed(1, answer.is_ok());
         let mut state = self.state();
         state.pending.remove(&key);
         match &answer {
-            Ok(Some(grant)) => state.grants.insert(key, asked, grant.clone()),
+            Ok(Some(grant)) => {
+                state.denials.0.remove(&key);
+                state.grants.insert(key, asked, grant.clone());
+            }
             Ok(None) => {
                 state.grants.0.remove(&key);
                 state.denials.insert(key, asked, ());

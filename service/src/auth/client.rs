@@ -1,4 +1,4 @@
-//! The connection to the auth cluster, which is made anew when its credentials have been renewed.
+//! The connection to the auth cluster, which is made anew when its credentials have been renewed or it has fallen silent.
 
 use std::{
     path::{Path, PathBuf},
@@ -14,7 +14,10 @@ use kube::{
     Config,
     client::{AuthError, Body, ConfigExt},
 };
-use tokio::{sync::Mutex, time::Instant};
+use tokio::{
+    sync::Mutex,
+    time::{Instant, sleep},
+};
 use tower::{BoxError, ServiceBuilder};
 
 use crate::{
@@ -27,6 +30,10 @@ use crate::{
 const IN_CLUSTER: &str = "in-cluster";
 /// Shortest time between two reloads of the context, each of which may run its exec plugin.
 const RELOAD: Duration = Duration::from_secs(5);
+/// Time without a response after which a request is also sent over a new connection.
+const SILENCE: Duration = Duration::from_secs(2);
+/// Idle time after which TCP checks a connection, and the pause between its checks. They also keep a NAT from forgetting it.
+const KEEPALIVE: Duration = Duration::from_secs(10);
 
 pub(super) struct Client {
     context: String,
@@ -43,7 +50,8 @@ impl Client {
         Ok(Self { context: context.to_owned(), kubeconfig: kubeconfig.map(Path::to_owned), current })
     }
 
-    /// Sends JSON. If the server cannot be reached or refuses the credentials, reloads the context and tries once more.
+    /// Sends JSON. If the server cannot be reached, is silent or refuses the credentials, reloads the context, which drops all
+    /// connections, and tries once more.
     pub(super) async fn post(&self, path: &str, body: Vec<u8>) -> Result<Response<Body>, String> {
         let send = async |client: kube::Client| {
             let request = Request::post(path).header(header::CONTENT_TYPE, "application/json");
@@ -51,7 +59,19 @@ impl Client {
             client.send(request).await.map_err(|error| describe(&error))
         };
         let (client, reloaded) = self.current.lock().await.clone();
-        let first = send(client).await;
+        let anew = async {
+            loop {
+                sleep(SILENCE).await;
+                if let Some(client) = self.newer_than(reloaded).await {
+                    return send(client).await;
+                }
+            }
+        };
+        // The first request goes on, since the server may only be slow.
+        let first = tokio::select! {
+            first = send(client) => first,
+            Ok(response) = anew => return Ok(response),
+        };
         if first.as_ref().is_ok_and(|response| response.status() != StatusCode::UNAUTHORIZED) {
             return first;
         }
@@ -110,7 +130,11 @@ async fn load(context: &str, path: Option<&Path>) -> Result<kube::Client, String
 }
 
 fn build(config: &Config, proxy: Option<&Proxy>) -> Result<kube::Client, kube::Error> {
-    let https = connector(config, proxy, HttpConnector::new(), Version::Http1)?;
+    let mut http = HttpConnector::new();
+    http.set_keepalive(Some(KEEPALIVE));
+    http.set_keepalive_interval(Some(KEEPALIVE));
+    http.set_keepalive_retries(Some(3));
+    let https = connector(config, proxy, http, Version::Http1)?;
     let connections = HyperClient::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build::<_, Body>(https);
     let (bearer, other) = token::credentials(config)?;
     let service = ServiceBuilder::new()

@@ -58,7 +58,7 @@ impl Cluster {
             status: S,
         }
         let failed = |why: &str| Error::Unavailable(format!("creating {resource} in the auth cluster failed: {why}"));
-        let response = self.client.post(&format!("/apis/{group}/v1/{resource}"), review).await;
+        let response = self.client.post(&format!("/apis/{group}/v1/{resource}?timeout=10s"), review).await;
         let response = response.map_err(|why| failed(&why))?;
         let code = response.status();
         if !code.is_success() {

@@ -21,6 +21,8 @@ pub enum Verb {
     Get,
     /// Cancel the runs of other callers.
     Cancel,
+    /// Deploy the stored plan of another caller's run again.
+    Rollback,
 }
 
 /// A verb on a resource. Displayed as `deploy clusters/east`.
@@ -41,6 +43,7 @@ impl Permission {
             Verb::Compare => "compare",
             Verb::Get => "get",
             Verb::Cancel => "cancel",
+            Verb::Rollback => "rollback",
         };
         Self { verb, resource: "clusters", name: context.map(str::to_owned) }
     }
