@@ -655,6 +655,7 @@ impl Filters {
             labels: self.selector.iter().cloned().collect(),
             cluster: self.context.clone().unwrap_or_default(),
             going_on: self.active.then_some(true),
+            name: self.name.clone().unwrap_or_default(),
             verdict: verdict.into(),
             ..v1::ListRunsRequest::default()
         }

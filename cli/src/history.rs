@@ -1,4 +1,4 @@
-//! Finds runs in an executor's history.
+//! Finds runs in an executor's history. Executors of earlier releases ignore some filters, so those are applied here too.
 
 use std::{future::ready, pin::pin};
 
@@ -22,7 +22,8 @@ pub(crate) async fn resolve(executor: &Executor, prefix: &str) -> Result<String,
     if prefix.len() >= uuid::fmt::Hyphenated::LENGTH {
         return Ok(prefix.to_owned());
     }
-    let ids = all(executor, ListRunsRequest::default()).map_ok(|run| run.run_id);
+    let request = ListRunsRequest { run_id_prefix: prefix.to_owned(), page_size: NAMED as u32, ..Default::default() };
+    let ids = all(executor, request).map_ok(|run| run.run_id);
     let mut ids: Vec<_> = ids.try_filter(|id| ready(id.starts_with(prefix))).take(NAMED).try_collect().await?;
     if ids.len() > 1 {
         return Err(Error::Usage(format!(
@@ -45,9 +46,8 @@ pub(crate) async fn list(executor: &Executor, filters: &Filters) -> Result<(Vec<
         Some(run) => get(executor, run).await?.run,
         None => None,
     };
-    if before.is_none() && filters.name.is_none() {
-        request.page_size = u32::try_from(filters.max).unwrap_or(u32::MAX).saturating_add(1);
-    }
+    request.page_size = u32::try_from(filters.max).unwrap_or(u32::MAX).saturating_add(1);
+    request.before_run_id = before.as_ref().map(|it| it.run_id.clone()).unwrap_or_default();
     let start = |run: &RunInfo| run.started.map(|it| (it.seconds, it.nanos));
     // The run of --before is not in the list if it does not pass the filters.
     let is_newer = |run: &RunInfo| before.as_ref().is_some_and(|it| it.run_id != run.run_id && start(run) >= start(it));
@@ -62,12 +62,12 @@ pub(crate) async fn list(executor: &Executor, filters: &Filters) -> Result<(Vec<
     Ok((runs, has_more))
 }
 
-/// Returns the runs of all pages, newest first.
+/// Returns the runs of all pages, newest first. Pages after the first are as large as they can be.
 fn all(executor: &Executor, request: ListRunsRequest) -> impl Stream<Item = Result<RunInfo, Error>> {
     let pages = stream::try_unfold(Some(request), move |request| async move {
         let Some(request) = request else { return Ok::<_, Error>(None) };
         let page = executor.client.clone().list_runs(request.clone()).await.map_err(Error::Refused)?.into_inner();
-        let next = ListRunsRequest { page_token: page.next_page_token, ..request };
+        let next = ListRunsRequest { page_token: page.next_page_token, page_size: 0, ..request };
         let runs = stream::iter(page.runs).map(Ok::<_, Error>);
         Ok(Some((runs, Some(next).filter(|next| !next.page_token.is_empty()))))
     });

@@ -4,7 +4,8 @@
 //!
 //! Clusters keep a [`record`] of each run, which [`deployments`] reads.
 //!
-//! With a store ([`history`]), executors hold [`claims`] on their runs, and a run can change hands ([`takeover`]).
+//! With a store ([`history`]), executors hold [`claims`] on their runs, and a run can change hands ([`takeover`]). One poll
+//! ([`upkeep`]) serves all who read the runs of other executors ([`tail`]).
 
 pub(crate) mod callers;
 mod claims;
@@ -23,8 +24,10 @@ mod request;
 pub(crate) mod runs;
 mod start;
 mod state;
+mod tail;
 mod takeover;
 mod task;
+mod upkeep;
 
 use std::sync::Arc;
 
@@ -38,7 +41,7 @@ pub(crate) use self::{
 pub(crate) fn open(config: Config) -> Arc<Engine> {
     let engine = Arc::new(Engine::new(config));
     if let Some(history) = engine.history.clone() {
-        engine.tasks.spawn(takeover::serve(engine.clone(), history));
+        engine.tasks.spawn(upkeep::serve(engine.clone(), history));
     }
     engine
 }

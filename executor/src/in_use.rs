@@ -40,6 +40,11 @@ impl<K: Ord, V> InUse<K, V> {
         self.values().iter().filter(|(key, value)| wanted(key) && value.strong_count() > 0).count()
     }
 
+    /// Returns the values in use.
+    pub(crate) fn all(&self) -> Vec<Arc<V>> {
+        self.values().values().filter_map(Weak::upgrade).collect()
+    }
+
     fn values(&self) -> MutexGuard<'_, BTreeMap<K, Weak<V>>> {
         self.values.lock().expect("nothing panics while it holds the lock")
     }

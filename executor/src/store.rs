@@ -4,15 +4,19 @@
 //! rolls its transaction back, unless the commit has been sent.
 
 mod claims;
+mod connection;
 mod contexts;
 mod database;
 mod expire;
+mod index;
 mod keys;
 mod list;
 mod location;
 mod open;
 mod parts;
 mod plans;
+mod pool;
+mod postgres;
 mod read;
 #[cfg(test)]
 mod tests;
@@ -33,6 +37,8 @@ pub(crate) const COMMAND: &str = "command:";
 pub(crate) struct Store {
     database: Arc<Database>,
     keys: Arc<Keys>,
+    /// Held while runs are added to the index, so that lists do not take all connections that write.
+    indexing: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// Why a call failed. No text shows a password or a key.
@@ -111,9 +117,26 @@ pub(crate) struct End {
 /// A run that had no owner, or one whose claim had expired.
 pub(crate) struct Claimed {
     pub(crate) claim: Claim,
-    /// How often it has been claimed without having been released, this time included.
-    pub(crate) takeovers: u32,
     /// The reason, if it has been cancelled.
+    pub(crate) cancel: Option<String>,
+}
+
+/// What became of the earlier owners of a run. Those that gave it up are not counted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Owners {
+    /// Executors that were lost while they had the run.
+    pub(crate) lost: u32,
+    /// Takeovers that could not continue it.
+    pub(crate) failed: u32,
+}
+
+/// A run in progress.
+pub(crate) struct Open {
+    pub(crate) run_id: String,
+    pub(crate) last_sequence: u64,
+    /// Whether it is released, or its claim has expired.
+    pub(crate) is_abandoned: bool,
+    /// The reason, if it has been cancelled and is the run of the owner that asks.
     pub(crate) cancel: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-# Prometheus rules for executors with a store, as in ../overlays/ha. Other programs have metrics named `process_*` and
+# Prometheus rules for executors with a store, as in ../components/ha. Other programs have metrics named `process_*` and
 # `rpc_*` too; `otel_scope_name` selects Switchyard's.
 groups:
   - name: switchyard
@@ -33,8 +33,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: Executor {{ $labels.instance }} cannot reach its store.
-          description: It refuses new runs, and its running ones start nothing. Check the database, its disk and its connection limit.
+          summary: The store of executor {{ $labels.instance }} does not respond, or refuses writes.
+          description: It refuses new runs, and callers get no events. The executor's log has the cause, such as a full disk, a read-only database or a missing standby.
       - alert: SwitchyardStoreErrors
         expr: increase(switchyard_store_errors_total[5m]) > 0
         for: 15m
@@ -51,6 +51,32 @@ groups:
         annotations:
           summary: Commits of {{ $labels.job }} take {{ $value | humanizeDuration }} (99th percentile).
           description: Events are late, and runs that can roll back wait for these commits. Check the database's disk and load.
+      - alert: SwitchyardAuthClusterDown
+        expr: |
+          sum by (job) (increase(switchyard_auth_reviews_total{result="failed"}[2m]))
+          > sum by (job) (increase(switchyard_auth_reviews_total{result="answered"}[2m]))
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: The auth cluster of {{ $labels.job }} does not answer most reviews.
+          description: Callers are refused with AUTH_UNAVAILABLE. Check its API server, and the credentials and rights of the service there.
+      - alert: SwitchyardCertificateExpiresSoon
+        expr: switchyard_tls_certificate_expiry_seconds - time() < 14 * 86400
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
+          description: Renew the Secret switchyard-tls. The services read it without a restart.
+      - alert: SwitchyardCertificateExpires
+        expr: switchyard_tls_certificate_expiry_seconds - time() < 86400
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: The certificate of {{ $labels.instance }} has expired, or will within a day.
+          description: No caller can connect after that, and no pod can start. Renew the Secret switchyard-tls.
       - alert: SwitchyardRunsEndedByTakeover
         expr: sum by (job) (increase(switchyard_runs_taken_over_total{result="ended"}[15m])) > 0
         labels:

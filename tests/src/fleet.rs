@@ -153,6 +153,11 @@ impl Fleet {
         Ok(())
     }
 
+    /// Sets a variable for the executors that are started from now on.
+    pub fn set_env(&mut self, name: &str, value: &str) {
+        self.preparation = self.preparation.clone().env(name, value);
+    }
+
     fn set_in_service(&mut self, number: usize, in_service: bool) {
         self.members[number].in_service = in_service;
         let in_service = self.members.iter().filter(|member| member.in_service);

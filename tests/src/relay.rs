@@ -1,4 +1,4 @@
-//! A TCP relay in front of one program, or a balancer in front of several, whose connections can be cut.
+//! A TCP relay in front of one program, or a balancer in front of several, whose connections can be cut or fall silent.
 
 use std::net::SocketAddr;
 
@@ -15,6 +15,7 @@ pub struct Relay {
     address: SocketAddr,
     /// Number of cuts.
     cuts: watch::Sender<u64>,
+    silences: watch::Sender<()>,
     targets: watch::Sender<Vec<SocketAddr>>,
     _end: DropGuard,
 }
@@ -30,20 +31,26 @@ impl Relay {
         let (targets, current) = watch::channel(targets);
         let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
         let (address, cuts, end) = (listener.local_addr()?, watch::Sender::new(0), CancellationToken::new());
+        let silences = watch::Sender::new(());
         let accepting = {
-            let (cuts, end) = (cuts.clone(), end.clone());
+            let (cuts, silences, end) = (cuts.clone(), silences.clone(), end.clone());
             async move {
                 let mut turn = 0;
                 // Accepting on loopback does not fail.
                 while let Ok((caller, _)) = listener.accept().await {
                     let Some(target) = current.borrow().iter().copied().cycle().nth(turn) else { continue };
                     turn += 1;
-                    tokio::spawn(end.clone().run_until_cancelled_owned(pass(caller, target, cuts.subscribe())));
+                    tokio::spawn(end.clone().run_until_cancelled_owned(pass(
+                        caller,
+                        target,
+                        cuts.subscribe(),
+                        silences.subscribe(),
+                    )));
                 }
             }
         };
         tokio::spawn(end.clone().run_until_cancelled_owned(accepting));
-        Ok(Self { address, cuts, targets, _end: end.drop_guard() })
+        Ok(Self { address, cuts, silences, targets, _end: end.drop_guard() })
     }
 
     /// Returns the address it listens on.
@@ -56,18 +63,29 @@ impl Relay {
         self.targets.send_replace(targets);
     }
 
+    /// Lets the open connections carry nothing more, and closes neither side, as a NAT that has forgotten them. New ones work.
+    pub fn silence(&self) {
+        self.silences.send_replace(());
+    }
+
     /// Closes all open connections.
     pub fn cut(&self) {
         self.cuts.send_modify(|cuts| *cuts += 1);
     }
 }
 
-async fn pass(mut caller: TcpStream, target: SocketAddr, mut cuts: watch::Receiver<u64>) {
+async fn pass(
+    mut caller: TcpStream,
+    target: SocketAddr,
+    mut cuts: watch::Receiver<u64>,
+    mut silences: watch::Receiver<()>,
+) {
     let Ok(mut target) = TcpStream::connect(target).await else { return };
     // Small messages would otherwise wait for delayed acknowledgements.
     caller.set_nodelay(true).and(target.set_nodelay(true)).ok();
     tokio::select! {
         _ = copy_bidirectional(&mut caller, &mut target) => {}
         _ = cuts.changed() => {}
+        _ = silences.changed() => std::future::pending().await,
     }
 }

@@ -3,7 +3,7 @@
 use std::{
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use switchyard_service::{config::ByteSize, program};
@@ -63,6 +63,13 @@ pub(crate) fn namespace(text: &str) -> Result<String, &'static str> {
     let fits = (1..=63).contains(&text.len()) && text.chars().all(is_inside);
     let is_name = fits && !text.starts_with('-') && !text.ends_with('-');
     is_name.then(|| text.to_owned()).ok_or("must be the name of a namespace: lower-case letters, digits and dashes")
+}
+
+/// Parses a time that has passed, by a clock that may be a minute ahead.
+pub(crate) fn past_time(text: &str) -> Result<SystemTime, &'static str> {
+    let time = humantime::parse_rfc3339(text).map_err(|_| "must be a time in UTC, as `date -u +%FT%TZ` prints it")?;
+    let has_passed = time <= SystemTime::now() + Duration::from_secs(60);
+    has_passed.then_some(time).ok_or("lies in the future; `date -u +%FT%TZ` prints the current time")
 }
 
 /// Returns the helm at `program`, or else the one on `PATH`.

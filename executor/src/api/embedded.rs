@@ -143,6 +143,7 @@ impl Embedded {
             max_in_flight: None,
             budget: Budget::new(MAX_HELD_BYTES.bytes()),
             shutdown: Shutdown::new(),
+            grace: std::time::Duration::ZERO,
             history: config::history(store.as_deref(), store_key_file.as_deref(), retention, Role::Command).await?,
             callers: Callers::default(),
         });

@@ -1,6 +1,9 @@
 //! The flags of the program.
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::PathBuf,
+    time::{Duration, SystemTime},
+};
 
 use switchyard_service::{
     auth::AuthArgs,
@@ -109,9 +112,13 @@ pub struct Flags {
     /// PostgreSQL. Default for SQLite: PATH.key, which is created.
     #[arg(long, env = "SWITCHYARD_STORE_KEY_FILE", value_name = "FILE", requires = "store")]
     pub store_key_file: Option<PathBuf>,
-    /// How long the store keeps a run after its end.
+    /// How long the store keeps a run after its end. The last successful runs of each deployment are kept longer.
     #[arg(long, env = "SWITCHYARD_RETENTION", value_name = "DURATION", default_value = config::RETENTION, value_parser = duration)]
     pub retention: Duration,
+    /// Time at which the store was restored from a backup, such as 2026-12-28T09:00:00Z. Runs that began before it are ended instead
+    /// of continued. Later runs are not affected, so the flag can stay. Default: none.
+    #[arg(long, env = "SWITCHYARD_RESTORED_AT", value_name = "TIME", requires = "store", value_parser = config::past_time)]
+    pub restored_at: Option<SystemTime>,
     /// The flags for authenticating callers.
     #[command(flatten)]
     pub auth: AuthArgs,

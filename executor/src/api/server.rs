@@ -61,6 +61,7 @@ pub async fn run(args: Args, listener: TcpListener, shutdown: Shutdown) -> Resul
         store: None,
         store_key_file: None,
         retention,
+        restored_at: None,
         auth: AuthArgs::default(),
         impersonate: false,
         max_runs_per_caller: None,
@@ -74,7 +75,17 @@ pub async fn run(args: Args, listener: TcpListener, shutdown: Shutdown) -> Resul
 ///
 /// Returns an error if a file named by a flag cannot be used, or if serving fails.
 pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -> Result<Drained, program::Error> {
-    let Flags { args, health_rules, store, store_key_file, retention, auth, impersonate, max_runs_per_caller } = flags;
+    let Flags {
+        args,
+        health_rules,
+        store,
+        store_key_file,
+        retention,
+        restored_at,
+        auth,
+        impersonate,
+        max_runs_per_caller,
+    } = flags;
     let Args {
         serve,
         kubeconfig,
@@ -106,7 +117,8 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
     let helm = config::helm(helm)?;
     let rules = config::health_rules(health_rules.as_deref())?;
     let url = store.as_ref().map(|url| url.0.as_str());
-    let history = config::history(url, store_key_file.as_deref(), retention, Role::Server).await?;
+    let mut history = config::history(url, store_key_file.as_deref(), retention, Role::Server).await?;
+    history.iter_mut().for_each(|history| history.restored_at = restored_at);
     let store = history.as_ref().map(|history| history.store.clone());
     // Failing to remove old folders must not prevent the start.
     tokio::task::spawn_blocking(helm::sweep).await.ok();
@@ -126,6 +138,7 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
         max_in_flight: max_in_flight.map(usize::from),
         budget: server.budget(),
         shutdown,
+        grace: serve.grace_period(),
         history,
         callers: Callers::new(auth, impersonate, max_runs_per_caller.map(usize::from)),
     });

@@ -66,7 +66,7 @@ impl Callers {
         let Some((auth, caller)) = self.auth.as_ref().zip(caller) else { return Ok(contexts.to_vec()) };
         let mut without: BTreeSet<_> = contexts.iter().cloned().collect();
         for verb in [Verb::Deploy, Verb::Get, Verb::Compare, Verb::Undeploy, Verb::Cancel] {
-            let with = allowed(auth, caller, verb, &without).await?;
+            let with = allowed(&auth.for_lists(), caller, verb, &without).await?;
             without.retain(|context| !with.contains(context));
         }
         Ok(contexts.iter().filter(|context| !without.contains(*context)).cloned().collect())

@@ -5,11 +5,12 @@
 
 use std::{sync::Arc, time::Duration};
 
+use switchyard_service::shutdown::Shutdown;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tracing::Instrument;
 
-use super::history::History;
+use super::history::{History, Role};
 use crate::{
     kubernetes::{
         client::fence::{self, Fence},
@@ -26,6 +27,10 @@ const TERM: Duration = Duration::from_secs(15);
 const HELD_FOR: Duration = Duration::from_secs(12);
 /// Pause before a request that failed is repeated.
 const AGAIN: Duration = Duration::from_millis(250);
+/// The same, once it has failed for a while.
+const LATER: Duration = Duration::from_secs(1);
+/// Maximum number of claims that one statement renews.
+const TOGETHER: usize = 1024;
 /// Pause between commits unless the run waits for one, so that a fast run needs few of them.
 const BETWEEN_COMMITS: Duration = Duration::from_millis(25);
 
@@ -51,7 +56,7 @@ impl HeldClaim {
     /// Stores a new run, and returns the claim on it; `None` if its request id has another run.
     pub(super) async fn of_new_run(history: &Arc<History>, run: &NewRun) -> Result<Option<Arc<Self>>, store::Error> {
         let asked = fence::now();
-        let Some(stored) = history.counted(history.store.create(run, &history.owner, term()).await)? else {
+        let Some(stored) = history.written(history.store.create(run, &history.owner, term()).await)? else {
             return Ok(None);
         };
         // A wait for the database counts against the claim, which might then end before its first renewal.
@@ -74,6 +79,8 @@ impl HeldClaim {
         let renewing = {
             let (history, stored, fence, lost) = (history.clone(), stored.clone(), fence.clone(), lost.clone());
             async move {
+                let _listed =
+                    history.claims.get((stored.run_id.clone(), stored.epoch), || (stored.clone(), fence.clone()));
                 renew(&history, &stored, &fence).await;
                 fence.shut();
                 lost.cancel();
@@ -120,24 +127,40 @@ impl HeldClaim {
             // What happens behind a shut fence is no result of the run.
             self.fence.left(fence::now()).ok_or_else(expired)?;
             let sent = Instant::now();
-            match self.history.counted(self.history.store.append(&self.stored, batch).await) {
+            match self.history.written(self.history.store.append(&self.stored, batch).await) {
                 Ok(()) => {
                     self.history.metrics.committed(sent.elapsed());
                     return Ok(());
                 }
                 Err(store::Error::Fenced) => return Err(Lost("another executor has taken it over".into())),
-                // Renewals may go on succeeding, as on a full disk.
-                Err(error) if first.elapsed() >= held_for() - held_for() / 3 => return Err(Lost(error.to_string())),
-                Err(_) => sleep(AGAIN).await,
+                Err(_) if first.elapsed() < held_for() - held_for() / 3 => sleep(AGAIN).await,
+                Err(error) if self.history.role == Role::Command => return Err(Lost(error.to_string())),
+                // Renewals go on succeeding, as on a full disk. No other executor could do better, and only this one has the results.
+                Err(_) => sleep(LATER).await,
             }
         }
     }
 
-    /// Lets another executor claim the run at once. If that fails, the claim expires.
-    pub(super) async fn release(&self) {
+    /// Lets another executor claim the run at once, and records that this one was not lost.
+    pub(super) async fn release(&self, shutdown: &Shutdown) {
+        // A command takes no run that was released.
+        if self.leave(false, shutdown).await && self.history.role == Role::Server {
+            self.history.counted(self.history.store.release(&self.stored).await).ok();
+        }
+    }
+
+    /// Lets the claim expire, and records whether that is because this executor `has_failed` to continue the run. A server waits
+    /// for a store that is away, until it drains. Reports whether it is recorded.
+    pub(super) async fn leave(&self, has_failed: bool, shutdown: &Shutdown) -> bool {
         self.renewing.abort();
         self.fence.shut();
-        self.history.counted(self.history.store.release(&self.stored).await).ok();
+        while self.history.counted(self.history.store.leave(&self.stored, has_failed).await).is_err() {
+            if self.history.role == Role::Command || shutdown.token().run_until_cancelled(sleep(LATER)).await.is_none()
+            {
+                return false;
+            }
+        }
+        true
     }
 }
 
@@ -145,28 +168,48 @@ fn expired() -> Lost {
     Lost("its claim in the store was not renewed in time".into())
 }
 
-/// Renews a claim until it is lost.
+/// Renews a claim until it is lost. The first claim that is due renews those of all other runs with it.
 async fn renew(history: &History, claim: &store::Claim, fence: &Fence) {
-    let mut pause = held_for() / 4;
+    let until_due = || fence.left(fence::now()).unwrap_or_default().saturating_sub(held_for() - held_for() / 4);
+    let mut has_failed = false;
     loop {
-        sleep(pause).await;
-        let sent = fence::now();
-        let Some(left) = fence.left(sent) else { return };
-        // What remains is enough for another attempt, if the connection is dead.
-        let renewed = timeout((left * 2 / 3).max(AGAIN), history.store.renew(claim, term())).await;
-        match renewed.map(|renewed| history.counted(renewed)) {
-            Ok(Ok(())) => {
+        sleep(until_due().max(AGAIN)).await;
+        let Some(left) = fence.left(fence::now()) else { return };
+        let renewal = async {
+            let turn = history.renewing.lock().await;
+            if until_due().is_zero() {
+                renew_all(history).await?;
+            }
+            drop(turn);
+            if until_due().is_zero() {
+                let sent = fence::now();
+                history.counted(history.store.renew(claim, term()).await)?;
                 fence.extend(sent + held_for(), fence::now());
-                pause = held_for() / 4;
             }
+            Ok(())
+        };
+        // What remains is enough for another attempt, if the connection is dead.
+        match timeout((left * 2 / 3).max(AGAIN), renewal).await {
+            Ok(Ok(())) => has_failed = false,
             Ok(Err(store::Error::Fenced)) => return,
-            Ok(Err(error)) => {
-                if pause != AGAIN {
-                    tracing::warn!({ attributes::RUN_ID } = claim.run_id, %error, "cannot renew the claim on the run");
-                }
-                pause = AGAIN;
+            Ok(Err(error)) if !has_failed => {
+                tracing::warn!({ attributes::RUN_ID } = claim.run_id, %error, "cannot renew the claim on the run");
+                has_failed = true;
             }
-            Err(_) => pause = AGAIN,
+            Ok(Err(_)) | Err(_) => {}
         }
     }
+}
+
+async fn renew_all(history: &History) -> Result<(), store::Error> {
+    let mut all = history.claims.all();
+    all.retain(|it| it.1.left(fence::now()).is_some());
+    for some in all.chunks(TOGETHER) {
+        let (sent, claims) = (fence::now(), some.iter().map(|it| it.0.clone()).collect::<Vec<_>>());
+        let renewed = history.counted(history.store.renew_all(&claims, term()).await)?;
+        for (it, _) in some.iter().zip(renewed).filter(|(_, is_renewed)| *is_renewed) {
+            it.1.extend(sent + held_for(), fence::now());
+        }
+    }
+    Ok(())
 }

@@ -48,7 +48,7 @@ impl Engine {
         let mut seen = BTreeSet::new();
         clusters.retain(|name| seen.insert(name.clone()));
         let Some((auth, caller)) = self.callers.auth.as_ref().zip(caller) else { return Ok(clusters) };
-        let mut without = seen;
+        let (mut without, auth) = (seen, &if named.is_empty() { auth.for_lists() } else { auth.clone() });
         for verb in [Verb::Get, Verb::Compare] {
             let with = allowed(auth, caller, verb, &without).await?;
             without.retain(|name| !with.contains(name));

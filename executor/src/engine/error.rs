@@ -38,8 +38,6 @@ pub(crate) enum Error {
     TooManyOfCaller(usize),
     #[error(transparent)]
     Auth(#[from] auth::Error),
-    #[error("the plan of run {0} can be run again only by the caller who started it; plan its design again")]
-    NotOwn(String),
     /// Why a run that has lost its owner would have other rights in this executor.
     #[error("{0}")]
     OtherRights(&'static str),
@@ -70,6 +68,9 @@ pub(crate) enum Error {
     /// Why a run that has lost its owner must not go on.
     #[error("{0}")]
     Superseded(String),
+    /// What shows that a run which the store has as open has got further than that.
+    #[error("{0}")]
+    AlreadyEnded(String),
     #[error("the start of the run panicked")]
     Internal,
 }
@@ -95,7 +96,7 @@ impl Error {
                 refusal(Reason::TooManyRuns, &text).quota("runs of the caller", &text).retry_after(RETRY_AFTER)
             }
             Self::Auth(error) => error.refusal(),
-            Self::NotOwn(_) | Self::OtherRights(_) => extended_refusal(ExtendedReason::PermissionDenied, text),
+            Self::OtherRights(_) => extended_refusal(ExtendedReason::PermissionDenied, text),
             Self::OtherPlan { run_id, plan_id } => {
                 refusal(Reason::RequestIdReused, text).metadata("run_id", run_id).metadata("plan_id", plan_id)
             }
@@ -125,7 +126,9 @@ impl Error {
             Self::ExpectationUnchecked(_) => refusal(Reason::ClusterUnusable, text),
             Self::Store(store::Error::Unreadable(_)) => extended_refusal(ExtendedReason::StoreUnreadable, text),
             Self::Store(_) => extended_refusal(ExtendedReason::StoreUnavailable, text).retry_after(RETRY_AFTER),
-            Self::RequestTaken | Self::Superseded(_) => refusal(Reason::RunConflict, text).retry_after(RETRY_AFTER),
+            Self::RequestTaken | Self::Superseded(_) | Self::AlreadyEnded(_) => {
+                refusal(Reason::RunConflict, text).retry_after(RETRY_AFTER)
+            }
             Self::Internal => status::internal(),
         }
     }

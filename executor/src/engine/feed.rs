@@ -1,23 +1,26 @@
 //! The events of a run for one reader: from its journal while this executor has the run, and else from the store.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use switchyard_proto::{Kept, v1};
 use tokio::time::{Instant, sleep};
 
-use super::{history::Role, runs::Run, state::Engine, takeover::history_to_read};
+use super::{
+    history::Role,
+    runs::Run,
+    state::Engine,
+    tail::Tail,
+    upkeep::{OUTAGE, POLL},
+};
 use crate::{run::journal::Reader, store};
-
-/// Pause between reads of a run that another executor has.
-const POLL: Duration = Duration::from_millis(150);
-/// Time for which a reader waits for a store that is away: enough for a restart or a failover.
-const OUTAGE: Duration = Duration::from_secs(30);
 
 /// Reads the events of a run from a position to its end.
 pub(crate) struct Feed {
     engine: Arc<Engine>,
     pub(crate) run_id: String,
     here: Option<Reader>,
+    /// Set once the run is read from the store.
+    tail: Option<Arc<Tail>>,
     after: u64,
     has_read: bool,
 }
@@ -43,27 +46,28 @@ pub(crate) enum End {
 impl Feed {
     /// Reads a run from its first event. `run` is the run if it is in this executor.
     pub(crate) fn of(engine: Arc<Engine>, run_id: String, run: Option<&Run>) -> Self {
-        Self { engine, run_id, here: run.map(|run| run.journal.read_all()), after: 0, has_read: false }
+        Self { engine, run_id, here: run.map(|run| run.journal.read_all()), tail: None, after: 0, has_read: false }
     }
 
     /// Reads a run after the event with the sequence number `after`.
     pub(crate) async fn after(engine: Arc<Engine>, run_id: String, after: u64) -> Result<Self, End> {
         let run = engine.runs.find(&run_id);
         let here = run.as_ref().and_then(|run| run.journal.read(after));
+        let mut tail = None;
         if here.is_none() {
             let last = match (run.filter(|run| !run.journal.is_stored()), &engine.history) {
                 (Some(run), _) => return Err(End::UnknownSequence { after, last: run.journal.last_sequence() }),
                 (None, None) => return Err(End::UnknownRun),
                 (None, Some(history)) => {
-                    let found = history.counted(history.store.find(&run_id).await).map_err(End::Store)?;
-                    found.ok_or(End::UnknownRun)?.last_sequence
+                    let tail = tail.insert(tail_of(&engine, &run_id));
+                    tail.last(history, after).await.map_err(End::Store)?.ok_or(End::UnknownRun)?
                 }
             };
             if after > last {
                 return Err(End::UnknownSequence { after, last });
             }
         }
-        Ok(Self { engine, run_id, here, after, has_read: false })
+        Ok(Self { engine, run_id, here, tail, after, has_read: false })
     }
 
     /// Returns the next events, at least one. A feed that starts at the end of a run returns its last event again.
@@ -83,10 +87,12 @@ impl Feed {
             }
             self.here = None;
         }
-        let mut answered = Instant::now();
+        let history = self.engine.history.as_ref().ok_or(End::UnknownRun)?;
+        let tail = self.tail.get_or_insert_with(|| tail_of(&self.engine, &self.run_id));
+        let (draining, mut failing) = (self.engine.shutdown.token(), None);
         loop {
-            let history = history_to_read(&self.engine).await.ok_or(End::UnknownRun)?;
-            match history.counted(history.store.events(&self.run_id, self.after).await) {
+            draining.run_until_cancelled(tail.news(self.after)).await;
+            match tail.events(history, self.after).await {
                 Ok(None) => return Err(End::UnknownRun),
                 Ok(Some(found)) if !found.events.is_empty() => {
                     (self.after, self.has_read) = (self.after + found.events.len() as u64, true);
@@ -99,12 +105,17 @@ impl Feed {
                     }
                     Some(v1::Verdict::Unspecified) => return Err(End::Broken),
                     Some(_) => return Err(End::Complete),
-                    None => answered = Instant::now(),
+                    None => failing = None,
                 },
-                Err(store::Error::Unavailable(_)) if answered.elapsed() < OUTAGE => {}
+                Err(store::Error::Unavailable(_))
+                    if !tail.is_away() && failing.get_or_insert_with(Instant::now).elapsed() < OUTAGE => {}
                 Err(error) => return Err(End::Store(error)),
             }
-            self.engine.shutdown.token().run_until_cancelled(sleep(POLL)).await.ok_or(End::Elsewhere)?;
+            draining.run_until_cancelled(sleep(POLL)).await.ok_or(End::Elsewhere)?;
         }
     }
+}
+
+fn tail_of(engine: &Engine, run_id: &str) -> Arc<Tail> {
+    engine.tails.get(run_id.to_owned(), || Tail::new(run_id.to_owned()))
 }

@@ -1,14 +1,22 @@
 //! The store of an executor, and what it knows of earlier runs.
 
-use std::time::Duration;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::{Duration, SystemTime},
+};
 
 use switchyard_proto::{
     Kept,
     v1::{self, execute_response::Event},
 };
-use tokio::sync::Semaphore;
+use tokio::sync::{Mutex, Semaphore};
 
 use crate::{
+    in_use::InUse,
+    kubernetes::client::fence::Fence,
     plan::{Plan, design_key},
     store::{self, Store},
     telemetry::metrics,
@@ -24,6 +32,14 @@ pub(crate) struct History {
     pub(super) metrics: metrics::OfStore,
     /// Places for loading a stored plan, whose size is not known before.
     pub(crate) loads: Semaphore,
+    /// Runs that began before this time come from a backup.
+    pub(crate) restored_at: Option<SystemTime>,
+    /// The claims that are being renewed, by run id and epoch.
+    pub(super) claims: InUse<(String, u32), (store::Claim, Arc<Fence>)>,
+    /// Held while they are renewed together.
+    pub(super) renewing: Mutex<()>,
+    /// Whether the last write that needs space has failed. Reads and renewals may succeed all the same.
+    refuses_writes: AtomicBool,
 }
 
 /// What kind of program the executor is part of.
@@ -39,14 +55,42 @@ impl History {
     pub(crate) fn new(store: Store, retention: Duration, role: Role) -> Self {
         let prefix = if role == Role::Command { store::COMMAND } else { "" };
         let (owner, metrics) = (format!("{prefix}{}", uuid::Uuid::new_v4()), metrics::OfStore::new());
-        Self { store, owner, retention, role, metrics, loads: Semaphore::new(2) }
+        Self {
+            store,
+            owner,
+            retention,
+            role,
+            metrics,
+            loads: Semaphore::new(2),
+            restored_at: None,
+            claims: InUse::default(),
+            renewing: Mutex::default(),
+            refuses_writes: AtomicBool::new(false),
+        }
     }
 
     /// Counts the result of a request to the store.
     pub(crate) fn counted<T>(&self, result: Result<T, store::Error>) -> Result<T, store::Error> {
         let is_up = !matches!(result, Err(store::Error::Unavailable(_) | store::Error::Config(_)));
-        self.metrics.requested(is_up, !matches!(result, Ok(_) | Err(store::Error::Fenced)));
+        self.metrics.requested(is_up && !self.refuses_writes(), !matches!(result, Ok(_) | Err(store::Error::Fenced)));
         result
+    }
+
+    /// Counts the result of a request that adds to the store.
+    pub(super) fn written<T>(&self, result: Result<T, store::Error>) -> Result<T, store::Error> {
+        let error = result.as_ref().err();
+        if error != Some(&store::Error::Fenced) {
+            match (self.refuses_writes.swap(error.is_some(), Ordering::Relaxed), error) {
+                (false, Some(error)) => tracing::warn!(%error, "the store accepts no writes"),
+                (true, None) => tracing::info!("the store accepts writes again"),
+                _ => {}
+            }
+        }
+        self.counted(result)
+    }
+
+    pub(super) fn refuses_writes(&self) -> bool {
+        self.refuses_writes.load(Ordering::Relaxed)
     }
 
     /// Returns what shows that a later run of the design has worked on one of `clusters`. Unlike a Lease, the store

@@ -1,8 +1,12 @@
 //! The Leases of a run: locks its design on its clusters, and finds out whether another run has been there in the meantime.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use futures::future::join_all;
+use switchyard_service::status::capped;
 use tokio::time::Instant;
 use tracing::Instrument;
 
@@ -11,10 +15,10 @@ use crate::{
     actions::Site,
     clients::user_agent,
     kubernetes::{
-        locks::{ForRun, Locks},
+        locks::{ForRun, Locks, MAX_QUOTED, witness::Closed},
         objects::{Cluster, lease::LastRun},
     },
-    plan::{Mode, Plan, target::Clusters},
+    plan::{Mode, Plan, kind, target::Clusters},
     policy::deployment::Deployment,
 };
 
@@ -37,29 +41,77 @@ pub(super) async fn lock(
     let run = LastRun::begin(&deployment.run, &plan.id, &plan.design.version, plan.operation, user_agent::executor());
     let hooks = plan.records_hooks().then(|| plan.home_of_hooks().unwrap_or_default().to_owned());
     let (stop, removes) = (engine.shutdown.token(), plan.undeploys());
-    let for_run =
-        ForRun { deployment: deployment.clone(), is_whole, run, epoch, stop, removes, may_give_up, kinds, hooks };
+    let is_confined = !deployment.caller.is_empty() && is_confined(plan, &clusters).await;
+    let for_run = ForRun {
+        deployment: deployment.clone(),
+        is_whole,
+        run,
+        epoch,
+        stop,
+        removes,
+        is_confined,
+        may_give_up,
+        kinds,
+        hooks,
+    };
     Ok(locking.lock(for_run, &clusters.raw).await?)
 }
 
-/// Fails if a later run of the design has worked on one of the clusters since this run lost its owner. The Leases show that,
-/// and the store where there is none. A run that can be rolled back gives such clusters up instead, as long as one is left.
+/// Reports whether all that a plan writes is in its default namespace, or is that namespace.
+async fn is_confined(plan: &Plan, clusters: &Clusters<Arc<Cluster>>) -> bool {
+    let (home, mut unsure) = (&plan.options.default_namespace, BTreeSet::new());
+    for step in &plan.steps {
+        let Some(object) = step.object_or_hook().filter(|it| step.chart.is_none() && plan.namespace_of(it) == home)
+        else {
+            return false;
+        };
+        let head = &object.head;
+        if !(kind::is_namespace(&head.api_version, &head.kind) && head.metadata.name == *home) {
+            unsure.extend(step.clusters().first().map(|at| (*at, &head.api_version, &head.kind)));
+        }
+    }
+    let (now, mut kinds) = (Instant::now(), Vec::new());
+    for (at, api_version, kind) in unsure {
+        kinds.push(clusters[at].find(api_version, kind, now, now + CHECK_TIMEOUT));
+    }
+    join_all(kinds).await.into_iter().all(|kind| kind.is_ok_and(|it| it.namespaced))
+}
+
+/// Fails if a run that has lost its owner has ended after all, or if a later run of the design has worked on one of its clusters.
+/// The Leases show that, and the store where there is none. A run that can be rolled back gives the clusters of a later run up
+/// instead, as long as one is left.
 pub(super) async fn check_not_superseded(
     locks: &Locks,
     history: &History,
-    run_id: &str,
+    run: &Deployment,
     plan: &Plan,
     sites: &Clusters<Site>,
 ) -> Result<(), Error> {
     let usable = || sites.iter().map(|site| &site.cluster).filter(|cluster| cluster.given_up().is_none());
-    let mut superseded = locks.superseded(run_id, plan.undeploys()).await;
+    let has_namespace =
+        plan.clusters.keys().any(|at| plan.kinds_on(at).any(|(version, it)| kind::is_namespace(version, it)));
+    let mut superseded = Vec::new();
+    for (cluster, closed) in
+        locks.closed(run, plan.deploys() && (plan.options.create_namespaces || has_namespace)).await
+    {
+        let (name, quoted) = (&cluster.name, |text: String| capped(&text, MAX_QUOTED));
+        let why = match closed {
+            Closed::Ended { verdict, at } => {
+                let (verdict, at) = (quoted(verdict.to_lowercase()), quoted(at));
+                return Err(Error::AlreadyEnded(format!("cluster {name} records that it ended at {at} as {verdict}")));
+            }
+            Closed::Overtaken(other) => format!("run {} has worked on cluster {name} since", quoted(other)),
+            Closed::Deleted => format!("the design's Lease on cluster {name} was deleted since"),
+        };
+        superseded.push((cluster, why));
+    }
     if plan.rolls_back() && superseded.len() < usable().count() {
         superseded.drain(..).for_each(|(cluster, why)| locks.give_up(cluster, why));
     }
     let mut why = superseded.into_iter().next().map(|(_, why)| why);
     let without_lease: Vec<_> = usable().filter(|it| !it.is_leased()).map(|it| &it.name).collect();
     if why.is_none() && !plan.dry_run && !without_lease.is_empty() {
-        why = history.superseded(run_id, plan, &without_lease).await?;
+        why = history.superseded(&run.run, plan, &without_lease).await?;
     }
     why.map_or(Ok(()), |why| Err(Error::Superseded(why)))
 }

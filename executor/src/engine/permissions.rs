@@ -32,7 +32,7 @@ impl Origin {
         !self.caller.is_empty() && self.caller == caller
     }
 
-    /// Returns what `caller` needs to get or cancel the run.
+    /// Returns what `caller` needs to get, cancel or go back to the run.
     pub(super) fn needs(&self, caller: &str, verb: Verb) -> Vec<Permission> {
         match (self.is_of(caller), self.contexts.is_empty()) {
             (true, _) => Vec::new(),

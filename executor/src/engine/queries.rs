@@ -40,7 +40,10 @@ impl Engine {
         let Some(origin) = self.origin(run_id).await? else { return Ok(None) };
         let needed = origin.needs(&caller.name, if action == Action::Cancel { Verb::Cancel } else { Verb::Get });
         match auth.require(caller, &needed).await {
-            Ok(()) if action == Action::Repeat && !origin.is_of(&caller.name) => Err(Error::NotOwn(run_id.to_owned())),
+            Ok(()) if action == Action::Repeat => {
+                auth.require(caller, &origin.needs(&caller.name, Verb::Rollback)).await?;
+                Ok(Some(needed))
+            }
             Ok(()) => Ok(Some(needed)),
             Err(denied @ auth::Error::Denied { .. }) => {
                 let to_see = origin.needs(&caller.name, Verb::Get);
@@ -54,7 +57,7 @@ impl Engine {
     /// Returns which runs the caller may see; `None` for all.
     async fn visible(&self, caller: Option<&Identity>) -> Result<Option<Visible>, Error> {
         let Some((auth, caller)) = self.callers.auth.as_ref().zip(caller) else { return Ok(None) };
-        if auth.missing(caller, &[permissions::on(Verb::Get, UNNAMED)]).await?.is_empty() {
+        if auth.for_lists().missing(caller, &[permissions::on(Verb::Get, UNNAMED)]).await?.is_empty() {
             return Ok(None);
         }
         let mut used = match &self.history {
@@ -62,7 +65,7 @@ impl Engine {
             None => self.runs.list().iter().flat_map(|run| run.origin.contexts.clone()).collect(),
         };
         used.remove(UNNAMED);
-        let contexts = allowed(auth, caller, Verb::Get, &used).await?;
+        let contexts = allowed(&auth.for_lists(), caller, Verb::Get, &used).await?;
         Ok(Some(Visible { caller: caller.name.clone(), contexts }))
     }
 
@@ -100,6 +103,10 @@ impl Engine {
         caller: Option<&Identity>,
         page: &Page<'_>,
     ) -> Result<v1::ListRunsResponse, Error> {
+        let before = &page.request.before_run_id;
+        if !before.is_empty() && self.permit(caller, Action::Read, before).await?.is_none() {
+            return Ok(page.respond(&[]));
+        }
         let visible = self.visible(caller).await?;
         let visible = visible.as_ref();
         // One more than the page takes shows whether there is a next one.

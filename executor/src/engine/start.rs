@@ -131,6 +131,8 @@ impl Start {
         let given_up: Vec<_> = checked.sites.iter().filter_map(|site| site.cluster.given_up()).collect();
         if let Some(why) = given_up.first() {
             run.cancel(v1::CancelledBy::LockLost, why).await;
+        } else if let Some(why) = &earlier.given_up {
+            run.cancel(v1::CancelledBy::ExecutorLost, why).await;
         } else if !plan.options.continues_without_client && !earlier.must_roll_back(&plan) {
             run.cancel(v1::CancelledBy::ExecutorLost, "the run's executor was lost").await;
         }
@@ -176,7 +178,14 @@ impl Start {
         cancel: Option<String>,
     ) -> Result<Option<String>, Error> {
         let run_id = &self.preflight.run_id;
-        locks::check_not_superseded(&self.locks, history, run_id, &self.accepted.plan, &checked.sites).await?;
+        locks::check_not_superseded(
+            &self.locks,
+            history,
+            &self.recording.deployment,
+            &self.accepted.plan,
+            &checked.sites,
+        )
+        .await?;
         if cancel.is_some() {
             return Ok(cancel);
         }

@@ -1,6 +1,6 @@
 //! What all runs of an executor share.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use switchyard_service::{budget::Budget, shutdown::Shutdown};
 use tokio_util::task::TaskTracker;
@@ -9,12 +9,14 @@ use super::{
     callers::Callers,
     history::{History, Role},
     runs::Runs,
+    tail::Tail,
 };
 use crate::{
     clients::{
         adapter::{Adapters, allow::AddressPattern},
         helm::Helm,
     },
+    in_use::InUse,
     kubernetes::{
         client::{access::Access, discovery::Known},
         locks::Locking,
@@ -43,8 +45,10 @@ pub(crate) struct Config {
     pub(crate) max_in_flight: Option<usize>,
     /// Memory budget of all requests.
     pub(crate) budget: Budget,
-    /// Its drain cancels all runs, or hands them over.
+    /// Its drain ends all runs, or hands them over.
     pub(crate) shutdown: Shutdown,
+    /// Time that a drain may take; zero cancels the runs at once.
+    pub(crate) grace: Duration,
     /// `None` keeps runs in memory only.
     pub(crate) history: Option<History>,
     pub(crate) callers: Callers,
@@ -70,6 +74,9 @@ pub(crate) struct Engine {
     pub(super) adapter_allow: Vec<AddressPattern>,
     pub(super) locking: Option<Locking>,
     pub(super) limits: Limits,
+    pub(super) grace: Duration,
+    /// The stored runs that are being read, by id.
+    pub(super) tails: InUse<String, Tail>,
 }
 
 impl Engine {
@@ -92,6 +99,8 @@ impl Engine {
             adapter_allow: config.adapter_allow,
             locking: config.lock_namespace.map(locking),
             limits: Limits::default(),
+            grace: config.grace,
+            tails: InUse::default(),
             tasks,
         }
     }

@@ -1,17 +1,16 @@
-//! What an executor does for its store besides its own runs: it takes over runs whose owner is gone, passes on cancels that other
-//! executors received, and deletes old history.
+//! Continues or ends a run whose owner is gone.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use switchyard_proto::{
     Kept,
     v1::{self, execute_response::Event},
 };
 use switchyard_service::{auth, budget::Share};
-use tokio::{
-    task::JoinSet,
-    time::{Instant, sleep},
-};
+use tokio::time::{Instant, sleep};
 
 use super::{
     callers::{self, StoredCaller},
@@ -28,58 +27,54 @@ use super::{
 use crate::{
     policy::{self, resume::Earlier},
     run::{journal::Journal, report::RunIds, resume},
-    store::{self, Claimed, Progress},
+    store::{self, Claimed, Owners, Progress},
     telemetry::attributes,
 };
 
-/// Number of takeovers that a run may have. Without a limit, one plan that ends its executor would end them all in turn.
+/// Number of executors that a run may lose and still go on. Without a limit, one plan that ends its executor would end them all in turn.
 const MAX_TAKEOVERS: u32 = 3;
-/// Pause between searches for expired claims.
-const SEARCH: Duration = Duration::from_secs(1);
-/// Pause between searches for cancels.
-const CANCELS: Duration = Duration::from_millis(300);
-/// Pause before a run whose caller's permissions cannot be checked is offered to all executors again.
-const AUTH_AWAY: Duration = Duration::from_secs(2);
-/// Longest pause between deletions of old runs.
-const EXPIRY: Duration = Duration::from_secs(600);
+/// Number of further executors that its rollback may use.
+const FOR_ROLLBACK: u32 = 2;
+/// Number of takeovers that may fail to continue a run. Each waits for the claim of the one before to expire.
+const ATTEMPTS: u32 = 3;
+/// The same if a run that can be rolled back reaches none of its clusters: ending it would erase the former states.
+const ATTEMPTS_WITH_ROLLBACK: u32 = 40;
+/// Pause before a run that has to wait for something is offered to all executors again.
+const PAUSE: Duration = Duration::from_secs(2);
 
 /// What becomes of a run whose owner is gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Decision {
     Continue,
     End,
+    /// It has failed, and is continued only to be rolled back.
+    RollBack,
     GiveUp,
 }
 
-/// `goes_on` states whether the run continues without its client, or is due to be rolled back.
-fn decide(role: Role, takeovers: u32, goes_on: bool) -> Decision {
-    match role {
-        Role::Server if goes_on && takeovers <= MAX_TAKEOVERS => Decision::Continue,
-        Role::Server if goes_on => Decision::GiveUp,
-        Role::Server | Role::Command => Decision::End,
+/// Why a run is left to the next takeover.
+enum Postponed {
+    /// Something that is not the run's fault, such as an outage of the store or the auth cluster.
+    Waits(String),
+    /// This counts towards the run's attempts.
+    Failed(String),
+}
+
+impl From<store::Error> for Postponed {
+    fn from(error: store::Error) -> Self {
+        Self::Waits(error.to_string())
     }
 }
 
-/// Works for the store until the executor drains.
-pub(super) async fn serve(engine: Arc<Engine>, history: Arc<History>) {
-    let mut takeovers = JoinSet::new();
-    let searching = async {
-        loop {
-            while takeovers.try_join_next().is_some() {}
-            while history.role == Role::Server && engine.runs.room() > takeovers.len() {
-                let Some((claim, claimed)) = HeldClaim::of_abandoned_run(&history).await else { break };
-                takeovers.spawn(take_over(engine.clone(), claim, claimed));
-            }
-            sleep(SEARCH).await;
-        }
-    };
-    tokio::select! {
-        () = engine.shutdown.draining() => {}
-        () = searching => {}
-        () = pass_on_cancels(&engine, &history) => {}
-        () = expire(&history) => {}
+/// `lost` is the number of executors that the run has lost. `goes_on` states whether it continues without its client or is due to
+/// be rolled back, and `rolls_back` whether a failure is rolled back.
+fn decide(role: Role, lost: u32, goes_on: bool, rolls_back: bool) -> Decision {
+    match role {
+        Role::Server if goes_on && lost <= MAX_TAKEOVERS => Decision::Continue,
+        Role::Server if goes_on && rolls_back && lost <= MAX_TAKEOVERS + FOR_ROLLBACK => Decision::RollBack,
+        Role::Server if goes_on => Decision::GiveUp,
+        Role::Server | Role::Command => Decision::End,
     }
-    while takeovers.join_next().await.is_some() {}
 }
 
 /// Returns the store for reading. A command does not look for abandoned runs all the time, so it ends them now.
@@ -93,90 +88,89 @@ pub(super) async fn history_to_read(engine: &Arc<Engine>) -> Option<&Arc<History
     Some(history)
 }
 
-async fn pass_on_cancels(engine: &Engine, history: &History) {
-    let mut passed = Vec::new();
-    loop {
-        sleep(CANCELS).await;
-        if engine.runs.is_idle() {
-            continue;
-        }
-        let Ok(cancels) = history.counted(history.store.cancels(&history.owner).await) else { continue };
-        passed.retain(|run_id| cancels.iter().any(|(cancelled, _)| cancelled == run_id));
-        for (run_id, reason) in cancels {
-            if let Some(run) = engine.runs.find(&run_id).filter(|_| !passed.contains(&run_id)) {
-                run.cancel(v1::CancelledBy::Caller, reason).await;
-                passed.push(run_id);
-            }
-        }
-    }
-}
-
-async fn expire(history: &History) {
-    loop {
-        if let Err(error) = history.counted(history.store.expire(history.retention).await) {
-            tracing::warn!(%error, "cannot delete old runs");
-        }
-        sleep((history.retention / 2).clamp(SEARCH, EXPIRY)).await;
-    }
-}
-
 /// A run as its earlier owners have left it.
 struct Found {
     accepted: Accepted,
     caller: Option<StoredCaller>,
-    earlier: Arc<Earlier>,
+    earlier: Earlier,
     stored: Stored,
 }
 
-/// Continues a run or ends it. If neither is possible now, the claim expires, and the next takeover tries again.
-async fn take_over(engine: Arc<Engine>, claim: Arc<HeldClaim>, Claimed { takeovers, cancel, .. }: Claimed) {
+/// Continues a run or ends it. If neither is possible now, the next takeover tries again.
+pub(super) async fn take_over(engine: Arc<Engine>, claim: Arc<HeldClaim>, Claimed { cancel, .. }: Claimed) {
+    let Err(postponed) = continue_or_end(&engine, &claim, cancel).await else { return };
+    let (Postponed::Waits(why) | Postponed::Failed(why)) = &postponed;
+    tracing::warn!({ attributes::RUN_ID } = claim.stored.run_id, why, "cannot take the run over now");
+    if let Postponed::Failed(_) = postponed {
+        claim.leave(true, &engine.shutdown).await;
+    } else {
+        engine.shutdown.token().run_until_cancelled(sleep(PAUSE)).await;
+        claim.release(&engine.shutdown).await;
+    }
+}
+
+async fn continue_or_end(
+    engine: &Arc<Engine>,
+    claim: &Arc<HeldClaim>,
+    cancel: Option<String>,
+) -> Result<(), Postponed> {
     let (history, run_id, epoch) = (&claim.history, &claim.stored.run_id, claim.stored.epoch);
-    tracing::info!({ attributes::RUN_ID } = run_id, epoch, takeovers, "taking the run over");
-    let postpone = |why: &str| tracing::warn!({ attributes::RUN_ID } = run_id, why, "cannot take the run over now");
-    let info = match history.counted(history.store.find(run_id).await) {
-        Ok(Some(info)) => info,
-        Ok(None) => return,
-        Err(error) => return postpone(&error.to_string()),
-    };
-    let found = match load(&engine, history, &info).await {
+    let Owners { lost, failed } = history.counted(history.store.enter(&claim.stored).await)?;
+    tracing::info!({ attributes::RUN_ID } = run_id, epoch, takeovers = lost, "taking the run over");
+    let Some(info) = &history.counted(history.store.find(run_id).await)? else { return Ok(()) };
+    let mut found = match load(engine, history, info).await {
         Ok(found) => found,
-        Err(error) if error.is_tried_again(takeovers) => return postpone(&error.to_string()),
         Err(error) => {
-            return end(&engine, &claim, &info, None, &format!("the run cannot be read: {error}"), true).await;
+            error.postpones(failed + 1)?;
+            return end(engine, claim, info, None, &format!("the run cannot be read: {error}"), true).await;
         }
     };
     let plan = &found.accepted.plan;
-    let rolls_back = found.earlier.must_roll_back(plan) || plan.rolls_back_after(v1::CancelledBy::ExecutorLost);
-    let goes_on = plan.options.continues_without_client || rolls_back;
-    match decide(history.role, takeovers, goes_on) {
-        Decision::End => return end(&engine, &claim, &info, Some(found), "the run's executor was lost", false).await,
-        Decision::GiveUp => {
-            let why = format!("the run has lost its executor after {MAX_TAKEOVERS} takeovers");
-            return end(&engine, &claim, &info, Some(found), &why, true).await;
-        }
+    let started = info.started.and_then(|time| SystemTime::try_from(time).ok());
+    if started < history.restored_at {
+        found.earlier.doubt_the_rest(plan);
+        let why = "the store was restored from a backup (--restored-at), so the run may have got further than it shows";
+        return end(engine, claim, info, Some(found), why, false).await;
+    }
+    let is_due = found.earlier.must_roll_back(plan) || plan.rolls_back_after(v1::CancelledBy::ExecutorLost);
+    let (rolls_back, has_caller) = (plan.rolls_back(), found.caller.is_some());
+    let too_often = format!("the run has lost its executor after {MAX_TAKEOVERS} takeovers");
+    match decide(history.role, lost, plan.options.continues_without_client || is_due, rolls_back) {
+        Decision::End => return end(engine, claim, info, Some(found), "the run's executor was lost", false).await,
+        Decision::GiveUp => return end(engine, claim, info, Some(found), &too_often, true).await,
+        Decision::RollBack => found.earlier.given_up = Some(too_often),
         Decision::Continue => {}
     }
-    let (why, gives_up) = match carry_on(&engine, claim.clone(), &info, found, cancel).await {
-        Ok(()) => return history.metrics.taken_over(true),
-        // Not the run's fault, so it does not count as a takeover.
-        Err(Error::ShuttingDown | Error::TooManyRuns(_) | Error::Store(store::Error::Unavailable(_))) => {
-            return claim.release().await;
-        }
-        Err(error @ (Error::Superseded(_) | Error::Conflict(_))) => (error.to_string(), false),
-        Err(Error::Auth(denied @ auth::Error::Denied { .. })) => (denied.refusal().message(), false),
-        // Released, so that an outage of the auth cluster does not use up the run's takeovers.
-        Err(Error::Auth(error)) => {
-            postpone(&error.to_string());
-            engine.shutdown.token().run_until_cancelled(sleep(AUTH_AWAY)).await;
-            return claim.release().await;
-        }
-        Err(error) if takeovers >= MAX_TAKEOVERS => (error.refusal().message(), true),
-        Err(error) => return postpone(&error.refusal().message()),
+    let Err(error) = carry_on(engine, claim.clone(), info, found, cancel).await else {
+        history.metrics.taken_over(true);
+        return Ok(());
     };
+    let (why, gives_up) = after_refusal(&error, failed + 1, (rolls_back, has_caller))?;
+    let mut found = load(engine, history, info).await.map_err(|error| Postponed::Waits(error.to_string()))?;
+    if let Error::AlreadyEnded(_) = error {
+        found.earlier.doubt_the_rest(&found.accepted.plan);
+    }
     let why = format!("the run's executor was lost, and the run cannot be continued: {why}");
-    match load(&engine, history, &info).await {
-        Ok(found) => end(&engine, &claim, &info, Some(found), &why, gives_up).await,
-        Err(error) => postpone(&error.to_string()),
+    end(engine, claim, info, Some(found), &why, gives_up).await
+}
+
+/// Returns why a run that could not be continued is ended, and whether it has then failed.
+fn after_refusal(
+    error: &Error,
+    attempt: u32,
+    (rolls_back, has_caller): (bool, bool),
+) -> Result<(String, bool), Postponed> {
+    let attempts = if rolls_back && matches!(error, Error::Unusable(_)) { ATTEMPTS_WITH_ROLLBACK } else { ATTEMPTS };
+    match error {
+        // The other run may be another team's. Once it has ended, the Leases show that.
+        Error::Conflict(_) if has_caller => Err(Postponed::Waits(error.to_string())),
+        Error::Superseded(_) | Error::AlreadyEnded(_) | Error::Conflict(_) => Ok((error.to_string(), false)),
+        Error::Auth(denied @ auth::Error::Denied { .. }) => Ok((denied.refusal().message(), false)),
+        Error::ShuttingDown | Error::TooManyRuns(_) | Error::Store(store::Error::Unavailable(_)) | Error::Auth(_) => {
+            Err(Postponed::Waits(error.to_string()))
+        }
+        _ if attempt >= attempts => Ok((error.refusal().message(), true)),
+        _ => Err(Postponed::Failed(error.refusal().message())),
     }
 }
 
@@ -198,8 +192,14 @@ enum NotLoaded {
 impl NotLoaded {
     /// A run that is ended unread loses its recorded results, so an outage of the store never ends one. For other errors,
     /// another executor may have the key, the memory or the version that this one lacks.
-    fn is_tried_again(&self, takeovers: u32) -> bool {
-        matches!(self, Self::Store(store::Error::Unavailable(_) | store::Error::Config(_))) || takeovers < MAX_TAKEOVERS
+    fn postpones(&self, attempt: u32) -> Result<(), Postponed> {
+        match self {
+            Self::Store(store::Error::Unavailable(_) | store::Error::Config(_)) => {
+                Err(Postponed::Waits(self.to_string()))
+            }
+            _ if attempt < ATTEMPTS => Err(Postponed::Failed(self.to_string())),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -219,7 +219,7 @@ fn read(share: Share, info: &v1::RunInfo, plan: &store::Plan, progress: Progress
     if info.comparison {
         accepted.compare_only();
     }
-    let earlier = Arc::new(resume::load(&accepted.plan, &events, &checkpoints)?);
+    let earlier = resume::load(&accepted.plan, &events, &checkpoints)?;
     Ok(Found { accepted, caller, earlier, stored: Stored { events, checkpoints: checkpoints.len() as u64 } })
 }
 
@@ -242,15 +242,26 @@ async fn carry_on(
     engine.callers.permit_takeover(caller.as_ref(), &accepted).await?;
     let mut preflight = Preflight::new(engine.clone(), info.run_id.clone(), caller.map(|it| Arc::new(it.identity)));
     preflight.hold_to(history::clusters_in(&stored.events));
-    start::resume(accepted, preflight, Resumed { claim, earlier, stored, trace_id: info.trace_id.clone(), cancel })
-        .await
+    start::resume(
+        accepted,
+        preflight,
+        Resumed { claim, earlier: Arc::new(earlier), stored, trace_id: info.trace_id.clone(), cancel },
+    )
+    .await
 }
 
 /// Ends a run with a summary of what is recorded, without contacting its clusters.
-async fn end(engine: &Engine, claim: &HeldClaim, info: &v1::RunInfo, found: Option<Found>, why: &str, gives_up: bool) {
+async fn end(
+    engine: &Engine,
+    claim: &HeldClaim,
+    info: &v1::RunInfo,
+    found: Option<Found>,
+    why: &str,
+    gives_up: bool,
+) -> Result<(), Postponed> {
     let (found, events, checkpoints) = match found {
         Some(Found { accepted, earlier, stored, .. }) => {
-            (Some((accepted.plan, earlier)), stored.events, stored.checkpoints)
+            (Some((accepted.plan, Arc::new(earlier))), stored.events, stored.checkpoints)
         }
         // Nobody reads this journal, so only the number of its events matters.
         None => (None, vec![Kept::default(); info.last_sequence as usize], 0),
@@ -264,10 +275,12 @@ async fn end(engine: &Engine, claim: &HeldClaim, info: &v1::RunInfo, found: Opti
     let finished = resume::conclude(found, ids, journal.clone(), why, gives_up);
     journal.close();
     claim.commit(&journal).await;
-    if journal.lost().is_none() {
-        claim.history.metrics.taken_over(false);
-        log::concluded(info, &finished, why);
+    if let Some(lost) = journal.lost() {
+        return Err(Postponed::Waits(lost.to_string()));
     }
+    claim.history.metrics.taken_over(false);
+    log::concluded(info, &finished, why);
+    Ok(())
 }
 
 #[cfg(test)]
@@ -276,10 +289,29 @@ mod tests {
 
     #[test]
     fn only_a_server_continues_a_run_and_only_three_times() {
-        let decided = |role, goes_on| (0..=4).map(|takeovers| decide(role, takeovers, goes_on)).collect::<Vec<_>>();
+        let decided =
+            |role, goes_on| (0..=4).map(|takeovers| decide(role, takeovers, goes_on, false)).collect::<Vec<_>>();
         assert_eq!(decided(Role::Server, true), [&[Decision::Continue; 4][..], &[Decision::GiveUp]].concat());
         for (role, goes_on) in [(Role::Server, false), (Role::Command, true), (Role::Command, false)] {
             assert_eq!(decided(role, goes_on), [Decision::End; 5]);
+        }
+    }
+
+    #[test]
+    fn a_run_that_has_lost_too_many_executors_gets_two_more_for_its_rollback() {
+        let decided = [3, 4, 5, 6].map(|lost| decide(Role::Server, lost, true, true));
+        assert_eq!(decided, [Decision::Continue, Decision::RollBack, Decision::RollBack, Decision::GiveUp]);
+    }
+
+    #[test]
+    fn a_run_with_a_rollback_waits_longer_for_its_cluster_and_any_run_for_an_outage() {
+        let ends_at =
+            |error: &Error, rolls_back| (1..100).find(|it| after_refusal(error, *it, (rolls_back, true)).is_ok());
+        let down = Error::Unusable(vec![("east".into(), "no response".into())]);
+        assert_eq!([ends_at(&down, false), ends_at(&down, true)], [Some(3), Some(40)]);
+        for outage in [store::Error::Unavailable(String::new()).into(), auth::Error::Unavailable(String::new()).into()]
+        {
+            assert_eq!(ends_at(&outage, false), None);
         }
     }
 
@@ -301,7 +333,7 @@ mod tests {
 
     #[test]
     fn an_outage_of_the_store_never_makes_a_run_unreadable() {
-        let tried = |error: NotLoaded| (1..=4).map(|takeovers| error.is_tried_again(takeovers)).collect::<Vec<_>>();
+        let tried = |error: NotLoaded| (1..=4).map(|takeovers| error.postpones(takeovers).is_err()).collect::<Vec<_>>();
         assert_eq!(tried(store::Error::Unavailable(String::new()).into()), [true; 4]);
         assert_eq!(tried(store::Error::Unreadable(String::new()).into()), [true, true, false, false]);
         assert_eq!(tried(NotLoaded::PlanGone), [true, true, false, false]);

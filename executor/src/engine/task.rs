@@ -35,6 +35,10 @@ use crate::{
 
 /// Time that the last commit, and then writes in flight, may take when a run leaves this executor.
 const LEAVING: Duration = Duration::from_secs(2);
+/// Time for which a run that has ended keeps its Leases while its results are not stored: longer than a claim lasts without the store.
+const UNSTORED: Duration = Duration::from_secs(15);
+/// Longest part of the grace period that is set aside for writes in flight and the summary.
+const WINDING_UP: Duration = Duration::from_secs(10);
 
 /// A run that is admitted, on clusters that are checked and locked.
 pub(super) struct Task {
@@ -106,6 +110,7 @@ impl Task {
         let (removes_all, tests) = (plan.undeploys() && !plan.partial, plan.tests());
         let has_successors = claim.as_ref().is_some_and(|claim| claim.history.role == Role::Server);
         let handover = Handover::of(&plan, has_successors);
+        let may_go_on = may_go_on(&plan, handover, engine.grace);
         // Otherwise a failure of the store would look like a refusal to the caller, although objects were written.
         let awaits_start = claim.is_some() && !has_begun && !plan.dry_run;
         locks.begun();
@@ -118,12 +123,16 @@ impl Task {
             })
         });
         engine.tasks.clone().spawn(async move {
-            let _active = ActiveRun::begin();
-            let _held = share;
+            let active = ActiveRun::begin();
+            let held = share;
             let driving = async {
                 let stored = recording.store(&plan, &locks).boxed().shared();
                 // Released before the summary, so that a client can deploy again as soon as it has read that.
                 let release = async |ending: RunEnding| {
+                    // A run that a Lease shows as ended is not continued, so the store must have its results first.
+                    if has_successors && !plan.dry_run {
+                        timeout(shutdown.time_left().map_or(UNSTORED, |left| left / 4), run.journal.flush()).await.ok();
+                    }
                     let within = shutdown.time_left().map_or(Duration::MAX, |left| left / 2);
                     let leave = match run.journal.lost() {
                         Some(_) => Leave::Unknown,
@@ -159,7 +168,7 @@ impl Task {
                 tokio::select! {
                     // A panic must not look like a normal end: without a verdict, readers get an error.
                     finished = AssertUnwindSafe(driver).catch_unwind() => finished.ok(),
-                    never = stop_on_shutdown(&run, &shutdown, handover) => match never {},
+                    never = stop_on_shutdown(&run, &shutdown, handover, may_go_on) => match never {},
                     never = stop_on_lost_claim(&run) => match never {},
                     never = stop_on_lost_lock(&run, &locks) => match never {},
                 }
@@ -175,12 +184,9 @@ impl Task {
             engine.runs.forget(&run);
             let Some(why) = run.journal.lost() else { return span.in_scope(|| logged.end(&span, finished.as_ref())) };
             span.in_scope(|| logged.left(&why));
-            // Otherwise the claim expires, so that a run that cannot be stored counts its takeovers.
-            if has_successors
-                && shutdown.is_draining()
-                && let Ok(claim) = claim
-            {
-                claim.release().instrument(span).await;
+            drop((active, held));
+            if has_successors && let Ok(claim) = claim {
+                claim.release(&shutdown).instrument(span).await;
             }
         });
     }
@@ -205,13 +211,24 @@ impl Handover {
     }
 }
 
-/// Cancels the run when a drain begins. Shortly before the process ends, makes it write its summary without waiting for work in
-/// flight. Instead of either, it may be handed over.
-async fn stop_on_shutdown(run: &Run, shutdown: &Shutdown, handover: Handover) -> Infallible {
+/// Returns how long a run goes on in a drain. A rollback that no successor can finish gets half of the time.
+fn may_go_on(plan: &Plan, handover: Handover, grace: Duration) -> Duration {
+    match handover {
+        Handover::Never if plan.rolls_back_after(CancelledBy::Shutdown) => grace / 2,
+        _ => grace - WINDING_UP.min(grace / 3),
+    }
+}
+
+/// Cancels the run once a drain has lasted `may_go_on`. Shortly before the process ends, makes it write its summary without waiting
+/// for work in flight. Instead of either, it may be handed over.
+async fn stop_on_shutdown(run: &Run, shutdown: &Shutdown, handover: Handover, may_go_on: Duration) -> Infallible {
     shutdown.draining().await;
     if handover == Handover::AtOnce {
         timeout(LEAVING, run.journal.flush()).await.ok();
     } else {
+        if !may_go_on.is_zero() {
+            timeout(may_go_on, shutdown.last_call()).await.ok();
+        }
         run.cancel(CancelledBy::Shutdown, "the executor is shutting down").await;
         shutdown.last_call().await;
     }

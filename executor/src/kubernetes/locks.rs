@@ -10,6 +10,7 @@
 mod acquire;
 mod held;
 pub(crate) mod record;
+pub(crate) mod witness;
 
 use std::{
     collections::BTreeMap,
@@ -30,6 +31,7 @@ use self::{
     acquire::{Acquired, Pair, Wish},
     held::{Held, State},
     record::OnCluster,
+    witness::Closed,
 };
 use crate::{
     kubernetes::objects::{
@@ -63,7 +65,7 @@ pub(crate) static TIMES: LazyLock<Times> = LazyLock::new(|| {
 });
 
 /// Longest text that is quoted from a Lease, in bytes.
-const MAX_QUOTED: usize = 255;
+pub(crate) const MAX_QUOTED: usize = 255;
 
 /// Another run that is working on the design on a cluster.
 #[derive(Debug)]
@@ -118,6 +120,8 @@ pub(crate) struct ForRun {
     pub(crate) stop: CancellationToken,
     /// Whether the run only removes objects.
     pub(crate) removes: bool,
+    /// Whether it has an authenticated caller, and all its objects are in its default namespace.
+    pub(crate) is_confined: bool,
     /// Whether clusters that cannot be locked are given up, as long as one is left.
     pub(crate) may_give_up: bool,
     /// Kinds that the run may create, for each cluster.
@@ -168,7 +172,8 @@ impl Locking {
     /// without a Lease if a webhook that does not answer keeps the Lease from being written: the webhook may be part of
     /// the design (case 286).
     pub(crate) async fn lock(&self, what: ForRun, clusters: &[Arc<Cluster>]) -> Result<Locks, Error> {
-        let ForRun { deployment, is_whole, mut run, epoch, stop, removes, may_give_up, kinds, hooks } = what;
+        let ForRun { deployment, is_whole, mut run, epoch, stop, removes, is_confined, may_give_up, kinds, hooks } =
+            what;
         run.deployment = Some(Deployment { objects: None, ..deployment.clone() });
         let claim = |kinds| Claim {
             purpose: lease::purpose_of(&deployment.design),
@@ -179,7 +184,8 @@ impl Locking {
         clusters.iter().for_each(|cluster| self.lend_names(cluster));
         let (tasks, own) = (self.tasks.clone(), deployment.clone());
         let taking = async move {
-            let (wish, mut taking) = (Wish { deployment: &own, is_whole, removes, stop: &stop }, Taking::default());
+            let (wish, mut taking) =
+                (Wish { deployment: &own, is_whole, removes, is_confined, stop: &stop }, Taking::default());
             acquire::all(claims, wish).await.into_iter().for_each(|pair| taking.add(pair, wish));
             let Taking { held, past, records, warnings, errors } = taking;
             (Locks { held: Arc::new(held), past, records, warnings, tasks, has_begun: AtomicBool::new(false) }, errors)
@@ -294,10 +300,10 @@ impl Locking {
 }
 
 impl Taking {
-    fn add(&mut self, Pair { first, beside }: Pair, wish: Wish<'_>) {
+    fn add(&mut self, Pair { first, beside, passed }: Pair, wish: Wish<'_>) {
         let lock_namespace = first.claim.namespace.clone();
         let (lock, second) = match beside {
-            Some(only) if first.taken == Err(lease::Error::Forbidden) => (only, None),
+            Some(only) if passed.is_some() || first.taken == Err(lease::Error::Forbidden) => (only, None),
             beside => (first, beside),
         };
         let Acquired { cluster, claim, taken, usable, .. } = &lock;
@@ -311,11 +317,17 @@ impl Taking {
                 let mut runs: Vec<_> =
                     [Some(taken), of_second].into_iter().flatten().filter_map(|it| it.before.as_deref()).collect();
                 runs.dedup_by_key(|it| it.run.clone());
-                cluster.ahead.locked_after(taken.before.as_deref().filter(|_| runs.len() == 1));
+                cluster.ahead.locked_after(taken.before.as_deref().filter(|_| runs.len() == 1 && passed.is_none()));
                 runs.retain(|it| it.run != run_of(&claim.holder));
+                if !wish.deployment.caller.is_empty() && witness::is_elsewhere(taken, wish.deployment) {
+                    runs.retain(|it| Some(*it) != taken.before.as_deref());
+                }
                 self.warnings.extend(runs.into_iter().filter_map(|before| without_end(name, before)));
                 held.iter().for_each(|held| cluster.guard_with(held.fence.clone()));
-                past = past_of(Some(taken), of_second, &kinds);
+                past = match &passed {
+                    Some(passed) => past_of(Some(passed), Some(taken), &kinds),
+                    None => past_of(Some(taken), of_second, &kinds),
+                };
             }
             Err(lease::Error::Forbidden) => warning = Some(without_rights(name, &lock_namespace, &claim.namespace)),
             Err(lease::Error::Barred(webhook)) if wish.removes || is_only => {
@@ -328,7 +340,7 @@ impl Taking {
             }
             Err(other) => error = Some(other.clone()),
         }
-        if is_only && past != Past::Unknown {
+        if is_only && passed.is_none() && past != Past::Unknown {
             record::limit_scope(cluster, taken.as_ref().ok(), wish.deployment);
         }
         // What keeps the run from a second Lease for good keeps everybody else from it too.
@@ -340,7 +352,7 @@ impl Taking {
             self.warnings.push(warning);
         }
         self.held.extend(held.into_iter().chain(second.as_ref().and_then(|it| Held::of(it, true))));
-        self.records.push(OnCluster::of(&lock, second.as_ref(), wish.deployment));
+        self.records.push(OnCluster::of(&lock, second.as_ref(), passed.as_ref(), wish.deployment));
         self.past.push(past);
     }
 }
@@ -358,25 +370,25 @@ impl Locks {
         !self.past.is_empty() && self.past.iter().all(|past| *past == Past::Nothing)
     }
 
-    /// Returns the clusters on which another run of the design may have worked since an earlier owner of `run_id` did, each with
-    /// what shows that.
-    pub(crate) async fn superseded(&self, run_id: &str, removes: bool) -> Vec<(&Cluster, String)> {
-        let mut found = Vec::new();
-        for Held { cluster, claim, lease, .. } in self.held.iter().filter(|held| held.cluster.given_up().is_none()) {
-            let State::Ours(taken) = &*lease.lock().await else { continue };
-            let why = match &taken.before {
-                Some(before) if before.run != run_id => {
-                    format!("run {} has worked on cluster {} since", capped(&before.run, MAX_QUOTED), cluster.name)
+    /// Returns the clusters whose Leases do not show `run`, which has lost its owner, as still open.
+    pub(crate) async fn closed(&self, run: &Deployment, creates_namespaces: bool) -> Vec<(&Cluster, Closed)> {
+        let (mut found, mut rest) = (Vec::new(), &self.held[..]);
+        while let [Held { cluster, .. }, ..] = rest {
+            let (its, mut leases) =
+                (rest.iter().take_while(|it| Arc::ptr_eq(&it.cluster, cluster)).count(), [None, None]);
+            for Held { claim, lease, .. } in &rest[..its] {
+                if cluster.given_up().is_none()
+                    && let State::Ours(taken) = &*lease.lock().await
+                {
+                    leases[usize::from(claim.is_beside())] = Some(taken.clone());
                 }
-                // An undeploy deletes the Lease. The run may have created the namespace of one beside the objects.
-                None if !removes && !claim.is_beside() => {
-                    format!("the design's Lease on cluster {} was deleted since", cluster.name)
-                }
-                Some(_) | None => continue,
-            };
-            found.push((&**cluster, why));
+            }
+            found.extend(
+                witness::closed(run, leases[0].as_ref(), leases[1].as_ref(), creates_namespaces)
+                    .map(|it| (&**cluster, it)),
+            );
+            rest = &rest[its..];
         }
-        found.dedup_by_key(|(cluster, _)| cluster.name.clone());
         found
     }
 

@@ -124,6 +124,8 @@ pub(crate) fn merge(all: &mut Vec<Deployment>, more: Vec<Deployment>) {
     for other in more {
         match position(all, &other) {
             Some(ix) if all[ix].namespace.is_empty() || all[ix].serial < other.serial => all[ix] = other,
+            // Another team's run has noted this one while it was open, and it has recorded its end only beside its objects.
+            Some(ix) if all[ix].run == other.run && all[ix].state == State::Unknown => all[ix] = other,
             Some(_) => {}
             None if other.namespace.is_empty() && !all.is_empty() => {}
             None => all.push(other),

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use prost::Message;
 use switchyard_proto::{
     Kept,
-    v1::{self, execute_response::Event, target_result},
+    v1::{self, execute_response::Event, step_progress, target_result},
 };
 
 pub(crate) use self::checkpoint::{Checkpoint, Recorder};
@@ -25,6 +25,9 @@ use crate::plan::{
     outcome::UnitOutcome,
     target::{ClusterIx, StepIx, Target},
 };
+
+/// Time after which the driver has reported a unit's wait, unless very many units wait.
+const REPORTED_AFTER: Duration = Duration::from_secs(6);
 
 /// A step on a target.
 pub(crate) type At = (StepIx, Target);
@@ -53,6 +56,12 @@ pub(crate) struct Earlier {
     pub(crate) is_first_run: bool,
     /// Steps that have begun, with the time since the start of the run.
     pub(crate) begun: HashMap<StepIx, Duration>,
+    /// Units that have waited, with the time from the start of the run to their first attempt.
+    pub(crate) waiting: HashMap<At, Duration>,
+    /// The same for the waits for what a rollback has restored.
+    pub(crate) awaiting_restored: HashMap<At, Duration>,
+    /// Why the run has failed whatever it has done, and is only rolled back. The takeover sets this.
+    pub(crate) given_up: Option<String>,
     /// Units with a result, in the order in which they ended.
     pub(crate) units: Vec<Ended>,
     /// How many of them the first owner has recorded.
@@ -175,6 +184,15 @@ impl<'a> Names<'a> {
         }
     }
 
+    fn waiting(&self, progress: &v1::StepProgress) -> Result<At, Error> {
+        let cluster = match &progress.target {
+            Some(step_progress::Target::Cluster(name)) => self.clusters.get(name.as_str()).copied(),
+            _ => None,
+        };
+        let step = self.step(&progress.step_id)?;
+        Ok((step, self.target(step, cluster)?))
+    }
+
     fn unit(&self, unit: &checkpoint::Unit) -> Result<At, Error> {
         let step = self.step_at(unit.step)?;
         Ok((step, self.target(step, unit.cluster.map(|it| self.cluster_at(it)).transpose()?)?))
@@ -213,6 +231,17 @@ impl Earlier {
                     });
                     earlier.units[position].sent += 1;
                 }
+                // Without an attempt it waits for a chart, which has a time limit of its own.
+                Some(Event::StepProgress(progress)) if progress.attempts > 0 => {
+                    let at = names.waiting(&progress)?;
+                    let began =
+                        since.saturating_sub(REPORTED_AFTER).max(earlier.begun.get(&at.0).copied().unwrap_or_default());
+                    if !positions.contains_key(&at) {
+                        earlier.waiting.entry(at).or_insert(began);
+                    } else if progress.readiness() != v1::Readiness::Unspecified {
+                        earlier.awaiting_restored.entry(at).or_insert(began);
+                    }
+                }
                 Some(Event::StepResult(result)) => earlier.read_result(&names, result, since)?,
                 Some(Event::LeftOver(left_over)) => earlier.left_overs.push(left_over),
                 Some(Event::RecordedHook(result)) if result.outcome() != v1::Outcome::Unspecified => {
@@ -227,6 +256,15 @@ impl Earlier {
             *position = earlier.units.partition_point(|unit| unit.sequence <= stopped.after);
         }
         Ok(earlier)
+    }
+
+    /// Takes every unit without a result as possibly written. A missing checkpoint rules nothing out if the store has lost commits.
+    pub(crate) fn doubt_the_rest(&mut self, plan: &Plan) {
+        let ended: HashSet<_> = self.units.iter().map(|unit| unit.at).collect();
+        for (ix, step) in plan.steps.iter_enumerated().filter(|(ix, _)| !plan.dry_run && !self.steps.contains_key(ix)) {
+            self.in_doubt
+                .extend(plan.targets(step).into_iter().map(|target| (ix, target)).filter(|at| !ended.contains(at)));
+        }
     }
 
     /// Reports whether a rollback has begun or is due.

@@ -2,7 +2,11 @@
 //!
 //! The schedule alone knows what a result withholds and when it stops the run, so nothing of that is derived here.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use bytes::Bytes;
 use switchyard_proto::{Kept, v1};
@@ -92,6 +96,7 @@ fn find_doubts(plan: &Plan, schedule: &Schedule, earlier: &mut Earlier) {
 pub(super) fn replay(account: &mut Account, lanes: &Lanes, in_flight: &[At], own: &OwnRights) -> Schedule {
     let earlier = account.earlier.clone();
     let mut schedule = schedule(&account.plan, &earlier, lanes, in_flight, own);
+    keep_deadlines(&mut schedule, &earlier, &earlier.waiting);
     account.steps_recorded();
     for position in 0..=earlier.units.len() {
         if let Some(stopped) = earlier.cancel_before(position) {
@@ -105,6 +110,12 @@ pub(super) fn replay(account: &mut Account, lanes: &Lanes, in_flight: &[At], own
         }
     }
     schedule
+}
+
+/// Keeps the timeouts of `waits`, which began at these times of the run, from starting again.
+pub(super) fn keep_deadlines(schedule: &mut Schedule, earlier: &Earlier, waits: &HashMap<At, Duration>) {
+    let age = earlier.age(SystemTime::now());
+    waits.iter().for_each(|(at, began)| schedule.began_earlier(*at, age.saturating_sub(*began)));
 }
 
 /// Ends a run without contacting its clusters. `found` is `None` if it cannot be read. If the run `gives_up`, it has failed

@@ -249,6 +249,8 @@ pub(crate) struct Schedule {
     failed: Option<StepIx>,
     /// Whether the record of earlier owners is being replayed. Nothing starts meanwhile.
     is_replaying: bool,
+    /// The time that units have used under earlier owners.
+    spent: std::collections::BTreeMap<u32, Duration>,
     cancelled: bool,
     finished: bool,
 }
@@ -277,6 +279,14 @@ impl Schedule {
             self.units[unit].is_inherited = true;
         }
         Self { is_replaying: true, ..self }
+    }
+
+    /// Lets the time of a unit count from an earlier owner's first attempt, which was `spent` ago. The unit keeps enough of it to find
+    /// out what has happened meanwhile.
+    pub(crate) fn began_earlier(&mut self, (step, target): (StepIx, Target), spent: Duration) {
+        const LEFT: Duration = Duration::from_secs(10);
+        let unit = self.unit(step, target);
+        self.spent.insert(unit, spent.min(self.lanes[target].timeout.saturating_sub(LEFT)));
     }
 
     /// Handles an event that happened at `now` and returns the resulting commands.
@@ -460,7 +470,8 @@ impl Schedule {
                 continue;
             }
             state.is_inherited = false;
-            let deadline = *state.first_started.get_or_insert(now) + lane.timeout;
+            let began = self.spent.get(&unit).and_then(|spent| now.checked_sub(*spent)).unwrap_or(now);
+            let deadline = *state.first_started.get_or_insert(began) + lane.timeout;
             let left = deadline.saturating_duration_since(now);
             let shortest = shortest_attempt(lane.timeout);
             if state.attempts > 0 && left < shortest {

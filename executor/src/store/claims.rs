@@ -3,11 +3,15 @@
 use std::time::Duration;
 
 use super::{
-    COMMAND, Claim, Claimed, Error, Store,
-    database::Value::{self, Blob, Int, Text},
+    COMMAND, Claim, Claimed, Error, Open, Owners, Store,
+    database::{
+        Value::{self, Blob, Int, Text},
+        Values,
+    },
     digest,
     keys::Place,
     millis,
+    pool::Work,
 };
 
 /// Selects the run of a claim, given [`Claim::values`], while the claim is valid.
@@ -39,10 +43,48 @@ impl Store {
     pub(crate) async fn renew(&self, claim: &Claim, term: Duration) -> Result<(), Error> {
         let sql = format!("UPDATE runs SET expires = {{now}} + $4 WHERE {HELD}");
         let [number, id, epoch] = claim.values();
-        held(self.change(&sql, &[number, id, epoch, Int(millis(term))]).await?)
+        let mut session = self.database.session(Work::Renew).await?;
+        held(session.execute(&sql, &[number, id, epoch, Int(millis(term))]).await?)
     }
 
-    /// Gives a run up. Any executor can claim it at once, which does not count as a takeover.
+    /// Renews claims in one transaction, and reports for each whether it was renewed. One whose row is being written is left out, so
+    /// that it does not hold up the others.
+    pub(crate) async fn renew_all(&self, claims: &[Claim], term: Duration) -> Result<Vec<bool>, Error> {
+        let mut values = Values(vec![Int(millis(term))]);
+        let rows: Vec<_> = claims.iter().map(|claim| values.list(claim.values())).collect();
+        let sql = format!(
+            "UPDATE runs SET expires = {{now}} + $1 WHERE number IN (SELECT number FROM runs \
+             WHERE (number, id, epoch) IN (VALUES {}) AND owner IS NOT NULL AND finished IS NULL {{skip_updated}}) \
+             RETURNING id, epoch",
+            rows.join(", ")
+        );
+        let renewed = self.database.session(Work::Renew).await?.rows::<(String, i64)>(&sql, &values.0).await?;
+        Ok(claims.iter().map(|claim| renewed.contains(&(claim.run_id.clone(), claim.epoch.into()))).collect())
+    }
+
+    /// Records that a new owner begins to work on a run, and returns what became of the earlier ones. This is no part of the claim,
+    /// whose response may be lost: its executor would count as lost without ever having known of the run.
+    pub(crate) async fn enter(&self, claim: &Claim) -> Result<Owners, Error> {
+        let mut session = self.database.writer().await?;
+        let sql = format!("INSERT INTO run_owners (run, epoch) SELECT number, epoch FROM runs WHERE {HELD}");
+        held(session.execute(&sql, &claim.values()).await?)?;
+        let [number, _, epoch] = claim.values();
+        let all =
+            session.numbers("SELECT failed FROM run_owners WHERE run = $1 AND epoch < $2", &[number, epoch]).await?;
+        let count = |failed: i64| all.iter().filter(|it| **it == failed).count() as u32;
+        Ok(Owners { lost: count(0), failed: count(1) })
+    }
+
+    /// Records that an owner has left a run and was not lost, also if another one has it by now. `has_failed` states that it could
+    /// not continue the run.
+    pub(crate) async fn leave(&self, claim: &Claim, has_failed: bool) -> Result<(), Error> {
+        let change = if has_failed { "UPDATE run_owners SET failed = 1" } else { "DELETE FROM run_owners" };
+        let sql =
+            format!("{change} WHERE run = (SELECT number FROM runs WHERE number = $1 AND id = $2) AND epoch = $3");
+        self.change(&sql, &claim.values()).await.map(drop)
+    }
+
+    /// Gives a run up. Any executor can claim it at once.
     pub(crate) async fn release(&self, claim: &Claim) -> Result<(), Error> {
         let sql = format!("UPDATE runs SET owner = NULL, expires = 0 WHERE {HELD}");
         held(self.change(&sql, &claim.values()).await?)
@@ -57,17 +99,17 @@ impl Store {
         if self.database.reader().await?.row::<(i64,)>(&expired, &[]).await?.is_none() {
             return Ok(None);
         }
+        // Executors of schema 2 that share the store go by the column `takeovers`.
         let sql = format!(
             "UPDATE runs SET owner = $1, expires = {{now}} + $2, epoch = epoch + 1, \
              takeovers = takeovers + CASE WHEN owner IS NULL THEN 0 ELSE 1 END \
-             WHERE number = ({expired} {{skip_locked}}) RETURNING number, id, epoch, takeovers, cancel"
+             WHERE number = ({expired} {{skip_locked}}) RETURNING number, id, epoch, cancel"
         );
         let values = [Text(owner), Int(millis(term))];
         let mut session = self.database.writer().await?;
-        let row = session.row::<(i64, String, i64, i64, Option<Vec<u8>>)>(&sql, &values).await?;
-        Ok(row.map(|(number, run_id, epoch, takeovers, cancel)| Claimed {
+        let row = session.row::<(i64, String, i64, Option<Vec<u8>>)>(&sql, &values).await?;
+        Ok(row.map(|(number, run_id, epoch, cancel)| Claimed {
             cancel: cancel.map(|reason| self.reason(&run_id, reason)),
-            takeovers: takeovers.try_into().unwrap_or(u32::MAX),
             claim: Claim { run_id, epoch: epoch.try_into().unwrap_or(u32::MAX), number },
         }))
     }
@@ -79,11 +121,23 @@ impl Store {
         self.change(sql, &[Text(run_id), Blob(&reason)]).await.map(drop)
     }
 
+    /// Returns all runs in progress, with the cancels for `owner`.
+    pub(crate) async fn open_runs(&self, owner: &str) -> Result<Vec<Open>, Error> {
+        let sql = "SELECT id, last_sequence, expires - {now}, CASE WHEN owner = $1 THEN cancel END FROM runs WHERE finished IS NULL";
+        let rows: Vec<(String, i64, i64, Option<Vec<u8>>)> =
+            self.database.session(Work::Poll).await?.rows(sql, &[Text(owner)]).await?;
+        let runs = rows.into_iter().map(|(run_id, last_sequence, left, cancel)| Open {
+            last_sequence: last_sequence.unsigned_abs(),
+            is_abandoned: left <= 0,
+            cancel: cancel.map(|reason| self.reason(&run_id, reason)),
+            run_id,
+        });
+        Ok(runs.collect())
+    }
+
     /// Returns id and reason for each run in progress that `owner` is asked to cancel.
     pub(crate) async fn cancels(&self, owner: &str) -> Result<Vec<(String, String)>, Error> {
-        let sql = "SELECT id, cancel FROM runs WHERE finished IS NULL AND owner = $1 AND cancel IS NOT NULL";
-        let rows: Vec<(String, Vec<u8>)> = self.database.reader().await?.rows(sql, &[Text(owner)]).await?;
-        Ok(rows.into_iter().map(|(id, reason)| (id.clone(), self.reason(&id, reason))).collect())
+        Ok(self.open_runs(owner).await?.into_iter().filter_map(|run| Some((run.run_id, run.cancel?))).collect())
     }
 
     /// A cancel counts even if its reason does not decrypt.

@@ -8,7 +8,7 @@ use super::{
         Session,
         Value::{self, Text},
     },
-    list::insert,
+    index::insert,
 };
 
 /// Steps through the index from one name to the next. DISTINCT would read a row for every run.
@@ -39,6 +39,6 @@ impl Store {
 
 /// Records the contexts of a new run.
 pub(super) async fn record(session: &mut Session<'_>, run: i64, contexts: &BTreeSet<String>) -> Result<(), Error> {
-    let names: Vec<_> = contexts.iter().map(String::as_bytes).collect();
-    insert(session, "run_contexts (run, context)", run, &names).await
+    let names: Vec<_> = contexts.iter().map(|name| (run, name.clone().into_bytes())).collect();
+    insert(session, "run_contexts (run, context)", &names).await
 }

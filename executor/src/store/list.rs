@@ -1,6 +1,9 @@
-//! Lists runs. One index has a row for each filter that a run matches, so a page costs the same in any history.
+//! Lists runs. The runs that meet the rarest condition are walked in an index, newest first, and the other conditions are looked up
+//! for each, so a page costs the same in any history.
+//!
+//! The lookups are scalar subqueries, which no planner turns into joins over the whole history.
 
-use std::{cmp::Reverse, collections::BTreeSet};
+use std::cmp::Reverse;
 
 use switchyard_proto::v1;
 
@@ -8,161 +11,205 @@ use super::{
     Error, Store, Visible,
     database::{
         Session,
-        Value::{Blob, Int},
+        Value::{Blob, Int, Text},
+        Values,
     },
-    digest, integer,
+    index::{self, Filter},
+    integer,
 };
 
-/// Maximum number of rows that one statement adds to the index.
-const INSERTED: usize = 256;
-/// Number of runs from which the frequency of a filter is estimated.
-const SAMPLE: i64 = 256;
+/// Number of runs from which the frequency of a condition is estimated.
+const SAMPLE: usize = 256;
+/// Maximum number of filters whose runs one statement walks.
+const WALKS: usize = 32;
 
-type Filter = [u8; 16];
+enum Condition<'a> {
+    /// The run matches one of these.
+    Filters(Vec<Filter>),
+    /// With the filters of the caller and of each set of contexts that it may see.
+    Visible(&'a Visible, Vec<Filter>),
+    /// The run's id lies between these.
+    Id(&'a str, String),
+    Ended,
+}
+
+/// The runs that are walked.
+#[derive(Clone, Copy)]
+enum Source<'a> {
+    All,
+    Filters(&'a [Filter]),
+    Numbers(&'a [i64]),
+}
 
 impl Store {
-    /// Returns at most `most` runs that match `filters` and whose numbers are below `before`, newest first. Without
+    /// Returns at most `most` runs that match `request` and whose numbers are below `before`, newest first. Without
     /// `visible`, those of all callers.
     pub(crate) async fn list(
         &self,
-        filters: &v1::ListRunsRequest,
+        request: &v1::ListRunsRequest,
         visible: Option<&Visible>,
         before: u64,
         most: usize,
     ) -> Result<Vec<(u64, v1::RunInfo)>, Error> {
-        let (mut wanted, before) = (wanted(filters), integer(before));
-        // A caller who sees only its own runs has a filter in the index, like any other.
-        let with_others = visible.filter(|visible| !visible.contexts.is_empty());
-        let own = visible.map(|visible| caller(&visible.caller));
-        wanted.extend(own.filter(|_| with_others.is_none()));
-        let mut session = self.database.reader().await?;
-        if wanted.len() > 1 {
-            let Some(rarest) = rarest(&mut session, &wanted, before).await? else { return Ok(Vec::new()) };
-            wanted.swap(0, rarest);
+        if !request.name.is_empty() || visible.is_some_and(|it| !it.contexts.is_empty()) {
+            self.complete_index().await?;
         }
-        let mut values = vec![Int(before), Int(integer(most))];
-        values.extend(wanted.iter().map(|filter| Blob(filter)));
-        if let (Some(visible), Some(own)) = (with_others, &own) {
-            values.push(Blob(own));
-            values.extend(visible.contexts.iter().map(|context| Blob(context.as_bytes())));
+        let (mut conditions, mut before) = (conditions(request), integer(before));
+        let session = &mut self.database.reader().await?;
+        if let Some(visible) = visible {
+            conditions.push(Condition::Visible(visible, filters_of(session, visible).await?));
         }
-        let contexts = with_others.map_or(0, |visible| visible.contexts.len());
-        let condition = format!("number IN ({})", page(wanted.len(), contexts, filters.going_on == Some(false)));
-        let mut runs = self.infos(&mut session, &condition, &values).await?;
+        if !request.before_run_id.is_empty() {
+            let number =
+                session.numbers("SELECT number FROM runs WHERE id = $1", &[Text(&request.before_run_id)]).await?;
+            before = before.min(number.first().copied().unwrap_or(0));
+        }
+        let numbers = if let Some(few) = with_rare_prefix(session, &conditions).await? {
+            walk(session, Source::Numbers(&few), &conditions, before, most).await?
+        } else {
+            let rarest = rarest(session, &conditions, before).await?.map(|position| conditions.remove(position));
+            let source = rarest.as_ref().and_then(Condition::filters).map_or(Source::All, Source::Filters);
+            walk(session, source, &conditions, before, most).await?
+        };
+        let (list, values) = Values::numbers(&numbers);
+        let mut runs = self.infos(session, &format!("number IN {list}"), &values).await?;
         runs.sort_unstable_by_key(|(number, _)| Reverse(*number));
         Ok(runs.into_iter().map(|(number, info)| (number.unsigned_abs(), info)).collect())
     }
 }
 
-/// Returns the query for the numbers of a page. It walks the runs of the first filter and looks the others up, as
-/// scalar subqueries, which no planner turns into joins over the whole history.
-fn page(filters: usize, contexts: usize, only_ended: bool) -> String {
-    if filters == 0 {
-        let ended = if only_ended { "AND (finished IS NULL) = false" } else { "" };
-        let visible = is_visible("walked.number", 3, contexts);
-        return format!(
-            "SELECT number FROM runs AS walked WHERE number < $1 {ended}{visible} ORDER BY number DESC LIMIT $2"
-        );
-    }
-    let mut sql = "SELECT run FROM run_filters AS walked WHERE digest = $3 AND run < $1".to_owned();
-    if filters > 1 {
-        let others: Vec<_> = (4..filters + 3).map(|parameter| format!("${parameter}")).collect();
-        let (count, others) = (others.len(), others.join(", "));
-        sql += &format!(
-            " AND (SELECT count(*) FROM run_filters WHERE run = walked.run AND digest IN ({others})) = {count}"
-        );
-    }
-    if only_ended {
-        sql += " AND (SELECT finished FROM runs WHERE number = walked.run) IS NOT NULL";
-    }
-    sql += &is_visible("walked.run", filters + 3, contexts);
-    sql + " ORDER BY run DESC LIMIT $2"
+fn conditions(request: &v1::ListRunsRequest) -> Vec<Condition<'_>> {
+    let v1::ListRunsRequest { design_id, cluster, labels, verdict, going_on, name, run_id_prefix: prefix, .. } =
+        request;
+    let mut filters: Vec<_> = labels.iter().map(|(key, value)| index::label(key, value)).collect();
+    filters.extend((!design_id.is_empty()).then(|| index::design(design_id)));
+    filters.extend((!cluster.is_empty()).then(|| index::cluster(cluster)));
+    filters.extend((*verdict != 0).then(|| index::verdict(*verdict)));
+    filters.extend((*going_on == Some(true)).then(index::going_on));
+    let mut all: Vec<_> = filters.into_iter().map(|filter| Condition::Filters(vec![filter])).collect();
+    all.extend((!name.is_empty()).then(|| Condition::Filters(vec![index::name(name), index::design(name)])));
+    // Ids are in ASCII, and below its last character.
+    all.extend((!prefix.is_empty()).then(|| Condition::Id(prefix, format!("{prefix}\x7f"))));
+    all.extend((*going_on == Some(false)).then_some(Condition::Ended));
+    all
 }
 
-/// Returns the condition that `run` has the filter in parameter `own`, or only the `contexts` in the parameters after it. There is
-/// no condition without contexts.
-fn is_visible(run: &str, own: usize, contexts: usize) -> String {
-    if contexts == 0 {
-        return String::new();
+impl Condition<'_> {
+    fn filters(&self) -> Option<&[Filter]> {
+        match self {
+            Self::Filters(filters) | Self::Visible(_, filters) => Some(filters),
+            Self::Id(..) | Self::Ended => None,
+        }
     }
-    let names: Vec<_> = (own + 1..=own + contexts).map(|parameter| format!("${parameter}")).collect();
-    format!(
-        " AND ((SELECT count(*) FROM run_filters WHERE run = {run} AND digest = ${own}) = 1 \
-         OR (SELECT min(CASE WHEN context IN ({}) THEN 1 ELSE 0 END) FROM run_contexts WHERE run = {run}) = 1)",
-        names.join(", ")
-    )
+
+    /// Returns the condition in SQL, for the run whose number is `run`.
+    fn sql<'a>(&'a self, run: &str, values: &mut Values<'a>) -> String {
+        let mut has = |filters: &'a [Filter]| {
+            let list = values.list(filters.iter().map(|filter| Blob(filter)));
+            format!("(SELECT count(*) FROM run_filters WHERE run = {run} AND digest IN {list}) > 0")
+        };
+        match self {
+            Self::Filters(filters) => has(filters),
+            Self::Visible(visible, filters) => {
+                format!("({} OR {})", has(&filters[..1]), uses_only(run, visible, values))
+            }
+            Self::Id(from, to) => {
+                let (from, to) = (values.add(Text(from)), values.add(Text(to)));
+                format!("(SELECT id {{by_bytes}} BETWEEN {from} AND {to} FROM runs WHERE number = {run})")
+            }
+            Self::Ended => format!("(SELECT finished FROM runs WHERE number = {run}) IS NOT NULL"),
+        }
+    }
 }
 
-/// Returns the index of the filter that the fewest recent runs match, or `None` if there is one that none matches.
-async fn rarest(session: &mut Session<'_>, filters: &[Filter], before: i64) -> Result<Option<usize>, Error> {
-    let sql = "SELECT count(*), min(run) FROM \
-               (SELECT run FROM run_filters WHERE digest = $1 AND run < $2 ORDER BY run DESC LIMIT $3) AS sample";
+/// Returns the condition that a run has contexts, and only those that the caller may see.
+fn uses_only<'a>(run: &str, visible: &'a Visible, values: &mut Values<'a>) -> String {
+    let list = values.list(visible.contexts.iter().map(|context| Blob(context.as_bytes())));
+    format!("(SELECT min(CASE WHEN context IN {list} THEN 1 ELSE 0 END) FROM run_contexts WHERE run = {run}) = 1")
+}
+
+/// Returns the filter of the caller, and those of the sets of contexts that it may see. It steps through the index from one set to
+/// the next, and looks at one run of each.
+async fn filters_of(session: &mut Session<'_>, visible: &Visible) -> Result<Vec<Filter>, Error> {
+    let mut filters = vec![index::caller(&visible.caller)];
+    if visible.contexts.is_empty() {
+        return Ok(filters);
+    }
+    let mut values = Values(index::OF_CONTEXTS.map(Blob).into());
+    let one_run = "(SELECT run FROM run_filters WHERE digest >= used.found ORDER BY digest, run LIMIT 1)";
+    let sql = format!(
+        "WITH RECURSIVE used (found) AS (SELECT $1 UNION ALL \
+         SELECT (SELECT digest FROM run_filters WHERE digest > used.found ORDER BY digest LIMIT 1) FROM used WHERE found < $2) \
+         SELECT found FROM used WHERE found > $1 AND found < $2 AND {}",
+        uses_only(one_run, visible, &mut values)
+    );
+    filters.extend(session.rows::<(Filter,)>(&sql, &values.0).await?.into_iter().map(|(filter,)| filter));
+    Ok(filters)
+}
+
+/// Returns the runs whose id has the wanted prefix, if they are few.
+async fn with_rare_prefix(session: &mut Session<'_>, conditions: &[Condition<'_>]) -> Result<Option<Vec<i64>>, Error> {
+    let Some(Condition::Id(from, to)) = conditions.iter().find(|it| matches!(it, Condition::Id(..))) else {
+        return Ok(None);
+    };
+    let sql = "SELECT number FROM runs WHERE id {by_bytes} BETWEEN $1 AND $2 ORDER BY id {by_bytes} LIMIT $3";
+    Ok(Some(session.numbers(sql, &[Text(from), Text(to), Int(integer(SAMPLE))]).await?)
+        .filter(|all| all.len() < SAMPLE))
+}
+
+/// Returns the position of the condition with filters that the fewest recent runs meet.
+async fn rarest(session: &mut Session<'_>, conditions: &[Condition<'_>], before: i64) -> Result<Option<usize>, Error> {
+    let all: Vec<_> =
+        conditions.iter().enumerate().filter_map(|(position, it)| Some((position, it.filters()?))).collect();
     let mut samples = Vec::new();
-    for (index, filter) in filters.iter().enumerate() {
-        let sample = session.row::<(i64, Option<i64>)>(sql, &[Blob(filter), Int(before), Int(SAMPLE)]).await?;
-        let Some((count, Some(oldest))) = sample else { return Ok(None) };
-        samples.push((count, oldest, index));
+    for &(position, filters) in &all {
+        let sample = if all.len() > 1 {
+            walk(session, Source::Filters(filters), &[], before, SAMPLE).await?
+        } else {
+            Vec::new()
+        };
+        let Some(oldest) = sample.last() else { return Ok(Some(position)) };
+        samples.push((sample.len(), *oldest, position));
     }
-    Ok(samples.into_iter().min().map(|(_, _, index)| index))
+    Ok(samples.into_iter().min().map(|(.., position)| position))
 }
 
-/// Adds a new run to the index.
-pub(super) async fn index_start(session: &mut Session<'_>, run: i64, info: &v1::RunInfo) -> Result<(), Error> {
-    let mut filters = BTreeSet::from([going_on()]);
-    filters.extend(info.design.iter().map(|its| design(&its.id)));
-    filters.extend(info.clusters.iter().map(|name| cluster(name)));
-    filters.extend(info.labels.iter().map(|(key, value)| label(key, value)));
-    filters.extend((!info.caller.is_empty()).then(|| caller(&info.caller)));
-    let filters: Vec<_> = filters.iter().map(Filter::as_slice).collect();
-    insert(session, "run_filters (run, digest)", run, &filters).await
-}
-
-/// Adds a row with the run's number and each of `blobs`. `into` names the table and these two columns.
-pub(super) async fn insert(session: &mut Session<'_>, into: &str, run: i64, blobs: &[&[u8]]) -> Result<(), Error> {
-    for blobs in blobs.chunks(INSERTED) {
-        let rows: Vec<_> = (2..blobs.len() + 2).map(|parameter| format!("($1, ${parameter})")).collect();
-        let mut values = vec![Int(run)];
-        values.extend(blobs.iter().copied().map(Blob));
-        session.execute(&format!("INSERT INTO {into} VALUES {}", rows.join(", ")), &values).await?;
+/// Returns the `most` highest numbers below `before` of the runs of `source` that meet all conditions, the highest first.
+async fn walk(
+    session: &mut Session<'_>,
+    source: Source<'_>,
+    conditions: &[Condition<'_>],
+    before: i64,
+    most: usize,
+) -> Result<Vec<i64>, Error> {
+    let mut values = Values(vec![Int(before), Int(integer(most))]);
+    let run = if matches!(source, Source::Filters(_)) { "walked.run" } else { "walked.number" };
+    let mut met: String = conditions.iter().flat_map(|it| [" AND ".to_owned(), it.sql(run, &mut values)]).collect();
+    if let Source::Numbers(numbers) = source {
+        met += &format!(" AND number IN {}", values.list(numbers.iter().copied().map(Int)));
     }
-    Ok(())
-}
-
-/// Records in the index that a run has ended.
-pub(super) async fn index_end(session: &mut Session<'_>, run: i64, its: v1::Verdict) -> Result<(), Error> {
-    let sql = "UPDATE run_filters SET digest = $3 WHERE run = $1 AND digest = $2";
-    session.execute(sql, &[Int(run), Blob(&going_on()), Blob(&verdict(its.into()))]).await.map(drop)
-}
-
-fn wanted(request: &v1::ListRunsRequest) -> Vec<Filter> {
-    let mut filters: Vec<_> = request.labels.iter().map(|(key, value)| label(key, value)).collect();
-    filters.extend((!request.design_id.is_empty()).then(|| design(&request.design_id)));
-    filters.extend((!request.cluster.is_empty()).then(|| cluster(&request.cluster)));
-    filters.extend((request.verdict != 0).then(|| verdict(request.verdict)));
-    filters.extend((request.going_on == Some(true)).then(going_on));
-    filters
-}
-
-fn design(id: &str) -> Filter {
-    digest(&["design", id])
-}
-
-fn caller(name: &str) -> Filter {
-    digest(&["caller", name])
-}
-
-fn cluster(name: &str) -> Filter {
-    digest(&["cluster", name])
-}
-
-fn label(key: &str, value: &str) -> Filter {
-    digest(&["label", key, value])
-}
-
-fn verdict(number: i32) -> Filter {
-    digest(&["verdict", &number.to_string()])
-}
-
-fn going_on() -> Filter {
-    digest(&["going on"])
+    let Source::Filters(filters) = source else {
+        let sql = format!("SELECT number FROM runs AS walked WHERE number < $1{met} ORDER BY number DESC LIMIT $2");
+        return session.numbers(&sql, &values.0).await;
+    };
+    let mut found = Vec::new();
+    for filters in filters.chunks(WALKS) {
+        let mut values = Values(values.0.clone());
+        let mut walks = Vec::new();
+        for filter in filters {
+            // With an equality, PostgreSQL may take the index by run instead, and read the whole history for a filter of old runs.
+            let filter = values.add(Blob(filter));
+            walks.push(format!(
+                "SELECT run FROM (SELECT run FROM run_filters AS walked WHERE digest >= {filter} AND (digest, run) < ({filter}, $1){met} \
+                 ORDER BY digest DESC, run DESC LIMIT $2) AS newest"
+            ));
+        }
+        found.extend(
+            session.numbers(&format!("{} ORDER BY run DESC LIMIT $2", walks.join(" UNION ")), &values.0).await?,
+        );
+        found.sort_unstable_by_key(|number| Reverse(*number));
+        found.dedup();
+        found.truncate(most);
+    }
+    Ok(found)
 }

@@ -1,6 +1,4 @@
 //! Opens a store: creates its files, migrates its schema and checks its key. Many processes may do so at once.
-//!
-//! sqlx's migrator is not used: it takes no lock on SQLite, and on PostgreSQL one that PgBouncer cannot hold.
 
 use std::{
     fs::{DirBuilder, OpenOptions},
@@ -13,8 +11,9 @@ use std::{
 
 use super::{
     Error, Store,
+    connection::BUSY_TIMEOUT,
     database::{
-        BUSY_TIMEOUT, Database, Session,
+        Database, Session,
         Value::{Blob, Int},
     },
     integer,
@@ -25,26 +24,31 @@ use super::{
 /// A change of the schema. Its version is its position in [`MIGRATIONS`], from 1. A released one is never edited.
 struct Migration {
     sql: &'static str,
+    /// What follows on SQLite, and on PostgreSQL.
+    then: Option<[&'static str; 2]>,
     /// The oldest version whose programs still work afterwards. A migration that only adds repeats the one before.
     readable_from: i64,
 }
 
 const MIGRATIONS: &[Migration] = &[
-    Migration { sql: include_str!("migrations/1.sql"), readable_from: 1 },
-    Migration { sql: include_str!("migrations/2.sql"), readable_from: 1 },
+    Migration { sql: include_str!("migrations/1.sql"), then: None, readable_from: 1 },
+    Migration { sql: include_str!("migrations/2.sql"), then: None, readable_from: 1 },
+    Migration {
+        sql: include_str!("migrations/3.sql"),
+        then: Some([include_str!("migrations/3.sqlite.sql"), include_str!("migrations/3.postgres.sql")]),
+        readable_from: 1,
+    },
 ];
 
 /// Time limit for a migration, and for waiting for that of another executor.
 const MIGRATION_LIMIT: Duration = Duration::from_secs(300);
-/// Keeps other executors from migrating until the transaction ends. The number is arbitrary.
-const POSTGRES_LOCK: &str = "SELECT pg_advisory_xact_lock(8320808640997521764)";
 
 impl Store {
     /// Opens the store at `url`. For SQLite, `key_file` defaults to PATH.key, which is created with the database.
     pub(crate) async fn open(url: &str, key_file: Option<&Path>) -> Result<Self, Error> {
         let database = Database::new(Location::parse(url)?);
         match prepare(&database, key_file).await {
-            Ok(keys) => Ok(Self { database: Arc::new(database), keys: Arc::new(keys) }),
+            Ok(keys) => Ok(Self { database: Arc::new(database), keys: Arc::new(keys), indexing: Arc::default() }),
             Err(error) => {
                 database.close().await;
                 Err(error)
@@ -90,11 +94,7 @@ async fn prepare(database: &Database, key_file: Option<&Path>) -> Result<Keys, E
         return Ok(keys);
     }
 
-    let mut session = database.transaction().await?;
-    session.limit = MIGRATION_LIMIT;
-    if matches!(location, Location::Postgres(_)) {
-        session.script(POSTGRES_LOCK).await?;
-    }
+    let mut session = database.maintenance(MIGRATION_LIMIT).await?;
     let (version, ids) = state(database, &mut session).await?;
     if ids.is_empty() && key_file.is_none() {
         Keys::create(&file).map_err(|error| cannot_create(&file, &error))?;
@@ -102,6 +102,9 @@ async fn prepare(database: &Database, key_file: Option<&Path>) -> Result<Keys, E
     let keys = matching(database, &file, &ids)?;
     for (index, migration) in MIGRATIONS.iter().enumerate().skip(version) {
         session.script(migration.sql).await?;
+        if let Some([sqlite, postgres]) = migration.then {
+            session.script(if matches!(location, Location::Sqlite(_)) { sqlite } else { postgres }).await?;
+        }
         let sql = "INSERT INTO switchyard_schema (version, readable_from) VALUES ($1, $2)";
         session.execute(sql, &[Int(integer(index + 1)), Int(migration.readable_from)]).await?;
     }

@@ -1,5 +1,6 @@
 //! Tests of the whole interface, on SQLite.
 
+mod history;
 mod input;
 
 use std::{path::PathBuf, time::SystemTime};
@@ -354,7 +355,7 @@ async fn compare_with_model(actions: Vec<(Action, usize)>) {
     let store = files.open().await;
     let mut claims = vec![start(&store, &new_run("a")).await];
     let (mut events, mut checkpoints) = (Vec::new(), Vec::new());
-    let (mut expired, mut released, mut ended, mut takeovers) = (false, false, false, 0);
+    let (mut expired, mut released, mut ended, mut left) = (false, false, false, BTreeSet::new());
     for (action, age) in actions {
         let claim = claims[(claims.len() - 1).saturating_sub(age)].clone();
         let is_newest = claim.epoch as usize == claims.len();
@@ -379,19 +380,23 @@ async fn compare_with_model(actions: Vec<(Action, usize)>) {
                 }
             }
             Action::Renew(term) => {
+                assert_eq!(store.renew_all(std::slice::from_ref(&claim), term).await, Ok(vec![holds]));
                 assert_eq!(store.renew(&claim, term).await, expected);
                 expired = if holds { term == OVER } else { expired };
             }
             Action::Release => {
                 assert_eq!(store.release(&claim).await, expected);
                 released |= holds;
+                store.leave(&claim, false).await.unwrap();
+                left.insert(claim.epoch);
             }
             Action::Claim => {
                 let claimed = store.claim_expired("next", LONG).await.unwrap();
                 assert_eq!(claimed.is_some(), (expired || released) && !ended);
                 if let Some(claimed) = claimed {
-                    takeovers += u32::from(!released);
-                    assert_eq!((claimed.takeovers, claimed.claim.epoch as usize), (takeovers, claims.len() + 1));
+                    let takeovers = (claims.len() - left.len()) as u32;
+                    let lost = store.enter(&claimed.claim).await.unwrap().lost;
+                    assert_eq!((lost, claimed.claim.epoch as usize), (takeovers, claims.len() + 1));
                     claims.push(claimed.claim);
                     (expired, released) = (false, false);
                 }

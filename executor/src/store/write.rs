@@ -14,7 +14,7 @@ use super::{
         Session,
         Value::{Blob, Int, Null, Text},
     },
-    integer, list, millis,
+    index, integer, millis,
     parts::{CHECKPOINTS, EVENTS, HEAD, HEADER, Run, SECRETS, SUMMARY},
 };
 
@@ -32,7 +32,7 @@ impl Store {
         let mut session = self.database.transaction().await?;
         // First, because it can take seconds, which must not count against the claim.
         let steps = self.put_steps(&mut session, &digest, &plan.steps).await?;
-        let sql = "INSERT INTO runs (id, request, plan, owner, expires) VALUES ($1, $2, $3, $4, {now} + $5) \
+        let sql = "INSERT INTO runs (id, request, plan, owner, expires, filters) VALUES ($1, $2, $3, $4, {now} + $5, 1) \
                    ON CONFLICT DO NOTHING RETURNING number";
         let values = [Text(id), request, Int(steps), Text(owner), Int(millis(term))];
         let Some((number,)) = session.row::<(i64,)>(sql, &values).await? else {
@@ -45,7 +45,8 @@ impl Store {
         };
         let sql = "INSERT INTO run_infos (run, info) VALUES ($1, $2)";
         session.execute(sql, &[Int(number), Blob(&info.encode_to_vec())]).await?;
-        list::index_start(&mut session, number, info).await?;
+        session.execute("INSERT INTO run_owners (run, epoch) VALUES ($1, 1)", &[Int(number)]).await?;
+        index::start(&mut session, number, info, contexts).await?;
         contexts::record(&mut session, number, contexts).await?;
         let run = Run { number, id };
         self.put(&mut session, run, HEADER, 0, &header.encode_to_vec()).await?;
@@ -63,8 +64,9 @@ impl Store {
     pub(crate) async fn append(&self, claim: &Claim, batch: &Batch) -> Result<(), Error> {
         let run = claim.run();
         let mut session = self.database.transaction().await?;
+        // This lock keeps a takeover out, and lets renewals pass.
         let sql = "SELECT last_sequence, checkpoints, finished FROM runs \
-                   WHERE number = $1 AND id = $2 AND epoch = $3 AND owner IS NOT NULL {for_update}";
+                   WHERE number = $1 AND id = $2 AND epoch = $3 AND owner IS NOT NULL {key_share}";
         let row = session.row::<(i64, i64, Option<i64>)>(sql, &claim.values()).await?;
         let new = row.and_then(|(sequence, count, finished)| {
             let events = unstored(&batch.events, integer(batch.first_sequence) - 1, sequence)?;
@@ -77,21 +79,42 @@ impl Store {
             return if is_repeated_end { Ok(()) } else { Err(Error::Fenced) };
         };
 
-        let sql = "UPDATE runs SET last_sequence = $2, checkpoints = $3 WHERE number = $1";
-        let values = [Int(run.number), Int(sequence + integer(events.len())), Int(count + integer(checkpoints.len()))];
-        session.execute(sql, &values).await?;
+        let (last, all) = (sequence + integer(events.len()), count + integer(checkpoints.len()));
         let events: Vec<Bytes> = events.iter().map(|event| event.encode_to_vec().into()).collect();
         self.push(&mut session, run, EVENTS, sequence, events).await?;
         match &batch.end {
             None => self.push(&mut session, run, CHECKPOINTS, count, checkpoints.to_vec()).await?,
             Some(end) => self.end(&mut session, run, end).await?,
         }
-        session.commit().await
+        let end = batch.end.as_ref().map(|end| format!(", finished = {{now}}, verdict = {}", i32::from(end.verdict)));
+        let (end, number) = (end.unwrap_or_default(), run.number);
+        session
+            .commit_after(&format!(
+                "UPDATE runs SET last_sequence = {last}, checkpoints = {all}{end} WHERE number = {number}"
+            ))
+            .await
+    }
+
+    /// Checks that a run of `bytes` could be stored: writes one, and deletes it in the same transaction.
+    pub(crate) async fn probe(&self, bytes: usize) -> Result<(), Error> {
+        let uuid = uuid::Uuid::new_v4();
+        // Negative, so that it uses up no number of a run.
+        let run = Run { number: -1 - i64::from(uuid.as_fields().0), id: &uuid.to_string() };
+        let (number, mut session) = (run.number, self.database.transaction().await?);
+        let sql = "INSERT INTO plans (number, digest, size, used) VALUES ($1, $2, 0, 0)";
+        session.execute(sql, &[Int(number), Blob(uuid.as_bytes())]).await?;
+        let sql = "INSERT INTO runs (number, id, plan, expires, finished, filters) VALUES ($1, $2, $1, 0, 0, 1)";
+        session.execute(sql, &[Int(number), Text(run.id)]).await?;
+        self.put(&mut session, run, HEAD, 0, &vec![0; bytes]).await?;
+        session
+            .commit_after(&format!(
+                "DELETE FROM runs WHERE number = {number}; DELETE FROM plans WHERE number = {number}"
+            ))
+            .await
     }
 
     async fn end(&self, session: &mut Session<'_>, run: Run<'_>, end: &End) -> Result<(), Error> {
-        let sql = "UPDATE runs SET finished = {now}, verdict = $2 WHERE number = $1";
-        session.execute(sql, &[Int(run.number), Int(i32::from(end.verdict).into())]).await?;
+        session.execute("DELETE FROM run_owners WHERE run = $1", &[Int(run.number)]).await?;
         let sql = "DELETE FROM run_parts WHERE run = $1 AND kind IN ($2, $3)";
         session.execute(sql, &[Int(run.number), Text(SECRETS), Text(CHECKPOINTS)]).await?;
         if let Some(summary) = &end.summary {
@@ -103,7 +126,7 @@ impl Store {
             let info = [info.unwrap_or_default().0, state].concat();
             session.execute("UPDATE run_infos SET info = $2 WHERE run = $1", &[Int(run.number), Blob(&info)]).await?;
         }
-        list::index_end(session, run.number, end.verdict).await
+        index::end(session, run.number, end.verdict).await
     }
 }
 

@@ -64,7 +64,7 @@ impl OfStore {
         let commits = meter.f64_histogram("switchyard.store.commit.duration").with_unit("s");
         let up = meter.u64_gauge("switchyard.store.up");
         let own = Self {
-            up: up.with_description("Whether the store served the last request").build(),
+            up: up.with_description("Whether the store responds and accepts writes").build(),
             errors: counter("switchyard.store.errors", "Requests to the store that failed"),
             commits: commits
                 .with_description("Duration of commits of events")

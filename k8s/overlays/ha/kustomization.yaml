@@ -1,16 +1,13 @@
-# Three executors that share a PostgreSQL database, and two planners. You create the Secret `switchyard-store`: see
-# ../../README.md.
+# Several replicas, with metrics.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: switchyard
 resources:
   - ../../base
-  - budgets.yaml
-  - networkpolicy.yaml
+components:
+  - ../../components/ha
+  - ../../components/monitoring
 labels:
   - pairs:
       app.kubernetes.io/part-of: switchyard
     includeSelectors: false
-patches:
-  - path: executor.yaml
-  - path: planner.yaml

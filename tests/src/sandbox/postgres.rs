@@ -1,8 +1,12 @@
-//! PostgreSQL in a temporary folder, reachable only through a Unix socket.
+//! PostgreSQL in a temporary folder, reachable through a Unix socket, and on request on loopback.
 
 use std::{
     env, fs,
-    os::unix::{fs::chown, process::CommandExt as _},
+    net::SocketAddr,
+    os::unix::{
+        fs::{PermissionsExt as _, chown},
+        process::CommandExt as _,
+    },
     path::{Path, PathBuf},
     process::{Command, Stdio},
     sync::{
@@ -14,10 +18,9 @@ use std::{
 
 use anyhow::{Context as _, bail, ensure};
 use rustix::process::{Signal, geteuid};
-use sqlx::{Connection as _, PgConnection};
 
 use super::{
-    Folder, conda,
+    Folder, conda, ports,
     process::{POLL, Process, START},
     suite, tools,
 };
@@ -38,6 +41,8 @@ pub struct Postgres {
     server: Option<Process>,
     databases: AtomicU32,
     is_durable: bool,
+    /// Set if it listens on loopback.
+    port: Option<u16>,
     folder: Folder,
 }
 
@@ -63,7 +68,8 @@ impl Postgres {
         for path in [folder.path(), &password] {
             chown(path, unprivileged(), unprivileged())?;
         }
-        let mut postgres = Self { programs, server: None, databases: AtomicU32::new(0), is_durable: false, folder };
+        let mut postgres =
+            Self { programs, server: None, databases: AtomicU32::new(0), is_durable: false, port: None, folder };
         let mut initdb = postgres.command("initdb");
         initdb.args(["--pgdata=data", "--username", USER, "--auth=password", "--pwfile=password"]);
         initdb.args(["--encoding=UTF8", "--no-locale", "--no-sync"]);
@@ -92,7 +98,47 @@ impl Postgres {
     pub fn url(&self, database: &str) -> String {
         // The parameter `host` replaces the host, which a URL with a user must have.
         let (password, socket) = (Self::PASSWORD, self.folder.path().display());
-        format!("postgres://{USER}:{password}@localhost:5432/{database}?host={socket}")
+        format!("postgres://{USER}:{password}@localhost:{}/{database}?host={socket}", self.port.unwrap_or(5432))
+    }
+
+    /// Restarts the server so that it also listens on loopback. Earlier URLs no longer lead to it.
+    pub async fn listen(&mut self) -> anyhow::Result<SocketAddr> {
+        let port = *self.port.insert(ports::free::<1>()?[0]);
+        self.restart().await?;
+        Ok(([127, 0, 0, 1], port).into())
+    }
+
+    /// Returns the URL of the same database at another address, such as that of a relay.
+    pub fn url_at(url: &str, address: SocketAddr) -> String {
+        let database = url.split(['/', '?']).nth(3).unwrap_or_default();
+        format!("postgres://{USER}:{}@{address}/{database}", Self::PASSWORD)
+    }
+
+    /// Writes a file into the server's data folder, such as `server.crt` or `pg_hba.conf`.
+    pub fn write(&self, name: &str, text: &str) -> anyhow::Result<()> {
+        let path = self.folder.write(&format!("data/{name}"), text)?;
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o600))?;
+        Ok(chown(path, unprivileged(), unprivileged())?)
+    }
+
+    /// Changes a setting of the running server, and waits until it has read its files again.
+    pub async fn set(&self, name: &str, value: &str) -> anyhow::Result<()> {
+        let (url, deadline) = (self.url("postgres"), Instant::now() + START);
+        self.sql(&url, &format!("ALTER SYSTEM SET {name} = '{value}'")).await?;
+        let before = self.sql(&url, "SELECT pg_conf_load_time()").await?;
+        self.sql(&url, "SELECT pg_reload_conf()").await?;
+        while self.sql(&url, "SELECT pg_conf_load_time()").await? == before {
+            ensure!(Instant::now() < deadline, "PostgreSQL did not read its settings within {START:?}");
+        }
+        Ok(())
+    }
+
+    /// Replaces all tables of the database at `url` by those of a [dump](Self::dump).
+    pub async fn restore(&self, url: &str, dump: &str) -> anyhow::Result<()> {
+        self.write("dump.sql", &format!("DROP SCHEMA public CASCADE; CREATE SCHEMA public;\n{dump}"))?;
+        let mut psql = self.command("psql");
+        psql.args(["--no-psqlrc", "--set=ON_ERROR_STOP=1", "--dbname", url, "--file=data/dump.sql"]);
+        output(psql).await.map(drop)
     }
 
     /// Runs SQL in the database at `url`. Returns a line for each row, with `|` between the columns.
@@ -133,12 +179,17 @@ impl Postgres {
         command.arg(if self.is_durable { "--fsync=on" } else { "--fsync=off" });
         // With mmap, a killed server leaves nothing in /dev/shm.
         command.args(["--listen_addresses=", "--dynamic_shared_memory_type=mmap"]);
+        command.args(
+            self.port.iter().flat_map(|port| ["--listen_addresses=127.0.0.1".to_owned(), format!("--port={port}")]),
+        );
         let (url, log) = (self.url("postgres"), self.folder.path().join("log"));
-        let server = self.server.insert(Process::start_as(unprivileged(), "postgres", &command, &log)?);
+        self.server = Some(Process::start_as(unprivileged(), "postgres", &command, &log)?);
         let deadline = Instant::now() + START;
         loop {
-            match PgConnection::connect(&url).await {
-                Ok(connection) => return Ok(connection.close().await?),
+            let connected = self.sql(&url, "SELECT 1").await;
+            let server = self.server.as_mut().context("PostgreSQL was not started")?;
+            match connected {
+                Ok(_) => return Ok(()),
                 Err(error) if Instant::now() >= deadline => {
                     bail!("PostgreSQL accepted no connection within {START:?} ({error}):\n{}", server.log_tail())
                 }

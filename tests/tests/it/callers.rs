@@ -3,6 +3,8 @@
 mod identity;
 mod impersonate;
 mod permissions;
+mod reviews;
+mod same_name;
 mod stage;
 mod table;
 mod teams;

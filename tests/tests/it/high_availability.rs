@@ -1,8 +1,8 @@
-//! `k8s/overlays/ha` and `k8s/monitoring`: the programs start as their pods would, and serve every metric that is queried.
+//! `k8s/components` and `k8s/monitoring`: the programs start as their pods would, pass their probes, and serve every metric that is queried.
 //! Also runs the example of docs/runs.md.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     process::Command,
     time::{Duration, Instant},
 };
@@ -20,7 +20,7 @@ use switchyard_tests::{
     client::{self, Client},
     fleet::KeyFile,
     programs::{Program, Running},
-    sandbox::{ControlPlane, Folder, Postgres, Sandbox, Tool, Toolbox},
+    sandbox::{Cluster, ControlPlane, Folder, Postgres, Sandbox, Tool, Toolbox},
 };
 
 use crate::{
@@ -44,13 +44,15 @@ async fn programs_start_as_in_the_overlay_and_serve_what_dashboard_and_alerts_qu
     let executor = replicated(&kube, Program::Executor).await;
 
     let Some(postgres) = Postgres::start().await.unwrap() else { return };
-    let key = std::fs::read_to_string(KeyFile::random().unwrap().path()).unwrap();
-    let secret = BTreeMap::from([("url", postgres.database().await.unwrap()), ("key", key)]);
+    let secrets = Secrets::new(cluster, &postgres).await;
     let readme = read("k8s/README.md");
     assert!(readme.contains(&format!("secret generic {SECRET} --from-file=key=")) && readme.contains("-literal=url="));
-    let (planner, _) = start(Program::Planner, &planner, &secret).await;
-    let (first, _files) = start(Program::Executor, &executor, &secret).await;
-    let (second, _files) = start(Program::Executor, &executor, &secret).await;
+    let planner = secrets.start(Program::Planner, &planner).await;
+    let (first, second) =
+        (secrets.start(Program::Executor, &executor).await, secrets.start(Program::Executor, &executor).await);
+    // Some metrics exist only with TLS and callers.
+    apply(cluster, "overlays/production").await;
+    let for_teams = secrets.start(Program::Executor, &replicated(&kube, Program::Executor).await).await;
 
     let client = Client::connect(&planner.url(), &first.url()).await.unwrap();
     let request = client::deploy(Design::new().config_map("settings", "default", &[]).text(), &["main"]);
@@ -62,7 +64,8 @@ async fn programs_start_as_in_the_overlay_and_serve_what_dashboard_and_alerts_qu
     assert_eq!(other.list_runs(ListRunsRequest::default()).await.unwrap().into_inner().runs.len(), 1);
 
     // The end of a run or call may be counted after the client has seen it.
-    let (addresses, queries, began) = ([address(&planner), address(&first)], queries(), Instant::now());
+    let (addresses, queries, began) =
+        ([address(&planner), address(&first), address(&for_teams)], queries(), Instant::now());
     loop {
         let metrics = addresses.each_ref().map(|address| get(address, "/metrics")).join("\n");
         let missing: BTreeSet<_> = queries.iter().flat_map(|(query, text)| missing(query, text, &metrics)).collect();
@@ -98,33 +101,134 @@ async fn replicated(kube: &kube::Client, program: Program) -> PodSpec {
     pod
 }
 
-/// Starts a program with the flags, variables and files of its pod, but on free ports of loopback.
-async fn start(program: Program, pod: &PodSpec, secret: &BTreeMap<&str, String>) -> (Running, Folder) {
-    let container = &pod.containers[0];
-    let files = Folder::new("secret").unwrap();
-    for (name, text) in secret {
-        files.write(name, text).unwrap();
-    }
-    let is_secret = |name: &str| {
-        let volume = pod.volumes.iter().flatten().find(|volume| volume.name == name).unwrap();
-        volume.secret.as_ref().is_some_and(|source| source.secret_name.as_deref() == Some(SECRET))
-    };
-    let mount = container.volume_mounts.iter().flatten().find(|mount| is_secret(&mount.name));
-    let flags = container.args.iter().flatten().filter(|flag| !flag.starts_with("--listen="));
-    let mut preparation = flags.fold(program.prepare(), |preparation, flag| preparation.arg(flag));
-    for variable in container.env.iter().flatten() {
-        let value = match (&variable.value, &variable.value_from) {
-            (Some(value), _) if value.starts_with("0.0.0.0:") => "127.0.0.1:0".to_owned(),
-            (Some(path), _) => path.replace(&mount.unwrap().mount_path, files.path().to_str().unwrap()),
-            (None, source) => {
-                let reference = source.as_ref().unwrap().secret_key_ref.as_ref().unwrap();
-                assert_eq!(reference.name, SECRET);
-                secret[reference.key.as_str()].clone()
+#[tokio::test]
+async fn every_combination_of_the_components_starts_and_passes_its_probes() {
+    let Some(postgres) = Postgres::start().await.unwrap() else { return };
+    let secrets = Secrets::new(Sandbox::shared().await.unwrap().east(), &postgres).await;
+    let (folder, tools) = (Folder::new("overlay").unwrap(), Toolbox::get(&[Tool::Kubectl]).await.unwrap());
+    std::os::unix::fs::symlink(concat!(env!("CARGO_MANIFEST_DIR"), "/../k8s"), folder.path().join("k8s")).unwrap();
+    let all = [
+        "",
+        "ha",
+        "teams",
+        "monitoring",
+        "ha teams",
+        "ha monitoring",
+        "teams monitoring",
+        "ha teams monitoring",
+        "monitoring teams ha",
+    ];
+    for chosen in all {
+        let components: Vec<_> = chosen.split_whitespace().map(|name| format!("k8s/components/{name}")).collect();
+        folder
+            .write("kustomization.yaml", &json!({"resources": ["k8s/base"], "components": components}).to_string())
+            .unwrap();
+        let output = tools.command(Tool::Kubectl).unwrap().arg("kustomize").arg(folder.path()).output().unwrap();
+        assert!(output.status.success(), "{chosen}: {output:?}");
+        let documents = str::from_utf8(&output.stdout).unwrap().split("\n---\n");
+        let objects: Vec<Value> = documents.map(|text| serde_saphyr::from_str(text).unwrap()).collect();
+        for program in [Program::Planner, Program::Executor] {
+            let deployment =
+                objects.iter().find(|it| it["kind"] == "Deployment" && it["metadata"]["name"] == program.name());
+            let pod = &deployment.unwrap()["spec"]["template"]["spec"];
+            let running = secrets.start(program, &serde_json::from_value(pod.clone()).unwrap()).await;
+            let container = &pod["containers"][0];
+            let probes = [&container["readinessProbe"], &container["livenessProbe"]]
+                .into_iter()
+                .chain(container.get("startupProbe"));
+            for it in probes {
+                assert!(probe(&running, container, it).await, "{chosen}, {program:?}: {it}");
             }
-        };
-        preparation = preparation.env(&variable.name, value);
+            assert_eq!(running.log().contains(r#""tls":true"#), chosen.contains("teams"), "{chosen}");
+            if chosen.contains("monitoring") {
+                let metrics = get(&address(&running), "/metrics");
+                let wanted = [chosen.contains("ha") && program == Program::Executor, chosen.contains("teams")];
+                assert_eq!(
+                    ["switchyard_store_up", "switchyard_auth_reviews"].map(|it| metrics.contains(it)),
+                    wanted,
+                    "{chosen}"
+                );
+            }
+        }
     }
-    (preparation.start().await.unwrap(), files)
+}
+
+/// Calls a probe as the kubelet does, which speaks gRPC only in plaintext.
+async fn probe(running: &Running, container: &Value, probe: &Value) -> bool {
+    let handlers: Vec<_> = probe.as_object().unwrap().iter().filter(|(_, it)| it.is_object()).collect();
+    let [(kind, handler)] = handlers[..] else { panic!("a probe has one handler: {probe}") };
+    let listens = |place: &str| container[place].to_string().contains(&format!("0.0.0.0:{}\"", handler["port"]));
+    assert!(listens("args") || listens("env"), "{probe}");
+    let address = if listens("args") { running.address().to_string() } else { address(running) };
+    match kind.as_str() {
+        "tcpSocket" => std::net::TcpStream::connect(address).is_ok(),
+        "httpGet" => get(&address, handler["path"].as_str().unwrap()).starts_with("HTTP/1.1 200"),
+        _ => {
+            let mut grpcurl = Toolbox::get(&[Tool::Grpcurl]).await.unwrap().command(Tool::Grpcurl).unwrap();
+            let output = grpcurl.args(["-plaintext", &address, "grpc.health.v1.Health/Check"]).output().unwrap();
+            String::from_utf8_lossy(&output.stdout).contains(r#""SERVING""#)
+        }
+    }
+}
+
+/// A folder for each Secret that users create, and a kubeconfig that stands for the token of a pod.
+struct Secrets {
+    files: Folder,
+    context: String,
+}
+
+impl Secrets {
+    async fn new(cluster: &Cluster, postgres: &Postgres) -> Self {
+        let (files, server) = (Folder::new("secrets").unwrap(), cluster.authority().server(&["localhost"]).unwrap());
+        for (secret, name, text) in [
+            (SECRET, "url", postgres.database().await.unwrap()),
+            (SECRET, "key", std::fs::read_to_string(KeyFile::random().unwrap().path()).unwrap()),
+            ("switchyard-tls", "tls.crt", server.certificate),
+            ("switchyard-tls", "tls.key", server.key),
+            ("pod", "kubeconfig", cluster.kubeconfig_admin().to_string()),
+        ] {
+            std::fs::create_dir_all(files.path().join(secret)).unwrap();
+            files.write(&format!("{secret}/{name}"), &text).unwrap();
+        }
+        Self { files, context: cluster.name().to_owned() }
+    }
+
+    /// Starts a program with the flags, variables and files of its pod, but on free ports of loopback.
+    async fn start(&self, program: Program, pod: &PodSpec) -> Running {
+        let (container, files) = (&pod.containers[0], self.files.path());
+        let mounted = |text: &String| {
+            container.volume_mounts.iter().flatten().fold(text.clone(), |text, mount| {
+                let volume = pod.volumes.iter().flatten().find(|volume| volume.name == mount.name).unwrap();
+                let Some(secret) = &volume.secret else { return text };
+                text.replace(&mount.mount_path, files.join(secret.secret_name.as_ref().unwrap()).to_str().unwrap())
+            })
+        };
+        let mut flags: Vec<_> = container.args.iter().flatten().map(mounted).collect();
+        let variables = container.env.iter().flatten().map(|variable| {
+            let reference = variable.value_from.as_ref().and_then(|it| it.secret_key_ref.as_ref());
+            let of_secret = reference.map(|it| std::fs::read_to_string(files.join(&it.name).join(&it.key)).unwrap());
+            (&variable.name, of_secret.or(variable.value.as_ref().map(mounted)).unwrap())
+        });
+        // On loopback, less is demanded of the flags. So they are first tried as they are, with a port file that cannot be written:
+        // the program gets to that only if it accepts them, and then ends before it serves.
+        let mut as_rendered = Command::new(program.path().await.unwrap());
+        as_rendered
+            .args(flags.iter().map(|it| if it.starts_with("--listen=0.0.0.0:") { "--listen=0.0.0.0:0" } else { it }));
+        let output =
+            as_rendered.arg("--port-file=/dev/null/port").env_clear().envs(variables.clone()).output().unwrap();
+        assert!(String::from_utf8_lossy(&output.stderr).contains("/dev/null/port"), "{output:?}");
+
+        flags.retain(|flag| !flag.starts_with("--listen="));
+        if let Some(flag) = flags.iter_mut().find(|flag| *flag == "--auth-cluster=in-cluster") {
+            *flag = format!("--auth-cluster={}", self.context);
+            flags.push(format!("--kubeconfig={}/pod/kubeconfig", files.display()));
+        }
+        let preparation = flags.iter().fold(program.prepare(), |preparation, flag| preparation.arg(flag));
+        let preparation = variables.fold(preparation, |it, (name, value)| {
+            it.env(name, if value.starts_with("0.0.0.0:") { "127.0.0.1:0" } else { &value })
+        });
+        preparation.start_serving().await.unwrap()
+    }
 }
 
 /// Returns the queries of dashboard and alerts, each with the text that is filled from the labels of its result.

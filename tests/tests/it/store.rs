@@ -4,7 +4,9 @@
 //! request, so that a run is at a known point when its executor or its database is disturbed.
 
 mod calls;
+mod database;
 mod disturbed;
+mod psql;
 mod resumed;
 mod secrets;
 mod stage;

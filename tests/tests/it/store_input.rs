@@ -28,7 +28,7 @@ use crate::world::LIMIT;
 /// The byte that the key of the fixtures consists of.
 const FIXTURE_KEY: u8 = 7;
 /// The schema that this version writes.
-const SCHEMA: u32 = 2;
+const SCHEMA: u32 = 3;
 
 /// The components of the fixtures' run in progress. Each depends on those before it.
 const IN_PROGRESS: [&str; 3] = ["first", "second", "third"];
@@ -228,6 +228,10 @@ async fn databases_of_every_schema_are_read_and_written() {
             let ids =
                 list(&executor, ListRunsRequest { design_id, cluster, labels, verdict, ..Default::default() }).await;
             let [id] = &ids[..] else { panic!("{ids:?}") };
+
+            let name = get(&executor, id).await.unwrap().run.unwrap().design.unwrap().name;
+            let searched = ListRunsRequest { name, run_id_prefix: id[..4].into(), ..Default::default() };
+            assert_eq!(list(&executor, searched).await, ids);
 
             let got = get(&executor, id).await.unwrap();
             assert_eq!(got.header.unwrap().clusters, ["east"]);

@@ -37,7 +37,7 @@ const ANSWERS: usize = 256 / BATCH;
 const RECHECK: Duration = Duration::from_millis(250);
 
 /// Features of the contract, beyond its first version, that this executor supports.
-const FEATURES: [&str; 22] = [
+const FEATURES: [&str; 23] = [
     "encoded",
     "start",
     "existing",
@@ -60,6 +60,7 @@ const FEATURES: [&str; 22] = [
     "report_diff",
     "deployments",
     "history_max",
+    "run_search",
 ];
 
 /// Further features, with a store.

@@ -40,7 +40,11 @@ impl<'a> Page<'a> {
 
     /// Returns the first `most` runs that match, with their numbers. `runs` are sorted newest first.
     pub(crate) fn select(&self, runs: &[Arc<Run>], visible: Option<&Visible>, most: usize) -> Vec<(u64, v1::RunInfo)> {
-        let wanted = runs.iter().filter(|run| run.number < self.before && fits(run, self.request));
+        let older = match self.request.before_run_id.as_str() {
+            "" => 0,
+            id => runs.iter().position(|run| run.id == id).map_or(runs.len(), |position| position + 1),
+        };
+        let wanted = runs[older..].iter().filter(|run| run.number < self.before && fits(run, self.request));
         let wanted = wanted.filter(|run| visible.is_none_or(|visible| is_visible(run, visible)));
         wanted.take(most).map(|run| (run.number, run.info())).collect()
     }
@@ -72,9 +76,11 @@ fn is_visible(Run { origin, .. }: &Run, visible: &Visible) -> bool {
 
 fn fits(run: &Run, request: &v1::ListRunsRequest) -> bool {
     let verdict = request.verdict();
-    let v1::ListRunsRequest { design_id, cluster, labels, going_on, .. } = request;
+    let v1::ListRunsRequest { design_id, cluster, labels, going_on, name, run_id_prefix, .. } = request;
     let (info, ended) = (&run.at_start, *run.ended());
     (design_id.is_empty() || info.design.as_ref().is_some_and(|design| design.id == *design_id))
+        && (name.is_empty() || info.design.as_ref().is_some_and(|design| design.name == *name || design.id == *name))
+        && run.id.starts_with(run_id_prefix)
         && (cluster.is_empty() || info.clusters.contains(cluster))
         && labels.iter().all(|(key, value)| info.labels.get(key) == Some(value))
         && going_on.is_none_or(|going_on| going_on == ended.is_none())

@@ -3,6 +3,9 @@
 //! One is in the lock namespace, and is the same for all copies of the design. The other is in the namespace of the objects, where
 //! those have rights who have none in the lock namespace. A run takes each one that it may, so any two runs on the same objects meet
 //! in at least one of them.
+//!
+//! Teams may choose the same name. The run of an authenticated caller that stays in one namespace therefore makes do with the Lease
+//! there while a run in other namespaces has the first one.
 
 use std::sync::Arc;
 
@@ -10,7 +13,7 @@ use futures::future::{OptionFuture, join_all};
 use tokio::time::{Duration, Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::{TIMES, run_of};
+use super::{TIMES, run_of, witness};
 use crate::{
     kubernetes::{
         client::{Deadline, fence},
@@ -33,6 +36,8 @@ pub(super) struct Wish<'a> {
     /// Whether the plan has all objects, and so shows their namespace. Otherwise the record does.
     pub(super) is_whole: bool,
     pub(super) removes: bool,
+    /// Whether it has an authenticated caller, and all its objects are in its default namespace.
+    pub(super) is_confined: bool,
     /// Ends the wait for the Lease of an earlier owner.
     pub(super) stop: &'a CancellationToken,
 }
@@ -42,6 +47,8 @@ pub(super) struct Pair {
     pub(super) first: Acquired,
     /// `None` if the objects are in the lock namespace, or if the run is refused anyway.
     pub(super) beside: Option<Acquired>,
+    /// What the first Lease records, if the run goes on without it because another team has it.
+    pub(super) passed: Option<Taken>,
 }
 
 /// Result of acquiring a Lease.
@@ -74,15 +81,16 @@ impl Pair {
     async fn take(cluster: Arc<Cluster>, claim: Claim, wish: Wish<'_>) -> Self {
         let take = |claim: Claim| Acquired::after_earlier_owner(cluster.clone(), claim, wish);
         let beside = |home: &str| OptionFuture::from((home != claim.namespace).then(|| take(claim.beside(home))));
-        let (first, mut beside) = if wish.is_whole {
-            tokio::join!(take(claim.clone()), beside(&wish.deployment.namespace))
+        let first = || Self::first(&cluster, &claim, wish);
+        let ((first, passed), mut beside) = if wish.is_whole {
+            tokio::join!(first(), beside(&wish.deployment.namespace))
         } else {
-            let first = take(claim.clone()).await;
-            if !matches!(first.taken, Ok(_) | Err(Error::Forbidden | Error::Barred(_))) {
-                return Self { first, beside: None };
+            let (first, passed) = first().await;
+            if passed.is_none() && !matches!(first.taken, Ok(_) | Err(Error::Forbidden | Error::Barred(_))) {
+                return Self { first, beside: None, passed };
             }
-            let beside = beside(&home(first.taken.as_ref().ok(), wish.deployment)).await;
-            (first, beside)
+            let beside = beside(&home(first.taken.as_ref().ok().or(passed.as_ref()), wish.deployment)).await;
+            ((first, passed), beside)
         };
         let end = Instant::now() + FOR_THE_LOSER;
         while let (Ok(_), Some(Acquired { taken: Err(Error::Held { .. }), claim, .. })) = (&first.taken, &beside)
@@ -91,11 +99,33 @@ impl Pair {
             sleep(PAUSE).await;
             beside = Some(take(claim.clone()).await);
         }
-        let mut pair = Self { first, beside };
+        let can_lock = |it: &Acquired| {
+            it.claim.namespace == wish.deployment.namespace && matches!(it.taken, Ok(_) | Err(Error::Held { .. }))
+        };
+        let mut pair = Self { passed: passed.filter(|_| beside.as_ref().is_some_and(can_lock)), first, beside };
         if !wish.removes {
             pair.share_kinds().await;
         }
         pair
+    }
+
+    /// Takes the Lease in the lock namespace. If the run may go on without it, also returns what it records.
+    async fn first(cluster: &Arc<Cluster>, claim: &Claim, wish: Wish<'_>) -> (Acquired, Option<Taken>) {
+        let end = Instant::now() + FOR_THE_LOSER;
+        loop {
+            let first = Acquired::after_earlier_owner(cluster.clone(), claim.clone(), wish).await;
+            let (Err(Error::Held { holder, .. }), true) = (&first.taken, wish.is_confined) else {
+                return (first, None);
+            };
+            let read = claim.read(cluster, &mut lease::deadline()).await.ok().flatten();
+            let last = read.as_ref().and_then(|it| it.before.as_ref());
+            let is_still_held = last.is_some_and(|it| it.run == run_of(holder) && !it.has_ended());
+            let passed = read.filter(|it| witness::is_elsewhere(it, wish.deployment));
+            if passed.is_some() || is_still_held || Instant::now() >= end {
+                return (first, passed);
+            }
+            sleep(PAUSE).await;
+        }
     }
 
     /// Tells the Lease beside the objects of the kinds that only the other one records.
@@ -115,7 +145,7 @@ impl Pair {
     async fn renewed(self) -> Self {
         let (first, beside) =
             tokio::join!(self.first.renewed(), OptionFuture::from(self.beside.map(Acquired::renewed)));
-        Self { first, beside }
+        Self { first, beside, passed: self.passed }
     }
 }
 

@@ -39,14 +39,19 @@ pub(super) fn limit_scope(cluster: &Cluster, lease: Option<&Taken>, run: &Deploy
 }
 
 impl OnCluster {
-    /// Returns `None` if the run has no Lease, and will not create one.
-    pub(super) fn of(lock: &Acquired, second: Option<&Acquired>, run: &Deployment) -> Option<Self> {
+    /// Returns `None` if the run has no Lease, and will not create one. `passed` is the Lease that another team holds.
+    pub(super) fn of(
+        lock: &Acquired,
+        second: Option<&Acquired>,
+        passed: Option<&Taken>,
+        run: &Deployment,
+    ) -> Option<Self> {
         let is_late = |it: &Acquired| it.claim.is_beside() && it.taken == Err(lease::Error::NoNamespace);
         if lock.taken.is_err() && !is_late(lock) {
             return None;
         }
         let (leases, mut others) = ([lock].into_iter().chain(second), Vec::new());
-        for taken in leases.clone().filter_map(|it| it.taken.as_ref().ok()) {
+        for taken in passed.into_iter().chain(leases.clone().filter_map(|it| it.taken.as_ref().ok())) {
             let more = taken.deployments_before(&run.design, &run.run);
             if others.is_empty() { others = more } else { deployment::merge(&mut others, more) }
         }

@@ -143,6 +143,7 @@ impl LeftBehind {
 
 /// A Lease that was acquired, as last seen by its holder.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(test, derive(Default))]
 pub(crate) struct Taken {
     uid: String,
     resource_version: String,

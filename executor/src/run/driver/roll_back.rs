@@ -12,7 +12,10 @@ use crate::{
         target::{StepIx, Target},
     },
     policy::responses::{classify::Verdict, failure::Failure},
-    run::schedule::{Ending, Event, Schedule},
+    run::{
+        resume,
+        schedule::{Ending, Event, Schedule},
+    },
 };
 
 impl<F: Actions> Driver<F> {
@@ -47,6 +50,9 @@ impl<F: Actions> Driver<F> {
 
     fn begin(&mut self, stage: Stage, nodes: &[Node]) {
         self.schedule = Schedule::inverse(nodes, &lanes(&self.plan, &self.limits));
+        if stage == Stage::AwaitingRestored {
+            resume::keep_deadlines(&mut self.schedule, &self.account.earlier, &self.account.earlier.awaiting_restored);
+        }
         (self.stage, self.finished) = (stage, false);
         self.stop = CancellationToken::new();
         self.timers.clear();

@@ -83,11 +83,16 @@ impl Journal {
         Some(pending.noted)
     }
 
-    /// Waits until the events so far are committed, or never will be.
+    /// Waits until the events and checkpoints so far are committed, or never will be.
     pub(crate) async fn flush(&self) {
         let length = self.events().kept.len();
+        let noted = self.events().pending.as_ref().map_or(0, |pending| pending.noted);
         self.hurry();
-        self.progress.subscribe().wait_for(|progress| progress.length >= length || progress.closed).await.ok();
+        self.progress
+            .subscribe()
+            .wait_for(|progress| (progress.length >= length && progress.checkpoints >= noted) || progress.closed)
+            .await
+            .ok();
     }
 
     /// Waits until the end of the journal is committed, or never will be.

@@ -460,7 +460,11 @@ impl Account {
         let is_short = |row: &Row| {
             row.outcome != v1::Outcome::Succeeded || (self.plan.options.require_ready && is_not_ready(row.readiness))
         };
-        let stop = self.causes.stop.as_ref().filter(|stop| self.plan.rolls_back_after(stop.by));
+        let stop = self
+            .causes
+            .stop
+            .as_ref()
+            .filter(|stop| self.plan.rolls_back_after(stop.by) || self.earlier.given_up.is_some());
         let short = || stop.and_then(|_| self.ended.position(|row| row.as_ref().is_some_and(is_short)));
         self.earlier.rolling_back.or(failed).or_else(short)
     }
@@ -517,7 +521,7 @@ impl Account {
             cancelled_in_doubt: self.has_doubted,
             lacks_readiness: self.plan.options.require_ready && rows().any(|row| is_not_ready(row.readiness)),
             prune: self.left_overs.prune(&self.plan),
-            gives_up: false,
+            gives_up: self.earlier.given_up.is_some(),
         }
     }
 

@@ -114,6 +114,7 @@ impl Schedule {
             stops_on_failure: false,
             failed: None,
             is_replaying: false,
+            spent: Default::default(),
             cancelled: false,
             finished: false,
         }

@@ -19,6 +19,8 @@ use super::table::Table;
 
 /// The executor's slots for runs.
 const SLOTS: usize = 8;
+/// Its contexts. The callers have permissions on one of them.
+const CONTEXTS: usize = 200;
 
 /// The flags of `cargo compare callers`.
 #[derive(Debug, Clone, clap::Args)]
@@ -45,7 +47,7 @@ pub(super) async fn measure(&Args { calls }: &Args) -> anyhow::Result<String> {
     let tenants = Tenants::on(cluster).await?;
     let teams = [tenants.add("a").await?, tenants.add("b").await?];
     for team in &teams {
-        tenants.grant(&team.name, &["deploy", "undeploy", "compare", "get"], &[]).await?;
+        tenants.grant(&team.name, &["deploy", "undeploy", "compare", "get"], &["main"]).await?;
     }
     let (home, main) = (Proxy::before(cluster).await?, Proxy::before(cluster).await?);
     let bench = Bench { home, main, teams, folder: Folder::new("compare")?, calls };
@@ -55,7 +57,10 @@ pub(super) async fn measure(&Args { calls }: &Args) -> anyhow::Result<String> {
 impl Bench {
     async fn start(&self, service: Preparation) -> anyhow::Result<Running> {
         let credential = Credential::Token("token-of-the-service".to_owned());
-        let kubeconfig = self.main.kubeconfig().context("home", &self.home.url(), self.home.authority(), credential);
+        let names = (2..CONTEXTS).map(|number| format!("edge-{number}")).chain(["home".to_owned()]);
+        let kubeconfig = names.fold(self.main.kubeconfig(), |all, name| {
+            all.context(&name, &self.home.url(), self.home.authority(), credential.clone())
+        });
         let kubeconfig = self.folder.write("kubeconfig", &kubeconfig.to_string())?;
         // So that the counts do not depend on how long the calls take.
         tenants::authenticating(service, &kubeconfig, "home").arg("--auth-cache=10m").start().await
@@ -91,7 +96,9 @@ impl Bench {
     /// Returns a row with the requests to the auth cluster for the first call, and for all later ones.
     async fn count(&self, name: &str, call: impl AsyncFn() -> anyhow::Result<()>) -> anyhow::Result<Vec<String>> {
         let mut row = vec![name.to_owned()];
-        for calls in [1, self.calls] {
+        // The pause is longer than the denial of a call is reused.
+        for (calls, pause) in [(1, 0), (self.calls, 6)] {
+            tokio::time::sleep(std::time::Duration::from_secs(pause)).await;
             self.home.forget();
             for _ in 0..calls {
                 call().await?;

@@ -23,6 +23,7 @@ mod command;
 mod contestant;
 mod distance;
 mod entrant;
+mod lists;
 mod null;
 mod records;
 mod redeploy;
@@ -33,6 +34,7 @@ mod soak;
 mod store;
 mod svg;
 mod table;
+mod watchers;
 mod width;
 
 pub(crate) use contestant::Contestant;
@@ -83,9 +85,13 @@ pub(crate) enum Named {
     Records(records::Args),
     /// Reviews for each repeated call, and refusals beside a caller that is at its limit.
     Callers(callers::Args),
+    /// Pages of ListRuns in a short and a long history, for each kind of caller and filter.
+    Lists(lists::Args),
+    /// Thousands of watchers on three executors; fails if one misses an event.
+    Watchers(watchers::Args),
     /// Three executors on PostgreSQL under load and with kills; fails if a run is lost or memory grows.
     Soak(soak::Args),
-    /// Deployments with SQLite and PostgreSQL beside no store, and pages of ListRuns by the length of the history.
+    /// Deployments with SQLite and PostgreSQL beside no store.
     Store(store::Args),
 }
 
@@ -156,6 +162,16 @@ async fn run(args: Args) -> anyhow::Result<()> {
     if let Some(Named::Records(records)) = &args.named {
         println!("{}written to {}", records::measure(records, &out).await?, out.display());
         return Ok(());
+    }
+    if let Some(Named::Lists(lists)) = &args.named {
+        let text = lists::measure(lists).await?;
+        println!("{text}");
+        return Ok(fs::write(out.join("lists.md"), text)?);
+    }
+    if let Some(Named::Watchers(watchers)) = &args.named {
+        let text = watchers::measure(watchers).await?;
+        println!("{text}");
+        return Ok(fs::write(out.join("watchers.md"), text)?);
     }
     if let Some(Named::Callers(callers)) = &args.named {
         let text = callers::measure(callers).await?;

@@ -1,15 +1,12 @@
-//! What a store costs: deployments beside an executor without one, and pages of ListRuns in a short and a long history.
+//! What a store costs: deployments beside an executor without one.
 
 use std::time::Instant;
 
 use anyhow::{Context as _, ensure};
-use serde_json::json;
-use sqlx::{AssertSqlSafe, Connection as _, Executor as _, SqliteConnection};
-use switchyard_proto::v1::{self, ListRunsRequest, execute_request::Part};
+use switchyard_proto::v1;
 use switchyard_tests::{
     client::{self, Client},
     fleet::{self, KeyFile},
-    plan::Draft,
     programs::{Program, Running},
     sandbox::{ControlPlane, Folder, Postgres},
     work::{Shape, Work},
@@ -18,12 +15,6 @@ use switchyard_tests::{
 use super::{samples::Spread, table::Table};
 
 const STORES: [&str; 2] = ["SQLite", "PostgreSQL"];
-/// Number of designs in a history.
-const DESIGNS: usize = 10;
-/// Number of runs in a page.
-const PAGE: u32 = 50;
-/// One call is short, so a round has several of each.
-const CALLS_PER_ROUND: usize = 10;
 
 /// The flags of `cargo compare store`.
 #[derive(Debug, Clone, clap::Args)]
@@ -32,9 +23,6 @@ pub(crate) struct Args {
     /// Number of objects in a deployment.
     #[arg(long, default_value_t = 1000)]
     objects: usize,
-    /// Number of runs in the short history. The long one has ten times as many.
-    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1000..=1_000_000))]
-    runs: u32,
     /// Number of rounds.
     #[arg(long, default_value_t = 9)]
     rounds: usize,
@@ -58,7 +46,7 @@ pub(super) async fn measure(args: &Args) -> anyhow::Result<String> {
         folder: Folder::new("compare")?,
         key: KeyFile::random()?,
     };
-    Ok(format!("{}\n{}", bench.deployments(args).await?, bench.pages(args).await?))
+    bench.deployments(args).await
 }
 
 impl Bench {
@@ -117,90 +105,8 @@ impl Bench {
         }
         Ok(table.markdown())
     }
-
-    async fn pages(&self, &Args { runs, rounds, .. }: &Args) -> anyhow::Result<String> {
-        let (short, long) = (format!("{runs} runs, ms"), format!("{} runs, ms", runs * 10));
-        let mut table = Table::new(&["page of ListRuns", &short, &long, "ratio"]);
-        let urls = self.stores("short").await?.into_iter().zip(self.stores("long").await?);
-        for (store, (short, long)) in STORES.into_iter().zip(urls) {
-            eprintln!("pages: {store}");
-            let executors = [self.history(&short, runs).await?, self.history(&long, runs * 10).await?];
-            for (name, request, expected) in requests(self.access().name) {
-                let mut times: [Vec<f64>; 2] = Default::default();
-                for call in 0..rounds * CALLS_PER_ROUND {
-                    for who in [call % 2, 1 - call % 2] {
-                        let start = Instant::now();
-                        let page = executors[who].0.executor().list_runs(request.clone()).await?.into_inner();
-                        times[who].push(start.elapsed().as_secs_f64() * 1e3);
-                        ensure!(page.runs.len() == expected, "{store}, {name}: {} runs are listed", page.runs.len());
-                    }
-                }
-                let [short, long] = times;
-                let (short, long) = (median(short)?, median(long)?);
-                let figures = [short, long, long / short].map(|figure| format!("{figure:.2}"));
-                table.row([format!("{store}, {name}")].into_iter().chain(figures));
-            }
-        }
-        Ok(table.markdown())
-    }
-
-    /// Starts an executor whose store has `runs` runs. The first few are real, and the others repeat the rows that a list
-    /// reads of them. Only the oldest has the label `rare`.
-    async fn history(&self, url: &str, runs: u32) -> anyhow::Result<(Client, Running)> {
-        let (access, (client, executor)) = (self.access(), self.executor(Some(url)).await?);
-        let metadata = json!({"name": "listed", "namespace": "default"});
-        let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata});
-        for run in 0..=DESIGNS {
-            let draft = Draft::on(&[access.name.as_str()]).design(&format!("design-{}", run % DESIGNS)).dry_run();
-            let labels = [(if run == 0 { "rare" } else { "common" }.to_owned(), "yes".to_owned())].into();
-            let mut parts =
-                vec![Part::Start(v1::Start { labels, ..Default::default() }), Part::Cluster(access.clone())];
-            parts.extend(draft.apply("listed", &[], &object).seal().into_parts());
-            client.open(parts).await?.finish().await?;
-        }
-        let numbers = format!(
-            "WITH RECURSIVE copies (n) AS (SELECT {} UNION ALL SELECT n + 1 FROM copies WHERE n < {runs})",
-            DESIGNS + 2
-        );
-        let original = format!("2 + n % {DESIGNS}");
-        let sql = format!(
-            "{numbers} INSERT INTO runs (number, id, plan, owner, expires, last_sequence, finished, verdict) \
-             SELECT n, 'copy-' || n, plan, owner, expires, last_sequence, finished, verdict \
-             FROM copies JOIN runs ON number = {original} ORDER BY n; \
-             {numbers} INSERT INTO run_infos (run, info) \
-             SELECT n, info FROM copies JOIN run_infos ON run = {original} ORDER BY n; \
-             {numbers} INSERT INTO run_filters (run, digest) \
-             SELECT n, digest FROM copies JOIN run_filters ON run = {original} ORDER BY n"
-        );
-        if url.starts_with("sqlite:") {
-            let mut connection = SqliteConnection::connect(url).await?;
-            connection.execute(AssertSqlSafe(sql)).await?;
-            connection.close().await?;
-        } else {
-            self.postgres.sql(url, &sql).await?;
-            // As autovacuum would have done while such a history grew.
-            self.postgres.sql(url, "VACUUM ANALYZE").await?;
-        }
-        Ok((client, executor))
-    }
 }
 
-/// Returns the requests to measure, each with a name and the number of runs in its page.
-fn requests(cluster: String) -> Vec<(&'static str, ListRunsRequest, usize)> {
-    let (all, full) = (|| ListRunsRequest { page_size: PAGE, ..Default::default() }, PAGE as usize);
-    let label = |key: &str| [(key.to_owned(), "yes".to_owned())].into();
-    vec![
-        ("newest", all(), full),
-        ("old", ListRunsRequest { page_token: "500".into(), ..all() }, full),
-        ("design", ListRunsRequest { design_id: "design-1".into(), ..all() }, full),
-        ("design and label", ListRunsRequest { design_id: "design-1".into(), labels: label("common"), ..all() }, full),
-        ("cluster and rare label", ListRunsRequest { cluster, labels: label("rare"), ..all() }, 1),
-        ("verdict that none has", ListRunsRequest { verdict: v1::Verdict::Cancelled.into(), ..all() }, 0),
-        ("ended", ListRunsRequest { going_on: Some(false), ..all() }, full),
-        ("in progress", ListRunsRequest { going_on: Some(true), ..all() }, 0),
-    ]
-}
-
-fn median(values: impl IntoIterator<Item = f64>) -> anyhow::Result<f64> {
+pub(super) fn median(values: impl IntoIterator<Item = f64>) -> anyhow::Result<f64> {
     Spread::of(values).map(|spread| spread.median).context("--rounds is 0")
 }

@@ -14,7 +14,7 @@ use switchyard_tests::{
 
 use super::{
     identity::has_token,
-    stage::{DENIED, Stage, UNKNOWN, connect, ended, get, missing, parts, refused, run, within},
+    stage::{Stage, UNKNOWN, connect, ended, get, missing, parts, refused, run, within},
 };
 
 #[tokio::test]
@@ -108,8 +108,11 @@ async fn roll_back(stage: &Stage, executor: &Running, [a, b]: &[Tenant; 2], run_
     };
     for dry_run in [false, true] {
         refused(stored(b, dry_run).await, UNKNOWN);
-        refused(stored(&admin, dry_run).await, DENIED);
+        assert_eq!(missing(stored(&admin, dry_run).await), ["rollback clusters/east"]);
     }
+    let on_call = stage.tenant("on-call", &["deploy", "get", "rollback"], &["east"]).await;
+    let outcome = stored(&on_call, false).await.unwrap();
+    assert_eq!((outcome.verdict(), &outcome.started().unwrap().caller), (Verdict::Succeeded, &on_call.name));
     assert_eq!(missing(stored(a, true).await), ["compare clusters/east"]);
     assert_eq!(stored(a, false).await.unwrap().verdict(), Verdict::Succeeded);
 }

@@ -54,12 +54,12 @@ fn resident(program: &mut Running) -> u64 {
     line.split_whitespace().nth(1).unwrap().parse().unwrap()
 }
 
-/// Case 118: after SIGTERM nothing new starts, requests in flight end, the stream is notified, and the program exits cleanly,
+/// Case 118: near the end of the grace period nothing new starts, requests in flight end, the stream is notified, and the program exits cleanly,
 /// whatever other connections there are.
 #[tokio::test]
 async fn a_drain_lets_writes_end_and_tells_the_client() {
     let stage = Stage::set("drain").await;
-    let mut program = Program::Executor.prepare().arg("--grace-period=1h").start().await.unwrap();
+    let mut program = Program::Executor.prepare().arg("--grace-period=30s").start().await.unwrap();
     let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
     let idle = tokio::net::TcpStream::connect(program.address()).await.unwrap();
     let gate = Gate::shut();
@@ -72,12 +72,11 @@ async fn a_drain_lets_writes_end_and_tells_the_client() {
     program.process().signal(rustix::process::Signal::TERM);
     // An incomplete plan is not waited for.
     refused(&within(silent.next()).await.unwrap_err(), Reason::ShuttingDown);
+    refused(&client.execute(draft.seal(), vec![]).await.unwrap_err(), Reason::ShuttingDown);
     let mut outcome = client::Outcome::default();
     while outcome.results.len() < 4 {
         outcome.take(within(execution.next()).await.unwrap().unwrap());
     }
-    let status = client.execute(draft.seal(), vec![]).await.unwrap_err();
-    refused(&status, Reason::ShuttingDown);
     gate.open();
     while let Some(event) = within(execution.next()).await.unwrap() {
         outcome.take(event);
@@ -95,6 +94,24 @@ async fn a_drain_lets_writes_end_and_tells_the_client() {
     let status = program.process().wait(LIMIT).await;
     assert_eq!(status.and_then(|status| status.code()), Some(0), "{}", program.log());
     drop(idle);
+}
+
+#[tokio::test]
+async fn a_drain_lets_a_run_finish() {
+    let (stage, gate) = (Stage::set("drain-finishes").await, Gate::shut());
+    let mut program = Program::Executor.prepare().arg("--grace-period=1h").start().await.unwrap();
+    let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
+    stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())));
+    let draft = chain(&stage, &["east"], 3);
+    let execution = client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
+    stage.east.wait_for(1, Seen::is_write).await.unwrap();
+
+    program.process().signal(rustix::process::Signal::TERM);
+    eventually("the drain", async || program.log().contains("draining")).await;
+    gate.open();
+
+    assert_eq!(within(execution.finish()).await.unwrap().summary.counts["succeeded"], 3);
+    assert!(program.process().wait(LIMIT).await.unwrap().success());
 }
 
 /// Case 118: a hanging write and a client that never reads delay the exit at most by the grace period, and a second signal ends

@@ -255,8 +255,10 @@ async fn nothing_is_written_unless_the_first_event_is_stored() {
     let (app, postgres) = (App::new().await, stage.postgres.as_ref().unwrap());
     postgres.sql(&stage.url, "ALTER TABLE run_parts ADD CONSTRAINT no_events CHECK (kind <> 'events')").await.unwrap();
     let execution = stage.client().await.open(stage.parts(Start::default(), &app.chain(2, "1"))).await.unwrap();
-    let is_left = async || stage.fleet.members().any(|it| it.log().contains("run left to another executor"));
-    eventually("the owner to give up", is_left).await;
+    eventually("a refused commit", async || stage.logged("accepts no writes") > 0).await;
+    let expires = async || stage.sql("SELECT expires FROM runs").await.parse::<u64>().unwrap();
+    let first = expires().await;
+    eventually("the owner to have tried for a term", async || expires().await >= first + TERM * 1000).await;
     assert_eq!(stage.proxies[0].applies("/map-0"), 0);
 
     postgres.sql(&stage.url, "ALTER TABLE run_parts DROP CONSTRAINT no_events").await.unwrap();

@@ -36,6 +36,16 @@ enum Disturbance {
     Restart,
     /// PostgreSQL is away until the owner's claim has expired.
     Outage,
+    /// The same, but PostgreSQL only refuses writes.
+    ReadOnly,
+    /// PostgreSQL has no room for events until an executor has noticed that.
+    Full,
+    /// The open connections to PostgreSQL carry nothing more.
+    Silence,
+    /// A backup is made, and restored after the end of the run.
+    Restore,
+    /// All executors are replaced in turn.
+    RollingRestart,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,14 +54,24 @@ enum Phase {
     Rollback,
 }
 
-/// Returns the disturbances with their seeds: those given, or each of the four with as many seeds as a variable asks for.
+/// Returns the disturbances with their seeds: those given, or each one with as many seeds as a variable asks for.
 fn trials(by_default: &[(Disturbance, u64)]) -> Vec<(Disturbance, u64)> {
     let number = |name| env::var(name).ok().map(|text: String| text.parse::<u64>().expect("it is a number"));
     let seeds = match (number("SWITCHYARD_SEED"), number("SWITCHYARD_TAKEOVERS")) {
         (None, None) => return by_default.to_vec(),
         (first, count) => (first.unwrap_or(1)..).take(count.unwrap_or(1) as usize),
     };
-    let all = [Disturbance::Kill, Disturbance::Pause, Disturbance::Restart, Disturbance::Outage];
+    let all = [
+        Disturbance::Kill,
+        Disturbance::Pause,
+        Disturbance::Restart,
+        Disturbance::Outage,
+        Disturbance::ReadOnly,
+        Disturbance::Full,
+        Disturbance::Silence,
+        Disturbance::Restore,
+        Disturbance::RollingRestart,
+    ];
     seeds.flat_map(|seed| all.map(|disturbance| (disturbance, seed))).collect()
 }
 
@@ -59,7 +79,7 @@ fn trials(by_default: &[(Disturbance, u64)]) -> Vec<(Disturbance, u64)> {
 #[ignore = "a long randomised test; .ci/run runs it"]
 async fn deployment_ends_as_if_it_had_not_been_disturbed() {
     let _cores = heavy().await;
-    let Some(mut stage) = Stage::set(Store::Postgres, 3, Some(TERM)).await else { return };
+    let Some(mut stage) = Stage::set(Store::Relayed, 3, Some(TERM)).await else { return };
     // Each design begins with an object that the run has to prune.
     let prepare = async |stage: &Stage| {
         let app = App::new().await;
@@ -72,7 +92,13 @@ async fn deployment_ends_as_if_it_had_not_been_disturbed() {
     let wanted = without_digests(app.state().await);
     assert_eq!(wanted.len(), 2 * COMPONENTS);
 
-    let by_default = [(Disturbance::Kill, 1), (Disturbance::Pause, 3), (Disturbance::Outage, 4)];
+    let by_default = [
+        (Disturbance::Kill, 1),
+        (Disturbance::Pause, 3),
+        (Disturbance::Outage, 4),
+        (Disturbance::Silence, 5),
+        (Disturbance::Restore, 6),
+    ];
     for (disturbance, seed) in trials(&by_default) {
         let (app, draft) = prepare(&stage).await;
         let outcome = disturb(&mut stage, &app, &draft, disturbance, (Phase::Deployment, COMPONENTS), seed).await;
@@ -92,7 +118,7 @@ async fn deployment_ends_as_if_it_had_not_been_disturbed() {
 #[ignore = "a long randomised test; .ci/run runs it"]
 async fn rollback_ends_as_if_it_had_not_been_disturbed() {
     let _cores = heavy().await;
-    let Some(mut stage) = Stage::set(Store::Postgres, 3, Some(TERM)).await else { return };
+    let Some(mut stage) = Stage::set(Store::Relayed, 3, Some(TERM)).await else { return };
     let app = App::new().await;
     // The run that fails changes a third of the components, leaves a third as they are, and creates a third.
     assert_eq!(
@@ -108,7 +134,13 @@ async fn rollback_ends_as_if_it_had_not_been_disturbed() {
     let mut wanted: BTreeMap<_, _> = (0..COMPONENTS).map(|number| (name(number), outcome_of(number))).collect();
     wanted.insert("wrong".to_owned(), Outcome::Failed);
 
-    let by_default = [(Disturbance::Kill, 1), (Disturbance::Kill, 2)];
+    let by_default = [
+        (Disturbance::Kill, 1),
+        (Disturbance::Kill, 2),
+        (Disturbance::ReadOnly, 3),
+        (Disturbance::Full, 4),
+        (Disturbance::RollingRestart, 5),
+    ];
     for (disturbance, seed) in trials(&by_default) {
         let phase =
             if seed % 2 == 0 { (Phase::Deployment, COMPONENTS / 3 * 2) } else { (Phase::Rollback, COMPONENTS / 3) };
@@ -162,6 +194,7 @@ async fn disturb(
         let is_ours = |seen: &Seen| seen.is_write() && !seen.is_about_a_lock() && seen.path.contains(&app.namespace);
         stage.proxies.iter().map(|proxy| proxy.count(is_ours)).sum::<usize>()
     };
+    let mut backup = None;
     let outcome = match disturbance {
         Disturbance::Kill => {
             stage.fleet.kill(owner);
@@ -188,6 +221,39 @@ async fn disturb(
             stage.postgres.as_mut().unwrap().restart().await.unwrap();
             watcher.await
         }
+        Disturbance::ReadOnly => {
+            stage.set_read_only(true).await;
+            eventually("the claim to expire", async || is_lost(stage)).await;
+            moment.gate.open();
+            stage.set_read_only(false).await;
+            watcher.await
+        }
+        Disturbance::Full => {
+            let before = stage.logged("accepts no writes");
+            stage.set_full(true).await;
+            moment.gate.open();
+            eventually("a refused write", async || stage.logged("accepts no writes") > before).await;
+            stage.set_full(false).await;
+            watcher.await
+        }
+        Disturbance::Silence => {
+            stage.relay.as_ref().unwrap().silence();
+            moment.gate.open();
+            watcher.await
+        }
+        Disturbance::Restore => {
+            backup = Some(stage.database().dump(&stage.url).await.unwrap());
+            moment.gate.open();
+            watcher.await
+        }
+        Disturbance::RollingRestart => {
+            for number in (owner..3).chain(0..owner) {
+                assert!(stage.fleet.drain(number).await.unwrap().success());
+                stage.proxies.iter().for_each(|proxy| proxy.clear());
+                stage.fleet.restart(number).await.unwrap();
+            }
+            watcher.await
+        }
         Disturbance::Outage => {
             stage.postgres.as_mut().unwrap().stop().await.unwrap();
             eventually("the claim to expire", async || is_lost(stage)).await;
@@ -206,7 +272,19 @@ async fn disturb(
     assert!(outcome.events[1..].starts_with(&seen_by_caller), "the caller has seen only events that are stored");
     let run = stage.get(&id).await.run.unwrap();
     assert_eq!((run.last_sequence, run.verdict()), (outcome.events.len() as u64, outcome.verdict()));
-    assert!(disturbance == Disturbance::Restart || !resumed(&outcome).is_empty(), "{:?}", outcome.summary.rows.last());
+    if let Some(backup) = backup {
+        let before = writes(stage);
+        stage.restore(&backup).await;
+        let summary = stage.watch(&id).await.summary;
+        assert!(summary.warnings.iter().any(|it| it.contains("records that it ended")), "{:?}", summary.warnings);
+        assert_eq!(writes(stage), before, "a run that has ended is not revived");
+    }
+    let may_keep_owner = [Disturbance::Restart, Disturbance::Full, Disturbance::Silence, Disturbance::Restore];
+    assert!(
+        may_keep_owner.contains(&disturbance) || !resumed(&outcome).is_empty(),
+        "{:?}",
+        outcome.summary.rows.last()
+    );
     outcome
 }
 
@@ -235,11 +313,11 @@ impl Moment {
         let mut dice = Dice(seed);
         match disturbance {
             // A request that is half sent cannot be taken back, so writes are counted only where none is.
-            Disturbance::Pause | Disturbance::Outage => {
+            Disturbance::Pause | Disturbance::Outage | Disturbance::ReadOnly => {
                 let path = format!("/configmaps/{}", name(TIER * dice.below(COMPONENTS / TIER)));
                 Self { clusters: vec![0, 1], path, after: 0, gate: Gate::shut_for_answers() }
             }
-            Disturbance::Kill | Disturbance::Restart => Self {
+            _ => Self {
                 clusters: vec![dice.below(2)],
                 path: format!("/namespaces/{}/", app.namespace),
                 after: dice.below(applies),

@@ -13,6 +13,7 @@ use switchyard_tests::{
     fleet::{self, Fleet, KeyFile, Watcher},
     plan::Draft,
     programs::{Preparation, Program},
+    relay::Relay,
     sandbox::{Cluster, Folder, Postgres, Sandbox},
 };
 use tonic::Status;
@@ -28,6 +29,8 @@ pub(super) enum Store {
     None,
     Sqlite,
     Postgres,
+    /// PostgreSQL behind a relay.
+    Relayed,
 }
 
 pub(super) struct Stage {
@@ -35,6 +38,7 @@ pub(super) struct Stage {
     /// The proxies before east and west.
     pub(super) proxies: [Proxy; 2],
     pub(super) postgres: Option<Postgres>,
+    pub(super) relay: Option<Relay>,
     /// The store's URL.
     pub(super) url: String,
     /// The folder of SQLite's files.
@@ -51,18 +55,30 @@ impl Stage {
     pub(super) async fn with_flags(store: Store, executors: usize, term: Option<u64>, flags: &[&str]) -> Option<Self> {
         let [east, west] = clusters().await;
         let (folder, key) = (Folder::new("store").unwrap(), KeyFile::random().unwrap());
-        let postgres = if store == Store::Postgres { Some(Postgres::start().await.unwrap()?) } else { None };
+        let mut postgres = if matches!(store, Store::Postgres | Store::Relayed) {
+            Some(Postgres::start().await.unwrap()?)
+        } else {
+            None
+        };
+        let relay = match &mut postgres {
+            Some(postgres) if store == Store::Relayed => {
+                Some(Relay::before(postgres.listen().await.unwrap()).await.unwrap())
+            }
+            _ => None,
+        };
         let url = match &postgres {
             Some(postgres) => postgres.database().await.unwrap(),
             None => format!("sqlite://{}/runs.db", folder.path().display()),
         };
-        let mut executor = if store == Store::None { Program::Executor.prepare() } else { fleet::executor(&url, &key) };
+        let used = relay.as_ref().map_or(url.clone(), |relay| Postgres::url_at(&url, relay.address()));
+        let mut executor =
+            if store == Store::None { Program::Executor.prepare() } else { fleet::executor(&used, &key) };
         if let Some(term) = term {
             executor = fleet::with_term(executor, term);
         }
         let fleet = Fleet::start(executors, flags.iter().fold(executor, Preparation::arg)).await.unwrap();
         let proxies = [Proxy::before(east).await.unwrap(), Proxy::before(west).await.unwrap()];
-        Some(Self { fleet, proxies, postgres, url, folder, _key: key })
+        Some(Self { fleet, proxies, postgres, relay, url, folder, _key: key })
     }
 
     /// Connects through the balancer.
@@ -124,6 +140,40 @@ impl Stage {
 
     pub(super) async fn get(&self, run_id: &str) -> GetRunResponse {
         get(&self.fleet.url(), run_id).await.unwrap()
+    }
+
+    pub(super) fn database(&self) -> &Postgres {
+        self.postgres.as_ref().unwrap()
+    }
+
+    pub(super) async fn sql(&self, sql: &str) -> String {
+        self.database().sql(&self.url, sql).await.unwrap()
+    }
+
+    /// Makes PostgreSQL refuse new events as on a full disk, where rows can still be updated in place.
+    pub(super) async fn set_full(&self, is_full: bool) {
+        let full = "CREATE FUNCTION no_room() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE disk_full; END$$; \
+                    CREATE TRIGGER no_room BEFORE INSERT ON run_parts FOR EACH ROW EXECUTE FUNCTION no_room()";
+        self.sql(if is_full { full } else { "DROP FUNCTION no_room CASCADE" }).await;
+    }
+
+    pub(super) async fn set_read_only(&self, is_read_only: bool) {
+        self.database().set("default_transaction_read_only", &is_read_only.to_string()).await.unwrap();
+    }
+
+    /// Replaces the database by a dump while no executor runs.
+    pub(super) async fn restore(&mut self, dump: &str) {
+        let all = 0..self.urls().len();
+        all.clone().for_each(|number| self.fleet.kill(number));
+        self.database().restore(&self.url, dump).await.unwrap();
+        for number in all {
+            self.fleet.restart(number).await.unwrap();
+        }
+    }
+
+    /// Returns how often the executors have logged a text.
+    pub(super) fn logged(&self, text: &str) -> usize {
+        self.fleet.members().map(|it| it.log().matches(text).count()).sum()
     }
 
     /// Kills the owner of a run, and starts another executor in its place.

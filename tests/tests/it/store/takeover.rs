@@ -3,7 +3,7 @@
 use serde_json::json;
 use switchyard_proto::v1::{
     CancelRunRequest, CancelledBy, Change, DeploymentState, Expectation, OnDisconnect, OnFailure, Outcome, Start,
-    Verdict, execute_request::Part,
+    Verdict, execute_request::Part, execute_response::Event,
 };
 use switchyard_service::status::Reason;
 use switchyard_tests::{
@@ -18,7 +18,7 @@ use super::stage::{App, Stage, Store, TERM, begin, eventually, refused, resumed,
 use crate::{command::User, deletion::Api};
 
 /// Waits until the result of a component is stored.
-async fn stored(stage: &Stage, run_id: &str, component: &str) {
+pub(super) async fn stored(stage: &Stage, run_id: &str, component: &str) {
     let mut watcher = Watcher::new(&stage.fleet.url(), run_id).unwrap();
     while watcher.outcome().result(component).is_none() {
         watcher.next().await.unwrap().unwrap();
@@ -259,6 +259,65 @@ async fn run_fails_when_it_loses_its_owner_after_three_takeovers() {
     assert_eq!(outcome.summary.cancelled_by(), CancelledBy::ExecutorLost);
     assert_eq!(outcome.outcomes()["map-1"], Outcome::Indeterminate);
     assert_eq!(app.values().await, ["1"]);
+}
+
+#[tokio::test]
+async fn run_that_has_lost_too_many_executors_is_still_rolled_back() {
+    let Some(mut stage) = Stage::set(Store::Postgres, 2, Some(TERM)).await else { return };
+    let app = App::new().await;
+    stage.run(&app.chain(3, "1")).await;
+    let draft = app.chain(3, "2").options(|options| options.set_on_failure(OnFailure::RollBack));
+    let (id, _execution) = stage.start_until(&draft, "map-1", &Gate::shut()).await;
+    // Stands for three losses, which would take a term each.
+    stage.sql("INSERT INTO run_owners (run, epoch) SELECT run, n FROM run_owners, generate_series(-2, 0) AS n").await;
+    stage.replace_owner(&id).await;
+
+    let summary = stage.watch(&id).await.summary;
+    let ending = (summary.verdict(), summary.cancelled_by(), summary.state());
+    assert_eq!(ending, (Verdict::Failed, CancelledBy::ExecutorLost, DeploymentState::RolledBack), "{summary:#?}");
+    assert_eq!(app.values().await, ["1"; 3]);
+}
+
+/// Most of the timeout passes while no executor runs. The successor reports a wait every 5 s, so a new timeout would show.
+#[tokio::test]
+async fn step_keeps_its_deadline_across_a_handover() {
+    let mut stage = Stage::set(Store::Sqlite, 1, None).await.unwrap();
+    let app = App::new().await;
+    let spec = json!({"type": "LoadBalancer", "allocateLoadBalancerNodePorts": false, "ports": [{"port": 80}]});
+    let service = app.object("gate", json!({"apiVersion": "v1", "kind": "Service", "spec": spec}));
+    let draft =
+        app.on(&["east"]).apply("gate", &[], &service).step_timeout(35_000).options(|it| it.require_ready = true);
+    let (id, mut execution) = stage.start(&draft).await;
+    let is_wait = |event: &Option<Event>| matches!(event, Some(Event::StepProgress(_)));
+    while !is_wait(&within(execution.next()).await.unwrap().unwrap().event) {}
+    assert!(stage.fleet.drain(0).await.unwrap().success());
+    tokio::time::sleep(std::time::Duration::from_secs(20)).await;
+    stage.fleet.restart(0).await.unwrap();
+
+    let outcome = stage.watch(&id).await;
+    let later = outcome.events.iter().skip_while(|it| !matches!(it.event, Some(Event::RunResumed(_))));
+    assert!((1..=3).contains(&later.filter(|it| is_wait(&it.event)).count()), "{:#?}", outcome.events);
+    assert_ne!(outcome.verdict(), Verdict::Succeeded);
+}
+
+#[tokio::test]
+async fn run_goes_on_in_a_drain_and_is_cancelled_through_another_executor() {
+    let mut stage = Stage::with_flags(Store::Sqlite, 2, None, &["--grace-period=1h"]).await.unwrap();
+    let (app, gates) = (App::new().await, [Gate::shut(), Gate::shut()]);
+    let draft = app.chain(3, "1").options(|options| options.set_on_disconnect(OnDisconnect::Stop));
+    let (id, execution) = stage.start_until(&draft, "map-0", &gates[0]).await;
+    let (path, owner) = (stage.hold("map-1", &gates[1]), stage.fleet.owner(&id).await.unwrap());
+    stage.fleet.member(owner).process().signal(rustix::process::Signal::TERM);
+    eventually("the drain", async || stage.logged("draining") > 0).await;
+    gates[0].open();
+    stage.proxies[0].wait_for(1, |seen| seen.is_apply_of(&path)).await.unwrap();
+    let cancel = CancelRunRequest { run_id: id.clone(), reason: String::new() };
+    super::stage::connect(&stage.urls()[1 - owner]).await.executor().cancel_run(cancel).await.unwrap();
+    stored(&stage, &id, "map-2").await;
+    gates[1].open();
+
+    assert_eq!(within(execution.finish()).await.unwrap().summary.cancelled_by(), CancelledBy::Caller);
+    assert_eq!(app.values().await, ["1"; 2]);
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: switchyard-planner
+  namespace: switchyard
 spec:
   replicas: 2
   # An old pod goes only when a new one has been ready for a while, so a bad version or a wrong Secret stops the update.
@@ -12,10 +13,6 @@ spec:
       maxSurge: 1
       maxUnavailable: 0
   template:
-    metadata:
-      annotations:
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "9100"
     spec:
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
@@ -35,11 +32,3 @@ spec:
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: switchyard-planner
-      containers:
-        - name: switchyard-planner
-          env:
-            - name: SWITCHYARD_METRICS_LISTEN
-              value: 0.0.0.0:9100
-          ports:
-            - name: metrics
-              containerPort: 9100

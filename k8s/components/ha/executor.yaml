@@ -2,6 +2,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: switchyard-executor
+  namespace: switchyard
 spec:
   replicas: 3
   # An old pod goes only when a new one has been ready for a while, so a bad version or a wrong Secret stops the update.
@@ -12,10 +13,6 @@ spec:
       maxSurge: 1
       maxUnavailable: 0
   template:
-    metadata:
-      annotations:
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "9100"
     spec:
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
@@ -48,15 +45,21 @@ spec:
                   key: url
             - name: SWITCHYARD_STORE_KEY_FILE
               value: /etc/switchyard/store/key
+            # For the startup probe.
             - name: SWITCHYARD_METRICS_LISTEN
               value: 0.0.0.0:9100
+            # Permits this port beside TLS, which stays on for calls.
+            - name: SWITCHYARD_INSECURE_LISTEN
+              value: "true"
           ports:
             - name: metrics
               containerPort: 9100
-          # A new version migrates the database before it serves. The liveness probe must not end that.
+          # A new version migrates the database before it serves. The liveness probe must not end that, and the pod
+          # must not count as ready, although its port is open. Unlike a gRPC probe, this one works with TLS too.
           startupProbe:
-            grpc:
-              port: 7002
+            httpGet:
+              path: /readyz
+              port: 9100
             periodSeconds: 2
             failureThreshold: 300
           resources:

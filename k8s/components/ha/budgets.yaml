@@ -3,6 +3,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: switchyard-planner
+  namespace: switchyard
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
@@ -14,6 +15,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: switchyard-executor
+  namespace: switchyard
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow

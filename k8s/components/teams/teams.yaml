@@ -13,6 +13,17 @@ rules:
     resources: ["storageclasses"]
     verbs: ["get"]
 ---
+# What on-call staff need besides: they see, cancel and roll back the runs of other callers, such as CI.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: switchyard-on-call
+rules:
+  - apiGroups: ["switchyard.dev"]
+    resources: ["clusters"]
+    resourceNames: ["in-cluster"]
+    verbs: ["get", "cancel", "rollback"]
+---
 # What a team may write, bound in its own namespace. Add the groups of your custom resources.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

@@ -1,0 +1,136 @@
+//! What the Leases of a cluster say of other runs: whether a run that has lost its owner is still open, and whether another run works
+//! on a different copy of the design. Pure.
+
+use switchyard_proto::v1::DeploymentState;
+
+use crate::{
+    kubernetes::objects::lease::{LastRun, Taken},
+    policy::deployment::{self, Deployment},
+};
+
+/// Why a run must not be continued on a cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Closed {
+    /// It has ended, with this verdict and at this time.
+    Ended { verdict: String, at: String },
+    /// This run has worked there since.
+    Overtaken(String),
+    /// An undeploy has deleted the Lease, or somebody else has.
+    Deleted,
+}
+
+/// Returns why `run` is not open any more. `shared` is the Lease in the lock namespace and `beside` the one beside the objects, as
+/// far as the new owner has got them. If the run `creates_namespaces`, its earlier owners may have had none beside the objects.
+pub(super) fn closed(
+    run: &Deployment,
+    shared: Option<&Taken>,
+    beside: Option<&Taken>,
+    creates_namespaces: bool,
+) -> Option<Closed> {
+    let [last, last_beside] = [shared, beside].map(|lease| lease.and_then(|it| it.before.as_deref()));
+    let is_own = |it: &&LastRun| it.run == run.run;
+    if let Some(own) = [last, last_beside].into_iter().flatten().filter(is_own).find(|it| it.has_ended()) {
+        return Some(Closed::Ended { verdict: own.verdict.clone(), at: own.end.clone() });
+    }
+    if let Some(other) = last_beside.filter(|it| !is_own(it)) {
+        return Some(Closed::Overtaken(other.run.clone()));
+    }
+    let Some(shared) = shared else {
+        return (beside.is_some() && last_beside.is_none() && !creates_namespaces).then_some(Closed::Deleted);
+    };
+    let is_open = last.as_ref().is_some_and(is_own)
+        || (!run.caller.is_empty() && has_only_other_copies(run, shared, beside.filter(|_| last_beside.is_some())));
+    (!is_open).then(|| last.map_or(Closed::Deleted, |other| Closed::Overtaken(other.run.clone())))
+}
+
+/// Reports whether the runs that have had the shared Lease since `run` began were all of other copies. `beside` shows the run as open.
+fn has_only_other_copies(run: &Deployment, shared: &Taken, beside: Option<&Taken>) -> bool {
+    // An earlier release does not say on which copy it has worked.
+    if shared.before.as_ref().is_some_and(|last| !last.is_recorded && last.deployment.is_none()) {
+        return false;
+    }
+    let own = |lease: &Taken| {
+        let mut all = lease.deployments_before(&run.design, &run.run);
+        deployment::position(&all, run).map(|position| all.swap_remove(position))
+    };
+    match (own(shared), beside) {
+        (Some(own), _) if own.run == run.run => own.state == DeploymentState::Unknown,
+        (in_shared, Some(beside)) => in_shared.map(|it| it.serial) <= own(beside).map(|it| it.serial),
+        (_, None) => false,
+    }
+}
+
+/// Reports whether the last run of a Lease is in progress, and is known to have nothing to do with the namespace of `run`.
+pub(super) fn is_elsewhere(lease: &Taken, run: &Deployment) -> bool {
+    let Some(other) = lease.before.as_ref().and_then(|last| last.deployment.as_ref()) else { return false };
+    let recorded = deployment::position(&lease.deployments, other).map(|position| &lease.deployments[position]);
+    [other].into_iter().chain(recorded).all(|it| {
+        !it.namespaces.contains(&run.namespace) && !it.default_namespaces.iter().any(|it| it == run.default_namespace())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{
+        prelude::*,
+        test_runner::{Config, RngSeed},
+    };
+    use switchyard_proto::v1::{Operation, Verdict};
+
+    use super::*;
+
+    fn run(id: &str, namespace: &str, caller: &str) -> Deployment {
+        Deployment {
+            design: "shop".into(),
+            run: id.into(),
+            caller: caller.into(),
+            namespace: namespace.into(),
+            default_namespaces: vec![namespace.into()],
+            namespaces: [namespace.into()].into(),
+            state: DeploymentState::Unknown,
+            ..Deployment::default()
+        }
+    }
+
+    /// Lets a run take a Lease, and be lost.
+    fn take(lease: &mut Taken, run: &Deployment) {
+        lease.deployments = lease.deployments_before(&run.design, &run.run);
+        let last = LastRun::begin(&run.run, "plan", "1", Operation::Deploy, String::new());
+        lease.before = Some(Box::new(LastRun { deployment: Some(run.clone()), ..last }));
+    }
+
+    proptest! {
+        #![proptest_config(Config { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Config::default() })]
+
+        /// Each later run is its namespace, and whether it takes the shared Lease and the one beside its objects.
+        #[test]
+        fn a_run_is_open_until_another_has_worked_on_its_copy(
+            later in prop::collection::vec(("[abc]", prop::sample::select(vec![(true, true), (true, false), (false, true)])), 0..4),
+            caller in "(team)?",
+        ) {
+            let (own, mut shared) = (run("own", "a", &caller), Taken::default());
+            take(&mut shared, &own);
+            let mut beside = shared.clone();
+            for (number, (namespace, (takes_shared, takes_beside))) in later.iter().enumerate() {
+                let other = run(&number.to_string(), namespace, "other");
+                takes_shared.then(|| take(&mut shared, &other));
+                (*takes_beside && namespace == "a").then(|| take(&mut beside, &other));
+            }
+            let is_overtaken = later.iter().any(|(namespace, (shared, _))| namespace == "a" || (caller.is_empty() && *shared));
+            prop_assert_eq!(closed(&own, Some(&shared), Some(&beside), false).is_some(), is_overtaken);
+        }
+    }
+
+    #[test]
+    fn an_end_in_either_lease_and_a_deleted_lease_close_a_run() {
+        let (own, mut open, new) = (run("own", "a", "team"), Taken::default(), Taken::default());
+        take(&mut open, &own);
+        let mut ended = open.clone();
+        ended.before = open.before.as_ref().map(|it| Box::new(it.ended(Verdict::Cancelled)));
+        for (shared, beside) in [(&open, &ended), (&ended, &open)] {
+            assert!(matches!(closed(&own, Some(shared), Some(beside), false), Some(Closed::Ended { .. })));
+        }
+        assert_eq!(closed(&own, Some(&new), Some(&new), true), Some(Closed::Deleted));
+        assert_eq!([false, true].map(|creates| closed(&own, None, Some(&new), creates)), [Some(Closed::Deleted), None]);
+    }
+}

@@ -1,0 +1,201 @@
+//! One connection to either database: its statements, and what their errors mean.
+
+use std::time::Duration;
+
+use futures::{FutureExt as _, future::BoxFuture};
+use sqlx::{
+    AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, FromRow, Sqlite, SqliteConnection,
+    query::Query,
+    sqlite::{SqliteArguments, SqliteConnectOptions, SqliteRow, SqliteSynchronous},
+};
+use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
+
+use super::{Error, location::Location, postgres};
+
+/// How long a statement waits for another process's lock on a SQLite file.
+pub(super) const BUSY_TIMEOUT: Duration = Duration::from_secs(20);
+
+pub(super) enum Connection {
+    Sqlite(SqliteConnection),
+    Postgres(Box<postgres::Connection>),
+}
+
+/// A parameter of a statement.
+#[derive(Clone, Copy)]
+pub(super) enum Value<'a> {
+    Int(i64),
+    Text(&'a str),
+    Blob(&'a [u8]),
+    /// In place of a blob.
+    Null,
+}
+
+/// A tuple that a row of either database can be read into.
+pub(super) trait Row: for<'r> FromRow<'r, SqliteRow> + Send + Unpin + 'static {
+    fn of_postgres(row: &tokio_postgres::Row) -> Result<Self, tokio_postgres::Error>;
+}
+
+macro_rules! rows {
+    ($(($($name:ident $column:literal),+))+) => {$(
+        impl<$($name: FromSqlOwned),+> Row for ($($name,)+)
+        where
+            Self: for<'r> FromRow<'r, SqliteRow> + Send + Unpin + 'static,
+        {
+            fn of_postgres(row: &tokio_postgres::Row) -> Result<Self, tokio_postgres::Error> {
+                Ok(($(row.try_get::<usize, $name>($column)?,)+))
+            }
+        }
+    )+};
+}
+
+rows! { (A 0) (A 0, B 1) (A 0, B 1, C 2) (A 0, B 1, C 2, D 3) (A 0, B 1, C 2, D 3, E 4, F 5, G 6) }
+
+/// An error as a driver reports it.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    #[error(transparent)]
+    Sqlite(#[from] sqlx::Error),
+    #[error(transparent)]
+    Postgres(#[from] postgres::Error),
+    /// A value is not of its column's type.
+    #[error("{0}")]
+    Value(String),
+}
+
+impl From<tokio_postgres::Error> for Failure {
+    fn from(error: tokio_postgres::Error) -> Self {
+        Self::Postgres(error.into())
+    }
+}
+
+pub(super) type Statement<'a, T> = BoxFuture<'a, Result<T, Failure>>;
+
+impl Connection {
+    pub(super) fn open(location: &Location, limit: Duration) -> Statement<'_, Self> {
+        Box::pin(async move {
+            let path = match location {
+                Location::Postgres(server) => return Ok(Self::Postgres(Box::new(server.connect(limit).await?))),
+                Location::Sqlite(path) => path,
+            };
+            let options = SqliteConnectOptions::new()
+                .filename(path)
+                .busy_timeout(BUSY_TIMEOUT)
+                .synchronous(SqliteSynchronous::Full)
+                .pragma("secure_delete", "ON")
+                .pragma("journal_size_limit", "8388608")
+                .disable_statement_logging();
+            Ok(Self::Sqlite(options.connect().await?))
+        })
+    }
+
+    pub(super) async fn close(self) {
+        match self {
+            Self::Sqlite(connection) => drop(connection.close().boxed().await),
+            Self::Postgres(connection) => connection.close().await,
+        }
+    }
+
+    pub(super) fn execute<'a>(&'a mut self, sql: String, values: &'a [Value<'_>]) -> Statement<'a, u64> {
+        match self {
+            Self::Sqlite(it) => it.execute(bound(sql, values)).map(|done| Ok(done?.rows_affected())).boxed(),
+            Self::Postgres(it) => Box::pin(async move { Ok(it.client.execute_typed(&sql, &typed(values)).await?) }),
+        }
+    }
+
+    pub(super) fn rows<'a, T: Row>(&'a mut self, sql: String, values: &'a [Value<'_>]) -> Statement<'a, Vec<T>> {
+        match self {
+            Self::Sqlite(it) => Box::pin(it.fetch_all(bound(sql, values)).map(|rows| {
+                rows?.iter().map(|row| T::from_row(row).map_err(|error| Failure::Value(error.to_string()))).collect()
+            })),
+            Self::Postgres(it) => Box::pin(async move {
+                let rows = it.client.query_typed(&sql, &typed(values)).await?;
+                rows.iter().map(|row| T::of_postgres(row).map_err(|error| Failure::Value(chain(&error)))).collect()
+            }),
+        }
+    }
+
+    pub(super) fn script(&mut self, sql: String) -> Statement<'_, ()> {
+        match self {
+            Self::Sqlite(it) => it.execute(AssertSqlSafe(sql)).map(|done| Ok(done.map(drop)?)).boxed(),
+            Self::Postgres(it) => Box::pin(async move { Ok(it.client.batch_execute(&sql).await?) }),
+        }
+    }
+}
+
+/// Stands for a text with a NUL, which PostgreSQL refuses. No stored text has one, but a caller can ask for any.
+const NO_SUCH_TEXT: &str = "\u{fffd}";
+
+fn bound(sql: String, values: &[Value<'_>]) -> Query<'static, Sqlite, SqliteArguments> {
+    values.iter().fold(sqlx::query(AssertSqlSafe(sql)), |query, value| match *value {
+        Value::Int(number) => query.bind(number),
+        Value::Text(text) => query.bind(if text.contains('\0') { NO_SUCH_TEXT } else { text }),
+        Value::Blob(bytes) => query.bind(bytes),
+        Value::Null => query.bind(None::<Vec<u8>>),
+    })
+}
+
+fn typed<'a>(values: &'a [Value<'_>]) -> Vec<(&'a (dyn ToSql + Sync), Type)> {
+    let typed = values.iter().map(|value| -> (&(dyn ToSql + Sync), Type) {
+        match value {
+            Value::Int(number) => (number, Type::INT8),
+            Value::Text(text) => (if text.contains('\0') { &NO_SUCH_TEXT } else { text }, Type::TEXT),
+            Value::Blob(bytes) => (bytes, Type::BYTEA),
+            Value::Null => (&None::<&[u8]>, Type::BYTEA),
+        }
+    });
+    typed.collect()
+}
+
+impl Failure {
+    pub(super) fn is_read_only(&self) -> bool {
+        matches!(self, Self::Postgres(error) if error.code() == "25006")
+    }
+
+    /// Returns what the failure means to the user of the store.
+    pub(super) fn explain(&self, location: &Location) -> Error {
+        // PostgreSQL's detail would quote the values of a row.
+        let cause = match self {
+            Self::Sqlite(sqlx::Error::Database(error)) => error.message().to_owned(),
+            Self::Postgres(postgres::Error::Driver(error)) => {
+                error.as_db_error().map_or_else(|| chain(error), |it| it.message().to_owned())
+            }
+            other => other.to_string(),
+        };
+        let config = |advice| Error::Config(format!("the store {location} cannot be used: {cause}; {advice}"));
+        let away = |advice| Error::Unavailable(format!("the store {location} is unavailable: {cause}; {advice}"));
+        let full = "free some space on its disk, or shorten the retention";
+        match self {
+            Self::Value(_) => location.damaged(&cause),
+            // The low byte is SQLite's primary result code.
+            Self::Sqlite(error) => {
+                match error.as_database_error().and_then(|it| it.code()?.parse::<u32>().ok()).unwrap_or(0) & 0xff {
+                    1 | 11 | 19 | 26 => location.damaged(&cause),
+                    3 | 8 | 14 => config("check that this user may write the file and its folder"),
+                    5 | 6 | 15 => {
+                        away("another process holds its lock; try again, and end that process if it is stopped")
+                    }
+                    13 => away(full),
+                    _ => away("check that its disk works and is not full"),
+                }
+            }
+            Self::Postgres(error) if error.is_about_tls() => away("check sslmode and the certificates in the URL"),
+            Self::Postgres(error) if error.is_mismatch() => {
+                config("check the password, sslmode and channel_binding in the URL")
+            }
+            Self::Postgres(_) if self.is_read_only() => away("the URL must lead to a primary that accepts writes"),
+            Self::Postgres(error) => match error.code() {
+                "28000" | "28P01" => config("check the user and the password in the URL"),
+                "3D000" => config("create the database, or correct its name in the URL"),
+                "3F000" | "42501" => config("the user must be allowed to create and change tables in its schema"),
+                "42P07" => config("the database has tables of another program; use an empty database or schema"),
+                "XX001" | "XX002" | "42P01" | "42703" => location.damaged(&cause),
+                "53100" => away(full),
+                _ => away("check the URL, and that the server is running and can be reached"),
+            },
+        }
+    }
+}
+
+fn chain(error: &tokio_postgres::Error) -> String {
+    std::error::Error::source(error).map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
+}

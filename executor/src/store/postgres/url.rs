@@ -1,0 +1,148 @@
+//! Reads a URL and the `PG*` variables as libpq does. No error repeats a value: in a URL with a mistake, the password can be anywhere.
+
+use std::{collections::BTreeMap, str::FromStr};
+
+use percent_encoding::percent_decode_str;
+
+/// The parameters that are understood, each with its variable.
+const KNOWN: [(&str, &str); 26] = [
+    ("host", "PGHOST"),
+    ("hostaddr", "PGHOSTADDR"),
+    ("port", "PGPORT"),
+    ("dbname", "PGDATABASE"),
+    ("user", "PGUSER"),
+    ("password", "PGPASSWORD"),
+    ("passfile", "PGPASSFILE"),
+    ("sslmode", "PGSSLMODE"),
+    ("sslrootcert", "PGSSLROOTCERT"),
+    ("sslcert", "PGSSLCERT"),
+    ("sslkey", "PGSSLKEY"),
+    ("sslsni", "PGSSLSNI"),
+    ("ssl_min_protocol_version", "PGSSLMINPROTOCOLVERSION"),
+    ("channel_binding", "PGCHANNELBINDING"),
+    ("gssencmode", "PGGSSENCMODE"),
+    ("connect_timeout", "PGCONNECT_TIMEOUT"),
+    ("target_session_attrs", "PGTARGETSESSIONATTRS"),
+    ("application_name", "PGAPPNAME"),
+    ("fallback_application_name", ""),
+    ("options", "PGOPTIONS"),
+    ("keepalives", ""),
+    ("keepalives_idle", ""),
+    ("keepalives_interval", ""),
+    ("keepalives_count", ""),
+    ("tcp_user_timeout", ""),
+    // Not one of libpq's. Released programs accept it; it has no effect, since no statement is kept prepared.
+    ("statement-cache-capacity", ""),
+];
+
+/// Parameters with which libpq may refuse a server that would be accepted without them.
+const REFUSED: [(&str, &str); 6] = [
+    ("sslcrl", "PGSSLCRL"),
+    ("sslcrldir", "PGSSLCRLDIR"),
+    ("sslcertmode", "PGSSLCERTMODE"),
+    ("require_auth", "PGREQUIREAUTH"),
+    ("requirepeer", "PGREQUIREPEER"),
+    ("service", "PGSERVICE"),
+];
+
+/// The parameters of a connection, by their names in libpq.
+pub(super) struct Parameters(BTreeMap<&'static str, String>);
+
+pub(super) fn malformed() -> String {
+    "write postgres://USER:PASSWORD@HOST:PORT/DATABASE?sslmode=MODE, with special characters in the password \
+     percent-encoded (%2F for /, %3F for ?, %23 for #, %40 for @, %26 for &)"
+        .to_owned()
+}
+
+fn unsupported(name: &str) -> String {
+    format!("{name} is not supported, and ignoring it could make the connection less safe; remove it")
+}
+
+fn decode(text: &str) -> Result<String, String> {
+    let decoded = percent_decode_str(text).decode_utf8().ok().filter(|it| !it.contains('\0'));
+    decoded.map(String::from).ok_or_else(malformed)
+}
+
+impl Parameters {
+    /// Reads what follows `postgres://`. `variable` gives what the URL leaves out.
+    pub(super) fn parse(rest: &str, variable: impl Fn(&str) -> Option<String>) -> Result<Self, String> {
+        let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
+        let (authority, database) = address.split_once('/').unwrap_or((address, ""));
+        let (login, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
+        let (user, password) = login.split_once(':').unwrap_or((login, ""));
+        // Such a URL may parse, but with a part of the password as a name, which errors show.
+        if [hosts, database, query].iter().any(|it| it.contains('#'))
+            || database.contains(['@', '='])
+            || hosts.contains('=')
+        {
+            return Err(malformed());
+        }
+        let split: Option<(Vec<_>, Vec<_>)> = hosts.split(',').map(host_and_port).collect();
+        let (hosts, ports) = split.map(|(hosts, ports)| (hosts.join(","), ports.join(","))).ok_or_else(malformed)?;
+        let mut all = BTreeMap::new();
+        for (name, value) in
+            [("user", user), ("password", password), ("host", &hosts), ("port", &ports), ("dbname", database)]
+        {
+            all.extend(Some((name, decode(value)?)).filter(|_| !value.is_empty()));
+        }
+        for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
+            all.extend([of_query(parameter)?]);
+        }
+        let is_set = |name: &str| variable(name).filter(|it| !it.is_empty());
+        if let Some((_, name)) = REFUSED.iter().find(|(_, name)| is_set(name).is_some()) {
+            return Err(unsupported(&format!("the variable {name}")));
+        }
+        let mut defaults: BTreeMap<_, _> = KNOWN.iter().filter_map(|(name, its)| Some((*name, is_set(its)?))).collect();
+        if is_set("PGREQUIRESSL").is_some_and(|it| it.starts_with('1')) {
+            defaults.entry("sslmode").or_insert_with(|| "require".into());
+        }
+        defaults.extend(all);
+        Ok(Self(defaults))
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str).filter(|it| !it.is_empty())
+    }
+
+    pub(super) fn list(&self, name: &str) -> Vec<&str> {
+        self.get(name).into_iter().flat_map(|it| it.split(',')).collect()
+    }
+
+    pub(super) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, String> {
+        self.get(name).map(|it| it.trim().parse().map_err(|_| format!("{name} must be a whole number"))).transpose()
+    }
+
+    pub(super) fn choice<T: Copy>(&self, name: &str, choices: &[(&str, T)]) -> Result<Option<T>, String> {
+        let Some(value) = self.0.get(name) else { return Ok(None) };
+        let found = choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(value)).map(|(_, it)| Some(*it));
+        let words: Vec<_> = choices.iter().map(|(word, _)| *word).collect();
+        found.ok_or_else(|| format!("{name} must be one of {}", words.join(", ")))
+    }
+}
+
+fn host_and_port(text: &str) -> Option<(&str, &str)> {
+    let (host, port) = match text.strip_prefix('[').map(|rest| rest.split_once(']')) {
+        Some(Some((address, ""))) => (address, ""),
+        Some(rest) => (rest?.0, rest?.1.strip_prefix(':')?),
+        None => text.split_once(':').unwrap_or((text, "")),
+    };
+    port.bytes().all(|it| it.is_ascii_digit()).then_some((host, port))
+}
+
+fn of_query(parameter: &str) -> Result<(&'static str, String), String> {
+    let (name, value) = match parameter.split_once('=').ok_or_else(malformed)? {
+        ("ssl", "true") | ("requiressl", "1") => ("sslmode", "require"),
+        other => other,
+    };
+    if REFUSED.iter().any(|(refused, _)| *refused == name) {
+        return Err(unsupported(name));
+    }
+    let names = KNOWN.map(|(name, _)| name);
+    let unknown = || format!("it has an unknown parameter; the known ones are {}", names.join(", "));
+    match names.into_iter().find(|known| *known == name).ok_or_else(unknown)? {
+        // Released programs read a + as a space. Here no server would take it for anything else.
+        "options" => Ok(("options", decode(&value.replace("-c+", "-c ").replace("+-", " -"))?)),
+        name if value.contains('=') && name != "password" => Err(malformed()),
+        name => Ok((name, decode(value)?)),
+    }
+}
