@@ -72,6 +72,7 @@ impl Parameters {
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
         // Such a URL may parse, but with a part of the password as a name, which errors show.
         if [hosts, database, query].iter().any(|it| it.contains('#'))
+            || (login.contains('@') && login.contains('#'))
             || database.contains(['@', '='])
             || hosts.contains('=')
         {
