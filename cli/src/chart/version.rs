@@ -29,7 +29,7 @@ pub(super) fn read(chart: &Path) -> Option<String> {
         let mut entries = archive.entries().ok()?.map_while(Result::ok);
         io::read_to_string(entries.find(|entry| entry.path().is_ok_and(|path| is_its_own(&path)))?.take(MOST))
     };
-    let Metadata { version } = serde_saphyr::from_str(&text.ok()?).ok()?;
+    let Metadata { version } = switchyard_executor::embedded::read_as_helm(&text.ok()?)?;
     (version.len() <= MAX_APP_VERSION).then_some(version)
 }
 

@@ -15,6 +15,8 @@ use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 
 pub use crate::api::config::StartError;
+#[doc(hidden)]
+pub use crate::clients::helm::archive::read_yaml as read_as_helm;
 use crate::{
     api::{
         config::{self, RunLock},

@@ -70,12 +70,24 @@ pub(super) fn names_a_file(url: &str) -> bool {
     !matches!(last, "" | "." | "..")
 }
 
-/// Reads a chart's version as helm does: a `v` may come before it, and minor and patch may be left out.
+/// Reads a chart's version as helm does: a `v` may come before it, minor and patch may be left out, and numbers may have leading zeros.
 pub(super) fn version(text: &str) -> Option<semver::Version> {
     let text = text.strip_prefix('v').unwrap_or(text);
     let (core, rest) = text.split_at(text.find(['-', '+']).unwrap_or(text.len()));
     let missing = 2_usize.checked_sub(core.matches('.').count())?;
+    let numbers = core.split('.').map(|number| Some(number.parse::<u64>().ok()?.to_string()));
+    let core = numbers.collect::<Option<Vec<_>>>()?.join(".");
     semver::Version::parse(&format!("{core}{}{rest}", ".0".repeat(missing))).ok()
+}
+
+/// Returns the version in `listed`, a chart's name and version as helm shows them, if it is the chart `name`. `handler-2-0.2.0` could be
+/// a pre-release of version 2 of `handler`, but is far more likely of `handler-2`; the name of its `release` is another sign.
+pub(super) fn version_in<'a>(listed: &'a str, release: &str, name: &str) -> Option<&'a str> {
+    let after = |name: &str| listed.strip_prefix(name)?.strip_prefix('-').filter(|it| version(it).is_some());
+    let is_of_other = |it: &str| {
+        (!begins_as_version(it) && file(it).1.is_some()) || (release.len() > name.len() && after(release).is_some())
+    };
+    after(name).filter(|it| !is_of_other(it))
 }
 
 #[cfg(test)]
@@ -117,6 +129,22 @@ mod tests {
         marks.sort();
         marks.dedup();
         assert_eq!(marks.len(), urls.len());
+    }
+
+    #[test]
+    fn a_listed_chart_is_split_into_name_and_version() {
+        for (listed, release, name, wanted) in [
+            ("app-2025.01.5", "app", "app", Some("2025.01.5")),
+            ("app-1.0.0-1.2", "mine", "app", Some("1.0.0-1.2")),
+            ("app-2", "app", "app", Some("2")),
+            ("app-2-0.2.0", "app-2", "app-2", Some("0.2.0")),
+            ("app-2-0.2.0", "mine", "app", None),
+            ("app-v2-crds-0.2.0", "mine", "app", None),
+            ("app-1.2-0.2.0", "app-1.2", "app", None),
+        ] {
+            assert_eq!(version_in(listed, release, name), wanted, "{listed}");
+        }
+        assert!(version("2025.01.5") < version("2025.02") && version("2025.02") < version("2025.10.0"));
     }
 
     #[test]

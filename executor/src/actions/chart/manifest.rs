@@ -83,7 +83,7 @@ fn read(manifest: &str) -> Result<Vec<Object>, String> {
     let mut objects = Vec::new();
     for document in documents(manifest) {
         let value: Value =
-            serde_saphyr::from_str(&document).map_err(|_| "a part of it is not valid YAML".to_owned())?;
+            crate::clients::helm::archive::read_yaml(&document).ok_or("a part of it is not valid YAML")?;
         gather(&value, &mut objects);
     }
     Ok(objects)
@@ -145,6 +145,7 @@ mod tests {
             ("ConfigMap", "e", false),
         ];
         assert_eq!(found, wanted);
+        assert_eq!(read("kind: Pod\nmetadata: {name: a, labels: {x: y, x: y}, name: b}").unwrap()[0].name, "b");
         read("---\n a: b\n  c: [").unwrap_err();
     }
 }

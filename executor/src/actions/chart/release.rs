@@ -69,8 +69,7 @@ impl Listed {
 
     /// Returns the chart's version, if the release is of the chart with this name.
     pub(super) fn version_of(&self, chart: &str) -> Option<&str> {
-        let version = self.chart.strip_prefix(chart)?.strip_prefix('-')?;
-        identity::version(version).map(|_| version)
+        identity::version_in(&self.chart, &self.name, chart)
     }
 }
 

@@ -85,6 +85,16 @@ impl<R: Read> Read for Bounded<R> {
     }
 }
 
+/// Reads YAML as helm does: of a repeated key, the last value counts.
+#[doc(hidden)]
+pub fn read_yaml<T: serde::de::DeserializeOwned>(text: &str) -> Option<T> {
+    serde_saphyr::from_str_with_options(
+        text,
+        serde_saphyr::options! { duplicate_keys: serde_saphyr::DuplicateKeyPolicy::LastWins },
+    )
+    .ok()
+}
+
 /// Checks the archive. Blocks the thread; the limits bound for how long.
 pub(crate) fn check(path: &Path) -> Result<About, Error> {
     let file = File::open(path)?;
@@ -113,7 +123,7 @@ fn read(unpacked: impl Read) -> Result<About, Error> {
         if depth == 2 && entry.path_bytes().ends_with(b"/Chart.yaml") {
             let mut text = String::new();
             (&mut entry).take(MAX_ABOUT).read_to_string(&mut text)?;
-            if about.replace(serde_saphyr::from_str::<About>(&text).ok()).is_some() {
+            if about.replace(read_yaml::<About>(&text)).is_some() {
                 return Err(Error::Twice);
             }
         }
@@ -230,6 +240,12 @@ mod tests {
         // The chart's own `Chart.yaml`, not that of a subchart.
         let nested = Making::new().file("widgets/charts/inner/Chart.yaml", "name: inner\nversion: '1'\n");
         assert_eq!(look(&nested.file("widgets/Chart.yaml", ABOUT).bytes()).unwrap().name, "widgets");
+    }
+
+    #[test]
+    fn the_last_of_a_repeated_key_counts() {
+        let about = format!("name: other\nhome: a\nhome: a\n{ABOUT}");
+        assert_eq!(look(&Making::new().file("widgets/Chart.yaml", &about).bytes()).unwrap().name, "widgets");
     }
 
     #[test]
