@@ -4,6 +4,7 @@ mod chart;
 mod deployments;
 mod examples;
 mod output;
+mod registry;
 
 use std::{path::PathBuf, time::Duration};
 
@@ -19,6 +20,7 @@ pub(crate) use self::{
     chart::Chart,
     deployments::{Clusters, List, Named},
     output::{Format, Output, PlanFormat, RunOutput},
+    registry::{Import, Models, Registry},
 };
 use crate::token::TokenFile;
 
@@ -142,6 +144,9 @@ pub(crate) enum Command {
         #[command(flatten)]
         output: Output,
     },
+    /// List and import the entries of a registry, which says who deploys the models of Meshery designs
+    #[command(subcommand)]
+    Registry(Registry),
     /// Print a completion script for a shell
     Completion {
         /// The shell
@@ -199,6 +204,9 @@ pub(crate) struct Input {
     /// Registry that routes models to adapters and names their charts [default: apply every model directly]
     #[arg(long, value_name = "PATH", conflicts_with = "planner", help_heading = "Services")]
     pub(crate) registry: Option<PathBuf>,
+    /// Registrant of models that the registry does not list; `kubernetes` applies them directly
+    #[arg(long, value_name = "NAME", help_heading = "Services")]
+    default_registrant: Option<String>,
     /// Use this planner instead of one in this process
     #[arg(long, env = "SWITCHYARD_PLANNER", value_name = "URL", help_heading = "Services")]
     pub(crate) planner: Option<String>,
@@ -699,7 +707,8 @@ impl Command {
             Self::List(List { clusters, .. })
             | Self::Status { named: Named { clusters, .. }, .. }
             | Self::History(Named { clusters, .. }) => clusters.output.is_json(),
-            Self::Report { .. } | Self::Completion { .. } => false,
+            Self::Registry(Registry::List(flags)) => flags.output.is_json(),
+            Self::Report { .. } | Self::Registry(Registry::Import(_)) | Self::Completion { .. } => false,
         }
     }
 }
@@ -723,13 +732,14 @@ impl Input {
         let list = |text: &str| text.split(',').map(str::to_owned).collect();
         let placements = self.placement.iter();
         let is_direct = self.registry.is_none() && self.planner.is_none();
+        let with_default = |default_registrant| v1::Registry { default_registrant, ..v1::Registry::default() };
         PlanRequest {
             design: Some(v1::Design { source: Some(v1::design::Source::Files(v1::Files { files })) }),
             operation: v1::Operation::Deploy.into(),
             dry_run: false,
             clusters,
             include_dependencies: false,
-            registry: is_direct.then(|| v1::Registry { default_registrant: DIRECT.into(), ..v1::Registry::default() }),
+            registry: self.default_registrant.clone().map(with_default).or_else(|| is_direct.then(all_direct)),
             options: Some(RunOptions { default_namespace: namespace, ..RunOptions::default() }),
             encoded: true,
             problems_as_parts: true,
@@ -748,6 +758,12 @@ impl Input {
 
 /// Model and registrant that the planner knows without a registry. The executor applies their components itself.
 pub(crate) const DIRECT: &str = "kubernetes";
+
+/// Returns what stands in for a registry if the user names none.
+pub(crate) fn all_direct() -> v1::Registry {
+    let registrants = vec![v1::Registrant { name: DIRECT.into(), kind: DIRECT.into(), ..v1::Registrant::default() }];
+    v1::Registry { registrants, default_registrant: DIRECT.into(), ..v1::Registry::default() }
+}
 
 impl Run {
     /// Sets the options of a request. Every field is named, so that a new option cannot be left without a flag.

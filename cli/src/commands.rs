@@ -4,6 +4,7 @@ mod calls;
 mod chart;
 mod deployments;
 mod from_helm;
+mod registry;
 mod rollback;
 mod runs;
 mod session;
@@ -95,6 +96,8 @@ pub(crate) async fn run(command: Command, screen: &Screen, stop: &CancellationTo
             let ended = runs::cancel(&executor, &run, reason.unwrap_or_default(), output, screen).await;
             executor.finish(ended).await
         }
+        Command::Registry(args::Registry::List(flags)) => interruptible(stop, registry::list(&flags, screen)).await,
+        Command::Registry(args::Registry::Import(flags)) => interruptible(stop, registry::import(&flags, screen)).await,
         Command::Completion { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Args::command(), "switchyard", &mut script);
@@ -176,7 +179,7 @@ fn show_findings(
         Ok(plan) => {
             plan.header.warnings.iter().for_each(|warning| screen.note(&render::warning(warning, files)));
             let mut models = plan.steps.iter().filter_map(|step| step.component.as_ref()).map(|it| &it.model);
-            if request.registry.is_some() && models.any(|model| model != args::DIRECT) {
+            if request.registry == Some(args::all_direct()) && models.any(|model| model != args::DIRECT) {
                 screen.say("without --registry, every model is applied directly, with no adapter and no chart");
             }
             Ok(plan)

@@ -13,6 +13,7 @@ use switchyard_planner::registry::watch::chain;
 use switchyard_proto::v1::{
     ExecutorServiceGetCapabilitiesRequest, deployment_service_client::DeploymentServiceClient,
     executor_service_client::ExecutorServiceClient, planner_service_client::PlannerServiceClient,
+    registry_service_client::RegistryServiceClient,
 };
 use switchyard_service::{program, status::ExtendedReason, telemetry};
 use tonic::{
@@ -58,6 +59,15 @@ pub(crate) async fn planner(input: &args::Input) -> Result<Planner, Error> {
     switchyard_planner::embedded::Embedded::new(settings).map(Planner::Embedded).map_err(not_started)
 }
 
+pub(crate) async fn registry(flags: &args::Models) -> Result<RegistryServiceClient<Transport>, Error> {
+    let mut settings = switchyard_planner::embedded::Settings::default();
+    settings.registry.clone_from(&flags.registry);
+    Ok(RegistryServiceClient::new(match flags.planner.as_ref().filter(|_| flags.registry.is_none()) {
+        Some(url) => dial(url, &flags.credentials).await?,
+        None => transport(switchyard_planner::embedded::routes(settings).map_err(not_started)?),
+    }))
+}
+
 impl Executor {
     async fn server(url: &str, credentials: &args::Credentials) -> Result<Self, Error> {
         Ok(Self::new(dial(url, credentials).await?, None))
@@ -83,6 +93,13 @@ impl Executor {
         settings.lock_namespace = flags.lock_namespace.clone().unwrap_or(settings.lock_namespace);
         settings.health_rules.clone_from(&flags.health_rules);
         settings.interactive = io::stdin().is_terminal();
+        Self::embed(settings).await
+    }
+
+    /// Returns an executor in this process, only for its connections to clusters.
+    pub(crate) async fn connecting(kubeconfig: Option<&Path>) -> Result<Self, Error> {
+        let mut settings = Settings::default();
+        (settings.kubeconfig, settings.interactive) = (find_kubeconfig(kubeconfig)?, io::stdin().is_terminal());
         Self::embed(settings).await
     }
 

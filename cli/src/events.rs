@@ -62,6 +62,16 @@ impl<'a> Events<'a> {
         last
     }
 
+    /// Reports whether the steps come from a design. Those of manifests have an id with their kind, such as `Service/shop/web`.
+    pub(crate) fn is_of_design(self) -> bool {
+        self.all().any(|event| match event {
+            Event::StepResult(StepResult { step_id, component: Some(it), .. }) => {
+                it.model != crate::args::DIRECT || !(step_id.contains(&it.kind) && step_id.contains('/'))
+            }
+            _ => false,
+        })
+    }
+
     /// Returns the last message of the summary, which has the verdict.
     pub(crate) fn summary(self) -> Option<&'a RunSummary> {
         self.all().next_back().and_then(|event| if let Event::Summary(it) = event { Some(it) } else { None })

@@ -7,6 +7,7 @@ mod findings;
 pub(crate) mod json;
 mod live;
 mod markdown;
+mod models;
 mod screen;
 mod summary;
 mod tables;
@@ -20,6 +21,7 @@ pub(crate) use self::{
     changes::question,
     deployments::{deployments, history, status},
     findings::{caution, error, problem, quotation, remark, valid, warning},
+    models::models,
     tables::runs,
 };
 use crate::{args::Format, events::Events};

@@ -14,7 +14,7 @@ use switchyard_proto::v1::{CancelledBy, Change, ExecuteResponse, Operation, Plan
 
 use self::run::{Run, State, Tone};
 use crate::{
-    events::{clusters_by_state, state_name},
+    events::{Events, clusters_by_state, state_name},
     picture::visible,
 };
 
@@ -41,7 +41,7 @@ pub fn html(
         timeline: timeline::of(&run),
         changes: changes::of(&run, &preview),
         tables: notes::of(&run),
-        components: notes::components(&run),
+        components: notes::components(&run, Events(events).is_of_design()),
         run: &run,
     };
     Ok(visible(&page.render()?, &['\n', '\t']))

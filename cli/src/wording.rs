@@ -3,7 +3,9 @@
 use switchyard_proto::v1::{Failure, KeptObject, PrerequisiteResult, TargetResult, execute_response::Event};
 
 /// Whole phrases come before the words in them.
-const PHRASES: [(&str, &str); 17] = [
+const PHRASES: [(&str, &str); 19] = [
+    ("start the planner with `--default-registrant kubernetes`", "add --default-registrant kubernetes"),
+    ("registry.default_registrant:", "--default-registrant:"),
     ("set `existing` to EXISTING_TAKE_OVER", "add --take-ownership"),
     ("set `existing` to EXISTING_REFUSE", "leave out --existing"),
     ("set `hooks` to HOOKS_NEVER", "add --no-hooks"),

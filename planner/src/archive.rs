@@ -274,6 +274,6 @@ fn base_name(name: &str) -> &str {
 }
 
 /// Reports whether a file is the description for Artifact Hub that Meshery exports with a design.
-fn is_description(name: &str) -> bool {
+pub(crate) fn is_description(name: &str) -> bool {
     matches!(base_name(name), "artifacthub-pkg.yml" | "artifacthub-pkg.yaml")
 }

@@ -13,7 +13,7 @@ use tonic::service::Routes;
 use crate::document::Limits;
 use crate::registry::watch::{self, Shared};
 use crate::registry::{Registry, file};
-use crate::service::{Bounds, Door, PlanStream, Planner};
+use crate::service::{Bounds, Door, Models, PlanStream, Planner};
 
 const MAX_MESSAGE_BYTES: usize = 256 << 20;
 /// A user who does not want to wait drops the call, which stops planning.
@@ -64,7 +64,7 @@ impl fmt::Debug for Embedded {
     }
 }
 
-/// Returns `switchyard.v1.PlannerService` as a tower service, for `PlannerServiceClient::new`.
+/// Returns `switchyard.v1.PlannerService` and `switchyard.v1.RegistryService` as a tower service, which their clients take.
 ///
 /// Nothing is started: no task, signal handler or log subscriber. Calls need a Tokio runtime with timers. Messages may have up
 /// to 256 MiB; raise the client's limit for responses to match.
@@ -73,7 +73,10 @@ impl fmt::Debug for Embedded {
 ///
 /// [`Error::Usage`] if the registry cannot be read, is invalid or is empty.
 pub fn routes(settings: Settings) -> Result<Routes, Error> {
-    Ok(Routes::new(Door::new(Embedded::new(settings)?.0, MAX_MESSAGE_BYTES)).prepare())
+    let Embedded(planner) = Embedded::new(settings)?;
+    Ok(Routes::new(Models::server(planner.registry.clone()))
+        .add_service(Door::new(planner, MAX_MESSAGE_BYTES))
+        .prepare())
 }
 
 fn read(path: &Path) -> Result<Registry, Error> {

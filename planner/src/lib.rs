@@ -14,9 +14,12 @@ pub mod embedded;
 pub mod encoding;
 mod files;
 pub mod graph;
+#[doc(hidden)]
+pub mod import;
 pub mod manifest;
 pub mod plan;
 pub mod problem;
+mod registration;
 pub mod registry;
 pub mod route;
 pub mod service;
@@ -34,11 +37,18 @@ use switchyard_service::shutdown::Shutdown;
 use tokio::net::TcpListener;
 
 use crate::document::Limits;
+use crate::registration::Endpoint;
+pub use crate::registration::RegisterArgs;
 use crate::registry::Registry;
+use crate::registry::file::Paths;
 use crate::registry::watch::{self, Shared, Watch};
 
 /// The methods that every authenticated caller may call. Planning reads and changes nothing, so it needs no permission.
-const METHODS: &[&str] = &["/switchyard.v1.PlannerService/Plan", "/switchyard.v1.PlannerService/GetCapabilities"];
+const METHODS: &[&str] = &[
+    "/switchyard.v1.PlannerService/Plan",
+    "/switchyard.v1.PlannerService/GetCapabilities",
+    "/switchyard.v1.RegistryService/ListModels",
+];
 
 /// The flags for serving, the registry and the time limit. [`Flags`] has all of them.
 #[derive(Debug, Parser)]
@@ -92,6 +102,10 @@ pub struct Flags {
     /// Kubeconfig with the context of --auth-cluster, or several separated by colons. Not used for anything else. Default: none.
     #[arg(long, env = "SWITCHYARD_KUBECONFIG", value_name = "PATH", help_heading = "Callers")]
     pub kubeconfig: Option<PathBuf>,
+
+    /// The flags for the registration of adapters.
+    #[command(flatten)]
+    pub register: RegisterArgs,
 }
 
 impl AsRef<ServeArgs> for Flags {
@@ -102,23 +116,32 @@ impl AsRef<ServeArgs> for Flags {
 
 /// Like [`run_with`], with the defaults of the other [`Flags`].
 pub async fn run(args: Args, listener: TcpListener, shutdown: Shutdown) -> Result<Drained, program::Error> {
-    run_with(Flags { args, default_registrant: None, auth: AuthArgs::default(), kubeconfig: None }, listener, shutdown)
-        .await
+    run_with(
+        Flags {
+            args,
+            default_registrant: None,
+            auth: AuthArgs::default(),
+            kubeconfig: None,
+            register: RegisterArgs::default(),
+        },
+        listener,
+        shutdown,
+    )
+    .await
 }
 
 /// Serves on `listener` until `shutdown`, then drains.
 pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -> Result<Drained, program::Error> {
-    let Flags { args: Args { serve, registry, max_planning_time }, default_registrant, auth, kubeconfig } = flags;
+    let Flags { args: Args { serve, registry, max_planning_time }, default_registrant, auth, kubeconfig, register } =
+        flags;
     let auth = Auth::new(&auth, kubeconfig.as_deref()).await?;
     // Templates of Deployments set variables that are not used to the empty string.
     let default_registrant = default_registrant.filter(|name| !name.is_empty());
-    let watch = match registry {
-        Some(path) => Some(
-            Watch::start_with(path, default_registrant.clone())
-                .map_err(|error| program::Error::usage(watch::chain(&error)))?,
-        ),
-        None => None,
-    };
+    let endpoint = Endpoint::open(&register, registry.as_deref(), serve.insecure_listen).await?;
+    let registrations = endpoint.as_ref().map(|it| it.folder.clone()).or(register.register_folder);
+    let paths = (registry.is_some() || registrations.is_some()).then_some(Paths { registry, registrations });
+    let watch = paths.map(|paths| Watch::start_with(paths, default_registrant.clone())).transpose();
+    let watch = watch.map_err(|error| program::Error::usage(watch::chain(&error)))?;
     let shared = match &watch {
         Some(watch) => watch.shared(),
         None => {
@@ -132,12 +155,14 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
     let limit = serve.max_message_bytes();
     let bounds = service::Bounds { limits: Limits::for_bytes(limit), time: max_planning_time };
     let server = Server::new(&serve, shutdown).auth(auth, METHODS);
-    let planner = service::Planner::new(shared, bounds, server.budget());
-    let server = server.add(service::Door::new(planner, limit)).serve(listener);
+    let planner = service::Planner::new(shared.clone(), bounds, server.budget());
+    let server =
+        server.add(service::Door::new(planner, limit)).add(service::Models::server(shared.clone())).serve(listener);
     match watch {
         None => Ok(server.await?),
         Some(watch) => tokio::select! {
             drained = server => Ok(drained?),
+            Some(never) = async { Some(endpoint?.serve(shared).await) } => match never {},
             // Ends only with the runtime, or because of a bug. It must not go unnoticed that the registry is no longer reloaded.
             () = watch.run() => Err(program::Error::failed("the registry is no longer watched")),
         },

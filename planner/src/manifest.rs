@@ -20,6 +20,7 @@ pub use marks::Marks;
 pub use name::{Chosen, Rule, choose, is_label};
 pub(crate) use same::is_same_object;
 pub use versions::instead_of;
+pub(crate) use versions::is_custom;
 
 use std::borrow::Cow;
 

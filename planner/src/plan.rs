@@ -5,6 +5,7 @@
 mod draft;
 mod hooks;
 mod input;
+mod models;
 mod order;
 mod part;
 mod phases;
@@ -442,7 +443,11 @@ fn planned(
         );
         warnings.add(|| Warning::of_design(field, Code::ComponentsIgnored, message));
     }
-    let mut drafts = draft::Drafts { strict: wishes.strict, ..Default::default() };
+    let mut drafts = draft::Drafts {
+        strict: wishes.strict,
+        installs_charts: wishes.charts && wishes.operation == Operation::Deploy,
+        ..Default::default()
+    };
     drafts.take(components, registries, &wishes.default_namespace, &mut problems, &mut warnings, budget)?;
     if wishes.check_schemas {
         schemas::check(&drafts.semantic, wishes.strict, (&mut problems, &mut warnings), budget)?;
@@ -533,6 +538,7 @@ impl Warning {
         match self.code {
             _ if self.field == INNER_ID && self.at == At::START => "OUTER_ID",
             Code::ValueSuspicious if self.is_of_unknown_key() => "UNKNOWN_KEY",
+            Code::ValueSuspicious if Subcode::of(&self.message) == Some(Subcode::ModelChosen) => "MODEL_CHOSEN",
             Code::ComponentsIgnored if self.is_of_hook() => "HOOK_LEFT_OUT",
             code => code.as_str(),
         }

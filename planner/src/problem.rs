@@ -227,12 +227,15 @@ pub(crate) enum Subcode {
     InvalidAnnotation,
     /// The request has manifests and no name.
     NameMissing,
+    /// The registry has no single entry for exactly what a component names.
+    ModelChosen,
 }
 
 impl Subcode {
     fn opening(self) -> &'static str {
         match self {
             Self::UnknownKey => "unknown key ",
+            Self::ModelChosen => "the registry lists ",
             Self::InvalidAnnotation => "invalid annotation ",
             Self::NameMissing => "Kubernetes manifests need a name, by which their objects are found again; ",
         }
@@ -243,7 +246,7 @@ impl Subcode {
     }
 
     pub(crate) fn of(message: &str) -> Option<Self> {
-        [Self::UnknownKey, Self::InvalidAnnotation, Self::NameMissing]
+        [Self::UnknownKey, Self::InvalidAnnotation, Self::NameMissing, Self::ModelChosen]
             .into_iter()
             .find(|it| message.starts_with(it.opening()))
     }

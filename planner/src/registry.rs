@@ -5,21 +5,31 @@
 //! precedence. Of a registrant's connection data only host and port are kept, because kubeconfigs have been found there (D25).
 
 pub mod address;
+mod entries;
+pub(crate) mod export;
 pub mod file;
 pub mod form;
 pub mod meshery;
 pub(crate) mod values;
+mod version;
 pub mod watch;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 pub use address::{Address, Port};
+pub use entries::Model;
+pub(crate) use entries::{Doubt, Kind, Source, Wanted};
+use entries::{Entries, FileName};
 pub use form::Form;
 pub(crate) use values::Values;
 
 use crate::graph;
 use crate::problem::quoted;
+
+/// Name of the model of Kubernetes' own kinds, and of the registrant of the direct path that every registry knows.
+pub(crate) const KUBERNETES: &str = "kubernetes";
 
 /// The registrant of a model.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,37 +67,18 @@ pub struct Chart {
     pub namespace: String,
 }
 
-/// One version of a model, with its registrant.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Model {
-    /// The version of the software; empty for any.
-    pub version: String,
-    /// Index of its registrant. Models of drawings may have none.
-    registrant: Option<usize>,
-    /// The chart that it needs.
-    pub chart: Option<Chart>,
-    /// Whether it contains only drawings (D3).
-    pub is_annotation: bool,
-}
-
 /// Registrants and models. Every reference between them has been checked.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Registry {
     registrants: Vec<Registrant>,
-    models: HashMap<String, Versions>,
+    /// The registrants that have chosen their own names, and so are never found by them.
+    self_named: Range<usize>,
+    models: HashMap<String, Entries>,
+    /// What adapters and clusters have of models that the installation has configured itself.
+    overridden: HashMap<String, Entries>,
     default: Option<usize>,
     /// Values of the models' charts.
     values: Values,
-}
-
-/// The entries of one model. Each is found in one look-up, even if many versions are listed.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-struct Versions {
-    entries: Vec<Model>,
-    /// Index of each version, used once there are more than a few.
-    places: HashMap<String, usize>,
-    /// Whether the entries have different registrants.
-    divided: bool,
 }
 
 /// Mistake in the entries of a registry.
@@ -112,16 +103,16 @@ pub struct Found<'r> {
 impl Registry {
     /// Returns the registry that the planner uses if none is configured: the model `kubernetes`, applied directly.
     pub fn builtin() -> Self {
-        let model = Model { version: String::new(), registrant: Some(0), chart: None, is_annotation: false };
-        Self {
-            registrants: vec![Registrant::builtin()],
-            models: HashMap::from([("kubernetes".into(), Versions::from_iter([model]))]),
-            ..Self::default()
-        }
+        Self::from_form(Form::builtin(), None).expect("its registrant is always known")
     }
 
     /// Builds a registry from entries. Registrants that they refer to but do not contain are taken from `known`.
     pub fn from_form(form: Form, known: Option<&Self>) -> Result<Self, Error> {
+        Self::from_files(form, known, &[])
+    }
+
+    /// `files` has the file of each model, if they come from files.
+    fn from_files(form: Form, known: Option<&Self>, files: &[FileName]) -> Result<Self, Error> {
         let Form { registrants, models, default_registrant } = form;
         let mut registry = Self::default();
         let mut by_name: BTreeMap<String, usize> = BTreeMap::new();
@@ -140,15 +131,20 @@ impl Registry {
             if let Some(&index) = by_name.get(name) {
                 return Ok(index);
             }
-            let known = known.and_then(|known| known.registrants.iter().find(|registrant| registrant.name == name));
-            let Some(known) = known else {
+            let known = known.and_then(|known| known.named().find(|registrant| registrant.name == name));
+            let Some(known) = known.cloned().or_else(|| (name == KUBERNETES).then(Registrant::builtin)) else {
                 let message = format!("unknown registrant {}; add it to `registrants`", quoted(name));
                 return Err(Error { field: field(), message });
             };
-            registry.registrants.push(known.clone());
+            registry.registrants.push(known);
             by_name.insert(name.to_owned(), registry.registrants.len() - 1);
             Ok(registry.registrants.len() - 1)
         };
+        let repeated = {
+            let mut seen = HashSet::new();
+            models.iter().position(|model| !seen.insert((&model.name, &model.version)))
+        };
+        let mut entries: HashMap<String, Vec<Model>> = HashMap::new();
         for (index, model) in models.into_iter().enumerate() {
             let form::Model { name, version, registrant, chart, is_annotation } = model;
             let field = |name: &str| format!("models[{index}].{name}");
@@ -169,14 +165,17 @@ impl Registry {
                 let message = format!("the chart URL of model {} must start with https:// or oci://", quoted(&name));
                 return Err(Error { field: field("chart.url"), message });
             }
-            let entries = registry.models.entry(name.clone()).or_default();
-            if entries.find(&version).is_some() {
+            if repeated == Some(index) {
                 let version = if version.is_empty() { "without a version".into() } else { quoted(&version) };
                 let message = format!("model {} {version} is listed twice; remove one of the two", quoted(&name));
                 return Err(Error { field: field("name"), message });
             }
-            entries.push(Model { version, registrant, chart, is_annotation });
+            let mut model = Model::new(version, registrant, chart, is_annotation);
+            model.file = files.get(index).cloned().unwrap_or_default();
+            entries.entry(name).or_insert_with(|| Vec::with_capacity(1)).push(model);
         }
+        registry.models =
+            entries.into_iter().map(|(name, all)| (name, Entries::new(all, &registry.registrants))).collect();
         if !default_registrant.is_empty() {
             let index = find(&mut registry, &default_registrant, &|| "default_registrant".into())?;
             registry.default = Some(index);
@@ -189,10 +188,10 @@ impl Registry {
     pub(crate) fn set_default(&mut self, name: &str) -> Result<(), Error> {
         let refuse = |message| Err(Error { field: "--default-registrant".into(), message });
         let builtin = Registrant::builtin();
-        let mut named = self.registrants.iter().filter(|registrant| registrant.name == name);
-        let registrant = match named.next() {
+        let named: Vec<_> = self.named().filter(|registrant| registrant.name == name).collect();
+        let registrant = match named.first().copied() {
             // Meshery's documents can have several registrants of one name.
-            Some(first) if named.any(|other| other.address != first.address) => {
+            Some(first) if named.iter().any(|other| other.address != first.address) => {
                 return refuse(format!(
                     "there are registrants {} with different addresses; add one with a name of its own to the registry",
                     quoted(name)
@@ -202,7 +201,7 @@ impl Registry {
             None if name == builtin.name => builtin,
             // Not taken for a new registrant without an adapter: a misspelled name would bypass the adapter.
             None => {
-                let names = self.registrants.iter().chain([&builtin]).map(|registrant| quoted(&registrant.name));
+                let names = self.named().chain([&builtin]).map(|registrant| quoted(&registrant.name));
                 let names = Vec::from_iter(names.collect::<BTreeSet<_>>()).join(", ");
                 return refuse(format!("unknown registrant {}; use one of {names}", quoted(name)));
             }
@@ -218,15 +217,51 @@ impl Registry {
 
     /// Returns the number of registrants and of models, for a log line.
     pub fn size(&self) -> (usize, usize) {
-        (self.registrants.len(), self.models.values().map(|versions| versions.entries.len()).sum())
+        (self.registrants.len(), self.models.values().map(|entries| entries.all.len()).sum())
     }
 
-    /// Returns the entry of a model: the exact version, else the one without a version, else any if all have the same registrant
-    /// (D2).
-    fn model(&self, name: &str, version: &str) -> Option<&Model> {
-        let versions = self.models.get(name)?;
-        let exact = versions.find(version).or_else(|| versions.find(""));
-        exact.map(|index| &versions.entries[index]).or_else(|| versions.entries.first().filter(|_| !versions.divided))
+    /// Returns the names of all models, sorted.
+    pub(crate) fn names(&self) -> BTreeSet<String> {
+        self.models.keys().chain(self.overridden.keys()).cloned().collect()
+    }
+
+    /// Returns the entries of a model, each with its registrant and whether it is overridden.
+    pub(crate) fn entries(&self, name: &str) -> impl Iterator<Item = (&Model, Option<&Registrant>, bool)> + use<'_> {
+        let both = [(self.models.get(name), false), (self.overridden.get(name), true)];
+        both.into_iter().flat_map(move |(entries, is_overridden)| {
+            entries
+                .into_iter()
+                .flat_map(|it| &it.all)
+                .map(move |it| (it, self.registrant(it.registrant), is_overridden))
+        })
+    }
+
+    pub(crate) fn default_registrant(&self) -> Option<&Registrant> {
+        self.registrant(self.default)
+    }
+
+    /// Reports whether registrations of this model have no effect. Kubernetes' own kinds include every Secret of every design.
+    pub(crate) fn overrides(&self, model: &str) -> bool {
+        model == KUBERNETES || self.is_configured(model)
+    }
+
+    fn is_configured(&self, model: &str) -> bool {
+        self.entries(model).next().is_some_and(|(entry, ..)| entry.source == Source::Configured)
+    }
+
+    fn named(&self) -> impl Iterator<Item = &Registrant> {
+        self.registrants[..self.self_named.start].iter().chain(&self.registrants[self.self_named.end..])
+    }
+
+    fn choose(&self, wanted: Wanted<'_>) -> Option<(&Model, Option<Doubt<'_>>)> {
+        self.models.get(wanted.model)?.choose(wanted, &self.registrants)
+    }
+
+    fn index_of(&mut self, registrant: Registrant) -> usize {
+        self.registrants.iter().position(|known| *known == registrant).unwrap_or_else(|| {
+            self.registrants.push(registrant);
+            self.registrants.len() - 1
+        })
     }
 
     fn registrant(&self, index: Option<usize>) -> Option<&Registrant> {
@@ -241,44 +276,6 @@ impl Chart {
     }
 }
 
-impl Versions {
-    const FEW: usize = 8;
-
-    /// Returns the index of a version.
-    fn find(&self, version: &str) -> Option<usize> {
-        match self.entries.len() {
-            0..=Self::FEW => self.entries.iter().position(|entry| entry.version == version),
-            _ => self.places.get(version).copied(),
-        }
-    }
-
-    /// Adds a version that is not listed yet.
-    fn push(&mut self, model: Model) {
-        self.divided |= self.entries.first().is_some_and(|first| first.registrant != model.registrant);
-        self.entries.push(model);
-        let new = match self.entries.len() - 1 {
-            0..Self::FEW => return,
-            Self::FEW => 0,
-            last => last,
-        };
-        self.places.extend(self.entries[new..].iter().map(|entry| entry.version.clone()).zip(new..));
-    }
-
-    /// Replaces an entry with another one of the same version.
-    fn replace(&mut self, index: usize, model: Model) {
-        self.entries[index] = model;
-        self.divided = self.entries.iter().any(|entry| entry.registrant != self.entries[0].registrant);
-    }
-}
-
-impl FromIterator<Model> for Versions {
-    fn from_iter<T: IntoIterator<Item = Model>>(models: T) -> Self {
-        let mut versions = Self::default();
-        models.into_iter().for_each(|model| versions.push(model));
-        versions
-    }
-}
-
 impl Registrant {
     /// Returns the size of its texts in bytes. Every step repeats them.
     pub fn bytes(&self) -> usize {
@@ -287,7 +284,7 @@ impl Registrant {
 
     /// Returns the registrant of the direct path that exists without a registry.
     fn builtin() -> Self {
-        Self { kind: "kubernetes".into(), ..Self::named("kubernetes") }
+        Self { kind: KUBERNETES.into(), ..Self::named(KUBERNETES) }
     }
 
     /// Creates a registrant without an adapter.
@@ -312,29 +309,49 @@ impl<'r> Layers<'r> {
 
     /// Looks up a model. Models that are not listed have the default registrant (D3).
     pub fn find(self, name: &str, version: &str) -> Found<'r> {
+        self.choose(Wanted { model: name, version, ..Wanted::default() }).0
+    }
+
+    /// Looks up the entry for a component.
+    pub(crate) fn choose(self, wanted: Wanted<'_>) -> (Found<'r>, Option<Doubt<'r>>) {
         for registry in self.each() {
-            if let Some(model) = registry.model(name, version) {
-                return Found { model: Some(model), registrant: registry.registrant(model.registrant) };
+            if let Some((model, doubt)) = registry.choose(wanted) {
+                return (Found { model: Some(model), registrant: registry.registrant(model.registrant) }, doubt);
             }
         }
-        let listed = self.each().any(|registry| registry.models.contains_key(name));
-        let default = || self.each().find_map(|registry| registry.registrant(registry.default));
-        Found { model: None, registrant: if listed { None } else { default() } }
+        if self.each().any(|registry| registry.models.contains_key(wanted.model)) {
+            return Default::default();
+        }
+        let default = self.each().find_map(Registry::default_registrant);
+        let cluster = default.is_none().then(|| self.cluster_that_serves(wanted)).flatten();
+        (Found { model: None, registrant: default.or(cluster) }, cluster.map(|_| Doubt::OtherModel))
+    }
+
+    /// A cluster knows its custom resources, but not what designs call their models. Every cluster has Kubernetes' own kinds, so
+    /// these say nothing of a model.
+    fn cluster_that_serves(self, Wanted { kind, api_version, .. }: Wanted<'_>) -> Option<&'r Registrant> {
+        let serves = |entry: &Model| entry.source == Source::Cluster && entry.names(kind, api_version);
+        self.own
+            .entries(KUBERNETES)
+            .find(|(entry, ..)| serves(entry))?
+            .1
+            .filter(|_| crate::manifest::is_custom(api_version))
     }
 
     /// Returns the values for the chart of the entry that [`find`](Self::find) returns. Those of the request's entries are in
-    /// `of_request`.
+    /// `of_request`. Entries that name kinds have no values.
     pub(crate) fn values(self, name: &str, version: &str, of_request: &'r Values) -> Option<&'r Arc<str>> {
-        match self.request.and_then(|request| request.model(name, version)) {
-            Some(model) => of_request.get(name, &model.version),
-            None => self.own.values.get(name, &self.own.model(name, version)?.version),
+        let wanted = Wanted { model: name, version, ..Wanted::default() };
+        match self.request.and_then(|request| request.choose(wanted)) {
+            Some((model, _)) => of_request.get(name, &model.version),
+            None => self.own.values.get(name, &self.own.choose(wanted)?.0.version),
         }
     }
 
     /// Returns the listed versions of a model, for the message if none of them could be chosen.
     pub fn versions(self, name: &str) -> impl Iterator<Item = &'r str> {
         let versions = self.request.into_iter().chain([self.own]).filter_map(move |registry| registry.models.get(name));
-        versions.flat_map(|versions| &versions.entries).map(|entry| entry.version.as_str())
+        versions.flat_map(|entries| &entries.all).map(|entry| entry.version.as_str())
     }
 
     /// Returns a search for similar model names.
@@ -376,8 +393,10 @@ mod tests {
 
     fn registry(models: &[(&str, &str, &str)], default: &str) -> Registry {
         let names: BTreeSet<_> = models.iter().map(|m| m.2).chain([default]).collect();
+        let adapter =
+            |name: &str| Registrant { address: Address::At { host: name.into(), port: 1 }, ..Registrant::named(name) };
         let form = Form {
-            registrants: names.into_iter().filter(|name| !name.is_empty()).map(Registrant::named).collect(),
+            registrants: names.into_iter().filter(|name| !name.is_empty()).map(adapter).collect(),
             models: models
                 .iter()
                 .map(|(name, version, registrant)| form::Model {

@@ -5,6 +5,7 @@
 
 mod door;
 mod lanes;
+mod models;
 mod refuse;
 mod weigh;
 
@@ -21,6 +22,7 @@ use tracing::Span;
 
 pub use self::door::Door;
 use self::lanes::Lanes;
+pub(crate) use self::models::Models;
 use crate::budget::Budget;
 use crate::convert::{self, Intake, Parts, Unfit};
 use crate::document::Limits;
@@ -41,7 +43,7 @@ pub struct Bounds {
 
 /// The planner behind its [`Door`].
 pub struct Planner {
-    registry: Shared,
+    pub(crate) registry: Shared,
     bounds: Bounds,
     all_requests: budget::Budget,
     lanes: Lanes,
@@ -74,6 +76,7 @@ impl Planner {
                 "report_diff",
                 "history_max",
                 "app_version",
+                "list_models",
             ]
             .map(String::from)
             .into(),

@@ -287,7 +287,7 @@ fn no_problem_shows_a_value_of_the_configuration() {
             json!({"data": {"password": {"canary": "canary"}}, "metadata": {"labels": {"a": ["canary"]}}}),
         ),
         configured(component("t"), json!({"metadata": {"namespace": {"canary": 1}, "annotations": "canary"}})),
-        configured(component("u"), json!({"x y": "canary", "xy": "canary"})),
+        configured(component("u"), json!({"x y": "canary", "xy": "canary 2"})),
         configured(component("v"), json!("canary")),
         configured(component("w"), json!({"x": "canary $(#ref.nowhere) canary"})),
     ]);

@@ -248,8 +248,8 @@ fn the_samples_of_the_corpus_are_read() {
     let registry = file::read(&corpus).unwrap().registry;
     assert_eq!(
         behind(&registry, "kubernetes").map(|(.., address)| address),
-        None,
-        "versions differ and registrants too"
+        Some("none".into()),
+        "versions and registrants differ, and all are direct"
     );
     for (name, version) in [("kubernetes", "1.41.0"), ("kube-prometheus-stack", "56.12.0"), ("dapr", "1.14.4")] {
         let found = find(&registry, name, version);

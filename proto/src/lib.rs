@@ -61,7 +61,7 @@ mod tests {
     #[test]
     fn every_file_of_ours_names_its_packages() {
         let ours: Vec<_> = pool().files().filter(|file| file.package_name() == "switchyard.v1").collect();
-        assert_eq!(ours.len(), 5);
+        assert_eq!(ours.len(), 6);
         for file in ours {
             let options = file.file_descriptor_proto().options.clone().unwrap_or_default();
             assert!(options.go_package().ends_with("/switchyard/v1;switchyardv1"), "{}", file.name());

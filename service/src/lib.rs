@@ -6,6 +6,7 @@
 //! so that services do not have to.
 
 mod accept;
+pub mod address_pattern;
 pub mod attributes;
 pub mod auth;
 pub mod budget;
@@ -15,6 +16,8 @@ pub mod config;
 mod connection;
 mod greeting;
 mod guard;
+#[doc(hidden)]
+pub mod http1;
 pub mod listen;
 pub mod metrics;
 mod places;

@@ -17,21 +17,23 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{Method, Request, Response, StatusCode, header};
+use http::{Method, StatusCode, header};
 use http_body_util::Full;
-use hyper::{body::Incoming, server::conn::http1, service::service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
 use opentelemetry::{
     KeyValue, global,
     metrics::{Counter, Histogram},
 };
 use opentelemetry_sdk::{Resource, metrics::SdkMeterProvider};
 use prometheus::{Encoder, Registry, TextEncoder};
-use tokio::{net::TcpListener, task::JoinSet};
+use tokio::net::TcpListener;
 use tonic::Code;
 
 pub use crate::attributes::METER;
-use crate::{accept::Acceptor, attributes, telemetry::lost};
+use crate::{
+    attributes,
+    http1::{self, Request, Response, plain},
+    telemetry::lost,
+};
 
 /// Bucket boundaries for durations in seconds: those of the OpenTelemetry conventions for RPC and HTTP, extended to the
 /// duration of long runs.
@@ -39,11 +41,6 @@ pub const SECONDS: [f64; 20] = [
     0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1.0, 2.5, 5.0, 7.5, 10.0, 30.0, 60.0, 120.0, 300.0, 600.0,
     1800.0,
 ];
-
-/// Maximum number of open connections: enough for several Prometheus servers.
-const CONNECTIONS: usize = 16;
-/// Time limit for receiving a request.
-const READ_LIMIT: Duration = Duration::from_secs(5);
 
 /// Whether the program accepts calls. `/readyz` shows it, because Kubernetes' gRPC probes cannot use TLS.
 static IS_SERVING: AtomicBool = AtomicBool::new(false);
@@ -93,49 +90,24 @@ impl Endpoint {
     /// Serves requests for as long as it is polled.
     pub(crate) async fn serve(self) -> Infallible {
         let Self { listener, registry } = self;
-        let mut acceptor = Acceptor::new(listener);
-        let mut connections = JoinSet::new();
-        loop {
-            while connections.len() >= CONNECTIONS {
-                connections.join_next().await;
-            }
-            let stream = tokio::select! {
-                (stream, _) = acceptor.next() => stream,
-                Some(_) = connections.join_next() => continue,
-            };
-            let registry = registry.clone();
-            let service = service_fn(move |request| {
-                let answer = answer(&registry, &request);
-                async move { Ok::<_, Infallible>(answer) }
-            });
-            let connection = http1::Builder::new()
-                .timer(TokioTimer::new())
-                .header_read_timeout(READ_LIMIT)
-                .serve_connection(TokioIo::new(stream), service);
-            connections.spawn(connection);
-        }
+        http1::serve(listener, move |request, _| std::future::ready(answer(&registry, &request))).await
     }
 }
 
-fn answer(registry: &Registry, request: &Request<Incoming>) -> Response<Full<Bytes>> {
-    let plain = |status, text: &'static str| {
-        let mut response = Response::new(Full::new(Bytes::from_static(text.as_bytes())));
-        *response.status_mut() = status;
-        response
-    };
+fn answer(registry: &Registry, request: &Request) -> Response {
     match request.uri().path() {
         "/metrics" => {}
-        "/readyz" if IS_SERVING.load(Ordering::Relaxed) => return plain(StatusCode::OK, "serving\n"),
-        "/readyz" => return plain(StatusCode::SERVICE_UNAVAILABLE, "starting or shutting down\n"),
-        _ => return plain(StatusCode::NOT_FOUND, "metrics are at /metrics\n"),
+        "/readyz" if IS_SERVING.load(Ordering::Relaxed) => return plain(StatusCode::OK, "serving"),
+        "/readyz" => return plain(StatusCode::SERVICE_UNAVAILABLE, "starting or shutting down"),
+        _ => return plain(StatusCode::NOT_FOUND, "metrics are at /metrics"),
     }
     if request.method() != Method::GET {
-        return plain(StatusCode::METHOD_NOT_ALLOWED, "only GET is supported\n");
+        return plain(StatusCode::METHOD_NOT_ALLOWED, "only GET is supported");
     }
     let encoder = TextEncoder::new();
     let mut text = Vec::new();
     if encoder.encode(&registry.gather(), &mut text).is_err() {
-        return plain(StatusCode::INTERNAL_SERVER_ERROR, "could not encode the metrics\n");
+        return plain(StatusCode::INTERNAL_SERVER_ERROR, "could not encode the metrics");
     }
     let mut response = Response::new(Full::new(Bytes::from(text)));
     if let Ok(value) = encoder.format_type().parse() {

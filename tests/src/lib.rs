@@ -14,6 +14,7 @@ pub mod fleet;
 pub mod plan;
 pub mod prerequisites;
 pub mod programs;
+pub mod registration;
 pub mod relay;
 pub mod sandbox;
 pub mod tenants;

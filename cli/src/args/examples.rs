@@ -66,3 +66,13 @@ pub(super) const RUNS: &str = "\
 Examples:
   switchyard runs --name shop
   switchyard runs --active --executor executor.example:7002";
+
+pub(super) const REGISTRY_LIST: &str = "\
+Examples:
+  switchyard registry list --registry registry/
+  switchyard registry list istio --planner localhost:7001";
+
+pub(super) const REGISTRY_IMPORT: &str = "\
+Examples:
+  switchyard registry import --context east -o registry/east.json
+  switchyard registry import models/ -o registry/meshery.json";

@@ -26,7 +26,16 @@ macro_rules! named {
         })*
     };
 }
-named!(ExecuteResponse, GetStatusResponse, ListDeploymentsResponse, PlanHeader, PlanStep, Problem, RunInfo);
+named!(
+    ExecuteResponse,
+    GetStatusResponse,
+    ListDeploymentsResponse,
+    ListModelsResponse,
+    PlanHeader,
+    PlanStep,
+    Problem,
+    RunInfo
+);
 
 /// Returns `{"key": message}`.
 pub(crate) fn line(key: &str, message: &impl Named) -> String {
@@ -54,7 +63,7 @@ pub(crate) fn error(error: &Error) -> String {
     safe(&json!({"error": fields}).to_string())
 }
 
-fn safe(json: &str) -> String {
+pub(crate) fn safe(json: &str) -> String {
     // JSON allows some characters in strings that a terminal would obey.
     let mut safe = String::with_capacity(json.len());
     for c in json.chars() {

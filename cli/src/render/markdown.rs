@@ -8,6 +8,7 @@ use switchyard_proto::v1::{ExecuteResponse, Operation, PlanStep};
 
 use super::{
     changes::{CLUSTERS, counts, look, written_by},
+    models::components,
     summary,
     text::{escape, some_of},
 };
@@ -37,7 +38,10 @@ pub(crate) fn markdown(steps: &[PlanStep], events: &[ExecuteResponse]) -> String
     let name = code(if design.name.is_empty() { &design.id } else { &design.name });
     let mut page = Page(format!("### {verb} {name} on {}\n", code(&some_of(&clusters, CLUSTERS))));
     let (result, findings) = match is_done {
-        true => (summary::verdict(events), summary::findings(events, &labels)),
+        true => (
+            summary::verdict(events),
+            [summary::findings(events, &labels), components(steps, events, &labels)].concat(),
+        ),
         false => (counts(&changes), summary::warnings(events, &labels)),
     };
     page.block("text", &[result].into_iter().chain(findings).map(|it| plain(&it)).collect::<Vec<_>>(), MOST / 4);

@@ -9,6 +9,7 @@ use switchyard_proto::v1::{
 
 use super::{
     live::word,
+    models::components,
     text::{ALARM, FAINT, GOOD, STRONG, WARY, elapsed, escape, paint, paragraph, some_of, words},
 };
 use crate::{
@@ -24,7 +25,8 @@ const CLUSTERS: usize = 20;
 /// Returns the summary of a run that deploys or undeploys.
 pub fn summary(steps: &[PlanStep], events: &[ExecuteResponse]) -> String {
     let events = Events(events);
-    let mut lines = findings(events, &Labels::new(steps).with(events));
+    let labels = Labels::new(steps).with(events);
+    let mut lines = [components(steps, events, &labels), findings(events, &labels)].concat();
     lines.extend(events.started().map(|it| paint(FAINT, &format!("run {}", it.run_id))));
     lines.push(verdict(events));
     format!("\n{}", lines.join("\n"))

@@ -28,6 +28,8 @@ pub(super) struct Note {
 
 /// What the table of components shows beside label and state.
 pub(super) struct Row {
+    /// Name and version; empty for a manifest.
+    pub(super) model: String,
     /// The changes, each with the names of its targets.
     pub(super) changes: Vec<(&'static str, String)>,
     pub(super) took: String,
@@ -93,14 +95,21 @@ pub(super) fn of(run: &Run) -> Vec<Table> {
 }
 
 /// Returns a row for each component, in their order.
-pub(super) fn components(run: &Run) -> Vec<Row> {
+pub(super) fn components(run: &Run, is_of_design: bool) -> Vec<Row> {
     let rows = run.components.iter().map(|component| {
         let changes = component.units.iter().map(|(&target, unit)| match unit.result.outcome() {
             _ if run.started.comparison => (State::of_target(unit.result).text, target),
             outcome => (ended(run, outcome, unit.result.change()).text, target),
         });
         let took = component.result.and_then(|it| Duration::try_from(it.elapsed?).ok()).filter(|it| !it.is_zero());
-        Row { changes: run.merged(changes), took: took.map(time).unwrap_or_default(), text: component.because.into() }
+        let model = component.result.and_then(|it| it.component.as_ref()).filter(|_| is_of_design);
+        let model = model.map(|it| format!("{} {}", it.model, it.model_version).trim().to_owned()).unwrap_or_default();
+        Row {
+            model,
+            changes: run.merged(changes),
+            took: took.map(time).unwrap_or_default(),
+            text: component.because.into(),
+        }
     });
     rows.collect()
 }

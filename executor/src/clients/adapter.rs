@@ -5,7 +5,6 @@
 //! in line, and the answer is only half of the verdict. The other half is a check of the clusters, in
 //! `actions::adapter`.
 
-pub(crate) mod allow;
 mod answer;
 mod dial;
 mod greeting;
@@ -33,6 +32,8 @@ use tonic::{
     transport::{Channel, ClientTlsConfig},
 };
 use tracing::{Instrument, field::Empty};
+
+pub(crate) use switchyard_service::address_pattern as allow;
 
 use self::{allow::AddressPattern, dial::Line};
 use crate::{clients::addresses::Reach, mask::Unmasked};

@@ -116,7 +116,7 @@ mod tests {
         let codes = Code::ALL
             .iter()
             .map(|code| code.as_str())
-            .chain(["OUTER_ID", "UNKNOWN_KEY", "HOOK_LEFT_OUT"])
+            .chain(["OUTER_ID", "UNKNOWN_KEY", "HOOK_LEFT_OUT", "MODEL_CHOSEN"])
             .map(String::from);
         assert_eq!(sorted(codes.collect()), sorted(of_warnings.collect()));
     }

@@ -9,7 +9,7 @@ use std::borrow::Cow;
 
 use crate::document::{At, Entry, Map, Node, Path, Value};
 
-/// Two keys of one map that are equal without their spaces.
+/// Two keys of one map that are equal without their spaces, and have different values.
 pub(super) struct Clash<'a> {
     /// Path that the second key would have, relative to the configuration.
     pub(super) below: &'a dyn Fn() -> Path,
@@ -100,7 +100,7 @@ fn tidy_node(node: &mut Node<'_>, trail: &Trail<'_>, report: Report<'_>) {
 
 fn join_keys(map: &mut Map<'_>, trail: Option<&Trail<'_>>, report: Report<'_>) {
     let entries = std::mem::take(&mut map.0);
-    let mut seen = std::collections::HashMap::with_capacity(entries.len());
+    let mut seen = std::collections::HashMap::<_, usize>::with_capacity(entries.len());
     for mut entry in entries {
         if entry.key.contains(' ') {
             let key = joined(&entry.key);
@@ -108,14 +108,15 @@ fn join_keys(map: &mut Map<'_>, trail: Option<&Trail<'_>>, report: Report<'_>) {
             report(Finding::Renamed { below: &below, key: &entry.key });
             entry.key = key;
         }
-        match seen.get(entry.key.as_ref()) {
-            Some(&earlier) => {
+        match seen.get(&entry.key).map(|&index| &map.0[index].node) {
+            Some(earlier) if earlier.same_as(&entry.node) => {}
+            Some(&Node { at: earlier, .. }) => {
                 let below = || trail.map(Trail::path).unwrap_or_default().key(&entry.key);
                 let clash = Clash { below: &below, key: &entry.key, at: entry.node.at, earlier };
                 report(Finding::Clash(clash));
             }
             None => {
-                seen.insert(entry.key.clone(), entry.node.at);
+                seen.insert(entry.key.clone(), map.0.len());
                 map.0.push(entry);
             }
         }
@@ -186,5 +187,6 @@ mod tests {
         let (json, clashes) = tidied("Pod", r#"{"spec":{"a b":1,"ab":2}}"#);
         assert_eq!(json, r#"{"spec":{"ab":1}}"#);
         assert_eq!(clashes, ["spec.ab"]);
+        assert_eq!(tidied("Pod", r#"{"spec":{"a b":1,"ab":1}}"#), (json, Vec::new()));
     }
 }

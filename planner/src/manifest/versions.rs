@@ -8,7 +8,16 @@ pub fn instead_of(api_version: &str) -> Option<&'static [&'static str]> {
     if group.is_empty() && version == "v1" || version.contains("alpha") {
         return None;
     }
-    let known: &[&str] = match group {
+    of_group(group).filter(|known| !known.contains(&version))
+}
+
+/// Reports whether the group of an apiVersion is none of Kubernetes' own.
+pub(crate) fn is_custom(api_version: &str) -> bool {
+    api_version.rsplit_once('/').is_some_and(|(group, _)| of_group(group).is_none())
+}
+
+fn of_group(group: &str) -> Option<&'static [&'static str]> {
+    Some(match group {
         "" => &["v1"],
         "admissionregistration.k8s.io"
         | "apiextensions.k8s.io"
@@ -32,8 +41,7 @@ pub fn instead_of(api_version: &str) -> Option<&'static [&'static str]> {
         "flowcontrol.apiserver.k8s.io" => &["v1", "v1beta3", "v1beta2", "v1beta1"],
         "resource.k8s.io" => &["v1", "v1beta2", "v1beta1"],
         _ => return None,
-    };
-    (!known.contains(&version)).then_some(known)
+    })
 }
 
 /// Returns the release of Kubernetes since which a kind is no longer served in this version

@@ -5,13 +5,14 @@ use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, LazyLock};
 
+use super::models::Told;
 use super::{BadAddress, Code, SetAside, Warning, Warnings, is_map_or_nothing};
 use crate::budget::{Budget, Spent};
 use crate::design::{Component, Components, Harm, Location, Position, Renamed, Typo, manifests};
 use crate::document::{At, Map, Node, Path, Value};
 use crate::manifest::{self, Chosen, Identity, Rule};
 use crate::problem::{Kind, Problem, Problems, Subcode, quoted, shortened};
-use crate::registry::{Chart, Found, Layers, NearMisses, Protocol, Registrant};
+use crate::registry::{Chart, Found, Layers, NearMisses, Protocol, Registrant, Wanted};
 use crate::route::{self, Route, Unusable};
 
 /// A component that is not a drawing, before it becomes a step.
@@ -51,6 +52,7 @@ pub(super) struct Drafts<'t, 'r> {
     pub(super) keys_of_copies: Vec<(String, String)>,
     /// Whether every typo is a problem.
     pub(super) strict: bool,
+    pub(super) installs_charts: bool,
 }
 
 /// The registrant of manifests, which are applied directly whatever the registry says.
@@ -79,7 +81,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
         budget: &Budget,
     ) -> Result<(), Spent> {
         budget.spend(components.left().saturating_mul(ENTRY))?;
-        let mut near = registries.near_misses();
+        let (mut near, mut told) = (registries.near_misses(), Told::default());
         let mut ids: HashMap<Cow<'t, str>, (Cow<'t, str>, At)> = HashMap::with_capacity(components.left());
         // Reported once it is known which of them are copies.
         let mut twins: Vec<(usize, Problem)> = Vec::new();
@@ -99,9 +101,12 @@ impl<'t, 'r> Drafts<'t, 'r> {
                     twin = Some(component.problem(Kind::DuplicateId, component.id.location, message).repeats(*at));
                 }
             }
-            let found = match component.is_manifest() {
-                true => Found { model: None, registrant: Some(&DIRECT) },
-                false => registries.find(&component.model, &component.model_version),
+            let Component { model, model_version: version, kind, api_version, .. } = &component;
+            let (found, doubt) = match component.is_manifest() {
+                true => (Found { model: None, registrant: Some(&DIRECT) }, None),
+                false => {
+                    registries.choose(Wanted { model, version, kind, api_version: api_version.trim_start_matches('/') })
+                }
             };
             if component.annotation || found.model.is_some_and(|model| model.is_annotation) {
                 budget.spend(DRAWING)?;
@@ -114,6 +119,12 @@ impl<'t, 'r> Drafts<'t, 'r> {
             self.report(components.typos(), Some(&component), problems, warnings);
             twins.extend(twin.map(|problem| (self.semantic.len(), problem)));
             let chart = found.model.and_then(|model| model.chart.as_ref());
+            if let Some(doubt) = doubt {
+                told.of_entry(&component, found, doubt, warnings);
+            }
+            if self.installs_charts && chart.is_none_or(|chart| chart.url.is_empty()) {
+                told.of_chart(&component, found, warnings);
+            }
             let named = found.registrant.map_or(0, Registrant::bytes) + chart.map_or(0, Chart::bytes);
             budget.spend(COMPONENT + component.depends_on.len() * DEPENDENCY + 2 * named)?;
             if self.semantic.capacity() == 0 {
@@ -192,7 +203,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 Entry::Occupied(entry) => entry,
             };
             let first = *entry.get_mut();
-            if draft.is_copy_of(first) {
+            if draft.is_copy_of(first, self.installs_charts) {
                 copies.insert(index);
                 self.copies.push((draft.component.id.to_string(), first.component.id.to_string()));
                 let key = draft.component.position.key();
@@ -289,10 +300,11 @@ impl Draft<'_, '_> {
         self.component.id.contains(':') && manifests::role(&self.component).hook().is_some()
     }
 
-    /// Reports whether two components that describe the same object are identical.
-    fn is_copy_of(&self, first: &Self) -> bool {
-        fn texts<'c>(of: &'c Component<'_>) -> [&'c str; 5] {
-            [&of.name, &of.kind, &of.api_version, &of.model, &of.model_version]
+    /// Reports whether two components that describe the same object are identical. On the direct path, the version of
+    /// their model only chooses the chart.
+    fn is_copy_of(&self, first: &Self, with_charts: bool) -> bool {
+        fn texts<'c>(of: &'c Component<'_>) -> [&'c str; 3] {
+            [&of.name, &of.kind, &of.api_version]
         }
         let Component { depends_on, configuration, .. } = &self.component;
         let other = &first.component;
@@ -304,7 +316,11 @@ impl Draft<'_, '_> {
         let namespaces = manifest::namespace(&self.component).zip(manifest::namespace(other));
         self.route == first.route
             && (other.is_manifest() || namespaces.is_none_or(|(one, other)| one == other))
-            && (is_direct || self.component.rest.same_except(&other.rest, &OWN))
+            && (!with_charts || self.chart == first.chart)
+            && *self.component.model == *other.model
+            && (is_direct
+                || (self.component.model_version == other.model_version
+                    && self.component.rest.same_except(&other.rest, &OWN)))
             && texts(&self.component) == texts(other)
             && names.eq(others)
             && manifest::is_same_object(configuration, &other.configuration)

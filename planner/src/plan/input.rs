@@ -24,6 +24,17 @@ pub(super) enum Content<'t> {
     Manifests(Vec<Node<'t>>),
 }
 
+/// Reports whether a file is the description that lies beside each design of Meshery's catalog. A manifest of that name must not be
+/// skipped, or its objects would be pruned.
+fn is_description(text: &str, file: &crate::files::Origin, limits: &Limits, budget: &Budget) -> Result<bool, Spent> {
+    if !crate::archive::is_description(&file.name) {
+        return Ok(false);
+    }
+    let mut stream = Stream::default();
+    stream.read(text, file.range.clone(), foreign::is_manifest, limits, budget)?;
+    Ok(!stream.documents.iter().any(foreign::is_manifest))
+}
+
 impl<'t> Read<'t> {
     /// Takes a tree that was not read from text.
     pub(super) fn of_tree(node: Node<'t>, doubts: Vec<Doubt>) -> Self {
@@ -64,6 +75,9 @@ impl<'t> Read<'t> {
         let mut filled = Vec::new();
         for file in origins.files() {
             let found = (stream.documents.len(), stream.problems.count());
+            if origins.files().len() > 1 && is_description(text, file, limits, budget)? {
+                continue;
+            }
             stream.read(text, file.range.clone(), foreign::is_manifest, limits, budget)?;
             filled.extend(Some(file).filter(|_| found != (stream.documents.len(), stream.problems.count())));
         }

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::meshery::{Conflict, Gathering};
-use super::{Form, Registry, Values, form};
+use super::{FileName, Form, Registry, Values, form};
 use crate::document::{self, Limits, Map, Node, Text, Value};
 use crate::{archive, encoding};
 
@@ -98,11 +98,57 @@ const LIMITS: Limits = Limits::for_bytes(256 << 20);
 
 /// Reads the registry at `path`.
 pub fn read(path: &Path) -> Result<Read, Error> {
-    let files = files(path)?;
-    let folder = files.len() != 1 || files[0] != path;
-    let mut entries = Entries::default();
-    let mut skipped = Vec::new();
-    for file in files {
+    read_all(&Paths::of(path))
+}
+
+/// Where a planner's entries are.
+#[derive(Debug)]
+pub(crate) struct Paths {
+    /// `None` stands for the built-in entries.
+    pub(crate) registry: Option<PathBuf>,
+    /// The folder of what adapters have sent. It may lie within the registry.
+    pub(crate) registrations: Option<PathBuf>,
+}
+
+impl Paths {
+    pub(super) fn of(registry: &Path) -> Self {
+        Self { registry: Some(registry.into()), registrations: None }
+    }
+
+    /// Returns the path that messages about the whole registry name.
+    pub(super) fn main(&self) -> &Path {
+        self.roots().next().map_or(Path::new(""), PathBuf::as_path)
+    }
+
+    fn roots(&self) -> impl Iterator<Item = &PathBuf> {
+        self.registry.iter().chain(&self.registrations)
+    }
+
+    fn files(&self) -> Result<Vec<PathBuf>, Error> {
+        // Deleting the folder of registrations is the way to forget them.
+        let roots = self.registry.iter().chain(self.registrations.iter().filter(|it| it.try_exists().unwrap_or(true)));
+        let mut all = roots.map(|root| files(root)).collect::<Result<Vec<_>, _>>()?.concat();
+        all.sort_unstable();
+        all.dedup();
+        Ok(all)
+    }
+
+    /// Callers see this name, and need not know the planner's disk.
+    fn name_of(&self, file: &Path) -> FileName {
+        let within =
+            self.roots().find_map(|root| file.strip_prefix(root).ok()).map(Path::as_os_str).filter(|it| !it.is_empty());
+        FileName(within.or(file.file_name()).unwrap_or_default().to_string_lossy().into())
+    }
+}
+
+pub(super) fn read_all(paths: &Paths) -> Result<Read, Error> {
+    let (path, mut entries, mut skipped) = (paths.main(), Entries::default(), Vec::new());
+    if paths.registry.is_none() {
+        (entries.whole, entries.files) = (Form::builtin(), vec![FileName::default()]);
+    }
+    for file in paths.files()? {
+        let folder = file != path;
+        entries.gathering.file = paths.name_of(&file);
         let bytes = fs::read(&file).map_err(|source| Error::Read { path: file.clone(), source })?;
         let taken = match archive::unpack(&bytes, LIMITS.bytes) {
             Ok(None) => entries.take(&file, &bytes)?,
@@ -118,11 +164,12 @@ pub fn read(path: &Path) -> Result<Read, Error> {
             skipped.push(file);
         }
     }
-    if !folder && !skipped.is_empty() {
+    if skipped.iter().any(|file| file == path) {
         return Err(Error::NoRegistry { path: path.into() });
     }
-    let Entries { whole, values, gathering } = entries;
-    let registry = Registry::from_form(whole, None).map_err(|source| Error::Together { path: path.into(), source })?;
+    let Entries { whole, files, values, gathering } = entries;
+    let registry =
+        Registry::from_files(whole, None, &files).map_err(|source| Error::Together { path: path.into(), source })?;
     let registry = gathering.into_registry(registry).map_err(|source| Error::Conflict { path: path.into(), source })?;
     Ok(Read { registry: Registry { values, ..registry }, skipped })
 }
@@ -131,6 +178,8 @@ pub fn read(path: &Path) -> Result<Read, Error> {
 #[derive(Default)]
 struct Entries {
     whole: Form,
+    /// The file of each model of `whole`.
+    files: Vec<FileName>,
     values: Values,
     gathering: Gathering,
 }
@@ -151,7 +200,7 @@ impl Entries {
 
     /// Reads a JSON or YAML file. Returns false if it is not part of a registry.
     fn take(&mut self, file: &Path, bytes: &[u8]) -> Result<bool, Error> {
-        let Self { whole, values, gathering } = self;
+        let Self { whole, files, values, gathering } = self;
         let syntax = |message: String| Error::Syntax { path: file.into(), message };
         let decoded = encoding::decode(bytes).map_err(|error| syntax(error.to_string()))?;
         let text = Text::new(&decoded);
@@ -167,6 +216,7 @@ impl Entries {
                 values.add_file(&decoded, root, &form.models, &LIMITS).map_err(entry)?;
                 whole.registrants.extend(form.registrants);
                 whole.models.extend(form.models);
+                files.resize(whole.models.len(), gathering.file.clone());
                 if !form.default_registrant.is_empty() {
                     if !whole.default_registrant.is_empty() {
                         return Err(Error::SecondDefault { path: file.into() });
@@ -191,7 +241,11 @@ impl Entries {
 
 /// Returns the stamp of the current version at `path`.
 pub fn stamp(path: &Path) -> Result<Stamp, Error> {
-    let stamps = files(path)?.into_iter().map(|file| match fs::metadata(&file) {
+    stamp_all(&Paths::of(path))
+}
+
+pub(super) fn stamp_all(paths: &Paths) -> Result<Stamp, Error> {
+    let stamps = paths.files()?.into_iter().map(|file| match fs::metadata(&file) {
         Ok(data) => {
             Ok((file, data.ino(), data.len(), data.mtime_nsec() + data.mtime() * 1_000_000_000, data.ctime_nsec()))
         }
@@ -228,7 +282,6 @@ fn files(path: &Path) -> Result<Vec<PathBuf>, Error> {
             }
         }
     }
-    files.sort_unstable();
     Ok(files)
 }
 

@@ -3,7 +3,7 @@
 //! As in proto3 JSON, field names can be `camelCase` or `snake_case`, and enums are written by name. Unknown keys are refused,
 //! so that a typo is not silently ignored.
 
-use super::{Address, Chart, Error, Port, Protocol, Registrant};
+use super::{Address, Chart, Error, KUBERNETES, Port, Protocol, Registrant};
 use crate::document::{Map, Node, Path, Value};
 use crate::problem::quoted;
 
@@ -31,6 +31,14 @@ pub struct Model {
     pub chart: Option<Chart>,
     /// Whether it contains only drawings.
     pub is_annotation: bool,
+}
+
+impl Form {
+    /// Returns the entries of a planner without a registry.
+    pub(super) fn builtin() -> Self {
+        let model = Model { name: KUBERNETES.into(), registrant: KUBERNETES.into(), ..Model::default() };
+        Self { models: vec![model], ..Self::default() }
+    }
 }
 
 /// Reads the entries from a document. A [`Form`] cannot hold the values of charts, so they are refused;

@@ -3,14 +3,19 @@
 //!
 //! Of a registrant's `metadata` only host and port are read. The rest, which includes whole kubeconfigs, is never kept (D25).
 
+mod merge;
+
 use std::collections::HashMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use super::{Address, Chart, Model, Port, Protocol, Registrant, Registry};
+use super::{Address, FileName, Kind, Port, Protocol, Registrant, Source};
 use crate::document::{self, Limits, Map, Node, Text, Value};
 use crate::problem::quoted;
+
+/// The key by which a model that Switchyard has written says where it comes from.
+pub(crate) const SOURCE: &str = "switchyard.dev/source";
 
 /// Entries read so far. Connections and models refer to each other by id, so all are collected before any is resolved.
 #[derive(Default)]
@@ -19,6 +24,8 @@ pub struct Gathering {
     models: Vec<ExportedModel>,
     /// Number of entries read, including disabled ones.
     understood: usize,
+    /// The file that is being read.
+    pub(super) file: FileName,
 }
 
 /// Two registrants of one model with different addresses.
@@ -38,14 +45,20 @@ pub struct Conflict {
     pub second: String,
 }
 
-struct ExportedModel {
-    name: String,
-    version: String,
+/// What one document says of a model.
+pub(crate) struct ExportedModel {
+    pub(crate) name: String,
+    pub(crate) version: String,
     registrant: Option<Registrant>,
+    kinds: Vec<Kind>,
     registrant_id: String,
     updated: String,
-    chart_url: String,
+    /// The `source_uri` of the model, and that of a component, as far as they are charts.
+    charts: [Option<String>; 2],
     is_annotation: bool,
+    /// `None` unless Switchyard has written the document.
+    source: Option<Source>,
+    file: FileName,
 }
 
 impl Gathering {
@@ -65,16 +78,21 @@ impl Gathering {
 
     fn take_map(&mut self, map: &Map<'_>) -> bool {
         if map.get("entityType").is_some() && map.get("entity").is_some() {
-            self.take_registration(map);
+            self.take_registration(map).ok();
+            return true;
+        }
+        // They have a kind and a model too, often without its version.
+        if text(map, &["schemaVersion"]).starts_with("relationships.meshery.io/") {
+            self.understood += 1;
             return true;
         }
         if is_model(map) {
-            self.take_model(map, None);
+            let components = map.get("components").and_then(Node::as_list).unwrap_or_default();
+            self.take_model(map, &components.iter().filter_map(Node::as_map).collect::<Vec<_>>(), None);
             return true;
         }
-        let model = map.get("model").and_then(Node::as_map).filter(|model| model.get("name").is_some());
-        if let (Some(model), true) = (model, map.get("component").is_some() || map.get("kind").is_some()) {
-            self.take_model(model, None);
+        if let (Some(model), true) = (model_of(map), map.get("component").is_some() || map.get("kind").is_some()) {
+            self.take_model(model, &[map], None);
             return true;
         }
         let mut any = false;
@@ -99,18 +117,22 @@ impl Gathering {
     }
 
     /// Reads what an adapter sends to register a component: its own connection, and the component in base64.
-    fn take_registration(&mut self, map: &Map<'_>) {
-        let who = ["connection", "host"].iter().find_map(|key| map.get(key)?.as_map()).and_then(registrant);
-        let Ok(entity) = STANDARD.decode(text(map, &["entity"])) else { return };
-        let Ok(entity) = String::from_utf8(entity) else { return };
-        let (entity, _) = document::read(Text::new(&entity), &Limits::default());
-        let model = entity.as_ref().and_then(|entity| entity.get(&["model"])).and_then(Node::as_map);
-        if let Some(model) = model {
-            self.take_model(model, who);
-        }
+    fn take_registration(&mut self, map: &Map<'_>) -> Result<(), &'static str> {
+        let bytes = STANDARD.decode(text(map, &["entity"])).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+        let bytes = bytes
+            .filter(|it| !it.is_empty())
+            .ok_or("`entity` must be the definition of a component, as JSON in base64")?;
+        let (entity, _) = document::read(Text::new(&bytes), &Limits::default());
+        let entity = entity.as_ref().and_then(Node::as_map).ok_or("`entity` does not decode to a JSON object")?;
+        self.take_model(
+            model_of(entity).ok_or("the component in `entity` has no `model` with a `name`")?,
+            &[entity],
+            sender(map),
+        );
+        Ok(())
     }
 
-    fn take_model(&mut self, map: &Map<'_>, who: Option<Registrant>) {
+    fn take_model(&mut self, map: &Map<'_>, components: &[&Map<'_>], who: Option<Registrant>) {
         let name = text(map, &["name"]);
         if name.is_empty() {
             return;
@@ -128,88 +150,51 @@ impl Gathering {
         let registrant = who.or_else(|| embedded.and_then(registrant));
         let registrant_id = ["connection_id", "connectionId", "registrantId"].iter().map(|key| id(map, &[key]));
         let updated = ["updated_at", "updatedAt"].iter().map(|key| embedded.map_or(String::new(), |e| text(e, &[key])));
-        let carries_chart = registrant.as_ref().is_some_and(|registrant| registrant.kind == "artifacthub");
-        let chart_url = if carries_chart { text(map, &["metadata", "source_uri"]) } else { String::new() };
+        let chart = |map: &Map<'_>| Some(text(map, &["metadata", "source_uri"])).filter(|url| is_chart(url));
         self.models.push(ExportedModel {
             name,
             version,
             registrant,
             registrant_id: registrant_id.into_iter().find(|id| !id.is_empty()).unwrap_or_default(),
             updated: updated.into_iter().find(|time| !time.is_empty()).unwrap_or_default(),
-            chart_url,
+            kinds: components.iter().filter_map(|component| kind(component)).collect(),
+            charts: [chart(map), components.iter().find_map(|component| chart(component))],
+            source: serde_json::from_value(text(map, &[SOURCE]).into()).ok().filter(|it| *it != Source::Configured),
+            file: self.file.clone(),
             is_annotation: map
                 .get("metadata")
                 .and_then(|m| m.get(&["isAnnotation"]))
                 .is_some_and(|flag| flag.value == Value::Bool(true)),
         });
     }
-
-    /// Adds the collected entries to a registry, whose own entries take precedence.
-    pub fn into_registry(self, mut registry: Registry) -> Result<Registry, Conflict> {
-        let Self { connections, models, understood: _ } = self;
-        let given: std::collections::HashSet<String> = registry.models.keys().cloned().collect();
-        let mut updated: HashMap<(String, String), String> = HashMap::new();
-        for listed in models {
-            let ExportedModel { name, version, registrant, registrant_id, updated: time, chart_url, is_annotation } =
-                listed;
-            if given.contains(&name) {
-                continue;
-            }
-            let registrant = registrant.or_else(|| connections.get(&registrant_id).cloned());
-            let index = match registrant {
-                Some(registrant) => Some(registry.index_of(registrant)),
-                None if is_annotation => None,
-                // A model without a registrant counts as not listed.
-                None => continue,
-            };
-            let chart = Some(Chart { url: chart_url, ..Chart::default() }).filter(|chart| is_chart(&chart.url));
-            let model = Model { version, registrant: index, chart, is_annotation };
-            let key = (name, model.version.clone());
-            let entries = registry.models.entry(key.0.clone()).or_default();
-            let Some(index) = entries.find(&model.version) else {
-                entries.push(model);
-                updated.insert(key, time);
-                continue;
-            };
-            let entry = &mut entries.entries[index];
-            let known = updated.get(&key).cloned().unwrap_or_default();
-            let address = |index: Option<usize>| index.map(|index| &registry.registrants[index].address);
-            if address(entry.registrant) == address(model.registrant) {
-                entry.chart = entry.chart.take().or(model.chart);
-                continue;
-            }
-            // Registering again with a new address leaves the old entry in place. The newer one is valid.
-            match time.cmp(&known) {
-                std::cmp::Ordering::Greater => {
-                    entries.replace(index, model);
-                    updated.insert(key, time);
-                }
-                std::cmp::Ordering::Less => {}
-                std::cmp::Ordering::Equal => {
-                    let named = |index: Option<usize>| match index.map(|index| &registry.registrants[index]) {
-                        Some(Registrant { name, address, .. }) => format!("{name} ({address})"),
-                        None => "none".into(),
-                    };
-                    let (first, second) = (named(entry.registrant), named(model.registrant));
-                    let (model, version) = key;
-                    return Err(Conflict { model, version, first, second });
-                }
-            }
-        }
-        Ok(registry)
-    }
 }
 
-impl Registry {
-    pub(super) fn index_of(&mut self, registrant: Registrant) -> usize {
-        match self.registrants.iter().position(|known| *known == registrant) {
-            Some(index) => index,
-            None => {
-                self.registrants.push(registrant);
-                self.registrants.len() - 1
-            }
-        }
-    }
+/// Returns the adapter that sends a registration.
+pub(crate) fn sender(map: &Map<'_>) -> Option<Registrant> {
+    ["connection", "host"].iter().find_map(|key| registrant(map.get(key)?.as_map()?))
+}
+
+/// Reads the component of a registration. Returns `None` if it is disabled or lacks a name.
+pub(crate) fn registered(map: &Map<'_>) -> Result<Option<(ExportedModel, Kind)>, &'static str> {
+    let mut gathering = Gathering::default();
+    gathering.take_registration(map)?;
+    Ok(gathering.models.pop().and_then(|mut model| model.kinds.pop().map(|kind| (model, kind))))
+}
+
+fn model_of<'n, 't>(component: &'n Map<'t>) -> Option<&'n Map<'t>> {
+    let all = ["model", "modelReference"].into_iter().filter_map(|key| component.get(key)?.as_map());
+    all.filter(|model| model.get("name").is_some()).min_by_key(|model| text(model, &["name"]).is_empty())
+}
+
+/// Returns the kind of a component, in today's format or that of old adapters.
+fn kind(map: &Map<'_>) -> Option<Kind> {
+    let (kind, api_version) = match map.get("component") {
+        Some(_) => (text(map, &["component", "kind"]), text(map, &["component", "version"])),
+        None => (text(map, &["kind"]), text(map, &["apiVersion"])),
+    };
+    // Old kinds end with the name of their model, as in `Gateway.Istio`.
+    let kind = kind.split('.').next().filter(|kind| !kind.is_empty() && !is_off(map))?;
+    Some(Kind { kind: kind.to_owned(), api_version })
 }
 
 fn is_model(map: &Map<'_>) -> bool {
@@ -220,7 +205,7 @@ fn is_model(map: &Map<'_>) -> bool {
     map.get("name").is_some() && (stated || shaped)
 }
 
-/// Reports whether a registrant is disabled.
+/// Reports whether a registrant or a component is disabled.
 fn is_off(map: &Map<'_>) -> bool {
     matches!(text(map, &["status"]).as_str(), "deleted" | "ignored")
 }
@@ -252,7 +237,7 @@ fn registrant(map: &Map<'_>) -> Option<Registrant> {
     Some(Registrant { name, kind, address, protocol: Protocol::Auto })
 }
 
-fn is_chart(url: &str) -> bool {
+pub(crate) fn is_chart(url: &str) -> bool {
     url.starts_with("oci://") || (url.starts_with("https://") && url.ends_with(".tgz"))
 }
 

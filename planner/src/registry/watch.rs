@@ -1,11 +1,11 @@
 //! Reloads the planner's registry when its file changes.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use super::Registry;
-use super::file::{self, Error, Stamp};
+use super::file::{self, Error, Paths, Stamp};
 
 /// A registry that can be replaced while it is in use.
 #[derive(Debug, Clone)]
@@ -29,28 +29,33 @@ impl Shared {
 
 /// Interval for checking the file. Change notifications are not reliable for mounted files, and a check takes microseconds.
 const EVERY: Duration = Duration::from_secs(1);
+/// Number of checks between reloads while every check finds another change, as when an adapter registers thousands of components.
+const WHILE_BUSY: u32 = 15;
 
 /// A registry and the file it comes from.
 #[derive(Debug)]
 pub struct Watch {
-    path: PathBuf,
+    paths: Paths,
     default_registrant: Option<String>,
     shared: Shared,
+    /// The version that was last read.
     seen: Option<Stamp>,
+    /// The version at the last check, and the number of checks in a row that have found a new one.
+    checked: (Option<Stamp>, u32),
 }
 
 impl Watch {
     /// Reads the registry for the first time. An invalid one is an error here.
     pub fn start(path: PathBuf) -> Result<Self, Error> {
-        Self::start_with(path, None)
+        Self::start_with(Paths::of(&path), None)
     }
 
     /// Like [`Self::start`], with a default registrant that replaces that of every version of the registry.
-    pub(crate) fn start_with(path: PathBuf, default_registrant: Option<String>) -> Result<Self, Error> {
+    pub(crate) fn start_with(paths: Paths, default_registrant: Option<String>) -> Result<Self, Error> {
         // Taken before the content is read, so that a change in between is noticed.
-        let seen = file::stamp(&path)?;
-        let registry = load(&path, default_registrant.as_deref())?;
-        Ok(Self { path, default_registrant, shared: Shared::new(registry), seen: Some(seen) })
+        let seen = Some(file::stamp_all(&paths)?);
+        let registry = load(&paths, default_registrant.as_deref())?;
+        Ok(Self { paths, default_registrant, shared: Shared::new(registry), checked: (seen.clone(), 0), seen })
     }
 
     /// Returns a handle to the registry.
@@ -66,7 +71,7 @@ impl Watch {
         loop {
             ticks.tick().await;
             let checked = tokio::task::spawn_blocking(move || {
-                self.reload_if_changed();
+                self.check();
                 self
             });
             match checked.await {
@@ -79,7 +84,25 @@ impl Watch {
 
     /// Reads the registry again if it changed.
     pub fn reload_if_changed(&mut self) {
-        let stamp = match file::stamp(&self.path) {
+        self.reload(file::stamp_all(&self.paths));
+    }
+
+    /// Reads the first of a series of changes at once, and the others when they have ended.
+    fn check(&mut self) {
+        let stamp = file::stamp_all(&self.paths);
+        let (last, changes) = &mut self.checked;
+        if last.as_ref() == stamp.as_ref().ok() {
+            *changes = 0;
+        } else {
+            (*last, *changes) = (stamp.as_ref().ok().cloned(), *changes % WHILE_BUSY + 1);
+        }
+        if *changes <= 1 {
+            self.reload(stamp);
+        }
+    }
+
+    fn reload(&mut self, stamp: Result<Stamp, Error>) {
+        let stamp = match stamp {
             Ok(stamp) if self.seen.as_ref() == Some(&stamp) => return,
             Ok(stamp) => stamp,
             Err(error) => {
@@ -91,7 +114,7 @@ impl Watch {
         };
         // Taken before the content is read, so that a change in between is noticed.
         self.seen = Some(stamp);
-        match load(&self.path, self.default_registrant.as_deref()) {
+        match load(&self.paths, self.default_registrant.as_deref()) {
             Ok(registry) => self.shared.replace(registry),
             Err(error) => refused(&error),
         }
@@ -103,8 +126,8 @@ fn refused(error: &Error) {
 }
 
 /// Reads the registry and logs what it contains.
-fn load(path: &Path, default_registrant: Option<&str>) -> Result<Registry, Error> {
-    let file::Read { mut registry, skipped } = file::read(path)?;
+fn load(paths: &Paths, default_registrant: Option<&str>) -> Result<Registry, Error> {
+    let (path, file::Read { mut registry, skipped }) = (paths.main(), file::read_all(paths)?);
     if let Some(name) = default_registrant {
         registry.set_default(name).map_err(|source| Error::Together { path: path.into(), source })?;
     }
@@ -137,4 +160,28 @@ pub fn chain(error: &dyn std::error::Error) -> String {
         source = cause.source();
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_series_of_changes_is_read_at_its_start_now_and_then_and_at_its_end() {
+        let folder = tempfile::tempdir().unwrap();
+        let (mut watch, mut sizes) = (Watch::start(folder.path().into()).unwrap(), Vec::new());
+        for second in 1..=22 {
+            if second <= 20 {
+                std::fs::write(
+                    folder.path().join(format!("{second}.yaml")),
+                    format!("registrants: [{{name: r{second}}}]"),
+                )
+                .unwrap();
+            }
+            watch.check();
+            sizes.push(watch.shared().now().size().0);
+        }
+        sizes.dedup();
+        assert_eq!(sizes, [1, 16, 20]);
+    }
 }

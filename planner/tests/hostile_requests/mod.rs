@@ -276,7 +276,7 @@ fn texts() -> Vec<Case> {
             deep(many(2_000, |number| format!("\"r{}\":1", number / 2)))
         }),
         case("20,000 keys that are one without spaces, below 90 kB of path", Refused(DESIGN, "spaces"), move || {
-            deep(many(40_000, |number| format!("\"r{}{}\":1", number / 2, if number % 2 == 0 { "" } else { " " })))
+            deep(many(40_000, |number| format!("\"r{}{}", number / 2, if number % 2 == 0 { "\":1" } else { " \":2" })))
         }),
         case("a number of 1,000,000 digits", Planned, || {
             components([pod("a", &format!(",\"configuration\":{{\"n\":{}}}", "9".repeat(1_000_000)))])

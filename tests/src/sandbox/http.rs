@@ -1,27 +1,31 @@
-//! Plain HTTP on loopback, for requests to etcd and Jaeger.
+//! Plain HTTP on loopback, for requests to etcd, Jaeger and the planner.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Empty};
+use http_body_util::{BodyExt as _, Full};
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 
-/// Limit for an answer, which both give from memory.
+/// Limit for an answer.
 const LIMIT: Duration = Duration::from_secs(120);
 
 /// Sends a GET request and returns the body. A status other than 2xx is an error.
 pub(crate) async fn get(url: &str) -> anyhow::Result<Bytes> {
+    let (status, body) = send(http::Request::get(url).body(Full::default())?).await?;
+    if !status.is_success() {
+        bail!("{status}: {}", String::from_utf8_lossy(&body));
+    }
+    Ok(body)
+}
+
+/// Returns status and body of the response.
+pub(crate) async fn send(request: http::Request<Full<Bytes>>) -> anyhow::Result<(http::StatusCode, Bytes)> {
     // A new client for each request, since a shared one would be tied to the runtime of the first test.
-    let client: Client<_, Empty<Bytes>> = Client::builder(TokioExecutor::new()).build_http();
+    let (client, url) = (Client::builder(TokioExecutor::new()).build_http(), request.uri().clone());
     let exchange = async {
-        let response = client.get(url.parse()?).await?;
-        let status = response.status();
-        let body = response.into_body().collect().await?.to_bytes();
-        if !status.is_success() {
-            bail!("{status}: {}", String::from_utf8_lossy(&body));
-        }
-        Ok(body)
+        let response = client.request(request).await?;
+        Ok((response.status(), response.into_body().collect().await?.to_bytes()))
     };
     tokio::time::timeout(LIMIT, exchange).await.with_context(|| format!("{url} did not answer within {LIMIT:?}"))?
 }

@@ -17,7 +17,7 @@ mod etcd;
 mod folder;
 pub(crate) mod gobuild;
 mod guardian;
-mod http;
+pub(crate) mod http;
 mod jaeger;
 mod kubeconfig;
 mod metrics;

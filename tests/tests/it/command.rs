@@ -7,6 +7,7 @@ mod deployments;
 mod diffs;
 mod files;
 mod history;
+mod registry;
 mod revisions;
 mod rights;
 mod servers;

@@ -149,7 +149,8 @@ async fn demo_asks_first_shows_both_paths_and_takes_the_design_down_at_the_end()
 
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
     let (_, address) = text.split_once("an adapter listens on ").unwrap();
-    let (address, _) = address.split_once(';').unwrap();
+    let (address, _) = address.split_once('\n').unwrap();
+    assert!(text.contains("the adapter has registered the model mesh"), "{text}");
     let chapters = ["\nThe plan", "\nThe dry run", "\nThe run", "\nThe summary", "\nThe trace", "\nThe undeploy"];
     assert_in_order(text, &chapters);
 

@@ -116,7 +116,9 @@ async fn every_combination_of_the_components_starts_and_passes_its_probes() {
         "ha monitoring",
         "teams monitoring",
         "ha teams monitoring",
-        "monitoring teams ha",
+        "registration",
+        "ha teams monitoring registration",
+        "registration monitoring teams ha",
     ];
     for chosen in all {
         let components: Vec<_> = chosen.split_whitespace().map(|name| format!("k8s/components/{name}")).collect();
@@ -140,6 +142,10 @@ async fn every_combination_of_the_components_starts_and_passes_its_probes() {
                 assert!(probe(&running, container, it).await, "{chosen}, {program:?}: {it}");
             }
             assert_eq!(running.log().contains(r#""tls":true"#), chosen.contains("teams"), "{chosen}");
+            assert_eq!(
+                running.log().contains("adapters can register"),
+                chosen.contains("registration") && program == Program::Planner
+            );
             if chosen.contains("monitoring") {
                 let metrics = get(&address(&running), "/metrics");
                 let wanted = [chosen.contains("ha") && program == Program::Executor, chosen.contains("teams")];
@@ -199,8 +205,11 @@ impl Secrets {
         let mounted = |text: &String| {
             container.volume_mounts.iter().flatten().fold(text.clone(), |text, mount| {
                 let volume = pod.volumes.iter().flatten().find(|volume| volume.name == mount.name).unwrap();
-                let Some(secret) = &volume.secret else { return text };
-                text.replace(&mount.mount_path, files.join(secret.secret_name.as_ref().unwrap()).to_str().unwrap())
+                let claim = volume.persistent_volume_claim.as_ref().map(|it| &it.claim_name);
+                let Some(name) = volume.secret.as_ref().and_then(|it| it.secret_name.as_ref()).or(claim) else {
+                    return text;
+                };
+                text.replace(&mount.mount_path, files.join(name).to_str().unwrap())
             })
         };
         let mut flags: Vec<_> = container.args.iter().flatten().map(mounted).collect();

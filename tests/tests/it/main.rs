@@ -37,6 +37,7 @@ mod proof;
 mod readiness;
 mod readme;
 mod reasons;
+mod registration;
 mod relations;
 mod releases;
 mod sandbox;

@@ -27,6 +27,7 @@ mod lists;
 mod null;
 mod records;
 mod redeploy;
+mod registrations;
 mod report;
 mod samples;
 mod scaling;
@@ -89,6 +90,8 @@ pub(crate) enum Named {
     Lists(lists::Args),
     /// Thousands of watchers on three executors; fails if one misses an event.
     Watchers(watchers::Args),
+    /// Plans beside 2,700 registrations of an adapter, and the reloads that these cause.
+    Registrations,
     /// Three executors on PostgreSQL under load and with kills; fails if a run is lost or memory grows.
     Soak(soak::Args),
     /// Deployments with SQLite and PostgreSQL beside no store.
@@ -167,6 +170,11 @@ async fn run(args: Args) -> anyhow::Result<()> {
         let text = lists::measure(lists).await?;
         println!("{text}");
         return Ok(fs::write(out.join("lists.md"), text)?);
+    }
+    if let Some(Named::Registrations) = &args.named {
+        let text = registrations::measure().await?;
+        println!("{text}");
+        return Ok(fs::write(out.join("registrations.md"), text)?);
     }
     if let Some(Named::Watchers(watchers)) = &args.named {
         let text = watchers::measure(watchers).await?;

@@ -39,6 +39,8 @@ use super::{
 
 /// Its name as a service in traces and as a field manager.
 const NAME: &str = "adapter";
+/// The model that it registers.
+pub(crate) const MODEL: &str = "mesh";
 
 /// A running adapter.
 #[derive(Debug)]
@@ -53,6 +55,12 @@ impl Adapter {
         let calls = Arc::default();
         let service = Service { calls: Arc::clone(&calls), exporter: exporter(otlp)? };
         Ok(Self { address: server::spawn(Routes::new(MeshServiceServer::new(service)))?, calls })
+    }
+
+    /// Registers its one kind of component at the URL `server`.
+    pub(crate) async fn register(&self, server: &str) -> anyhow::Result<()> {
+        let component = json!({"kind": "NetworkPolicy", "apiVersion": "networking.k8s.io/v1", "model": {"name": MODEL, "version": "1.0.0"}});
+        switchyard_tests::registration::register(server, self.address, &component).await
     }
 
     /// Returns the address it listens on.

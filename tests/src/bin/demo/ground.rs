@@ -1,16 +1,15 @@
 //! The environment of planner and executor: clusters and an adapter.
 
-use std::{net::SocketAddr, path::PathBuf, time::Instant};
+use std::{path::PathBuf, time::Instant};
 
 use anyhow::Context as _;
 use tokio::task::JoinSet;
 
 use super::{
-    adapter::Adapter,
+    adapter::{Adapter, MODEL},
     own::{Own, Place},
     pods,
     receiver::Receiver,
-    registry,
     screen::{Paint, Screen},
     wait::{rounded, wait},
 };
@@ -68,14 +67,13 @@ impl Ground {
             };
             screen.line(format!("      cluster {} at {server} ({whose})", screen.paint(Paint::Strong, name)))?;
         }
-        let mesh = registry::MESH;
         match &ground {
             Self::Ours { adapter, .. } => screen.done(format!(
-                "an adapter listens on {}; the registry assigns the model {mesh} to it",
+                "an adapter listens on {}",
                 adapter.address()
             ))?,
             Self::Own { .. } => screen.line(format!(
-                "      no adapter is started, because it would get your credentials: the registry assigns the model {mesh}\n      \
+                "      no adapter is started, because it would get your credentials: the registry assigns the model {MODEL}\n      \
                  to the executor itself, and the design stays the same"
             ))?,
         }
@@ -115,18 +113,10 @@ impl Ground {
         }
     }
 
-    /// Returns the registry, with the adapter in it if there is one.
-    pub(crate) fn registry(&self) -> anyhow::Result<String> {
+    /// Returns the adapter, if there is one.
+    pub(crate) fn adapter(&self) -> Option<&Adapter> {
         match self {
-            Self::Ours { adapter, .. } => registry::with_adapter(adapter.address()),
-            Self::Own { .. } => Ok(registry::TEXT.to_owned()),
-        }
-    }
-
-    /// Returns where the adapter listens, if there is one.
-    pub(crate) fn adapter(&self) -> Option<SocketAddr> {
-        match self {
-            Self::Ours { adapter, .. } => Some(adapter.address()),
+            Self::Ours { adapter, .. } => Some(adapter),
             Self::Own { .. } => None,
         }
     }

@@ -6,6 +6,7 @@ use super::{
     ground::Ground,
     own::{Own, Place},
     receiver::Receiver,
+    registry,
     screen::Screen,
     wait::wait,
 };
@@ -52,12 +53,12 @@ impl World {
         let receiver = Receiver::start(jaeger)?;
         let ground = Ground::start(own, toolbox, &receiver, screen).await?;
         let kubeconfig = ground.kubeconfig(&folder)?;
-        let registry = folder.write("registry.yaml", &ground.registry()?)?;
         let otlp = receiver.url();
-        let planner = Program::Planner.prepare().arg("--registry").arg(registry).traced(&otlp).start().await?;
+        let planner =
+            registry::start(Program::Planner.prepare().traced(&otlp), ground.adapter(), &folder, screen).await?;
         let executor = Program::Executor.prepare().arg("--kubeconfig").arg(&kubeconfig);
         let executor = match ground.adapter() {
-            Some(address) => executor.arg("--adapter-allow").arg(address.to_string()),
+            Some(adapter) => executor.arg("--adapter-allow").arg(adapter.address().to_string()),
             None => executor,
         };
         let executor = executor.traced(&otlp).start().await?;

@@ -47,6 +47,7 @@ const ROWS: &[(&str, Ask, [&str; 2])] = &[
     ("switchyard.v1.DeploymentService/GetStatus", Ask::Deployments, ["UD+D++", "UDDD+D"]),
     ("switchyard.v1.PlannerService/Plan", Ask::Plan, ["U+++++"; 2]),
     ("switchyard.v1.PlannerService/GetCapabilities", Ask::Nothing, ["U+++++"; 2]),
+    ("switchyard.v1.RegistryService/ListModels", Ask::Nothing, ["U+++++"; 2]),
     ("grpc.reflection.v1.ServerReflection/ServerReflectionInfo", Ask::Services, ["U+++++"; 2]),
     ("grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", Ask::Services, ["U+++++"; 2]),
     ("grpc.health.v1.Health/Check", Ask::Nothing, ["++++++"; 2]),
@@ -137,7 +138,8 @@ async fn each_caller_gets_what_rbac_allows() {
         assert_eq!((outcome.verdict(), &outcome.started().unwrap().caller), (Verdict::Succeeded, &team.name));
         let run_id = &outcome.summary.run_id;
         for &(method, ask, expected) in ROWS {
-            let services = [(&planner, method.contains("Planner")), (&executor, !method.contains("Planner"))];
+            let is_planners = method.contains("Planner") || method.contains("Registry");
+            let services = [(&planner, is_planners), (&executor, !is_planners)];
             for (service, _) in services.into_iter().filter(|(_, serves)| *serves || method.starts_with("grpc.")) {
                 for protocol in [Protocol::Grpc, Protocol::Web] {
                     let mut results = String::new();

@@ -1,8 +1,4 @@
-//! Adapters that may be handed the credentials of the executor's own clusters.
-//!
-//! The registry in a request names adapters, so the caller chooses their addresses. The caller's own kubeconfig goes to
-//! any address. The executor's credentials only go to addresses that the installation allows. None is allowed by
-//! default.
+//! Allow lists of adapters: those that may register with the planner, and those that may receive the executor's credentials.
 
 use std::str::FromStr;
 
@@ -40,7 +36,7 @@ impl FromStr for AddressPattern {
 
 impl AddressPattern {
     /// Reports whether the pattern matches the adapter at `host` and `port`.
-    pub(crate) fn matches(&self, host: &str, port: u16) -> bool {
+    pub fn matches(&self, host: &str, port: u16) -> bool {
         let host = normal(host);
         // A host with a `?` or an `@` in it would be dialled under another name than the one compared here.
         host.chars().all(is_of_a_host) && self.port.is_none_or(|own| own == port) && self.host.matches(&host)
@@ -53,7 +49,8 @@ fn is_of_a_host(c: char) -> bool {
 
 /// Returns a host in the form in which hosts are compared: lower case, without the brackets of an IPv6 address and the
 /// dot of the root.
-pub(super) fn normal(host: &str) -> String {
+#[doc(hidden)]
+pub fn normal(host: &str) -> String {
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase()
 }

@@ -1,0 +1,117 @@
+//! `switchyard registry list` and `switchyard registry import`.
+
+use std::time::Duration;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use switchyard_planner::{import::Import, registry::watch::chain};
+use switchyard_proto::v1::ListModelsRequest;
+use tokio::time::timeout;
+use tonic::{Code, Status};
+
+use crate::{
+    args,
+    connect::{self, Executor},
+    error::{Error, Exit},
+    render::{self, Screen, json},
+};
+
+/// Time limit for each request to a cluster.
+const LIMIT: Duration = Duration::from_secs(20);
+/// Maximum number of such requests in flight.
+const AT_ONCE: usize = 16;
+
+pub(super) async fn list(flags: &args::Models, screen: &Screen) -> Result<Exit, Error> {
+    let refused = |status: Status| match status.code() {
+        Code::Unimplemented => Error::Refused(Status::unimplemented(
+            "the server of --planner is no planner, or too old to list its registry",
+        )),
+        _ => Error::Refused(status),
+    };
+    let request = ListModelsRequest { model: flags.model.clone().unwrap_or_default() };
+    let response = connect::registry(flags).await?.list_models(request).await.map_err(refused)?;
+    let entries: Vec<_> = response.into_inner().try_collect().await.map_err(refused)?;
+    match &flags.model {
+        Some(model) if entries.is_empty() => {
+            return Err(Error::NotFound(format!("the registry has no model {model}, and no default registrant")));
+        }
+        _ if flags.output.is_json() => entries.iter().for_each(|entry| screen.result(&json::object(entry))),
+        model => screen.result(&render::models(&entries, model.is_some())),
+    }
+    Ok(Exit::Done)
+}
+
+pub(super) async fn import(flags: &args::Import, screen: &Screen) -> Result<Exit, Error> {
+    let is_read = |path: &std::path::Path| {
+        path.extension().is_some_and(|it| ["json", "yaml", "yml"].iter().any(|known| it == *known))
+    };
+    if let Some(path) = flags.output.as_deref().filter(|path| !is_read(path)) {
+        return Err(Error::Usage(format!(
+            "--output {} must be a file that ends with .json, or a registry folder would skip it",
+            path.display()
+        )));
+    }
+    let mut import = Import::default();
+    for path in &flags.models {
+        let (entries, others) = import.add_models(path).map_err(|error| Error::Usage(chain(&error)))?;
+        if entries == 0 {
+            return Err(Error::Usage(format!(
+                "{} has none of Meshery's models with a registrant; name a model that Meshery has exported, or a folder of them",
+                path.display()
+            )));
+        }
+        let others = if others > 0 { format!("; files without a model: {others}") } else { String::new() };
+        screen.say(&format!("versions of models in {}: {entries}{others}", path.display()));
+    }
+    if flags.models.is_empty() || !flags.contexts.is_empty() {
+        let executor = Executor::connecting(flags.kubeconfig.as_deref()).await?;
+        for context in executor.contexts(&flags.contexts)? {
+            let kinds = served(&executor, &context, screen)
+                .await
+                .map_err(|why| Error::Cluster(format!("cluster {context} cannot be read: {why}")))?;
+            screen.say(&format!("kinds that cluster {context} serves: {}", kinds.len()));
+            import.add_cluster(&context, kinds);
+        }
+        executor.finish(Ok(())).await?;
+    }
+    match &flags.output {
+        Some(path) => import.write(path).map_err(|error| {
+            Error::Usage(format!("cannot write {}: {error}; name another file with --output", path.display()))
+        })?,
+        None => import.text().lines().for_each(|line| screen.result(&json::safe(line))),
+    }
+    Ok(Exit::Done)
+}
+
+/// Returns the apiVersion and name of each kind that can be applied. An aggregated API that is down is left out, with a warning.
+async fn served(executor: &Executor, context: &str, screen: &Screen) -> Result<Vec<(String, String)>, String> {
+    let client = executor.cluster(context).await?;
+    let mut lists = vec![answer(client.list_core_api_resources("v1")).await?];
+    let versions = answer(client.list_api_groups())
+        .await?
+        .groups
+        .into_iter()
+        .flat_map(|it| it.versions)
+        .map(|it| it.group_version);
+    let requests =
+        stream::iter(versions).map(async |version| (answer(client.list_api_group_resources(&version)).await, version));
+    for (list, version) in requests.buffered(AT_ONCE).collect::<Vec<_>>().await {
+        match list {
+            Ok(list) => lists.push(list),
+            Err(why) => screen
+                .note(&render::caution(&format!("the kinds of {version} on cluster {context} are left out: {why}"))),
+        }
+    }
+    let kinds = lists.iter().flat_map(|list| {
+        let applied =
+            list.resources.iter().filter(|it| !it.name.contains('/') && it.verbs.iter().any(|verb| verb == "patch"));
+        applied.map(|it| (list.group_version.clone(), it.kind.clone()))
+    });
+    Ok(kinds.collect())
+}
+
+async fn answer<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, String> {
+    timeout(LIMIT, request).await.map_err(|_| format!("no response within {LIMIT:?}"))?.map_err(|error| match error {
+        kube::Error::Api(status) => format!("the API server responds with HTTP {}", status.code),
+        other => chain(&other),
+    })
+}

@@ -1,0 +1,116 @@
+//! Tables of who deploys what: the entries of a registry, and the components of a design after a run.
+
+use std::collections::{BTreeSet, HashMap};
+
+use switchyard_proto::v1::{
+    ListModelsResponse, ModelSource, Outcome, PlanStep, StepResult, plan_step::Route, target_result::Target,
+};
+
+use super::{
+    tables::table,
+    text::{some_of, words},
+};
+use crate::events::{Events, Labels, target_name};
+
+/// Number of names in one cell.
+const IN_CELL: usize = 3;
+/// Number of components that a summary lists.
+const ROWS: usize = 200;
+
+/// Returns a row for each model and registrant, or `by_version` for each entry.
+pub(crate) fn models(entries: &[ListModelsResponse], by_version: bool) -> String {
+    let mut rows: Vec<Vec<&ListModelsResponse>> = Vec::new();
+    for model in entries.chunk_by(|one, other| one.model == other.model) {
+        let first = rows.len();
+        for entry in model.iter().rev() {
+            let is_like = |it: &ListModelsResponse| {
+                !by_version
+                    && (it.source, deployer(it)) == (entry.source, deployer(entry))
+                    && it.source() != ModelSource::Cluster
+            };
+            match rows[first..].iter_mut().find(|row| is_like(row[0])) {
+                Some(row) => row.push(entry),
+                None => rows.push(vec![entry]),
+            }
+        }
+    }
+    let or = |text: &str, otherwise: &str| if text.is_empty() { otherwise } else { text }.to_owned();
+    let rows = rows.iter().map(|row| {
+        let kinds = Vec::from_iter(row.iter().flat_map(|it| &it.kinds).map(|it| &it.kind).collect::<BTreeSet<_>>());
+        let mut charts: Vec<_> = row
+            .iter()
+            .flat_map(|it| &it.chart)
+            .map(|it| format!("{} {}", it.url, it.version).trim_end().to_owned())
+            .collect();
+        charts.dedup();
+        [
+            or(&row[0].model, "(all others)"),
+            some_of(&row.iter().map(|it| or(&it.version, "any")).collect::<Vec<_>>(), 1),
+            if by_version || kinds.is_empty() { or(&some_of(&kinds, IN_CELL), "all") } else { kinds.len().to_string() },
+            deployer(row[0]),
+            match row[0].source() {
+                ModelSource::Registration if !by_version => "its registration".into(),
+                ModelSource::Cluster => format!("cluster {} ({})", row[0].registrant, row[0].file),
+                _ => or(&row[0].file, "the default"),
+            },
+            or(&some_of(&charts, 1), "-"),
+        ]
+    });
+    table(["model", "version", "kinds", "deployed by", "known from", "chart"], rows)
+}
+
+fn deployer(entry: &ListModelsResponse) -> String {
+    match &entry.adapter_address {
+        _ if entry.is_annotation => "nobody (drawings)".into(),
+        address if address.is_empty() => "the executor".into(),
+        address if entry.overridden => format!("not adapter {address} (overridden)"),
+        address if !entry.address_problem.is_empty() => format!("adapter {address} ({})", entry.address_problem),
+        address => format!("adapter {address}"),
+    }
+}
+
+/// Returns the lines of a table with model and targets of each component; none unless the run is that of a design.
+pub(super) fn components(steps: &[PlanStep], events: Events<'_>, labels: &Labels) -> Vec<String> {
+    if !events.is_of_design() {
+        return Vec::new();
+    }
+    let routes: HashMap<_, _> = steps.iter().filter_map(|it| Some((&it.id, it.route.as_ref()?))).collect();
+    let mut results = events.steps();
+    results.sort_by_key(|it| (it.outcome() == Outcome::Succeeded, labels.of(&it.step_id)));
+    let rows = results.iter().take(ROWS).flat_map(|result| {
+        let model = result.component.as_ref().map(|it| it.model.clone()).unwrap_or_default();
+        let row = move |(outcome, place): (Outcome, String)| {
+            [labels.of(&result.step_id).to_owned(), model.clone(), place, words(outcome.as_str_name())]
+        };
+        places(result, routes.get(&result.step_id).copied()).into_iter().map(row)
+    });
+    let mut lines: Vec<_> = table(["component", "model", "target", "result"], rows).lines().map(String::from).collect();
+    lines.extend((results.len() > ROWS).then(|| format!("and {} more, which the report lists", results.len() - ROWS)));
+    lines.push(String::new());
+    lines
+}
+
+/// Returns the targets of a step by their outcome.
+fn places(result: &StepResult, route: Option<&Route>) -> Vec<(Outcome, String)> {
+    let adapter = result.targets.iter().find(|it| matches!(it.target, Some(Target::AdapterAddress(_))));
+    let whole = match (adapter, route) {
+        (Some(adapter), _) => format!("adapter {}", target_name(adapter)),
+        (None, Some(Route::Adapter(it))) => format!("adapter {}:{}", it.host, it.port),
+        (None, Some(Route::Direct(it))) if result.targets.is_empty() => some_of(&it.clusters, IN_CELL),
+        (None, None) if result.targets.is_empty() => "-".into(),
+        (None, _) => {
+            let is_back = |target| {
+                result.rolled_back.iter().any(|it| it.target == target && it.error.is_none() && it.kept.is_none())
+            };
+            let all = result.targets.iter().map(|it| {
+                (if is_back(it.target.clone()) { Outcome::RolledBack } else { it.outcome() }, target_name(it))
+            });
+            let all = Vec::from_iter(all.collect::<BTreeSet<_>>());
+            let named = |same: &[(Outcome, &str)]| {
+                (same[0].0, some_of(&same.iter().map(|it| it.1).collect::<Vec<_>>(), IN_CELL))
+            };
+            return all.chunk_by(|one, other| one.0 == other.0).map(named).collect();
+        }
+    };
+    vec![(result.outcome(), whole)]
+}

@@ -1,0 +1,40 @@
+//! Makes a registry file of Meshery's models and of what clusters serve, for the `switchyard` command.
+
+use std::io;
+use std::path::Path;
+
+use crate::registry::export::{self, Document};
+use crate::registry::{KUBERNETES, Kind, Registrant, Source, file};
+
+/// The entries so far.
+#[derive(Debug, Default)]
+pub struct Import(Vec<Document>);
+
+impl Import {
+    /// Adds Meshery's models in a file, archive or folder. Returns the number of their entries, and the number of other files.
+    pub fn add_models(&mut self, path: &Path) -> Result<(usize, usize), file::Error> {
+        let (file::Read { registry, skipped }, before) = (file::read(path)?, self.0.len());
+        self.0.extend(export::of_meshery(&registry));
+        Ok((self.0.len() - before, skipped.len()))
+    }
+
+    /// Adds a cluster with the kinds that it serves, each after its apiVersion. As in Meshery, they are of the model `kubernetes`.
+    pub fn add_cluster(&mut self, name: &str, kinds: Vec<(String, String)>) {
+        let registrant = Registrant { kind: KUBERNETES.into(), ..Registrant::named(name) };
+        let kinds: Vec<_> = kinds.into_iter().map(|(api_version, kind)| Kind { kind, api_version }).collect();
+        self.0.push(Document::new((KUBERNETES, ""), Source::Cluster, Some(&registrant), "", &kinds));
+    }
+
+    pub fn text(&self) -> String {
+        export::text(&self.0)
+    }
+
+    /// Writes a new file, or replaces an earlier import.
+    pub fn write(&self, path: &Path) -> io::Result<()> {
+        if export::read(path)?.iter().any(|it| it.source == Source::Registration) {
+            return Err(io::Error::other("it has the registrations of an adapter"));
+        }
+        path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+        export::write(path, &self.0)
+    }
+}

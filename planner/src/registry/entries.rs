@@ -1,0 +1,274 @@
+//! The entries of one model, and which of them a component gets. Pure.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::version::{Class, Order};
+use super::{Address, Chart, Registrant};
+
+/// One version of a model, with its registrant.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Model {
+    /// The version of the software; empty for any.
+    pub version: String,
+    /// Index of its registrant. Models of drawings may have none.
+    pub(super) registrant: Option<usize>,
+    /// The chart that it needs.
+    pub chart: Option<Chart>,
+    /// Whether it contains only drawings (D3).
+    pub is_annotation: bool,
+    /// Sorted. Empty for all.
+    pub(crate) kinds: Box<[Kind]>,
+    pub(crate) source: Source,
+    pub(crate) file: FileName,
+    /// When its registrant was last updated, in RFC 3339; may be empty.
+    pub(super) updated: Box<str>,
+    order: Order,
+}
+
+/// A kind of component, in Meshery's form.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Kind {
+    pub(crate) kind: String,
+    #[serde(rename = "version")]
+    pub(crate) api_version: String,
+}
+
+/// From where an entry is known. The names are a stored format.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Source {
+    /// `switchyard.v1.Registry`, in a file or a request.
+    Configured,
+    Meshery,
+    Cluster,
+    /// An adapter, over the network.
+    Registration,
+}
+
+/// The file that has an entry. It plays no part in comparing registries.
+#[derive(Debug, Clone, Default, Eq)]
+pub(crate) struct FileName(pub(crate) Arc<str>);
+
+impl PartialEq for FileName {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+/// What a component says of itself. Each text may be empty.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Wanted<'a> {
+    pub(crate) model: &'a str,
+    pub(crate) version: &'a str,
+    pub(crate) kind: &'a str,
+    pub(crate) api_version: &'a str,
+}
+
+/// Why the entry that a component gets may not be the one that its author meant.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Doubt<'r> {
+    OtherVersion,
+    /// It is an adapter's, which has registered only other kinds.
+    OtherKinds,
+    /// This adapter has registered the same, but yields to the installation's files.
+    Overrides(&'r Address),
+    /// It is that of a cluster that serves the kind.
+    OtherModel,
+}
+
+/// Sorted by version, so that a request with many versions and components takes no quadratic time.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Entries {
+    pub(super) all: Vec<Model>,
+    /// Whether they lead to different addresses.
+    divided: bool,
+    /// Whether one of them is an adapter's and names kinds.
+    by_kind: bool,
+}
+
+impl Model {
+    pub(super) fn new(version: String, registrant: Option<usize>, chart: Option<Chart>, is_annotation: bool) -> Self {
+        let (order, (kinds, file, updated)) = (Order::of(&version), Default::default());
+        Self { version, registrant, chart, is_annotation, kinds, source: Source::Configured, file, updated, order }
+    }
+
+    pub(super) fn address<'r>(&self, registrants: &'r [Registrant]) -> Option<&'r Address> {
+        self.registrant.map(|index| &registrants[index].address)
+    }
+
+    pub(super) fn has_adapter(&self, registrants: &[Registrant]) -> bool {
+        self.address(registrants).is_some_and(|address| *address != Address::None)
+    }
+
+    /// Reports whether it names the kind. Old designs leave the apiVersion out.
+    pub(super) fn names(&self, kind: &str, api_version: &str) -> bool {
+        let from = self.kinds.partition_point(|it| it.kind.as_str() < kind);
+        let mut same = self.kinds[from..].iter().take_while(|it| it.kind == kind);
+        same.any(|it| api_version.is_empty() || it.api_version.is_empty() || it.api_version == api_version)
+    }
+}
+
+impl Entries {
+    /// Of the entries of one version, the earlier takes precedence.
+    pub(super) fn new(mut all: Vec<Model>, registrants: &[Registrant]) -> Self {
+        all.sort_by(|one, other| (one.order, &one.version).cmp(&(other.order, &other.version)));
+        let divided = all.windows(2).any(|pair| pair[0].address(registrants) != pair[1].address(registrants));
+        let by_kind = all.iter().any(|it| !it.kinds.is_empty() && it.has_adapter(registrants));
+        Self { all, divided, by_kind }
+    }
+
+    /// Returns `None` if the installation has given versions to different addresses by hand, and says nothing of this one.
+    pub(super) fn choose<'r>(
+        &'r self,
+        wanted: Wanted<'_>,
+        registrants: &'r [Registrant],
+    ) -> Option<(&'r Model, Option<Doubt<'r>>)> {
+        let Wanted { version, kind, api_version, .. } = wanted;
+        if let [only] = &self.all[..]
+            && !self.by_kind
+            && only.version.is_empty()
+        {
+            return Some((only, None));
+        }
+        let (model, doubt) = if self.by_kind && !kind.is_empty() {
+            let first = self.of_kind(wanted, registrants)?;
+            let is_same =
+                |it: &Model| it.address(registrants) == first.address(registrants) && it.source == first.source;
+            let is_rival = |it: &Model| {
+                it.source == Source::Registration
+                    && it.names(kind, api_version)
+                    && it.address(registrants) != first.address(registrants)
+            };
+            let rival =
+                [version, &first.version].into_iter().find_map(|it| self.exact(it, &is_rival)?.address(registrants));
+            let is_foreign = first.has_adapter(registrants) && !first.kinds.is_empty() && !first.names(kind, "");
+            let doubt = rival.filter(|_| first.source != Source::Registration).map(Doubt::Overrides);
+            (self.exact(version, &is_same).unwrap_or(first), doubt.or(is_foreign.then_some(Doubt::OtherKinds)))
+        } else {
+            (self.of_version(version, &|_| true)?, None)
+        };
+        let is_meant = model.version == version
+            || model.version.is_empty()
+            || (version.is_empty() && self.all.iter().all(|it| it.version == model.version));
+        if !is_meant && self.divided && model.source == Source::Configured {
+            return None;
+        }
+        Some((model, doubt.or((!is_meant).then_some(Doubt::OtherVersion))))
+    }
+
+    /// Chooses among the entries that name the kind, as Meshery does. Where Meshery would find none, it widens the search.
+    fn of_kind(
+        &self,
+        Wanted { version, kind, api_version, .. }: Wanted<'_>,
+        registrants: &[Registrant],
+    ) -> Option<&Model> {
+        let adapts = |it: &Model| it.has_adapter(registrants);
+        let is_of_adapter = self.all.iter().any(|it| adapts(it) && it.names(kind, api_version));
+        let searches: [&dyn Fn(&Model) -> bool; 4] = [
+            &|it| it.names(kind, api_version) || (it.kinds.is_empty() && (adapts(it) || !is_of_adapter)),
+            &|it| it.names(kind, ""),
+            &|it| !adapts(it),
+            &|_| true,
+        ];
+        searches.into_iter().find_map(|fits| self.of_version(version, fits))
+    }
+
+    fn of_version(&self, version: &str, fits: &dyn Fn(&Model) -> bool) -> Option<&Model> {
+        let listed = [version, ""].into_iter().filter_map(|version| self.exact(version, fits));
+        listed
+            .min_by_key(|it| it.source == Source::Registration)
+            .or_else(|| self.exact(&self.nearest(version, fits)?.version, fits))
+    }
+
+    fn exact(&self, version: &str, fits: &dyn Fn(&Model) -> bool) -> Option<&Model> {
+        let key = (Order::of(version), version);
+        let from = self.all.partition_point(|it| (it.order, it.version.as_str()) < key);
+        self.all[from..].iter().take_while(|it| it.version == version).find(|it| fits(it))
+    }
+
+    /// A version without a number gets the newest release.
+    fn nearest(&self, version: &str, fits: &dyn Fn(&Model) -> bool) -> Option<&Model> {
+        let wanted = Order::of(version);
+        if wanted.class == Class::NoNumber {
+            return self.all.iter().rfind(|it| fits(it));
+        }
+        let neighbours = [Class::Release, Class::PreRelease].into_iter().flat_map(|class| {
+            let (below, above) = self.all.split_at(self.all.partition_point(|it| it.order < Order { class, ..wanted }));
+            [below.iter().rfind(|it| fits(it)), above.iter().find(|it| fits(it))]
+        });
+        neighbours.flatten().min_by_key(|it| wanted.distance(it.order))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::{Config, RngSeed};
+
+    use super::*;
+
+    fn chosen(listed: &str, version: &str) -> (String, bool) {
+        let entries = Entries::new(listed.split(' ').map(|it| Model::new(it.into(), None, None, false)).collect(), &[]);
+        let (model, doubt) = entries.choose(Wanted { version, ..Wanted::default() }, &[]).unwrap();
+        (model.version.clone(), doubt.is_some())
+    }
+
+    #[test]
+    fn an_unlisted_version_gets_the_nearest_with_a_doubt() {
+        for (listed, version, nearest) in [
+            ("1.0.0 10.0.0 10.2.0", "10.1.0", "10.2.0"),
+            ("1.0.0 10.0.0 10.3.0", "10.1.0", "10.0.0"),
+            ("1.9.9 2.8.0", "2.0.0", "2.8.0"),
+            ("1.2.0 1.10.0 1.9.0", "3", "1.10.0"),
+            ("2.1.0 2.9.0", "1.9.0", "2.1.0"),
+            ("v1.32.0 1.32.1", "1.32", "v1.32.0"),
+            ("1.24.0-alpha.0 1.24.0 1.20.0", "1.23.0", "1.24.0"),
+            ("1.24.0-rc.1 1.20.0", "1.24.0", "1.24.0-rc.1"),
+            ("edge-25.4.1 stable-2.14.1 main", "stable-2.13.0", "stable-2.14.1"),
+            ("2025.01.5 2024.12.9", "2025.02.1", "2025.01.5"),
+            ("9.0.0 10.0.0 11.0.0-rc.1 main", "", "10.0.0"),
+            ("main", "1.0.0", "main"),
+            ("1 99999999999999999999", "ü2", "1"),
+        ] {
+            assert_eq!(chosen(listed, version), (nearest.to_owned(), true), "{version} among {listed}");
+        }
+        for (listed, version, meant) in [("1 2", "1", "1"), ("1 ", "2", ""), ("1", "", "1")] {
+            assert_eq!(chosen(listed, version), (meant.to_owned(), false));
+        }
+    }
+
+    const VERSION: &str = "(v?[0-3](\\.[0-3]){0,2}(-rc)?)?";
+
+    proptest! {
+        #![proptest_config(Config { cases: 2_000, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Config::default() })]
+
+        /// Each entry is its version, its kind (empty for all), and its registrant: direct, an adapter in a file, one that has registered.
+        #[test]
+        fn a_component_gets_an_entry_for_its_kind_and_no_registration_beats_a_file(
+            mut listed in prop::collection::vec((VERSION, "[AB]?", 0..3_usize), 1..8),
+            version in VERSION,
+        ) {
+            let at = |port| Registrant { address: Address::At { host: "mesh".into(), port }, ..Registrant::named("r") };
+            let registrants = [Registrant::named("r"), at(1), at(2)];
+            listed.sort_by_key(|it| it.2);
+            let all = listed.iter().map(|(version, kind, who)| Model {
+                kinds: kind.chars().map(|it| Kind { kind: it.into(), api_version: "v1".into() }).collect(),
+                source: if *who == 2 { Source::Registration } else { Source::Meshery },
+                ..Model::new(version.clone(), Some(*who), None, false)
+            });
+            let entries = Entries::new(all.collect(), &registrants);
+            let (model, doubt) = entries.choose(Wanted { model: "m", version: &version, kind: "A", api_version: "v1" }, &registrants).unwrap();
+            let (who, is_listed) = (model.registrant.unwrap(), |it: &String| it.is_empty() || *it == version);
+
+            prop_assert!(who == 0 || doubt == Some(Doubt::OtherKinds) || listed.iter().any(|it| it.2 == who && it.1 != "B"));
+            prop_assert!(is_listed(&model.version) || version.is_empty() || doubt.is_some());
+            for (its, _, other) in listed.iter().filter(|it| it.1 == "A") {
+                prop_assert!(!(who == 2 && *other < 2 && is_listed(its)));
+                let distance = |it| Order::of(&version).distance(Order::of(it));
+                prop_assert!(is_listed(&model.version) || version.is_empty() || distance(&model.version) <= distance(its));
+            }
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! A plain HTTP/1.1 server beside the gRPC port. A connection carries one request, so that idle clients use up no place.
+
+use std::{convert::Infallible, net::SocketAddr, time::Duration};
+
+use bytes::Bytes;
+use http::{HeaderValue, StatusCode, header};
+use http_body_util::Full;
+use hyper::{body::Incoming, server::conn::http1, service::service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::{net::TcpListener, task::JoinSet, time::timeout};
+
+use crate::accept::Acceptor;
+
+/// Maximum number of open connections. Further ones wait.
+const CONNECTIONS: usize = 16;
+/// Time limit for receiving the head of a request.
+const HEAD_LIMIT: Duration = Duration::from_secs(5);
+/// Time limit for a whole connection.
+const LIMIT: Duration = Duration::from_secs(30);
+
+pub type Request = http::Request<Incoming>;
+pub type Response = http::Response<Full<Bytes>>;
+
+/// Serves requests for as long as it is polled. `answer` also gets the address of the client.
+pub async fn serve<F>(
+    listener: TcpListener,
+    answer: impl Fn(Request, SocketAddr) -> F + Clone + Send + 'static,
+) -> Infallible
+where
+    F: Future<Output = Response> + Send + 'static,
+{
+    let (mut acceptor, mut connections) = (Acceptor::new(listener), JoinSet::new());
+    loop {
+        while connections.len() >= CONNECTIONS {
+            connections.join_next().await;
+        }
+        let (stream, peer) = tokio::select! {
+            accepted = acceptor.next() => accepted,
+            Some(_) = connections.join_next() => continue,
+        };
+        let answer = answer.clone();
+        let service = service_fn(move |request| {
+            let response = answer(request, peer);
+            async move { Ok::<_, Infallible>(response.await) }
+        });
+        let mut server = http1::Builder::new();
+        server.timer(TokioTimer::new()).header_read_timeout(HEAD_LIMIT).keep_alive(false);
+        connections.spawn(timeout(LIMIT, server.serve_connection(TokioIo::new(stream), service)));
+    }
+}
+
+/// Returns a response with one line of text.
+pub fn plain(status: StatusCode, line: &str) -> Response {
+    let mut response = Response::new(format!("{line}\n").into());
+    *response.status_mut() = status;
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    response
+}
