@@ -9,6 +9,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     compiler.include_source_info(true).include_imports(true);
     compiler.open_files([
         "switchyard/v1/codes.proto",
+        "switchyard/v1/fleet.proto",
         "switchyard/v1/plan.proto",
         "switchyard/v1/planner_service.proto",
         "switchyard/v1/executor_service.proto",
@@ -34,6 +35,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".switchyard.v1.EncodedPart",
             ".switchyard.v1.ExecuteRequest",
             ".switchyard.v1.File",
+            ".switchyard.v1.Patch",
             ".meshes.ProcessOAMRequest",
             ".meshes.ProvisionRequest",
         ])

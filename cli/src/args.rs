@@ -181,6 +181,9 @@ pub(crate) struct Input {
         help_heading = "Target"
     )]
     pub(crate) contexts: Vec<String>,
+    /// File that lists clusters, with labels and with overrides for some of them; --context then chooses among these
+    #[arg(long, value_name = "FILE", help_heading = "Target")]
+    pub(crate) fleet: Option<PathBuf>,
     /// Refuse keys that look misspelled or misplaced instead of warning; `validate` also refuses what does not match its schema
     #[arg(long, help_heading = "Input")]
     strict: bool,
@@ -752,6 +755,7 @@ impl Input {
             name: self.name.clone().unwrap_or_default(),
             strict: self.strict,
             check_schemas: false,
+            fleet: None,
         }
     }
 }

@@ -70,6 +70,8 @@ pub(crate) struct Release {
     pub(crate) is_upgrade: bool,
     /// Values beneath those of the command, as YAML.
     pub(crate) values: Option<Vec<u8>>,
+    /// Files with the values of its cluster, above those of `--values`.
+    pub(crate) overrides: Vec<PathBuf>,
 }
 
 /// Returns the chart that the input names: that of `--chart`, or a chart's folder after `-f`.
@@ -209,7 +211,15 @@ impl Chart {
         if let Some(values) = &release.values {
             helm.arg("--values").arg(file(values)?);
         }
-        helm.args(&self.values.arguments).args(["--", name]).arg(&self.path);
+        helm.args(&self.values.arguments);
+        // helm reads the argument as CSV.
+        helm.args(
+            release
+                .overrides
+                .iter()
+                .map(|path| format!("--values=\"{}\"", path.display().to_string().replace('"', "\"\""))),
+        );
+        helm.args(["--", name]).arg(&self.path);
         let cluster = context.as_ref().map(|it| format!(" for cluster {it}")).unwrap_or_default();
         self.run(&mut helm, &format!("render the chart {}{cluster}", self.shown)).await
     }

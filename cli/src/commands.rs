@@ -3,6 +3,7 @@
 mod calls;
 mod chart;
 mod deployments;
+mod fleet;
 mod from_helm;
 mod registry;
 mod rollback;
@@ -13,7 +14,10 @@ use clap::CommandFactory as _;
 use switchyard_proto::v1::{self, PlanRequest};
 use tokio_util::sync::CancellationToken;
 
-use self::session::{Session, Task};
+use self::{
+    fleet::Fleet,
+    session::{Session, Task},
+};
 use crate::{
     args::{self, Apply, Args, Command, PlanFormat, Remove},
     chart::{Chart, Release},
@@ -30,32 +34,28 @@ const PLACEHOLDER: &str = "default";
 pub(crate) async fn run(command: Command, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
     match command {
         Command::Validate { input, output } => {
-            let plan = interruptible(stop, plan_only(&input, true, output.is_json(), screen)).await?;
-            match output.is_json() {
-                true => screen.result(&json::line("header", &plan.header)),
-                false => screen.result(&render::valid(&plan.header)),
+            for Plan { header, .. } in interruptible(stop, plan_only(&input, true, output.is_json(), screen)).await? {
+                let on = input
+                    .fleet
+                    .as_ref()
+                    .map(|_| render::remark(&format!(" on {}", header.clusters.join(", "))))
+                    .unwrap_or_default();
+                screen.result(&if output.is_json() {
+                    json::line("header", &header)
+                } else {
+                    render::valid(&header) + &on
+                });
             }
             Ok(Exit::Done)
         }
         Command::Plan { input, output } => {
-            let Plan { header, mut steps, .. } =
-                interruptible(stop, plan_only(&input, false, output == PlanFormat::Json, screen)).await?;
-            match output {
-                PlanFormat::Text => {
-                    for step in steps.iter_mut().filter(|_| input.contexts.is_empty()) {
-                        if let Some(v1::plan_step::Route::Direct(route)) = &mut step.route {
-                            route.clusters = vec!["every cluster".into()];
-                        }
-                    }
-                    screen.result(&render::plan(&header, &steps));
-                }
-                PlanFormat::Mermaid => screen.result(&picture::mermaid(&steps)),
-                PlanFormat::Dot => screen.result(&picture::dot(&steps)),
-                PlanFormat::Json => {
-                    screen.result(&json::line("header", &header));
-                    steps.iter().for_each(|step| screen.result(&json::line("step", step)));
-                }
+            let plans = interruptible(stop, plan_only(&input, false, output == PlanFormat::Json, screen)).await?;
+            if plans.len() > 1 && matches!(output, PlanFormat::Mermaid | PlanFormat::Dot) {
+                return Err(Error::Usage(
+                    "a picture shows one plan, and the fleet has several; choose a cluster with --context".into(),
+                ));
             }
+            plans.into_iter().for_each(|plan| show_plan(plan, &input, output, screen));
             Ok(Exit::Done)
         }
         Command::Diff { run, apply } => {
@@ -107,6 +107,25 @@ pub(crate) async fn run(command: Command, screen: &Screen, stop: &CancellationTo
     }
 }
 
+fn show_plan(Plan { header, mut steps, .. }: Plan, input: &args::Input, output: PlanFormat, screen: &Screen) {
+    match output {
+        PlanFormat::Text => {
+            for step in steps.iter_mut().filter(|_| input.contexts.is_empty() && input.fleet.is_none()) {
+                if let Some(v1::plan_step::Route::Direct(route)) = &mut step.route {
+                    route.clusters = vec!["every cluster".into()];
+                }
+            }
+            screen.result(&render::plan(&header, &steps));
+        }
+        PlanFormat::Mermaid => screen.result(&picture::mermaid(&steps)),
+        PlanFormat::Dot => screen.result(&picture::dot(&steps)),
+        PlanFormat::Json => {
+            screen.result(&json::line("header", &header));
+            steps.iter().for_each(|step| screen.result(&json::line("step", step)));
+        }
+    }
+}
+
 /// Ends work that writes nothing at the first interrupt.
 async fn interruptible<T>(stop: &CancellationToken, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     stop.run_until_cancelled(work).await.unwrap_or(Err(Error::Interrupted))
@@ -127,11 +146,15 @@ async fn read(input: &args::Input) -> Result<Vec<v1::File>, Error> {
     Ok(files)
 }
 
-fn files_of(request: &PlanRequest) -> &[v1::File] {
-    match request.design.as_ref().and_then(|design| design.source.as_ref()) {
-        Some(v1::design::Source::Files(files)) => &files.files,
-        _ => &[],
+fn files_of(request: &PlanRequest) -> Vec<v1::File> {
+    let mut all = match request.design.as_ref().and_then(|design| design.source.as_ref()) {
+        Some(v1::design::Source::Files(files)) => files.files.clone(),
+        _ => Vec::new(),
+    };
+    if let Some(v1::fleet_input::Source::File(file)) = request.fleet.as_ref().and_then(|it| it.source.as_ref()) {
+        all.push(file.clone());
     }
+    all
 }
 
 fn with_files(request: &PlanRequest, files: Vec<v1::File>) -> PlanRequest {
@@ -140,27 +163,42 @@ fn with_files(request: &PlanRequest, files: Vec<v1::File>) -> PlanRequest {
 }
 
 /// Plans without a kubeconfig, and without the name that manifests need for a deployment.
-async fn plan_only(input: &args::Input, check_schemas: bool, is_json: bool, screen: &Screen) -> Result<Plan, Error> {
-    let clusters = if input.contexts.is_empty() { vec![PLACEHOLDER.into()] } else { input.contexts.clone() };
-    let files = match crate::chart::named(input)? {
-        Some(reference) => {
-            let or_placeholder = |name: &Option<String>| name.as_deref().unwrap_or(PLACEHOLDER).to_owned();
-            let (name, namespace) = (or_placeholder(&input.name), or_placeholder(&input.namespace));
-            let chart = Chart::fetch(reference, &input.chart, None, None).await?;
-            chart.render(&Release { name, namespace, ..Release::default() }, screen).await?
-        }
-        None => read(input).await?,
+async fn plan_only(
+    input: &args::Input,
+    check_schemas: bool,
+    is_json: bool,
+    screen: &Screen,
+) -> Result<Vec<Plan>, Error> {
+    let (chart, files) = match crate::chart::named(input)? {
+        Some(reference) => (Some(Chart::fetch(reference, &input.chart, None, None).await?), Vec::new()),
+        None => (None, read(input).await?),
     };
-    let mut request = input.request(files, clusters, input.namespace.clone().unwrap_or_default());
-    request.check_schemas = check_schemas;
     let planner = connect::planner(input).await?;
-    let mut planned = plan::plan(&planner, request.clone()).await;
-    if matches!(&planned, Err(Refusal::Problems(problems)) if problems.iter().any(|it| it.code == "DESIGN_NAME_MISSING"))
-    {
-        request.name = PLACEHOLDER.into();
-        planned = plan::plan(&planner, request.clone()).await;
+    let fleet = Fleet::read(input, &planner, is_json, screen).await?;
+    let clusters = match &fleet {
+        _ if !input.contexts.is_empty() => input.contexts.clone(),
+        Some(fleet) => fleet.names(),
+        None => vec![PLACEHOLDER.into()],
+    };
+    let (all, mut plans) = (input.request(files, clusters, input.namespace.clone().unwrap_or_default()), Vec::new());
+    for (mut request, overrides) in fleet::variants(fleet.as_ref(), PlanRequest { check_schemas, ..all })? {
+        if let Some(chart) = &chart {
+            let [name, namespace] =
+                [&input.name, &input.namespace].map(|it| it.as_deref().unwrap_or(PLACEHOLDER).to_owned());
+            request = with_files(
+                &request,
+                chart.render(&Release { name, namespace, overrides, ..Release::default() }, screen).await?,
+            );
+        }
+        let mut planned = plan::plan(&planner, request.clone()).await;
+        if matches!(&planned, Err(Refusal::Problems(problems)) if problems.iter().any(|it| it.code == "DESIGN_NAME_MISSING"))
+        {
+            request.name = PLACEHOLDER.into();
+            planned = plan::plan(&planner, request.clone()).await;
+        }
+        plans.push(show_findings(planned, &request, is_json, screen)?);
     }
-    show_findings(planned, &request, is_json, screen)
+    Ok(plans)
 }
 
 async fn plan(planner: &Planner, request: &PlanRequest, is_json: bool, screen: &Screen) -> Result<Plan, Error> {
@@ -174,10 +212,10 @@ fn show_findings(
     is_json: bool,
     screen: &Screen,
 ) -> Result<Plan, Error> {
-    let files = files_of(request);
+    let files = &files_of(request);
     match planned {
         Ok(plan) => {
-            plan.header.warnings.iter().for_each(|warning| screen.note(&render::warning(warning, files)));
+            plan.header.warnings.iter().for_each(|warning| screen.note_once(render::warning(warning, files)));
             let mut models = plan.steps.iter().filter_map(|step| step.component.as_ref()).map(|it| &it.model);
             if request.registry == Some(args::all_direct()) && models.any(|model| model != args::DIRECT) {
                 screen.say("without --registry, every model is applied directly, with no adapter and no chart");
@@ -185,14 +223,16 @@ fn show_findings(
             Ok(plan)
         }
         Err(Refusal::Status(status)) => Err(Error::Refused(status)),
-        Err(Refusal::Problems(problems)) => {
-            for problem in &problems {
-                match is_json {
-                    true => screen.result(&json::line("problem", problem)),
-                    false => screen.note(&render::problem(problem, files)),
-                }
-            }
-            Err(Error::Problems(problems.len()))
+        Err(Refusal::Problems(problems)) => Err(show_problems(&problems, files, is_json, screen)),
+    }
+}
+
+fn show_problems(problems: &[v1::Problem], files: &[v1::File], is_json: bool, screen: &Screen) -> Error {
+    for problem in problems {
+        match is_json {
+            true => screen.result(&json::line("problem", problem)),
+            false => screen.note(&render::problem(problem, files)),
         }
     }
+    Error::Problems(problems.len())
 }

@@ -11,9 +11,9 @@ use std::{
 use switchyard_executor::embedded::{Embedded, Settings, StartError};
 use switchyard_planner::registry::watch::chain;
 use switchyard_proto::v1::{
-    ExecutorServiceGetCapabilitiesRequest, deployment_service_client::DeploymentServiceClient,
-    executor_service_client::ExecutorServiceClient, planner_service_client::PlannerServiceClient,
-    registry_service_client::RegistryServiceClient,
+    ExecutorServiceGetCapabilitiesRequest, PlannerServiceGetCapabilitiesRequest,
+    deployment_service_client::DeploymentServiceClient, executor_service_client::ExecutorServiceClient,
+    planner_service_client::PlannerServiceClient, registry_service_client::RegistryServiceClient,
 };
 use switchyard_service::{program, status::ExtendedReason, telemetry};
 use tonic::{
@@ -66,6 +66,14 @@ pub(crate) async fn registry(flags: &args::Models) -> Result<RegistryServiceClie
         Some(url) => dial(url, &flags.credentials).await?,
         None => transport(switchyard_planner::embedded::routes(settings).map_err(not_started)?),
     }))
+}
+
+impl Planner {
+    pub(crate) async fn has_feature(&self, feature: &str) -> Result<bool, Error> {
+        let Self::Server(client) = self else { return Ok(true) };
+        let capabilities = client.clone().get_capabilities(PlannerServiceGetCapabilitiesRequest {}).await;
+        Ok(capabilities.map_err(Error::Refused)?.into_inner().features.iter().any(|it| it == feature))
+    }
 }
 
 impl Executor {
@@ -162,6 +170,22 @@ impl Executor {
         Ok(capabilities.map_err(Error::Refused)?.into_inner().features.iter().any(|it| it == feature))
     }
 
+    /// Returns the contexts that the user may use.
+    pub(crate) async fn all_contexts(&self) -> Result<Vec<String>, Error> {
+        const MOST_LISTED: usize = 1_000;
+        if let Some(embedded) = &self.embedded {
+            return Ok(embedded.contexts());
+        }
+        let capabilities = self.client.clone().get_capabilities(ExecutorServiceGetCapabilitiesRequest {}).await;
+        let contexts =
+            Some(capabilities.map_err(Error::Refused)?.into_inner().contexts).filter(|it| it.len() < MOST_LISTED);
+        contexts.ok_or_else(|| {
+            Error::Usage(
+                "the server of --executor has more contexts than it lists; name the clusters with --context".into(),
+            )
+        })
+    }
+
     /// Returns the contexts that are named, or else the current one.
     pub(crate) fn contexts(&self, named: &[String]) -> Result<Vec<String>, Error> {
         let mut contexts = named.to_vec();
@@ -179,9 +203,13 @@ impl Executor {
     }
 
     /// Returns the clusters and the default namespace, as kubectl finds them.
-    pub(crate) fn destination(&self, input: &args::Input) -> Result<(Vec<String>, String), Error> {
-        let contexts = self.contexts(&input.contexts)?;
-        if let Some(namespace) = &input.namespace {
+    pub(crate) fn destination(
+        &self,
+        named: &[String],
+        namespace: Option<&String>,
+    ) -> Result<(Vec<String>, String), Error> {
+        let contexts = self.contexts(named)?;
+        if let Some(namespace) = namespace {
             return Ok((contexts, namespace.clone()));
         }
         let of = |context: &String| {

@@ -1,9 +1,13 @@
 //! Converts between the contract's messages and the planner's own types. Finds all mistakes in a request outside its design.
 
+mod fleet;
 mod problems;
 mod registry;
 mod structured;
 
+pub(crate) use fleet::fleet;
+#[doc(hidden)]
+pub use fleet::on_clusters;
 pub use problems::problems;
 pub(crate) use problems::{problems_in, sentence};
 
@@ -18,6 +22,7 @@ use switchyard_proto::{derived, v1};
 use crate::budget::{Budget, Spent};
 use crate::document::{Doubt, Limits, Node};
 use crate::files::{Joined, Origins};
+use crate::fleet::Variant;
 use crate::manifest;
 use crate::plan::{
     self, Extras, Object, Operation, Payload, Placement, Plan, Request, Selection, SetAside, Source, Step, Warning,
@@ -58,6 +63,8 @@ pub struct Intake {
     name: String,
     strict: bool,
     check_schemas: bool,
+    /// The overrides of its clusters, which the service sets.
+    pub(crate) variant: Option<Variant>,
     /// The files that positions refer to, once the request is planned.
     pub(crate) origins: Origins,
     operation: Operation,
@@ -117,8 +124,12 @@ impl Intake {
             name,
             strict,
             check_schemas,
+            fleet,
         } = request;
         let mut mistakes = Mistakes::default();
+        if fleet.is_some() {
+            mistakes.add("fleet", "a fleet can give several plans; use the service, or the embedded planner".into());
+        }
         let tests = operation == v1::Operation::Test as i32;
         let operation = match v1::Operation::try_from(operation) {
             Ok(v1::Operation::Unspecified | v1::Operation::Deploy | v1::Operation::Test) => Operation::Deploy,
@@ -180,6 +191,7 @@ impl Intake {
                 name,
                 strict,
                 check_schemas,
+                variant: None,
                 origins: Origins::default(),
                 operation,
                 tests,
@@ -218,6 +230,7 @@ impl Intake {
             strict: self.strict,
             check_schemas: self.check_schemas,
             tests: self.tests,
+            variant: self.variant.take(),
             files,
         };
         let mut origins = Origins::default();

@@ -1,6 +1,7 @@
 //! Joins the files of a request into one text, and finds the file of a position in it.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use crate::budget::{Budget, Spent};
 use crate::problem::{Earlier, Kind, Problem, Problems, shortened};
@@ -22,7 +23,28 @@ pub(crate) struct Joined {
 
 /// The files that a text consists of. Empty if the text did not come from files.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Origins(Vec<Origin>);
+pub(crate) struct Origins(Vec<Origin>, Option<Arc<FleetFile>>);
+
+/// The file of the positions from [`At::FLEET`] on.
+pub(crate) struct FleetFile {
+    /// Empty if the fleet came as a message, which has no lines.
+    pub(crate) name: String,
+    pub(crate) text: String,
+}
+
+impl std::fmt::Debug for FleetFile {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.name)
+    }
+}
+
+impl FleetFile {
+    fn place(&self, at: At) -> Option<Place> {
+        let before = self.text.get(..at.offset() - At::FLEET.offset()).filter(|_| !self.name.is_empty())?;
+        let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
+        Some(Place { line: memchr::memchr_iter(b'\n', before.as_bytes()).count() + 1, column })
+    }
+}
 
 /// One file in a text.
 #[derive(Debug, Clone)]
@@ -89,7 +111,15 @@ impl Joined {
 impl Origins {
     /// Returns the origins of a text that is one whole file.
     pub(crate) fn one(name: String) -> Self {
-        Self(vec![Origin { name, range: 0..usize::MAX, lines_before: 0, keeps: false }])
+        Self(vec![Origin { name, range: 0..usize::MAX, lines_before: 0, keeps: false }], None)
+    }
+
+    pub(crate) fn with_fleet(self, fleet: Option<Arc<FleetFile>>) -> Self {
+        Self(self.0, fleet)
+    }
+
+    fn fleet(&self, at: At) -> Option<&FleetFile> {
+        self.1.as_deref().filter(|_| at >= At::FLEET)
     }
 
     pub(crate) fn files(&self) -> &[Origin] {
@@ -102,7 +132,7 @@ impl Origins {
 
     /// Returns the name of the file that contains a position; empty if there are no files.
     pub(crate) fn name(&self, at: At) -> &str {
-        self.of(at).map_or("", |file| &file.name)
+        self.fleet(at).map(|file| &file.name).or(self.of(at).map(|file| &file.name)).map_or("", String::as_str)
     }
 
     /// Reports whether the objects in the file that contains a position are never deleted.
@@ -111,22 +141,29 @@ impl Origins {
     }
 
     /// Converts the line and column of a position in the whole text to those in its file.
-    pub(crate) fn within_file(&self, at: At, place: Place) -> Place {
-        Place { line: place.line - self.of(at).map_or(0, |file| file.lines_before), ..place }
+    pub(crate) fn within_file(&self, at: At, place: Option<Place>) -> Option<Place> {
+        match self.fleet(at) {
+            Some(fleet) => fleet.place(at),
+            None => {
+                place.map(|place| Place { line: place.line - self.of(at).map_or(0, |file| file.lines_before), ..place })
+            }
+        }
     }
 
     /// Converts the lines of a problem to those in their files. A problem of the request is in no file.
     pub(crate) fn localize(&self, problem: &mut Problem) {
         let place = problem.place.filter(|_| self.0.is_empty() || !problem.is_of_request());
-        problem.place = place.map(|place| self.within_file(problem.at, place));
-        if let Some(Earlier { at, place: Some(place) }) = &mut problem.earlier {
+        problem.place = self.within_file(problem.at, place);
+        if let Some(Earlier { at, place }) = &mut problem.earlier {
             *place = self.within_file(*at, *place);
         }
     }
 
     /// Returns a problem as a sentence, with the files of its positions.
     pub(crate) fn describe(&self, problem: &Problem) -> String {
-        let Some(place) = problem.place.filter(|_| !self.0.is_empty()) else { return problem.to_string() };
+        let Some(place) = problem.place.filter(|_| !self.name(problem.at).is_empty()) else {
+            return problem.to_string();
+        };
         let bare = Problem { place: None, ..problem.clone() };
         let located = |at, place: Place| format!("{place} of {}", shortened(self.name(at)));
         let here = located(problem.at, place);

@@ -13,6 +13,8 @@ pub mod document;
 pub mod embedded;
 pub mod encoding;
 mod files;
+#[doc(hidden)]
+pub mod fleet;
 pub mod graph;
 #[doc(hidden)]
 pub mod import;

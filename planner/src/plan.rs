@@ -24,6 +24,7 @@ use crate::budget::{Budget, Spent};
 use crate::design::{self, Design, manifests};
 use crate::document::{At, Doubt, Limits, Node, Path, Place, Value};
 use crate::files::{Joined, Origins};
+use crate::fleet::Variant;
 use crate::manifest::Marks;
 use crate::problem::{self, Kind, Problem, Problems, Subcode};
 use crate::registry::{Chart, Layers};
@@ -312,6 +313,7 @@ pub(crate) struct Extras {
     pub(crate) check_schemas: bool,
     /// Whether the plan has only the test hooks.
     pub(crate) tests: bool,
+    pub(crate) variant: Option<Variant>,
     /// Files, which take the place of the request's source.
     pub(crate) files: Option<Joined>,
 }
@@ -325,7 +327,7 @@ pub(crate) fn plan_with(
     origins: &mut Origins,
 ) -> Result<Plan, Refusal> {
     let Request { source, operation, dry_run, clusters, charts, selection, default_namespace, limits } = request;
-    let Extras { instance, name, strict, check_schemas, tests, mut files } = extras;
+    let Extras { instance, name, strict, check_schemas, tests, variant, mut files } = extras;
     let mut wishes = Wishes {
         instance,
         name,
@@ -333,6 +335,7 @@ pub(crate) fn plan_with(
         check_schemas,
         tests,
         is_name_alone: files.as_ref().is_some_and(|files| files.origins.files().is_empty()),
+        variant,
         outer_id: None,
         operation,
         dry_run,
@@ -366,6 +369,7 @@ struct Wishes {
     tests: bool,
     /// Whether the request has a list of files that is empty.
     is_name_alone: bool,
+    variant: Option<Variant>,
     outer_id: Option<String>,
     operation: Operation,
     dry_run: bool,
@@ -384,7 +388,7 @@ fn planned(
     origins: &mut Origins,
 ) -> Result<Plan, Refusal> {
     let Read { content, mut problems, doubts, text, origins: files } = read;
-    *origins = files;
+    *origins = files.with_fleet(wishes.variant.as_ref().map(|it| it.fleet.file.clone()));
     let origins = &*origins;
     budget.check()?;
     let mut warnings = Warnings::default();
@@ -448,6 +452,11 @@ fn planned(
         installs_charts: wishes.charts && wishes.operation == Operation::Deploy,
         ..Default::default()
     };
+    // Without components, the plan removes or tests what the clusters have.
+    drafts.variant = wishes
+        .variant
+        .clone()
+        .filter(|_| components.left() > 0 || (wishes.operation == Operation::Deploy && !wishes.tests));
     drafts.take(components, registries, &wishes.default_namespace, &mut problems, &mut warnings, budget)?;
     if wishes.check_schemas {
         schemas::check(&drafts.semantic, wishes.strict, (&mut problems, &mut warnings), budget)?;

@@ -13,6 +13,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use prost::Message as _;
 use switchyard_proto::v1::{self, PlanRequest, PlanResponse};
 use switchyard_service::status::Refusal;
 use switchyard_service::{budget, status, telemetry};
@@ -27,6 +28,7 @@ use crate::budget::Budget;
 use crate::convert::{self, Intake, Parts, Unfit};
 use crate::document::Limits;
 use crate::files::Origins;
+use crate::fleet::{Invalid, Variant};
 use crate::plan;
 use crate::problem::Problem;
 use crate::registry::watch::Shared;
@@ -77,6 +79,7 @@ impl Planner {
                 "history_max",
                 "app_version",
                 "list_models",
+                "fleet",
             ]
             .map(String::from)
             .into(),
@@ -92,7 +95,7 @@ impl Planner {
 
     /// Plans a request of this process.
     pub(crate) async fn plan_decoded(&self, request: PlanRequest) -> Result<PlanStream, Status> {
-        let bytes = prost::Message::encoded_len(&request);
+        let bytes = request.encoded_len();
         let budget = Arc::new(Budget::of_request(bytes, &self.all_requests));
         self.plan(Request::new(request), bytes, budget).await.map(Response::into_inner)
     }
@@ -115,7 +118,7 @@ impl Planner {
         let planning = tokio::task::spawn_blocking(move || {
             let _within = span.enter();
             tracing::debug!(bytes, "planning started");
-            let parts = plan(request, &registry, limits, traceparent, &spent);
+            let parts = plans(request, &registry, limits, traceparent, &spent);
             // Released only when the work has ended, not already when the caller has gone.
             drop(permit);
             parts
@@ -137,7 +140,7 @@ impl Planner {
             Err(Refused { status, .. }) => return Err(status),
         };
         drop(stop_on_drop);
-        let held = parts.into_iter().map(move |part| {
+        let held = parts.into_iter().flatten().map(move |part| {
             // The memory is released when the last part has been sent.
             let _held = &budget;
             Ok(part)
@@ -174,21 +177,67 @@ impl From<Refusal> for Refused {
     }
 }
 
+impl Refused {
+    fn of((why, origins): (plan::Refusal, Origins), budget: &Budget) -> Self {
+        Self { status: refuse::refusal(&why, &origins, budget).into_status(), why: Some((why, origins)) }
+    }
+}
+
+/// Returns a plan for each group of clusters with the same overrides, or none at all.
+fn plans(
+    mut request: PlanRequest,
+    own: &Registry,
+    limits: Limits,
+    traceparent: String,
+    budget: &Budget,
+) -> Result<Vec<Parts>, Refused> {
+    // A wrong number of clusters is refused as without a fleet.
+    let fleet = request.fleet.take().filter(|_| (1..=convert::MOST_CLUSTERS).contains(&request.clusters.len()));
+    let Some(v1::FleetInput { source, values_applied }) = fleet else {
+        return Ok(vec![plan(request, None, own, limits, traceparent, budget)?]);
+    };
+    let invalid = |it: Invalid| Refused::of(it.into_refusal(), budget);
+    let spend = |bytes| {
+        budget.spend(bytes).and_then(|()| budget.check()).map_err(|why| Refused::from(refuse::spent(why, budget)))
+    };
+    let fleet = convert::fleet(source, budget);
+    // For the copy of the request that each plan takes.
+    spend(weigh::weigh(&request.encode_to_vec()) + request.encoded_len())?;
+    let (fleet, mut all) = (Arc::new(fleet.map_err(invalid)?), Vec::new());
+    for clusters in fleet.groups(&request.clusters, values_applied).map_err(invalid)? {
+        let (before, variant) = (budget.mark(), Variant { fleet: fleet.clone(), cluster: clusters[0].clone() });
+        let parts =
+            plan(convert::on_clusters(&request, clusters), Some(variant), own, limits, traceparent.clone(), budget)?;
+        budget.rewind(before);
+        let lists = |it: &v1::PlanStep| parts.header.clusters.len() + it.depends_on.len() + it.runs_after.len();
+        spend(
+            parts.header.encoded_len()
+                + parts
+                    .steps
+                    .iter()
+                    .map(|it| it.encoded_len() + size_of_val(it) + lists(it) * size_of::<String>())
+                    .sum::<usize>(),
+        )?;
+        all.push(parts);
+    }
+    Ok(all)
+}
+
 fn plan(
     request: PlanRequest,
+    variant: Option<Variant>,
     own: &Registry,
     limits: Limits,
     traceparent: String,
     budget: &Budget,
 ) -> Result<Parts, Refused> {
     let mut intake = Intake::within(request, limits, budget).map_err(unfit)?;
+    intake.variant = variant;
     let form = intake.registry.take();
     let from_request = form.map(|form| Registry::from_form(form, Some(own))).transpose().map_err(refuse::registry)?;
     let layers = Layers { request: from_request.as_ref(), own };
-    let planned = intake.plan(layers, budget).map_err(|why| {
-        let origins = std::mem::take(&mut intake.origins);
-        Refused { status: refuse::refusal(&why, &origins, budget).into_status(), why: Some((why, origins)) }
-    })?;
+    let planned =
+        intake.plan(layers, budget).map_err(|why| Refused::of((why, std::mem::take(&mut intake.origins)), budget))?;
     tracing::info!(
         design.id = planned.design_id,
         steps = planned.steps.len(),

@@ -5,8 +5,8 @@ use std::fmt;
 use crate::{
     meshes::{ProcessOamRequest, ProvisionRequest},
     v1::{
-        AdapterRoute, Chart, ClusterAccess, Design, DirectRoute, EncodedPart, ExecuteRequest, File, cluster_access,
-        design, execute_request::Part,
+        AdapterRoute, Chart, ClusterAccess, Design, DirectRoute, EncodedPart, ExecuteRequest, File, Patch,
+        cluster_access, design, execute_request::Part,
     },
 };
 
@@ -36,6 +36,12 @@ pub fn presentable(url: &str) -> String {
     });
     let mark = if fragment.is_empty() { "" } else { "#" };
     format!("{place}?{}{mark}{fragment}", names.collect::<Vec<_>>().join("&"))
+}
+
+impl fmt::Debug for Patch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Patch").field("target", &self.target).finish_non_exhaustive()
+    }
 }
 
 impl fmt::Debug for Chart {

@@ -4,7 +4,7 @@ use futures::{StreamExt as _, TryStreamExt as _, future::join_all, stream};
 use switchyard_proto::v1::{self, File, Operation, PlanRequest, RunOptions};
 use tokio::sync::SetOnce;
 
-use super::{calls::Calls, from_helm::Takeover, with_files};
+use super::{calls::Calls, fleet::Variant, from_helm::Takeover, with_files};
 use crate::{
     args,
     chart::{
@@ -38,7 +38,7 @@ struct OnCluster {
 pub(super) async fn requests<'a>(
     calls: Calls<'a>,
     (chart, flags): (&'a Chart, &args::Chart),
-    request: PlanRequest,
+    (request, overrides): Variant,
     from_helm: bool,
 ) -> Result<Vec<(PlanRequest, Rendered<'a>)>, Error> {
     let search = search_of(&request);
@@ -63,6 +63,7 @@ pub(super) async fn requests<'a>(
             context: Some(context.clone()),
             is_upgrade: true,
             values: None,
+            overrides: overrides.clone(),
         };
         let there = async || found.wait().await.iter().filter(|it| it.cluster == *context);
         let is_upgrade = async || there().await.any(shows_deployment);
@@ -114,15 +115,8 @@ pub(super) async fn requests<'a>(
     Ok(groups.into_iter().map(group).collect())
 }
 
-/// Returns the request for some of its clusters. Components that are placed on none of them are left out.
 fn on_clusters(all: &PlanRequest, files: &[File], clusters: Vec<String>) -> PlanRequest {
-    let mut request = PlanRequest { clusters, ..with_files(all, files.to_vec()) };
-    for placement in &mut request.placements {
-        // A cluster that the command does not have at all is a mistake, which the planner reports.
-        placement.clusters.retain(|it| request.clusters.contains(it) || !all.clusters.contains(it));
-    }
-    request.except.extend(request.placements.extract_if(.., |it| it.clusters.is_empty()).flat_map(|it| it.components));
-    request
+    switchyard_planner::convert::on_clusters(&with_files(all, files.to_vec()), clusters)
 }
 
 /// Returns the request for a plan without files, beside which every object of the deployment is a left-over.
@@ -131,7 +125,7 @@ fn search_of(request: &PlanRequest) -> PlanRequest {
     let options =
         RunOptions { default_namespace: namespace.into(), prune: v1::Prune::Report.into(), ..RunOptions::default() };
     let mut search = PlanRequest { options: Some(options), dry_run: false, ..with_files(request, Vec::new()) };
-    (search.only, search.except, search.placements) = Default::default();
+    (search.only, search.except, search.placements, search.fleet) = Default::default();
     (search.with_dependencies, search.with_dependents) = (false, false);
     search.set_operation(Operation::Deploy);
     search

@@ -89,7 +89,7 @@ impl Takeover {
             ..RunOptions::default()
         };
         (new.options, new.dry_run, new.strict, new.include_dependencies) = (Some(options), true, false, false);
-        (new.except, new.placements) = Default::default();
+        (new.except, new.placements, new.fleet) = Default::default();
         let staying: HashSet<_> = calls.plan(&new).await?.steps.into_iter().map(|step| step.id).collect();
         let mut old = with_files(&new, self.manifest.clone());
         if calls.plan(&old).await?.steps.iter().all(|step| staying.contains(&step.id)) {

@@ -7,7 +7,13 @@ use switchyard_proto::v1::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{calls::Calls, chart::Rendered, interruptible, runs::ReportFile};
+use super::{
+    calls::Calls,
+    chart::Rendered,
+    fleet::{self, Fleet},
+    interruptible,
+    runs::ReportFile,
+};
 use crate::{
     approval::{self, Terminal},
     args::{self, Apply, Approval, Format, Remove},
@@ -66,7 +72,7 @@ pub(super) struct Session<'a> {
     pub(super) stop: &'a CancellationToken,
 }
 
-/// One plan of the command. There are several if a chart renders differently for its clusters.
+/// One plan of the command. There are several if its clusters have different overrides, or a chart renders differently for them.
 struct Part<'a> {
     origin: Origin<'a>,
     plan: Plan,
@@ -169,11 +175,19 @@ impl Session<'_> {
         };
         let report = flags.report.as_deref().map(ReportFile::prepare).transpose()?;
         let planner = interruptible(stop, connect::planner(input)).await?;
+        let fleet = interruptible(stop, Fleet::read(input, &planner, flags.output.is_json(), screen)).await?;
         let need = if matches!(mode, Mode::Compare | Mode::DryRun) { Need::Nothing } else { Need::Record };
         let executor = interruptible(stop, Executor::start(&flags.executor, &input.credentials, need, screen)).await?;
         let ended = async {
-            let (clusters, namespace) = executor.destination(input)?;
-            executor.connect(&clusters);
+            let named = match &fleet {
+                Some(fleet) if input.contexts.is_empty() => interruptible(stop, fleet.contexts(&executor)).await?,
+                _ => input.contexts.clone(),
+            };
+            let (clusters, namespace) = executor.destination(&named, input.namespace.as_ref())?;
+            // A mistake in a fleet is shown before any of its clusters is contacted.
+            if fleet.is_none() {
+                executor.connect(&clusters);
+            }
             let mut request = input.request(files, clusters, namespace);
             request.set_operation(operation);
             flags.configure(&mut request, apply, remove);
@@ -191,8 +205,11 @@ impl Session<'_> {
             let session =
                 Session { executor: &executor, labels, format: flags.output.format, shows_diff, screen, stop };
             let Some(reference) = reference else {
-                let origin = Origin::Files { planner, request, is_by_name: input.is_empty(), chart: None };
-                return session.conduct(vec![origin], report, mode).await;
+                let origin =
+                    |(request, _)| Origin::Files { planner, request, is_by_name: input.is_empty(), chart: None };
+                return session
+                    .conduct(fleet::variants(fleet.as_ref(), request)?.into_iter().map(origin).collect(), report, mode)
+                    .await;
             };
             let kubeconfig = connect::find_kubeconfig(flags.executor.kubeconfig.as_deref())?;
             let fetch = Chart::fetch(reference, &input.chart, flags.executor.helm.as_deref(), kubeconfig);
@@ -202,9 +219,12 @@ impl Session<'_> {
             }
             request.dry_run = matches!(mode, Mode::Compare | Mode::DryRun);
             let calls = Calls { planner, executor: &executor, is_json, screen, stop };
-            let requests = super::chart::requests(calls, (&chart, &input.chart), request, apply.from_helm);
             let origin = |(request, chart)| Origin::Files { planner, request, is_by_name: false, chart: Some(chart) };
-            let origins = interruptible(stop, requests).await?.into_iter().map(origin).collect();
+            let mut origins = Vec::new();
+            for variant in fleet::variants(fleet.as_ref(), request)? {
+                let requests = super::chart::requests(calls, (&chart, &input.chart), variant, apply.from_helm);
+                origins.extend(interruptible(stop, requests).await?.into_iter().map(origin));
+            }
             session.conduct(origins, report, mode).await
         };
         let ended = ended.await;
@@ -233,7 +253,8 @@ impl Session<'_> {
         }
         if parts.len() > 1 {
             let clusters: Vec<_> = parts.iter().map(|part| part.plan.header.clusters.join(", ")).collect();
-            let why = match parts[0].origin {
+            let why = match &parts[0].origin {
+                Origin::Files { request, .. } if request.fleet.is_some() => "the clusters of the fleet differ",
                 Origin::Files { .. } => "the chart renders differently",
                 Origin::Run(..) => "the revisions differ",
             };

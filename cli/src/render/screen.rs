@@ -20,6 +20,7 @@ struct State {
     progress: Option<ProgressBar>,
     /// The first failed write of a result. A run goes on without its output.
     error: Option<io::Error>,
+    noted: std::collections::HashSet<String>,
 }
 
 impl Screen {
@@ -40,6 +41,13 @@ impl Screen {
     /// Writes lines to standard error.
     pub(crate) fn note(&self, text: &str) {
         self.prompt(&terminated(text));
+    }
+
+    /// Does the same unless it has written this text before: the plans of one command have most of their warnings in common.
+    pub(crate) fn note_once(&self, text: String) {
+        if self.state().noted.insert(text.clone()) {
+            self.note(&text);
+        }
     }
 
     /// Writes a plain sentence to standard error, wrapped for the terminal.

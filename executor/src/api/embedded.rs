@@ -200,6 +200,11 @@ impl Embedded {
         connection.map(|it| it.watching()).map_err(|error| error.to_string())
     }
 
+    /// Returns the names of all contexts.
+    pub fn contexts(&self) -> Vec<String> {
+        self.engine.access.contexts()
+    }
+
     /// Returns the `current-context` of the first file of the kubeconfig that sets one.
     pub fn current_context(&self) -> Option<String> {
         self.engine.access.current_context()

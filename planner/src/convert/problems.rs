@@ -107,6 +107,7 @@ mod tests {
                 ProblemCode::UnknownKey,
                 ProblemCode::DesignNameMissing,
                 ProblemCode::AnnotationInvalid,
+                ProblemCode::FleetInvalid,
             ]
             .map(name),
         );

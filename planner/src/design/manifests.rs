@@ -15,7 +15,7 @@ use crate::files::Origins;
 use crate::problem::{Kind, Problem, Problems, quoted};
 
 /// Annotation with the objects that an object depends on, as kpt and Config Sync read it.
-pub(super) const DEPENDS_ON: &str = "config.kubernetes.io/depends-on";
+pub(crate) const DEPENDS_ON: &str = "config.kubernetes.io/depends-on";
 /// Keys of the annotations that make an object a hook.
 pub(crate) const HOOKS: [Keys; 2] =
     [&["metadata", "annotations", hooks::HELM], &["metadata", "annotations", hooks::ARGO_CD]];

@@ -10,6 +10,7 @@ use super::{BadAddress, Code, SetAside, Warning, Warnings, is_map_or_nothing};
 use crate::budget::{Budget, Spent};
 use crate::design::{Component, Components, Harm, Location, Position, Renamed, Typo, manifests};
 use crate::document::{At, Map, Node, Path, Value};
+use crate::fleet::Variant;
 use crate::manifest::{self, Chosen, Identity, Rule};
 use crate::problem::{Kind, Problem, Problems, Subcode, quoted, shortened};
 use crate::registry::{Chart, Found, Layers, NearMisses, Protocol, Registrant, Wanted};
@@ -53,6 +54,7 @@ pub(super) struct Drafts<'t, 'r> {
     /// Whether every typo is a problem.
     pub(super) strict: bool,
     pub(super) installs_charts: bool,
+    pub(super) variant: Option<Variant>,
 }
 
 /// The registrant of manifests, which are applied directly whatever the registry says.
@@ -85,6 +87,8 @@ impl<'t, 'r> Drafts<'t, 'r> {
         let mut ids: HashMap<Cow<'t, str>, (Cow<'t, str>, At)> = HashMap::with_capacity(components.left());
         // Reported once it is known which of them are copies.
         let mut twins: Vec<(usize, Problem)> = Vec::new();
+        let variant = self.variant.take();
+        let mut patches = variant.as_ref().map(Variant::patches).unwrap_or_default();
         self.report(components.typos(), None, problems, warnings);
         while let Some(mut component) = components.next(problems) {
             let mut twin = None;
@@ -131,6 +135,13 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 // Reserved exactly, so that nothing is moved later, and only once there is room for at least one.
                 self.semantic.reserve_exact(components.left() + 1);
             }
+            if !patches.is_empty() {
+                let (configured, rule) = component.naming();
+                let name = manifest::choose(&component.name, &configured, &rule)
+                    .map(|it| it.name().to_owned())
+                    .unwrap_or_default();
+                patches.apply(&mut component, (&name, default_namespace), problems, budget)?;
+            }
             let displayed = !component.name.is_empty();
             let mut check = Check {
                 component: &mut component,
@@ -155,6 +166,10 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 clusters: None,
                 left_out: Vec::new(),
             });
+        }
+        // A file that cannot be read may have their objects.
+        if problems.is_empty() {
+            patches.report_misses(problems);
         }
         drop(ids);
         self.scopes();
@@ -372,7 +387,21 @@ impl Draft<'_, '_> {
     }
 }
 
-impl Component<'_> {
+impl<'t> Component<'t> {
+    /// Returns the name in its configuration, and the rule for the names of its kind.
+    fn naming(&self) -> (Cow<'t, str>, Rule) {
+        let configured = self.configuration.get("metadata").and_then(|metadata| metadata.get(&["name"]));
+        let configured = match configured.map(|node| &node.value) {
+            Some(Value::String(name)) => name.clone(),
+            _ => Cow::Borrowed(""),
+        };
+        let rule = Rule::of(manifest::group(&self.api_version), &self.kind, |keys| {
+            let text = self.configuration.get("spec")?.get(keys).and_then(Node::as_str);
+            text.filter(|text| !text.is_empty()).map(str::to_owned)
+        });
+        (configured, rule)
+    }
+
     pub(super) fn warning(&self, field: impl Into<Location>, code: Code, message: String) -> Warning {
         self.warning_at(self.path(field), code, message)
     }
@@ -614,15 +643,7 @@ impl<'t> Check<'t, '_, '_> {
     }
 
     fn name(&mut self, direct: bool) -> Cow<'t, str> {
-        let configured = self.component.configuration.get("metadata").and_then(|metadata| metadata.get(&["name"]));
-        let configured = match configured.map(|node| &node.value) {
-            Some(Value::String(name)) => name.clone(),
-            _ => Cow::Borrowed(""),
-        };
-        let rule = Rule::of(manifest::group(&self.component.api_version), &self.component.kind, |keys| {
-            let text = self.component.configuration.get("spec")?.get(keys).and_then(Node::as_str);
-            text.filter(|text| !text.is_empty()).map(str::to_owned)
-        });
+        let (configured, rule) = self.component.naming();
         let Some(chosen) = manifest::choose(&self.component.name, &configured, &rule) else {
             if self.component.name.is_missing() {
                 let generated = self.component.configuration.get("metadata").and_then(|it| it.get(&["generateName"]));

@@ -44,7 +44,7 @@ impl Warnings {
         if let Some(text) = text {
             let mut places = text.places();
             for warning in warnings.iter_mut().filter(|warning| warning.has_position()) {
-                warning.place = Some(origins.within_file(warning.at, places.find(warning.at)));
+                warning.place = origins.within_file(warning.at, Some(places.find(warning.at)));
             }
         }
         if left_out > 0 {

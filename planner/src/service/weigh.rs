@@ -22,6 +22,10 @@ enum Shape {
     List,
     Registry,
     Registrant,
+    FleetInput,
+    Fleet,
+    /// A cluster or an override of a fleet.
+    OfFleet,
     /// Any message whose fields hold no messages.
     Flat,
 }
@@ -40,6 +44,8 @@ const LEAF: usize = 11 * (size_of::<String>() + size_of::<Value>()) + 64;
 const REGISTRANT: usize = GROWING * size_of::<Registrant>() + 500;
 /// Size of a model, and of its copy in the planner's own registry type.
 const MODEL: usize = GROWING * size_of::<Model>() + 700;
+/// Size of a part of a fleet, and of its copy in JSON.
+const OF_FLEET: usize = 800;
 /// Size assumed for an unknown field.
 const OTHER: usize = 200;
 
@@ -96,6 +102,10 @@ fn part(shape: Shape, field: u32) -> (usize, Shape) {
         (Shape::Registry, 2) => (MODEL, Shape::Flat),
         (Shape::Registrant, 4) => (0, Shape::Value),
         (Shape::Registry, 3) | (Shape::Registrant, _) => (0, Shape::Flat),
+        (Shape::Request, 19) => (0, Shape::FleetInput),
+        (Shape::FleetInput, 2) => (0, Shape::Fleet),
+        (Shape::Fleet, _) => (OF_FLEET, Shape::OfFleet),
+        (Shape::OfFleet, _) => (OF_FLEET, Shape::Flat),
         _ => (OTHER, Shape::Flat),
     }
 }

@@ -22,7 +22,7 @@ impl User {
     }
 
     /// Writes the chart in the folder `chart`, or changes files of it.
-    fn chart(&self, files: &[(&str, &str)]) {
+    pub(crate) fn chart(&self, files: &[(&str, &str)]) {
         for (name, text) in [("Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\n")].iter().chain(files) {
             let path = self.folder.path().join("chart").join(name);
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();

@@ -22,6 +22,7 @@ mod edits;
 mod embedded;
 mod faults;
 mod fields;
+mod fleets;
 mod grpcurl;
 mod high_availability;
 mod instructions;

@@ -1,0 +1,106 @@
+//! `--fleet`: finds the contexts of a fleet, and gives the clusters with the same overrides a request of their own.
+
+use std::{
+    fs,
+    io::Read as _,
+    path::{Path, PathBuf},
+};
+
+use switchyard_planner::{
+    budget::Budget,
+    convert::on_clusters,
+    fleet::{self, Invalid},
+};
+use switchyard_proto::v1::{self, PlanRequest, fleet_input::Source};
+use tokio::task::spawn_blocking;
+
+use super::show_problems;
+use crate::{
+    args,
+    connect::{Executor, Planner},
+    error::Error,
+    input,
+    render::Screen,
+};
+
+/// A request for some clusters, and their files with values for a chart.
+pub(super) type Variant = (PlanRequest, Vec<PathBuf>);
+
+pub(super) struct Fleet<'a> {
+    fleet: fleet::Fleet,
+    file: v1::File,
+    path: &'a Path,
+    /// Whether the command applies `values`, or needs none because it has no files.
+    takes_values: bool,
+    is_json: bool,
+    screen: &'a Screen,
+}
+
+impl<'a> Fleet<'a> {
+    /// Returns `None` without the flag.
+    pub(super) async fn read(
+        input: &'a args::Input,
+        planner: &Planner,
+        is_json: bool,
+        screen: &'a Screen,
+    ) -> Result<Option<Self>, Error> {
+        let Some(path) = input.fleet.as_deref() else { return Ok(None) };
+        if path == Path::new("-") {
+            return Err(Error::Usage("--fleet takes a file, not standard input".into()));
+        }
+        if !planner.has_feature("fleet").await? {
+            return Err(Error::Usage(
+                "the server of --planner would ignore --fleet; upgrade it, or leave --planner out".into(),
+            ));
+        }
+        let owned = path.to_owned();
+        let content =
+            spawn_blocking(move || input::content(&owned)).await.map_err(|error| Error::System(error.into()))??;
+        let file = v1::File { name: path.display().to_string(), content: content.into(), keep: false };
+        let fleet = fleet::Fleet::read(&file.name, &file.content, &Budget::of_document(file.content.len()));
+        let fleet =
+            fleet.map_err(|it| show_problems(&it.into_problems(), std::slice::from_ref(&file), is_json, screen))?;
+        let takes_values = input.is_empty() || crate::chart::named(input)?.is_some();
+        Ok(Some(Self { fleet, file, path, takes_values, is_json, screen }))
+    }
+
+    /// Returns what stands for the clusters where no kubeconfig is read.
+    pub(super) fn names(&self) -> Vec<String> {
+        self.fleet.names()
+    }
+
+    pub(super) async fn contexts(&self, executor: &Executor) -> Result<Vec<String>, Error> {
+        self.fleet.members(&executor.all_contexts().await?).map_err(|it| self.show(it))
+    }
+
+    fn split(&self, mut request: PlanRequest) -> Result<Vec<Variant>, Error> {
+        request.fleet =
+            Some(v1::FleetInput { source: Some(Source::File(self.file.clone())), values_applied: self.takes_values });
+        let readable = |name: &str| {
+            // With `./` before it, helm takes no name for a URL or for its standard input.
+            let path = Path::new(".").join(self.path).with_file_name(name);
+            let read = fs::File::open(&path).and_then(|mut file| file.read(&mut [0]));
+            read.map_err(|error| format!("cannot read {}: {error}", path.display())).map(|_| path)
+        };
+        let variant = |clusters: Vec<String>| {
+            let values = self.fleet.values(&clusters[0], readable)?;
+            Ok((on_clusters(&request, clusters), values))
+        };
+        self.fleet
+            .groups(&request.clusters, self.takes_values)
+            .and_then(|all| all.into_iter().map(variant).collect())
+            .map_err(|it| self.show(it))
+    }
+
+    fn show(&self, invalid: Invalid) -> Error {
+        show_problems(&invalid.into_problems(), std::slice::from_ref(&self.file), self.is_json, self.screen)
+    }
+}
+
+/// Returns the request as it is if there is no fleet.
+pub(super) fn variants(fleet: Option<&Fleet<'_>>, request: PlanRequest) -> Result<Vec<Variant>, Error> {
+    match fleet {
+        Some(fleet) => fleet.split(request),
+        None => Ok(vec![(request, Vec::new())]),
+    }
+}

@@ -1,0 +1,150 @@
+//! A fleet: which labels a cluster has, and which overrides it gets. Pure. The `switchyard` command reads it too, for its contexts and
+//! for the values of a chart.
+
+mod merge;
+pub(crate) mod patch;
+mod read;
+mod selector;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use wildmatch::WildMatchPattern;
+
+use self::patch::Patch;
+use crate::files::{FleetFile, Origins};
+use crate::problem::{Kind, Problem, quoted};
+use crate::text::At;
+
+/// Names of contexts may have a `?`, so only `*` is special.
+type Pattern = WildMatchPattern<'*', '\0'>;
+
+pub struct Fleet {
+    pub(crate) file: Arc<FleetFile>,
+    entries: Vec<Entry>,
+    /// Positions in `entries`. No earlier pattern matches one of these names.
+    by_name: HashMap<String, usize>,
+    patterns: Vec<(Pattern, usize)>,
+    overrides: Vec<Override>,
+}
+
+/// An item of `clusters`.
+struct Entry {
+    name: String,
+    at: At,
+    labels: HashMap<String, String>,
+    /// Positions of the overrides that select it.
+    overrides: Vec<u16>,
+}
+
+struct Override {
+    patches: Vec<Patch>,
+    values: Vec<(String, At)>,
+}
+
+/// Problems of a fleet, with their lines and columns.
+#[derive(Debug)]
+pub struct Invalid {
+    pub(crate) problems: Vec<Problem>,
+    pub(crate) origins: Origins,
+}
+
+/// The patches for some clusters.
+#[derive(Clone)]
+pub(crate) struct Variant {
+    pub(crate) fleet: Arc<Fleet>,
+    /// One of the clusters.
+    pub(crate) cluster: String,
+}
+
+fn problem(field: impl Into<String>, at: At, message: impl Into<String>) -> Problem {
+    Problem::new(Kind::NotADesign, field, at, message)
+}
+
+impl Fleet {
+    /// Returns the names and patterns as they are written. Each can stand for its clusters.
+    pub fn names(&self) -> Vec<String> {
+        self.entries.iter().map(|it| it.name.clone()).collect()
+    }
+
+    /// Returns those of `contexts` that are in the fleet, in its order. An entry that has none is most likely misspelled.
+    pub fn members(&self, contexts: &[String]) -> Result<Vec<String>, Invalid> {
+        let mut members = vec![Vec::new(); self.entries.len()];
+        contexts
+            .iter()
+            .filter_map(|it| Some((self.position(it)?, it)))
+            .for_each(|(ix, it)| members[ix].push(it.clone()));
+        let unused = self.entries.iter().enumerate().filter(|(ix, _)| members[*ix].is_empty());
+        let advice = "correct it, or choose a part of the fleet with --context";
+        self.check(unused.map(|(ix, it)| {
+            problem(
+                format!("clusters[{ix}].name"),
+                it.at,
+                format!("{} matches no context that you can use; {advice}", quoted(&it.name)),
+            )
+        }))?;
+        Ok(members.concat())
+    }
+
+    /// Groups clusters by their overrides, in their own order. `values_applied` states that the caller takes care of values.
+    pub fn groups(&self, clusters: &[String], values_applied: bool) -> Result<Vec<Vec<String>>, Invalid> {
+        let strangers = clusters.iter().filter(|it| self.position(it).is_none());
+        self.check(strangers.map(|it| {
+            problem("clusters", At::FLEET, format!("cluster {} is not in the fleet; add it to `clusters`", quoted(it)))
+        }))?;
+        let (mut groups, mut positions) = (Vec::<Vec<String>>::new(), HashMap::new());
+        for cluster in clusters {
+            let position = *positions.entry(self.overrides_of(cluster)).or_insert(groups.len());
+            groups.resize_with(positions.len(), Vec::new);
+            groups[position].push(cluster.clone());
+        }
+        let used = groups.iter().flat_map(|it| self.overrides_of(&it[0])).filter(|_| !values_applied);
+        let with_values = used.filter_map(|&ix| Some((ix, self.overrides[usize::from(ix)].values.first()?.1))).take(1);
+        self.check(with_values.map(|(ix, at)| {
+            problem(format!("overrides[{ix}]"), at, "`values` are for a chart, and the input is none; use `patches`")
+        }))?;
+        Ok(groups)
+    }
+
+    /// Returns the files with values for a cluster, as they are written. `read` fails with the reason why one cannot be used.
+    pub fn values<T>(&self, cluster: &str, read: impl Fn(&str) -> Result<T, String>) -> Result<Vec<T>, Invalid> {
+        let all = self
+            .overrides_of(cluster)
+            .iter()
+            .flat_map(|&ix| self.overrides[usize::from(ix)].values.iter().map(move |it| (ix, it)));
+        all.map(|(ix, (name, at))| {
+            read(name).map_err(|why| self.invalid(vec![problem(format!("overrides[{ix}]"), *at, why)]))
+        })
+        .collect()
+    }
+
+    fn position(&self, cluster: &str) -> Option<usize> {
+        self.by_name
+            .get(cluster)
+            .or_else(|| self.patterns.iter().find(|it| it.0.matches(cluster)).map(|it| &it.1))
+            .copied()
+    }
+
+    fn overrides_of(&self, cluster: &str) -> &[u16] {
+        self.position(cluster).map_or(&[], |ix| &self.entries[ix].overrides)
+    }
+
+    fn check(&self, problems: impl IntoIterator<Item = Problem>) -> Result<(), Invalid> {
+        let problems: Vec<_> = problems.into_iter().take(read::MAX_PROBLEMS).collect();
+        if problems.is_empty() { Ok(()) } else { Err(self.invalid(problems)) }
+    }
+
+    fn invalid(&self, mut problems: Vec<Problem>) -> Invalid {
+        let origins = Origins::default().with_fleet(Some(self.file.clone()));
+        problems.sort_by_key(|it| it.at);
+        problems.iter_mut().for_each(|it| origins.localize(it));
+        Invalid { problems, origins }
+    }
+}
+
+impl Variant {
+    pub(crate) fn patches(&self) -> patch::Patches<'_> {
+        let overrides = self.fleet.overrides_of(&self.cluster).iter();
+        overrides.flat_map(|&ix| &self.fleet.overrides[usize::from(ix)].patches).collect()
+    }
+}

@@ -1,0 +1,215 @@
+//! Fleets: selectors and patches beside kubectl, mistakes, and deployments with overrides.
+
+use futures::TryStreamExt as _;
+use serde_json::{Value, json};
+use switchyard_planner::embedded::{Embedded, Settings};
+use switchyard_proto::v1::{self, PlanRequest, fleet_input::Source, plan_response::Part, plan_step::Route};
+use switchyard_tests::{
+    client,
+    fault::Proxy,
+    sandbox::{Sandbox, Tool},
+};
+
+use crate::{
+    command::{User, config_map},
+    readme::examples,
+};
+
+const WEB: &str = "apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web, namespace: shop}
+spec:
+  replicas: 1
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec:
+      tolerations: [{key: a}, {key: b}]
+      volumes: [{name: a, emptyDir: {}}, {name: b, emptyDir: {}}]
+      containers:
+      - name: app
+        image: web:1
+        args: [a, b]
+        env: [{name: A, value: a}, {name: DEBUG, value: b}]
+        ports: [{containerPort: 80}, {containerPort: 81}]
+        volumeMounts: [{name: a, mountPath: /a}, {name: a, mountPath: /b}]
+      - {name: proxy, image: proxy:1}
+";
+const TWO: &str = "clusters:\n- {name: east, labels: {region: eu}}\n- {name: 'we*', labels: {region: us}}\n";
+
+/// Plans `WEB` with one override for clusters with these labels. Returns the header and the object of each plan.
+async fn planned(labels: &[Value], select: &str, merge: &str) -> Result<Vec<(v1::PlanHeader, Value)>, tonic::Status> {
+    let cluster = |(ix, it): (usize, &Value)| v1::FleetCluster {
+        name: format!("c{ix}"),
+        labels: serde_json::from_value(it.clone()).unwrap(),
+    };
+    let patches = vec![v1::Patch { target: "deployment.apps/web".into(), merge: merge.into() }];
+    let overrides = vec![v1::Override { select: select.into(), patches, values: Vec::new() }];
+    let fleet = v1::Fleet { clusters: labels.iter().enumerate().map(cluster).collect(), overrides };
+    let clusters = fleet.clusters.iter().map(|it| it.name.clone()).collect();
+    let fleet = Some(v1::FleetInput { source: Some(Source::Structured(fleet)), values_applied: false });
+    let request = PlanRequest { name: "shop".into(), clusters, fleet, ..client::deploy(WEB, &[]) };
+    let parts: Vec<_> = Embedded::new(Settings::default()).unwrap().plan(request).await?.try_collect().await?;
+    let plans = parts.chunks(3).map(|plan| {
+        let [Some(Part::Header(header)), Some(Part::Step(step)), Some(Part::Trailer(_))] =
+            [0, 1, 2].map(|ix| &plan[ix].part)
+        else {
+            panic!("{plan:?}")
+        };
+        assert_eq!(header.plan_id, switchyard_proto::digest::plan_id(header, std::slice::from_ref(step)));
+        let Some(Route::Direct(route)) = &step.route else { panic!("{step:?}") };
+        (header.clone(), serde_json::from_str(&route.manifest).unwrap())
+    });
+    Ok(plans.collect())
+}
+
+#[tokio::test]
+async fn selectors_choose_what_the_api_server_does() {
+    let (user, _) = User::of(Sandbox::shared().await.unwrap().east(), "selectors").await;
+    user.install(Tool::Kubectl, "kubectl").await;
+    let labels = [json!({"a": "x", "in.io/b": "y"}), json!({"a": "y"}), json!({"a": ""}), json!({})];
+    let maps = labels.iter().enumerate().map(|(ix, it)| {
+        json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": format!("c{ix}"), "labels": it}}).to_string()
+    });
+    user.write("all.json", &maps.collect::<String>());
+    user.run("kubectl create -f all.json").await.ends(0, &[]);
+    for select in
+        "a=x; a == x ;a!=x;a;!a;! a;a=;a in (x, y);a notin(x),a;a in (x,y),!in.io/b;a=z;a,;a in x;a=x y;=x;a=(x);!a=x"
+            .split(';')
+    {
+        let theirs =
+            user.run(&format!("kubectl get secrets -l '{select}' -o jsonpath='{{.items[*].metadata.name}}'")).await.out;
+        let plans = planned(&labels, select, "spec: {replicas: 6}").await.unwrap_or_default();
+        let ours = plans
+            .iter()
+            .find(|(_, object)| object["spec"]["replicas"] == 6)
+            .map(|(header, _)| header.clusters.join(" "));
+        assert_eq!(ours.unwrap_or_default(), theirs, "{select}");
+    }
+}
+
+#[tokio::test]
+async fn patches_merge_as_with_kubectl() {
+    let user = User::new("");
+    user.install(Tool::Kubectl, "kubectl").await;
+    user.write("web.yaml", WEB);
+    for pod in [
+        "containers: [{name: app, image: web:2, args: [c]}]",
+        "containers: [{name: app, env: [{name: A, value: null, valueFrom: {fieldRef: {fieldPath: metadata.name}}}]}]",
+        "containers: [{name: app, env: [{name: DEBUG, $patch: delete}], ports: [{containerPort: 81, name: b}]}]",
+        "containers: [{name: app, volumeMounts: [{mountPath: /b, name: b}]}, {name: proxy}, {name: new, image: new}]",
+        "containers: [{name: only, image: only}, {$patch: replace}]",
+        "tolerations: [{key: c}], volumes: [{name: b, emptyDir: null, secret: {secretName: b}}], hostNetwork: yes",
+    ] {
+        let merge = format!("spec: {{replicas: null, template: {{spec: {{{pod}}}}}}}");
+        let theirs = user.run(&format!("kubectl patch --local -f web.yaml -o json -p '{merge}'")).await;
+        let theirs: Value = serde_json::from_str(&theirs.ends(0, &[]).out).unwrap();
+        assert_eq!(planned(&[json!({"a": "x"})], "a", &merge).await.unwrap()[0].1["spec"], theirs["spec"], "{pod}");
+    }
+}
+
+#[tokio::test]
+async fn mistakes_have_their_line_and_no_cluster_is_contacted() {
+    let proxy = Proxy::before(Sandbox::shared().await.unwrap().east()).await.unwrap();
+    let user = User::new(&proxy.kubeconfig().to_string());
+    user.write("web.yaml", WEB);
+    let east = "clusters:\n- {name: east, labels: {region: eu}}\n";
+    let with = |line: &str| format!("{east}overrides:\n- {line}\n");
+    let patch = |target: &str, merge: &str| {
+        with(&format!("select: region\n  patches:\n  - target: {target}\n    merge: {merge}"))
+    };
+    for (fleet, place, part) in [
+        (String::new(), "1:1", "a map with `clusters`"),
+        ("clusters: []".into(), "1:1", "no clusters"),
+        (format!("{east}overides:\n- select: a\n"), "3:1", "unknown key \"overides\""),
+        (format!("{east}---\n{east}"), "4:1", "one document"),
+        (format!("{east}- name: east\n"), "3:9", "matches first"),
+        (TWO.into(), "3:10", "matches no context"),
+        (east.replace("eu", "no"), "2:33", "put it in quotes"),
+        (with("select: region=us"), "4:11", "matches no cluster"),
+        (with("select: regoin!=us"), "4:11", "no cluster has the label"),
+        (with("select: region is eu"), "4:11", "not a selector"),
+        (with("{select: region, values: [eu.yaml]}"), "4:29", "for a chart"),
+        (patch("web", "{}"), "6:13", "KIND/NAME"),
+        (patch("Deployment/prod/web", "{}"), "6:13", "did you mean \"Deployment/shop/web\""),
+        (patch("Deployment/web", "{metadata: {name: x}}"), "7:30", "cannot replace"),
+        (patch("Deployment/web", "{metadata: {labels: 1}}"), "7:32", "must be a map"),
+        (patch("Deployment/web", "{data: {password: planted, $patch: x}}"), "7:47", "only for"),
+    ] {
+        user.write("fleet.yaml", &fleet);
+        let ran = user.run("switchyard deploy -f web.yaml --name shop --fleet fleet.yaml --yes").await;
+        assert!(!ran.ends(2, &[]).notes(&[&format!("fleet.yaml:{place}"), part]).err.contains("planted"), "{ran:?}");
+    }
+    user.write("fleet.yaml", &patch("Deployment/web", "{spec: {replica: 6}}"));
+    user.run("switchyard validate -f web.yaml --fleet fleet.yaml --strict")
+        .await
+        .ends(2, &[])
+        .notes(&["fleet.yaml:7:", "replicas"]);
+    user.run("switchyard diff -f web.yaml --name shop --fleet fleet.yaml --context west")
+        .await
+        .ends(2, &[])
+        .notes(&["not in the fleet"]);
+    assert_eq!(proxy.count(|_| true), 0);
+
+    user.write("fleet.yaml", &examples("docs/fleets.md", "yaml")[0]);
+    user.run("switchyard validate -f web.yaml --fleet fleet.yaml --strict")
+        .await
+        .ends(0, &["on canary, prod-eu-*", "on prod-us-*"]);
+}
+
+/// Returns a user of both clusters, and a line that prints `data` of the ConfigMap `one` on each.
+async fn on_both(namespace: &str) -> (User, String) {
+    let user = User::new(&Sandbox::shared().await.unwrap().control_plane().kubeconfig().to_string());
+    user.install(Tool::Kubectl, "kubectl").await;
+    (
+        user,
+        format!(
+            "for it in east west; do kubectl --context $it -n {namespace} get configmap one -o jsonpath='{{.data.mode}};'; done"
+        ),
+    )
+}
+
+#[tokio::test]
+async fn each_cluster_keeps_its_overrides_through_diff_prune_and_rollback() {
+    let (user, modes) = on_both("fleet").await;
+    let fleet = |mode: &str| {
+        format!(
+            "{TWO}overrides:\n- {{select: region=us, patches: [{{target: ConfigMap/one, merge: {{data: {{mode: {mode}}}}}}}]}}"
+        )
+    };
+    let run = async |line: &str| user.run(&format!("switchyard {line} --fleet fleet.yaml --name fleet -n fleet")).await;
+    user.write("fleet.yaml", &fleet("first"));
+    user.write("app.yaml", &format!("{}---\n{}", config_map("one", "plain"), config_map("two", "plain")));
+    run("deploy -f app.yaml --create-namespace --yes").await.ends(0, &["2 created"]);
+    user.run(&modes).await.ends(0, &["plain;first;"]);
+    run("diff -f app.yaml").await.ends(0, &[]);
+
+    user.write("fleet.yaml", &fleet("second"));
+    run("diff -f app.yaml --context east").await.ends(0, &[]);
+    run("diff -f app.yaml").await.ends(1, &["second"]);
+    user.write("app.yaml", &config_map("one", "plain"));
+    assert_eq!(run("deploy -f app.yaml --prune --yes").await.ends(0, &[]).out.matches("1 deleted").count(), 2);
+    user.run(&modes).await.ends(0, &["plain;second;"]);
+    user.run("switchyard rollback --name fleet --context east,west --yes").await.ends(0, &[]);
+    user.run(&modes).await.ends(0, &["plain;first;"]);
+    run("undeploy --yes").await.ends(0, &[]);
+    assert_eq!(user.run(&modes).await.out, "");
+}
+
+#[tokio::test]
+async fn values_of_an_override_lie_between_those_of_files_and_of_set() {
+    let (user, modes) = on_both("fleet-chart").await;
+    user.install(Tool::Helm, "helm").await;
+    let template =
+        "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: one}\ndata:\n  mode: {{ .Values.a }}-{{ .Values.b }}\n";
+    user.chart(&[
+        ("templates/one.yaml", template),
+        ("../env/fleet.yaml", &format!("{TWO}overrides: [{{select: region=us, values: ['us,ca.yaml']}}]")),
+    ]);
+    user.write("all.yaml", "a: all");
+    let deploy = "switchyard deploy --chart chart --values all.yaml --set b=set --fleet env/fleet.yaml --name fleet-chart -n fleet-chart --create-namespace -y";
+    user.run(deploy).await.ends(2, &[]).notes(&["env/fleet.yaml:4:", "cannot read ./env/us,ca.yaml"]);
+    user.write("env/us,ca.yaml", "{a: us, b: us}");
+    user.run(deploy).await.ends(0, &[]);
+    user.run(&modes).await.ends(0, &["all-set;us-set;"]);
+}
