@@ -15,6 +15,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "switchyard/v1/executor_service.proto",
         "switchyard/v1/deployment_service.proto",
         "switchyard/v1/registry_service.proto",
+        "switchyard/v1/rollout_service.proto",
         "meshes/meshops.proto",
     ])?;
     let out = PathBuf::from(env::var("OUT_DIR")?);

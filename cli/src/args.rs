@@ -5,6 +5,7 @@ mod deployments;
 mod examples;
 mod output;
 mod registry;
+mod rollout;
 
 use std::{path::PathBuf, time::Duration};
 
@@ -21,6 +22,7 @@ pub(crate) use self::{
     deployments::{Clusters, List, Named},
     output::{Format, Output, PlanFormat, RunOutput},
     registry::{Import, Models, Registry},
+    rollout::{Reading, Rollout, Steering},
 };
 use crate::token::TokenFile;
 
@@ -100,6 +102,9 @@ pub(crate) enum Command {
     /// Show what would change, ask, and deploy an earlier revision, or the plan of an earlier run, again
     #[command(after_help = examples::ROLLBACK)]
     Rollback(Rollback),
+    /// Follow and steer the rollouts that `deploy --fleet` starts if the fleet has stages
+    #[command(subcommand, after_help = examples::ROLLOUT)]
+    Rollout(Rollout),
     /// List runs, newest first
     #[command(after_help = examples::RUNS)]
     Runs {
@@ -181,7 +186,7 @@ pub(crate) struct Input {
         help_heading = "Target"
     )]
     pub(crate) contexts: Vec<String>,
-    /// File that lists clusters, with labels and with overrides for some of them; --context then chooses among these
+    /// File that lists clusters, with their overrides and the stages of a rollout; --context then chooses among these
     #[arg(long, value_name = "FILE", help_heading = "Target")]
     pub(crate) fleet: Option<PathBuf>,
     /// Refuse keys that look misspelled or misplaced instead of warning; `validate` also refuses what does not match its schema
@@ -710,6 +715,7 @@ impl Command {
             Self::List(List { clusters, .. })
             | Self::Status { named: Named { clusters, .. }, .. }
             | Self::History(Named { clusters, .. }) => clusters.output.is_json(),
+            Self::Rollout(command) => command.is_json(),
             Self::Registry(Registry::List(flags)) => flags.output.is_json(),
             Self::Report { .. } | Self::Registry(Registry::Import(_)) | Self::Completion { .. } => false,
         }

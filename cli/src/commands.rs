@@ -7,6 +7,7 @@ mod fleet;
 mod from_helm;
 mod registry;
 mod rollback;
+mod rollout;
 mod runs;
 mod session;
 
@@ -34,7 +35,7 @@ const PLACEHOLDER: &str = "default";
 pub(crate) async fn run(command: Command, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
     match command {
         Command::Validate { input, output } => {
-            for Plan { header, .. } in interruptible(stop, plan_only(&input, true, output.is_json(), screen)).await? {
+            for Plan { header, .. } in interruptible(stop, plan_only(&input, true, output.is_json(), screen)).await?.0 {
                 let on = input
                     .fleet
                     .as_ref()
@@ -49,11 +50,17 @@ pub(crate) async fn run(command: Command, screen: &Screen, stop: &CancellationTo
             Ok(Exit::Done)
         }
         Command::Plan { input, output } => {
-            let plans = interruptible(stop, plan_only(&input, false, output == PlanFormat::Json, screen)).await?;
+            let (plans, strategy) =
+                interruptible(stop, plan_only(&input, false, output == PlanFormat::Json, screen)).await?;
             if plans.len() > 1 && matches!(output, PlanFormat::Mermaid | PlanFormat::Dot) {
                 return Err(Error::Usage(
                     "a picture shows one plan, and the fleet has several; choose a cluster with --context".into(),
                 ));
+            }
+            match (strategy, output) {
+                (Some(strategy), PlanFormat::Text) => screen.result(&render::rollout::strategy(&strategy)),
+                (Some(strategy), PlanFormat::Json) => screen.result(&json::line("strategy", &strategy)),
+                _ => {}
             }
             plans.into_iter().for_each(|plan| show_plan(plan, &input, output, screen));
             Ok(Exit::Done)
@@ -76,6 +83,7 @@ pub(crate) async fn run(command: Command, screen: &Screen, stop: &CancellationTo
         }
         Command::History(named) => deployments::run(deployments::Task::History(named), screen, stop).await,
         Command::Rollback(flags) => rollback::run(&flags, screen, stop).await,
+        Command::Rollout(command) => Box::pin(rollout::run(command, screen, stop)).await,
         Command::Runs { filters, history, output } => {
             let executor = interruptible(stop, Executor::history(&history, screen)).await?;
             let ended = interruptible(stop, runs::list(&executor, &filters, output, screen)).await;
@@ -168,7 +176,7 @@ async fn plan_only(
     check_schemas: bool,
     is_json: bool,
     screen: &Screen,
-) -> Result<Vec<Plan>, Error> {
+) -> Result<(Vec<Plan>, Option<v1::Strategy>), Error> {
     let (chart, files) = match crate::chart::named(input)? {
         Some(reference) => (Some(Chart::fetch(reference, &input.chart, None, None).await?), Vec::new()),
         None => (None, read(input).await?),
@@ -180,6 +188,9 @@ async fn plan_only(
         Some(fleet) => fleet.names(),
         None => vec![PLACEHOLDER.into()],
     };
+    // What a percentage comes to depends on the contexts that a pattern matches.
+    let strategy =
+        fleet.as_ref().filter(|_| !clusters.iter().any(|it| it.contains('*'))).and_then(|it| it.strategy(&clusters));
     let (all, mut plans) = (input.request(files, clusters, input.namespace.clone().unwrap_or_default()), Vec::new());
     for (mut request, overrides) in fleet::variants(fleet.as_ref(), PlanRequest { check_schemas, ..all })? {
         if let Some(chart) = &chart {
@@ -198,7 +209,7 @@ async fn plan_only(
         }
         plans.push(show_findings(planned, &request, is_json, screen)?);
     }
-    Ok(plans)
+    Ok((plans, strategy))
 }
 
 async fn plan(planner: &Planner, request: &PlanRequest, is_json: bool, screen: &Screen) -> Result<Plan, Error> {

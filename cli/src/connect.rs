@@ -14,6 +14,7 @@ use switchyard_proto::v1::{
     ExecutorServiceGetCapabilitiesRequest, PlannerServiceGetCapabilitiesRequest,
     deployment_service_client::DeploymentServiceClient, executor_service_client::ExecutorServiceClient,
     planner_service_client::PlannerServiceClient, registry_service_client::RegistryServiceClient,
+    rollout_service_client::RolloutServiceClient,
 };
 use switchyard_service::{program, status::ExtendedReason, telemetry};
 use tonic::{
@@ -46,6 +47,7 @@ pub(crate) enum Planner {
 pub(crate) struct Executor {
     pub(crate) client: Client,
     pub(crate) deployments: DeploymentServiceClient<Transport>,
+    pub(crate) rollouts: RolloutServiceClient<Transport>,
     embedded: Option<Embedded>,
 }
 
@@ -155,6 +157,7 @@ impl Executor {
     fn new(transport: Transport, embedded: Option<Embedded>) -> Self {
         let deployments = DeploymentServiceClient::new(transport.clone()).max_decoding_message_size(MAX_BYTES);
         Self {
+            rollouts: RolloutServiceClient::new(transport.clone()).max_decoding_message_size(MAX_BYTES),
             client: ExecutorServiceClient::new(transport).max_decoding_message_size(MAX_BYTES),
             deployments,
             embedded,

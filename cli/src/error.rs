@@ -16,6 +16,10 @@ pub(crate) enum Exit {
     Refused = 3,
     Failed = 4,
     Indeterminate = 5,
+    /// A rollout waits for a person.
+    Waiting = 6,
+    /// A rollout has passed all stages, with failures within their budgets.
+    WithinBudget = 7,
     Interrupted = 130,
 }
 
@@ -89,6 +93,11 @@ impl Error {
     /// Returns what to do about a service that does not let the caller in.
     pub(crate) fn hint(&self) -> Option<&'static str> {
         let (Self::Refused(status) | Self::Lost { status, .. }) = self else { return None };
+        if status.code() == Code::Aborted && status.get_details_error_info()?.metadata.contains_key("rollout_id") {
+            return Some(
+                "`switchyard rollout status ID` shows that rollout, and `switchyard rollout abort ID` ends it",
+            );
+        }
         match reason(status)? {
             ExtendedReason::Unauthenticated => Some(
                 "pass a current token for the service's audience with --token-file, or a client certificate with \

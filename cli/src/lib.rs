@@ -15,6 +15,7 @@ mod kustomize;
 mod lines;
 mod plan;
 mod program;
+mod rollout;
 mod run;
 mod store;
 mod token;

@@ -47,6 +47,8 @@ pub(crate) async fn plan(planner: &Planner, request: PlanRequest) -> Result<Plan
     let damaged = |error| Refusal::Status(Status::data_loss(format!("the planner's response is damaged: {error}")));
     loop {
         match responses.try_next().await {
+            // The command plans each variant alone, and makes the strategy for all of them.
+            Ok(Some(response)) if response.strategy.is_some() => {}
             Ok(Some(response)) => match response.part {
                 Some(Part::Problem(problem)) => problems.push(problem),
                 Some(Part::Encoded(part)) => {

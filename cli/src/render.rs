@@ -8,6 +8,7 @@ pub(crate) mod json;
 mod live;
 mod markdown;
 mod models;
+pub(crate) mod rollout;
 mod screen;
 mod summary;
 mod tables;
@@ -16,13 +17,16 @@ mod text;
 use switchyard_proto::v1::{ExecuteResponse, PlanStep};
 
 use self::markdown::markdown;
-pub use self::{changes::changes, findings::refusal, live::Live, screen::Screen, summary::summary, tables::plan};
+pub use self::{
+    changes::changes, findings::refusal, live::Live, rollout::LiveRollout, screen::Screen, summary::summary,
+    tables::plan,
+};
 pub(crate) use self::{
     changes::question,
     deployments::{deployments, history, status},
     findings::{caution, error, problem, quotation, remark, valid, warning},
     models::models,
-    tables::runs,
+    tables::{runs, time},
 };
 use crate::{args::Format, events::Events};
 

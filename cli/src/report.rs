@@ -4,6 +4,7 @@ mod changes;
 mod failures;
 mod graph;
 mod notes;
+pub(crate) mod rollout;
 mod run;
 mod timeline;
 

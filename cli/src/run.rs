@@ -20,10 +20,10 @@ use crate::{
 };
 
 /// How long a lost connection is tried again: long enough for another executor to take the run over.
-const RECONNECT: Duration = Duration::from_secs(120);
+pub(crate) const RECONNECT: Duration = Duration::from_secs(120);
 /// A stream that was open for this long has worked, even if the run was silent.
 const STEADY: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(500);
+pub(crate) const PAUSE: Duration = Duration::from_millis(500);
 const CANCELLED: &str = "interrupted on the command line";
 
 /// What Execute or Compare is sent.
@@ -107,13 +107,13 @@ pub(crate) async fn follow(
 }
 
 /// Tells a failure of the connection from a response of the executor, which always has a reason.
-fn is_lost(status: &Status) -> bool {
+pub(crate) fn is_lost(status: &Status) -> bool {
     let codes = [Code::Unavailable, Code::Unknown, Code::Internal, Code::Cancelled, Code::DataLoss];
     codes.contains(&status.code()) && status.get_details_error_info().is_none()
 }
 
 /// Reports whether the executor is shutting down, or without its store or auth cluster, so that a later call may succeed.
-fn is_passing(status: &Status) -> bool {
+pub(crate) fn is_passing(status: &Status) -> bool {
     status.code() == Code::Unavailable && status.get_details_error_info().is_some()
 }
 

@@ -28,6 +28,7 @@ mod resumed;
 mod rights;
 mod rollback;
 mod share;
+mod soak;
 pub(crate) mod status;
 mod task;
 mod wait;

@@ -5,9 +5,10 @@
 //! Clusters keep a [`record`] of each run, which [`deployments`] reads.
 //!
 //! With a store ([`history`]), executors hold [`claims`] on their runs, and a run can change hands ([`takeover`]). One poll
-//! ([`upkeep`]) serves all who read the runs of other executors ([`tail`]).
+//! ([`upkeep`]) serves all who read the runs of other executors ([`tail`]). [`rollouts`] start runs of their own ([`child`]).
 
 pub(crate) mod callers;
+mod child;
 mod claims;
 pub(crate) mod deployments;
 mod error;
@@ -21,6 +22,7 @@ pub(crate) mod preflight;
 mod queries;
 mod record;
 mod request;
+pub(crate) mod rollouts;
 pub(crate) mod runs;
 mod start;
 mod state;

@@ -12,6 +12,7 @@ mod kubernetes;
 mod mask;
 mod plan;
 mod policy;
+mod rollout;
 mod run;
 mod store;
 mod telemetry;

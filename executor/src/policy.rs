@@ -5,6 +5,7 @@ pub(crate) mod deletion;
 pub(crate) mod deployment;
 pub(crate) mod diff;
 pub(crate) mod fields;
+mod hook_record;
 pub(crate) mod hooks;
 pub(crate) mod managed_fields;
 pub(crate) mod ownership;

@@ -1,4 +1,4 @@
-//! Runs in a database, SQLite or PostgreSQL: their plans and events, and which executor owns them.
+//! Runs and rollouts in a database, SQLite or PostgreSQL: their plans and events, and which executor owns them.
 //!
 //! Of the executor, this module knows only the contract's messages. Every statement has a time limit. Dropping a call
 //! rolls its transaction back, unless the commit has been sent.
@@ -18,6 +18,8 @@ mod plans;
 mod pool;
 mod postgres;
 mod read;
+pub(crate) mod rollouts;
+pub(crate) mod tasks;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -79,6 +81,8 @@ pub(crate) struct NewRun {
     pub(crate) plan: Plan,
     /// Erased when the run ends.
     pub(crate) secrets: Bytes,
+    /// The task of a rollout that it is for, and the checkpoints that it begins with.
+    pub(crate) parent: Option<(tasks::Task, Vec<Bytes>)>,
 }
 
 /// The runs that a caller may see: its own, and those whose contexts are recorded and all among `contexts`.
@@ -102,7 +106,7 @@ pub(crate) struct Batch {
     pub(crate) events: Vec<Kept<v1::ExecuteResponse>>,
     /// Number of checkpoints before `checkpoints`.
     pub(crate) first_checkpoint: u64,
-    /// Erased when the run ends.
+    /// Erased when the run ends, or its rollout.
     pub(crate) checkpoints: Vec<Bytes>,
     pub(crate) end: Option<End>,
 }
@@ -165,7 +169,7 @@ fn millis(duration: Duration) -> i64 {
 }
 
 /// Stands for a caller's texts in an index, which takes neither every length nor every character.
-fn digest(texts: &[&str]) -> [u8; 16] {
+pub(crate) fn digest(texts: &[&str]) -> [u8; 16] {
     let mut context = ring::digest::Context::new(&ring::digest::SHA256);
     for text in texts {
         context.update(&(text.len() as u64).to_be_bytes());

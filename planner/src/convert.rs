@@ -387,7 +387,7 @@ impl IntoIterator for Parts {
             .chain(steps.into_iter().map(Part::Step))
             .chain(std::iter::once(Part::Trailer(trailer)));
         let sent = move |part| if encoded { self::encoded(part) } else { part };
-        Box::new(parts.map(move |part| v1::PlanResponse { part: Some(sent(part)) }))
+        Box::new(parts.map(move |part| v1::PlanResponse { part: Some(sent(part)), strategy: None }))
     }
 }
 

@@ -1,17 +1,20 @@
-//! A fleet: which labels a cluster has, and which overrides it gets. Pure. The `switchyard` command reads it too, for its contexts and
-//! for the values of a chart.
+//! A fleet: which labels a cluster has, which overrides it gets, and in which stage it is. Pure. The `switchyard` command reads it
+//! too, for its contexts and for the values of a chart.
 
 mod merge;
 pub(crate) mod patch;
 mod read;
 mod selector;
+mod stage;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use switchyard_proto::v1;
 use wildmatch::WildMatchPattern;
 
 use self::patch::Patch;
+use self::stage::Stage;
 use crate::files::{FleetFile, Origins};
 use crate::problem::{Kind, Problem, quoted};
 use crate::text::At;
@@ -26,6 +29,8 @@ pub struct Fleet {
     by_name: HashMap<String, usize>,
     patterns: Vec<(Pattern, usize)>,
     overrides: Vec<Override>,
+    stages: Vec<Stage>,
+    on_failure: v1::OnStageFailure,
 }
 
 /// An item of `clusters`.
@@ -35,6 +40,7 @@ struct Entry {
     labels: HashMap<String, String>,
     /// Positions of the overrides that select it.
     overrides: Vec<u16>,
+    stage: Option<usize>,
 }
 
 struct Override {
@@ -83,6 +89,7 @@ impl Fleet {
                 format!("{} matches no context that you can use; {advice}", quoted(&it.name)),
             )
         }))?;
+        members.iter_mut().for_each(|all| all.sort_by(|one, other| natural(one).cmp(natural(other))));
         Ok(members.concat())
     }
 
@@ -118,6 +125,21 @@ impl Fleet {
         .collect()
     }
 
+    /// Returns the stages that have some of these clusters; `None` if the fleet has no stages.
+    pub fn strategy(&self, clusters: &[String]) -> Option<v1::Strategy> {
+        let (mut members, mut without_stage) = (vec![Vec::new(); self.stages.len()], Vec::new());
+        for cluster in clusters {
+            let stage = self.position(cluster).and_then(|ix| self.entries[ix].stage);
+            stage.map_or(&mut without_stage, |ix| &mut members[ix]).push(cluster.clone());
+        }
+        let stages = self.stages.iter().zip(members).filter(|(_, it)| !it.is_empty()).map(|(stage, it)| stage.with(it));
+        (!self.stages.is_empty()).then(|| v1::Strategy {
+            stages: stages.collect(),
+            on_failure: self.on_failure.into(),
+            without_stage,
+        })
+    }
+
     fn position(&self, cluster: &str) -> Option<usize> {
         self.by_name
             .get(cluster)
@@ -147,4 +169,10 @@ impl Variant {
         let overrides = self.fleet.overrides_of(&self.cluster).iter();
         overrides.flat_map(|&ix| &self.fleet.overrides[usize::from(ix)].patches).collect()
     }
+}
+
+/// Returns a key by which `eu-9` comes before `eu-10`.
+fn natural(name: &str) -> impl Iterator<Item = (usize, &[u8])> {
+    let parts = name.as_bytes().chunk_by(|one, other| one.is_ascii_digit() == other.is_ascii_digit());
+    parts.map(|it| (if it[0].is_ascii_digit() { it.len() } else { 0 }, it))
 }

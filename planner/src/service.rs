@@ -140,7 +140,9 @@ impl Planner {
             Err(Refused { status, .. }) => return Err(status),
         };
         drop(stop_on_drop);
-        let held = parts.into_iter().flatten().map(move |part| {
+        let (strategy, plans) = parts;
+        let strategy = strategy.map(|it| PlanResponse { part: None, strategy: Some(it) });
+        let held = strategy.into_iter().chain(plans.into_iter().flatten()).map(move |part| {
             // The memory is released when the last part has been sent.
             let _held = &budget;
             Ok(part)
@@ -162,7 +164,7 @@ impl Drop for StopOnDrop {
 pub type PlanStream = Pin<Box<dyn Stream<Item = Result<PlanResponse, Status>> + Send>>;
 
 fn part(problem: v1::Problem) -> PlanResponse {
-    PlanResponse { part: Some(v1::plan_response::Part::Problem(problem)) }
+    PlanResponse { part: Some(v1::plan_response::Part::Problem(problem)), strategy: None }
 }
 
 /// The status of a refused request, and the refusal behind it when it may be sent as separate parts.
@@ -183,18 +185,18 @@ impl Refused {
     }
 }
 
-/// Returns a plan for each group of clusters with the same overrides, or none at all.
+/// Returns the stages, and a plan for each group of clusters with the same overrides, or none at all.
 fn plans(
     mut request: PlanRequest,
     own: &Registry,
     limits: Limits,
     traceparent: String,
     budget: &Budget,
-) -> Result<Vec<Parts>, Refused> {
+) -> Result<(Option<v1::Strategy>, Vec<Parts>), Refused> {
     // A wrong number of clusters is refused as without a fleet.
     let fleet = request.fleet.take().filter(|_| (1..=convert::MOST_CLUSTERS).contains(&request.clusters.len()));
     let Some(v1::FleetInput { source, values_applied }) = fleet else {
-        return Ok(vec![plan(request, None, own, limits, traceparent, budget)?]);
+        return Ok((None, vec![plan(request, None, own, limits, traceparent, budget)?]));
     };
     let invalid = |it: Invalid| Refused::of(it.into_refusal(), budget);
     let spend = |bytes| {
@@ -220,7 +222,8 @@ fn plans(
         )?;
         all.push(parts);
     }
-    Ok(all)
+    let deploys = matches!(request.operation(), v1::Operation::Deploy | v1::Operation::Unspecified);
+    Ok((fleet.strategy(&request.clusters).filter(|_| deploys), all))
 }
 
 fn plan(

@@ -190,7 +190,9 @@ async fn problems(server: &mut Server, request: v1::PlanRequest) -> (Vec<v1::Pro
     let mut found = Vec::new();
     loop {
         match stream.message().await {
-            Ok(Some(v1::PlanResponse { part: Some(v1::plan_response::Part::Problem(problem)) })) => found.push(problem),
+            Ok(Some(v1::PlanResponse { part: Some(v1::plan_response::Part::Problem(problem)), .. })) => {
+                found.push(problem)
+            }
             Ok(other) => panic!("expected a problem, not {other:?}"),
             Err(status) => return (found, status),
         }

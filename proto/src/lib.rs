@@ -50,6 +50,12 @@ pub const MAX_HISTORY: u32 = 100;
 /// Maximum length of `RunOptions.app_version`, in bytes.
 pub const MAX_APP_VERSION: usize = 253;
 
+/// Maximum number of stages of a rollout.
+pub const MAX_STAGES: usize = 100;
+
+/// Longest soak of a stage.
+pub const LONGEST_SOAK: std::time::Duration = std::time::Duration::from_secs(30 * 24 * 60 * 60);
+
 /// Descriptors of both packages and their imports, for gRPC reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptor.bin"));
 
@@ -61,7 +67,7 @@ mod tests {
     #[test]
     fn every_file_of_ours_names_its_packages() {
         let ours: Vec<_> = pool().files().filter(|file| file.package_name() == "switchyard.v1").collect();
-        assert_eq!(ours.len(), 6);
+        assert_eq!(ours.len(), 8);
         for file in ours {
             let options = file.file_descriptor_proto().options.clone().unwrap_or_default();
             assert!(options.go_package().ends_with("/switchyard/v1;switchyardv1"), "{}", file.name());

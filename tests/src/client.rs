@@ -10,7 +10,7 @@ use futures::{StreamExt as _, future, stream};
 use switchyard_proto::v1::{
     self, Cancel, ClusterAccess, ExecuteRequest, ExecuteResponse, Expectation, PlanRequest, cluster_access,
     execute_request::Part, executor_service_client::ExecutorServiceClient, plan_response,
-    planner_service_client::PlannerServiceClient,
+    planner_service_client::PlannerServiceClient, rollout_service_client::RolloutServiceClient,
 };
 use tokio::sync::mpsc;
 use tonic::{
@@ -197,6 +197,11 @@ impl Client {
     pub fn executor(&self) -> Executor {
         ExecutorServiceClient::with_interceptor(self.executor.clone(), self.bearer.clone())
             .max_decoding_message_size(MAX_MESSAGE)
+    }
+
+    /// Returns the generated client for rollouts.
+    pub fn rollouts(&self) -> RolloutServiceClient<InterceptedService<Channel, Bearer>> {
+        RolloutServiceClient::with_interceptor(self.executor.clone(), self.bearer.clone())
     }
 
     /// Returns the generated client of the planner.

@@ -10,7 +10,7 @@ Examples:
   switchyard rollback --name shop
 
 Exit codes: 0 done or no difference, 1 differs, 2 invalid input or usage, 3 refused, 4 failed or would fail, 5 indeterminate, \
-130 interrupted.";
+6 a rollout waits for a person, 7 a rollout has passed with failures, 130 interrupted.";
 
 pub(super) const VALIDATE: &str = "\
 Examples:
@@ -76,3 +76,10 @@ pub(super) const REGISTRY_IMPORT: &str = "\
 Examples:
   switchyard registry import --context east -o registry/east.json
   switchyard registry import models/ -o registry/meshery.json";
+
+pub(super) const ROLLOUT: &str = "\
+Examples:
+  switchyard deploy -f manifests/ --name shop --fleet fleet.yaml
+  switchyard rollout status shop
+  switchyard rollout approve shop
+  switchyard rollout resume 3f2a91c0 --retry";

@@ -73,6 +73,11 @@ impl<'a> Fleet<'a> {
         self.fleet.members(&executor.all_contexts().await?).map_err(|it| self.show(it))
     }
 
+    /// Returns `None` if the fleet has no stages.
+    pub(super) fn strategy(&self, clusters: &[String]) -> Option<v1::Strategy> {
+        self.fleet.strategy(clusters)
+    }
+
     fn split(&self, mut request: PlanRequest) -> Result<Vec<Variant>, Error> {
         request.fleet =
             Some(v1::FleetInput { source: Some(Source::File(self.file.clone())), values_applied: self.takes_values });

@@ -26,7 +26,7 @@ use crate::{
 
 /// The file of `--report`. An earlier one is replaced only by a complete page.
 pub(super) struct ReportFile {
-    path: PathBuf,
+    pub(super) path: PathBuf,
     file: NamedTempFile,
 }
 
@@ -62,9 +62,12 @@ impl ReportFile {
         preview: &[ExecuteResponse],
         events: &[ExecuteResponse],
     ) -> Result<(), Error> {
+        self.write_page(report::html(steps, preview, events))
+    }
+
+    pub(super) fn write_page(self, page: Result<String, askama::Error>) -> Result<(), Error> {
         let Self { path, mut file } = self;
-        let page = report::html(steps, preview, events).map_err(io::Error::other);
-        let written = page.and_then(|page| file.write_all(page.as_bytes()));
+        let written = page.map_err(io::Error::other).and_then(|page| file.write_all(page.as_bytes()));
         written
             .and_then(|()| file.persist(&path).map(drop).map_err(io::Error::from))
             .map_err(|source| Error::Report { path, source })
@@ -98,19 +101,32 @@ pub(super) async fn report(
     stop: &CancellationToken,
 ) -> Result<Exit, Error> {
     let run = interruptible(stop, history::get(executor, run)).await?.run.unwrap_or_default();
-    // The id comes from a server, so it must not choose the folder.
-    let name: String = run.run_id.chars().filter(|c| c.is_ascii_alphanumeric() || *c == '-').collect();
-    let path = path.unwrap_or_else(|| format!("run-{name}.html").into());
+    let path = path.unwrap_or_else(|| page_name("run", &run.run_id).into());
     let file = ReportFile::prepare(&path)?;
     if run.finished.is_none() {
         screen.note("the run is in progress; waiting for its end");
     }
-    let mut events = Vec::new();
-    run::follow(executor, Source::Watch { run_id: run.run_id }, (screen, stop), |event| events.push(event)).await?;
-    events.iter_mut().filter_map(|it| it.event.as_mut()).for_each(crate::wording::reword);
-    file.write(&[], &[], &events)?;
+    file.write(&[], &[], &events(executor, run.run_id, screen, stop).await?)?;
     screen.result(&render::remark(&path.display().to_string()));
     Ok(Exit::Done)
+}
+
+/// The id comes from a server, so it must not choose the folder.
+pub(super) fn page_name(what: &str, id: &str) -> String {
+    format!("{what}-{}.html", id.replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', ""))
+}
+
+/// Returns all events of a run once it has ended, in the words of the command.
+pub(super) async fn events(
+    executor: &Executor,
+    run_id: String,
+    screen: &Screen,
+    stop: &CancellationToken,
+) -> Result<Vec<ExecuteResponse>, Error> {
+    let mut events = Vec::new();
+    run::follow(executor, Source::Watch { run_id }, (screen, stop), |event| events.push(event)).await?;
+    events.iter_mut().filter_map(|it| it.event.as_mut()).for_each(crate::wording::reword);
+    Ok(events)
 }
 
 pub(super) async fn watch(

@@ -12,6 +12,7 @@ use super::{
     chart::Rendered,
     fleet::{self, Fleet},
     interruptible,
+    rollout::Staged,
     runs::ReportFile,
 };
 use crate::{
@@ -94,7 +95,7 @@ impl Mode {
 
 impl Origin<'_> {
     /// Has the run record the fields that it changes.
-    fn record_diff(&mut self) {
+    pub(super) fn record_diff(&mut self) {
         match self {
             Self::Files { request, .. } => request.options.get_or_insert_default().report_diff = true,
             Self::Run(stored, _) => stored.report_diff = Some(true),
@@ -102,7 +103,7 @@ impl Origin<'_> {
     }
 
     /// Returns the first plan, and shows what the planner has found.
-    async fn plan(&mut self, dry_run: bool, is_json: bool, screen: &Screen) -> Result<Plan, Error> {
+    pub(super) async fn plan(&mut self, dry_run: bool, is_json: bool, screen: &Screen) -> Result<Plan, Error> {
         match self {
             Self::Files { planner, request, .. } => {
                 request.dry_run = dry_run;
@@ -176,7 +177,12 @@ impl Session<'_> {
         let report = flags.report.as_deref().map(ReportFile::prepare).transpose()?;
         let planner = interruptible(stop, connect::planner(input)).await?;
         let fleet = interruptible(stop, Fleet::read(input, &planner, flags.output.is_json(), screen)).await?;
-        let need = if matches!(mode, Mode::Compare | Mode::DryRun) { Need::Nothing } else { Need::Record };
+        let staged = fleet.as_ref().filter(|it| deploys && it.strategy(&[]).is_some());
+        if staged.is_some() && apply.from_helm {
+            return usage("a rollout cannot give a release back to Helm; use --from-helm without stages first");
+        }
+        let need =
+            if matches!(mode, Mode::Compare | Mode::DryRun) && staged.is_none() { Need::Nothing } else { Need::Record };
         let executor = interruptible(stop, Executor::start(&flags.executor, &input.credentials, need, screen)).await?;
         let ended = async {
             let named = match &fleet {
@@ -204,11 +210,18 @@ impl Session<'_> {
             let (labels, is_json, planner) = (flags.labels.clone(), flags.output.is_json(), &planner);
             let session =
                 Session { executor: &executor, labels, format: flags.output.format, shows_diff, screen, stop };
+            let mut staged = staged.and_then(|it| it.strategy(&request.clusters)).map(Staged::new);
+            if let Some(staged) = &mut staged {
+                request = interruptible(stop, staged.narrow(&request, &executor, reference.is_some())).await?;
+            }
+            let conduct = async |origins, mode| match staged {
+                Some(staged) => Box::pin(staged.deploy(&session, origins, report, (mode, input.takes_stdin()))).await,
+                None => session.conduct(origins, report, mode).await,
+            };
             let Some(reference) = reference else {
                 let origin =
                     |(request, _)| Origin::Files { planner, request, is_by_name: input.is_empty(), chart: None };
-                return session
-                    .conduct(fleet::variants(fleet.as_ref(), request)?.into_iter().map(origin).collect(), report, mode)
+                return conduct(fleet::variants(fleet.as_ref(), request)?.into_iter().map(origin).collect(), mode)
                     .await;
             };
             let kubeconfig = connect::find_kubeconfig(flags.executor.kubeconfig.as_deref())?;
@@ -225,7 +238,7 @@ impl Session<'_> {
                 let requests = super::chart::requests(calls, (&chart, &input.chart), variant, apply.from_helm);
                 origins.extend(interruptible(stop, requests).await?.into_iter().map(origin));
             }
-            session.conduct(origins, report, mode).await
+            conduct(origins, mode).await
         };
         let ended = ended.await;
         executor.finish(ended).await

@@ -18,12 +18,23 @@ pub(super) const CLUSTERS: usize = 8;
 
 /// Returns what a dry run or a comparison has found. What is equal on several clusters is shown once.
 pub fn changes(steps: &[PlanStep], events: &[ExecuteResponse]) -> String {
-    let events = Events(events);
-    let changes = Changes::new(steps, events);
+    listed(&Changes::new(steps, Events(events)), steps, Events(events))
+}
+
+/// Returns what a dry run on one cluster has found, for all these clusters.
+pub(super) fn changes_on(clusters: &[String], events: &[ExecuteResponse]) -> String {
+    let mut changes = Changes::new(&[], Events(events));
+    // The heading names the clusters, and the counts are those of one.
+    changes.0.iter_mut().for_each(|it| it.clusters = vec![String::new()]);
+    let lines = listed(&changes, &[], Events(events));
+    format!("{}\n{lines}\n\n", paint(STRONG, &format!("On {}:", some_of(clusters, CLUSTERS))))
+}
+
+fn listed(changes: &Changes, steps: &[PlanStep], events: Events<'_>) -> String {
     let mut lines = warnings(events, &Labels::new(steps).with(events));
     changes.0.iter().filter(|entry| entry.action != Action::Unchanged).for_each(|it| entry(it, &mut lines));
     lines.extend((!lines.is_empty()).then(String::new));
-    lines.push(counts(&changes));
+    lines.push(counts(changes));
     lines.join("\n")
 }
 
@@ -66,7 +77,10 @@ pub(super) fn look(action: Action) -> (Style, &'static str, &'static str) {
 fn entry(entry: &Entry, lines: &mut Vec<String>) {
     let (style, start, _) = look(entry.action);
     let label = paint(if entry.action >= Action::Recreate { ALARM } else { STRONG }, &entry.label);
-    lines.push(format!("{} {label}  {}", paint(style, start), paint(FAINT, &some_of(&entry.clusters, CLUSTERS))));
+    let clusters = Some(some_of(&entry.clusters, CLUSTERS))
+        .filter(|it| !it.is_empty())
+        .map(|it| format!("  {}", paint(FAINT, &it)));
+    lines.push(format!("{} {label}{}", paint(style, start), clusters.unwrap_or_default()));
     if !entry.note.is_empty() {
         lines.push(paragraph("    ", &entry.note, ""));
     }

@@ -28,13 +28,17 @@ macro_rules! named {
 }
 named!(
     ExecuteResponse,
+    GetRolloutResponse,
     GetStatusResponse,
     ListDeploymentsResponse,
     ListModelsResponse,
     PlanHeader,
     PlanStep,
     Problem,
-    RunInfo
+    RolloutInfo,
+    RunInfo,
+    Strategy,
+    WatchRolloutResponse
 );
 
 /// Returns `{"key": message}`.

@@ -66,6 +66,15 @@ pub(crate) fn markdown(steps: &[PlanStep], events: &[ExecuteResponse]) -> String
     page.0
 }
 
+/// Returns the text of a rollout, and that of its diffs, as a page.
+pub(super) fn of_rollout(subject: &str, status: &str, diffs: &str) -> String {
+    let mut page = Page(format!("### Rollout of {}\n", code(subject)));
+    for (language, text, most) in [("text", status, MOST / 4), ("diff", diffs, MOST)] {
+        page.block(language, &text.trim_end().lines().map(plain).collect::<Vec<_>>(), most);
+    }
+    page.0
+}
+
 struct Page(String);
 
 impl Page {

@@ -46,7 +46,8 @@ pub(crate) fn runs(runs: &[RunInfo]) -> String {
             true => format!("rollback to {to}"),
             false => format!("rollback to {to:.8}"),
         });
-        let operation = rollback.unwrap_or_else(|| words(run.operation().as_str_name()));
+        let of_rollout = || run.labels.get("switchyard.dev/rollout").map(|id| format!("rollout {id:.8}"));
+        let operation = rollback.or_else(of_rollout).unwrap_or_else(|| words(run.operation().as_str_name()));
         let operation = match (run.comparison, run.dry_run) {
             (true, _) => "diff".to_owned(),
             (false, true) => operation + " (dry run)",
@@ -66,7 +67,7 @@ pub(crate) fn runs(runs: &[RunInfo]) -> String {
     table(head.into_iter().chain(has_callers.then_some("caller")), rows)
 }
 
-pub(super) fn time(time: Option<prost_types::Timestamp>) -> String {
+pub(crate) fn time(time: Option<prost_types::Timestamp>) -> String {
     // The format has no room for other years.
     let time =
         time.filter(|it| (0..253_402_300_800).contains(&it.seconds)).and_then(|it| SystemTime::try_from(it).ok());

@@ -69,6 +69,12 @@ impl Hooks {
             let decision = decision.map(|(occasion, cause)| Decision { occasion, cause });
             self.clusters[at].decision = OnceCell::new_with(decision);
         }
+        // By now the cluster has the record of the version that is rolled back.
+        if let Some((former, only)) =
+            earlier.former_hooks.clone().filter(|_| earlier.reverts.is_some()).zip(self.clusters.first_mut())
+        {
+            (only.stored, only.announced) = (former.map_or(Stored::Absent, Stored::There).into(), ().into());
+        }
         for (at, done) in earlier.hooks_done.iter().filter(|(_, done)| done.is_temporary) {
             let temporary = self.clusters[*at].temporary.get_mut().expect("nothing panics while it holds the lock");
             temporary.push(done.object.clone().into());

@@ -69,7 +69,11 @@ impl<'a> There<'a> {
             Some(Past::Unknown) | None => true,
         };
         let is_by_name = self.plan.steps.is_empty() && !self.plan.deploys();
-        self.direct.hooks.has_steps || is_by_name || (by_lease && self.plan.steps.iter().take(1).all(Step::is_manifest))
+        let is_inherited = self.direct.cx.earlier.former_hooks.is_some();
+        self.direct.hooks.has_steps
+            || is_by_name
+            || is_inherited
+            || (by_lease && self.plan.steps.iter().take(1).all(Step::is_manifest))
     }
 
     /// Returns which hooks run. The first call decides that, so it has to come before the first write.
@@ -133,14 +137,18 @@ impl<'a> There<'a> {
         let is_done = matches!(state, DeploymentState::Deployed | DeploymentState::Undeployed);
         // A plan without steps that does not prune has only looked for left-overs.
         let replaces_all = !plan.partial && (!plan.steps.is_empty() || plan.prunes() || none_left);
+        let earlier = &self.direct.cx.earlier;
         let result = match self.state.decision.get() {
             _ if plan.dry_run => return warnings,
             Some(decision) if plan.records_hooks() => self.record_end(*decision, state).await,
             _ if is_done && replaces_all && !plan.records_hooks() => self.remove().await,
+            _ if let (Some(_), Some(Some(former))) = (&earlier.reverts, &earlier.former_hooks) => {
+                self.write(former).await
+            }
             _ => Ok(()),
         };
         // After a failure, the record says so already, or its namespace may not exist.
-        if let (Err(verdict), true) = (result, is_done) {
+        if let (Err(verdict), true) = (result, is_done || earlier.reverts.is_some()) {
             let effect = match plan.records_hooks() {
                 true => "so hooks run in every deployment, and not in an undeploy or a test without files",
                 false => "so later runs may use the hooks of an earlier version",

@@ -104,7 +104,7 @@ impl Check<'_> {
         let (pods, mut users) =
             (self.cx.cluster(self.at).pods(namespace, self.deadline).await?, HashMap::<Name, User>::new());
         let judge = |object: Live<'_>| self.cx.judge(self.at, None).staying(object);
-        for Pod { metadata, uses } in pods.iter() {
+        for Pod { metadata, uses, .. } in pods.iter() {
             let is_open = |name: &&Name| names.contains(*name) && users.get(*name).is_none_or(|user| user.is_leaving);
             let used: Vec<_> = uses.iter().filter(is_open).collect();
             if used.is_empty() {

@@ -5,6 +5,7 @@
 //! took from others ([`revert`]). That is an apply without force, so what somebody else has changed since is a conflict and
 //! stays. What then still differs is repaired or reported.
 
+mod absent;
 mod restore;
 
 use std::{
@@ -60,7 +61,10 @@ use crate::{
 };
 
 /// The objects that the run has written, as they were before.
-pub(super) struct Formers(Mutex<HashMap<(StepIx, ClusterIx), Arc<Before>>>);
+pub(super) struct Formers {
+    all: Mutex<HashMap<(StepIx, ClusterIx), Arc<Before>>>,
+    lists: absent::Lists,
+}
 
 /// An object before the run's first write to it.
 pub(super) struct Before {
@@ -124,11 +128,11 @@ impl Formers {
             };
             all.insert((step, at), Arc::new(before));
         }
-        Self(Mutex::new(all))
+        Self { all: Mutex::new(all), lists: absent::Lists::default() }
     }
 
     fn of(&self, at: (StepIx, ClusterIx)) -> Option<Arc<Before>> {
-        self.0.lock().expect("nothing panics while it holds the lock").get(&at).cloned()
+        self.all.lock().expect("nothing panics while it holds the lock").get(&at).cloned()
     }
 
     /// Reports whether the run has set out to write an object that did not exist.
@@ -153,14 +157,21 @@ impl Formers {
     }
 
     async fn record(&self, task: &Task<'_>) -> Result<Arc<Before>, Verdict> {
-        let [object, in_planned_version] = read_before(task).await?;
+        let is_absent = task.inventory.seen_before(task.unit()).is_none() && self.lists.lack(task).await;
+        let [object, in_planned_version] = if is_absent { [None, None] } else { read_before(task).await? };
         let unit = checkpoint::Unit::new(task.order.step, task.order.target);
         let former =
             checkpoint::Former { unit, object: object.clone(), in_planned_version: in_planned_version.clone() };
         task.cx.recorder.commit(|| Checkpoint::Former(former)).await.map_err(Verdict::Refused)?;
         let (written, restored, is_shared) = Default::default();
         let before = Arc::new(Before { object, in_planned_version, restored, written, is_shared, is_inherited: false });
-        Ok(self.0.lock().expect("nothing panics while it holds the lock").entry(task.unit()).or_insert(before).clone())
+        Ok(self
+            .all
+            .lock()
+            .expect("nothing panics while it holds the lock")
+            .entry(task.unit())
+            .or_insert(before)
+            .clone())
     }
 
     /// Corrects a result by the state that an earlier owner of the run had found. Reports whether that was possible.

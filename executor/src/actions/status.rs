@@ -70,7 +70,8 @@ pub(crate) struct ObjectStatus {
     /// The cause until it is masked, with the secrets of the object itself.
     note: Option<(Unmasked, Secrets)>,
     /// Whether it counts for the health of the deployment.
-    counts: bool,
+    pub(super) counts: bool,
+    pub(super) generation: u64,
 }
 
 /// The work on one kind.
@@ -290,6 +291,7 @@ impl OfKind<'_> {
             changed_by,
             note: note.filter(|_| readiness != Readiness::Ready).map(|note| (note, secrets())),
             counts: !left_over,
+            generation: object["metadata"]["generation"].as_u64().unwrap_or_default(),
             object: ObjectId {
                 api_version: api_version.clone(),
                 kind: kind.clone(),
@@ -305,7 +307,18 @@ impl OfKind<'_> {
 impl ObjectStatus {
     fn unread(object: ObjectId, cause: String, counts: bool) -> Self {
         let (health, readiness, changed_by) = (Health::Unknown, Readiness::Unspecified, Vec::new());
-        Self { object, health, readiness, missing: false, left_over: false, cause, changed_by, note: None, counts }
+        Self {
+            object,
+            health,
+            readiness,
+            missing: false,
+            left_over: false,
+            cause,
+            changed_by,
+            note: None,
+            counts,
+            generation: 0,
+        }
     }
 
     fn missing(object: ObjectId, cause: &str) -> Self {

@@ -151,21 +151,21 @@ impl Embedded {
         });
         // In the background, because the folder for temporary files can be large.
         engine.tasks.spawn_blocking(helm::sweep);
-        let limits = grpc::Limits {
-            max_message_bytes: config::MAX_PLAN_BYTES.bytes(),
-            max_plan_bytes: config::MAX_PLAN_BYTES.bytes(),
-            plan_timeout: duration(config::PLAN_TIMEOUT).expect("the default is valid"),
-        };
+        let (max_bytes, timeout) =
+            (config::MAX_PLAN_BYTES.bytes(), duration(config::PLAN_TIMEOUT).expect("the default is valid"));
+        let limits = (Arc::new(grpc::Incoming::new(engine.clone(), max_bytes, timeout)), max_bytes);
+        let rollouts = grpc::Rollouts::server(engine.clone(), limits.clone());
         let ahead = Arc::<Ahead>::default();
-        let deployments = grpc::Deployments::server(engine.clone(), limits.max_message_bytes);
+        let deployments = grpc::Deployments::server(engine.clone(), max_bytes);
         // `finish` does not wait for streams: its caller may hold one that it no longer reads.
         let routes = Routes::new(grpc::Executor::server(engine.clone(), ahead.clone(), limits, TaskTracker::new()))
             .add_service(deployments)
+            .add_service(rollouts)
             .prepare();
         Ok(Self { engine, ahead, routes })
     }
 
-    /// Returns `switchyard.v1.ExecutorService` and `switchyard.v1.DeploymentService` as a tower service, which a tonic client takes in place of a channel.
+    /// Returns `ExecutorService`, `DeploymentService` and `RolloutService` as a tower service, which a tonic client takes in place of a channel.
     pub fn routes(&self) -> Routes {
         self.routes.clone()
     }

@@ -3,10 +3,8 @@
 mod deployments;
 mod incoming;
 mod refuse;
+mod rollouts;
 mod service;
 mod session;
 
-pub(crate) use self::{
-    deployments::Deployments,
-    service::{Executor, Limits},
-};
+pub(crate) use self::{deployments::Deployments, incoming::Incoming, rollouts::Rollouts, service::Executor};

@@ -25,14 +25,18 @@ use crate::{
 /// Path of the method whose plan may carry the call's trace context.
 const EXECUTE: &str = "/switchyard.v1.ExecutorService/Execute";
 
-/// Paths of the methods that describe the executor and its runs, or cancel a run. They are served until the end of a drain,
+/// Paths of the methods that describe the executor, its runs and its rollouts, or stop one. They are served until the end of a drain,
 /// when they are needed most.
-const ABOUT_RUNS: [&str; 5] = [
+const ABOUT_RUNS: [&str; 9] = [
     "/switchyard.v1.ExecutorService/GetCapabilities",
     "/switchyard.v1.ExecutorService/GetRun",
     "/switchyard.v1.ExecutorService/ListRuns",
     "/switchyard.v1.ExecutorService/WatchRun",
     "/switchyard.v1.ExecutorService/CancelRun",
+    "/switchyard.v1.RolloutService/GetRollout",
+    "/switchyard.v1.RolloutService/ListRollouts",
+    "/switchyard.v1.RolloutService/PauseRollout",
+    "/switchyard.v1.RolloutService/AbortRollout",
 ];
 
 /// Paths of the methods that check what their caller may do. With authentication, any other is denied.
@@ -46,6 +50,14 @@ const WITH_RULE: &[&str] = &[
     "/switchyard.v1.ExecutorService/ListRuns",
     "/switchyard.v1.ExecutorService/WatchRun",
     "/switchyard.v1.ExecutorService/CancelRun",
+    "/switchyard.v1.RolloutService/StartRollout",
+    "/switchyard.v1.RolloutService/WatchRollout",
+    "/switchyard.v1.RolloutService/GetRollout",
+    "/switchyard.v1.RolloutService/ListRollouts",
+    "/switchyard.v1.RolloutService/ApproveRollout",
+    "/switchyard.v1.RolloutService/PauseRollout",
+    "/switchyard.v1.RolloutService/ResumeRollout",
+    "/switchyard.v1.RolloutService/AbortRollout",
 ];
 
 /// Like [`run_with`], with the defaults of the other [`Flags`].
@@ -142,14 +154,14 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
         history,
         callers: Callers::new(auth, impersonate, max_runs_per_caller.map(usize::from)),
     });
-    let limits = grpc::Limits {
-        max_message_bytes: serve.max_message_bytes(),
-        max_plan_bytes: max_plan_bytes.bytes(),
-        plan_timeout,
-    };
+    let limits = (
+        Arc::new(grpc::Incoming::new(engine.clone(), max_plan_bytes.bytes(), plan_timeout)),
+        serve.max_message_bytes(),
+    );
     // The drain waits for streams as it does for runs.
     let tasks = engine.tasks.clone();
-    let server = server.add(grpc::Deployments::server(engine.clone(), limits.max_message_bytes));
+    let server = server.add(grpc::Deployments::server(engine.clone(), serve.max_message_bytes()));
+    let server = server.add(grpc::Rollouts::server(engine.clone(), limits.clone()));
     let service = grpc::Executor::server(engine, Arc::default(), limits, tasks.clone());
     let server = ABOUT_RUNS.into_iter().fold(server, Server::to_the_end);
     let drained = server.add(service).parent_in_first_message(EXECUTE).tasks(tasks).serve(listener).await?;

@@ -6,7 +6,7 @@ mod stored;
 
 use std::collections::BTreeSet;
 
-use switchyard_service::auth::{Auth, Identity, Verb};
+use switchyard_service::auth::{Auth, Identity, Permission, Verb};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(super) use self::stored::{Damaged, StoredCaller};
@@ -49,16 +49,26 @@ impl Callers {
 
     /// Checks that this executor may continue a run, and that its caller may still run it.
     pub(super) async fn permit_takeover(&self, caller: Option<&StoredCaller>, run: &Accepted) -> Result<(), Error> {
+        self.may_continue(caller)?;
+        self.permit_plan(caller.map(|caller| &caller.identity), run).await
+    }
+
+    /// Checks that this executor gives the runs of a stored caller the rights that they began with.
+    pub(super) fn may_continue(&self, caller: Option<&StoredCaller>) -> Result<(), Error> {
         let rights = |has_caller, impersonates| match (has_caller, impersonates) {
             (false, _) => Rights::Unchecked,
             (true, false) => Rights::Checked,
             (true, true) => Rights::Impersonated,
         };
         let then = rights(caller.is_some(), caller.is_some_and(|caller| caller.impersonated));
-        if let Some(why) = permissions::cannot_continue(then, rights(self.auth.is_some(), self.impersonates)) {
-            return Err(Error::OtherRights(why));
-        }
-        self.permit_plan(caller.map(|caller| &caller.identity), run).await
+        permissions::cannot_continue(then, rights(self.auth.is_some(), self.impersonates))
+            .map_or(Ok(()), |why| Err(Error::OtherRights(why)))
+    }
+
+    /// Checks that the caller has all these permissions.
+    pub(super) async fn require(&self, caller: Option<&Identity>, needed: &[Permission]) -> Result<(), Error> {
+        let Some((auth, caller)) = self.auth.as_ref().zip(caller) else { return Ok(()) };
+        Ok(auth.require(caller, needed).await?)
     }
 
     /// Returns those of the sorted `contexts` on which the caller has some permission.

@@ -31,7 +31,7 @@ const AGAIN: Duration = Duration::from_millis(250);
 const LATER: Duration = Duration::from_secs(1);
 /// Maximum number of claims that one statement renews.
 const TOGETHER: usize = 1024;
-/// Pause between commits unless the run waits for one, so that a fast run needs few of them.
+/// Pause between commits unless the run waits for one, so that a fast run needs few of them. A busy store gets longer ones.
 const BETWEEN_COMMITS: Duration = Duration::from_millis(25);
 
 pub(super) fn term() -> Duration {
@@ -101,12 +101,14 @@ impl HeldClaim {
                     End { verdict: summary.as_ref().map(|it| it.verdict()).unwrap_or_default(), summary }
                 });
                 let batch = Batch { first_sequence, events, first_checkpoint, checkpoints, end };
+                let began = Instant::now();
                 self.append(&batch).await?;
                 journal.committed(batch.events.len(), batch.checkpoints.len(), ends);
                 if ends {
                     return Ok(());
                 }
-                timeout(BETWEEN_COMMITS, journal.awaited()).await.ok();
+                let pause = (began.elapsed() * 4).clamp(BETWEEN_COMMITS, BETWEEN_COMMITS * 10);
+                timeout(pause, journal.awaited()).await.ok();
             }
         };
         let committed = tokio::select! {

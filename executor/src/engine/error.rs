@@ -71,6 +71,17 @@ pub(crate) enum Error {
     /// What shows that a run which the store has as open has got further than that.
     #[error("{0}")]
     AlreadyEnded(String),
+    #[error("rollout {id} of {named} is still open on cluster {cluster}; wait for its end, or abort it")]
+    InRollout { id: String, named: String, cluster: String },
+    #[error(
+        "the request id was used for rollout {0}, which has other plans or stages; use a separate request id for each"
+    )]
+    OtherRollout(String),
+    #[error("rollout not found; it may have ended too long ago to be still kept")]
+    UnknownRollout,
+    /// Why a call about a rollout is not possible.
+    #[error("{0}")]
+    Rollout(String),
     #[error("the start of the run panicked")]
     Internal,
 }
@@ -129,6 +140,12 @@ impl Error {
             Self::RequestTaken | Self::Superseded(_) | Self::AlreadyEnded(_) => {
                 refusal(Reason::RunConflict, text).retry_after(RETRY_AFTER)
             }
+            Self::InRollout { id, cluster, .. } => {
+                refusal(Reason::RunConflict, text).metadata("rollout_id", id).metadata("cluster", cluster)
+            }
+            Self::OtherRollout(id) => refusal(Reason::RequestIdReused, text).metadata("rollout_id", id),
+            Self::UnknownRollout => extended_refusal(ExtendedReason::RolloutUnknown, text),
+            Self::Rollout(_) => extended_refusal(ExtendedReason::RolloutRefused, text),
             Self::Internal => status::internal(),
         }
     }

@@ -7,6 +7,7 @@
 mod bounds;
 mod restore;
 pub(crate) mod revision;
+pub(crate) mod rollout;
 mod start;
 pub(crate) mod stored;
 

@@ -43,7 +43,7 @@ impl Origin {
 }
 
 /// Returns the executor's context that a cluster of a plan is reached by.
-fn context<'a>(name: &'a str, source: &'a Source) -> Option<&'a str> {
+pub(super) fn context<'a>(name: &'a str, source: &'a Source) -> Option<&'a str> {
     match source {
         Source::Kubeconfig(_) => None,
         Source::Context(context) => Some(context),

@@ -18,7 +18,9 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
 use super::{
+    child::Child,
     error::Error,
+    history::{History, Role},
     intake::{Accepted, Outlook},
     state::Engine,
 };
@@ -47,7 +49,7 @@ const AT_ONCE: usize = 256;
 /// Maximum number of clusters that are checked before the plan is complete, so that plans that never are hold few connections.
 const EARLY: usize = 16;
 /// Longest URL and version of a cluster in `RunStarted`, in bytes.
-const MAX_INFO: usize = 255;
+pub(super) const MAX_INFO: usize = 255;
 
 /// The checks of the clusters of one run.
 pub(crate) struct Preflight {
@@ -63,6 +65,8 @@ pub(crate) struct Preflight {
     earlier: Vec<ClusterInfo>,
     /// Whether clusters that cannot be used are given up, as long as one is left. A run that is taken over then rolls back the others.
     pub(super) may_give_up: bool,
+    /// Set if a rollout starts the run.
+    pub(super) child: Option<Child>,
 }
 
 /// What the checks have found.
@@ -133,7 +137,16 @@ impl Preflight {
             has_begun: false,
             earlier: Vec::new(),
             may_give_up: false,
+            child: None,
         }
+    }
+
+    /// Returns the store that the run goes into.
+    pub(super) fn history_for(&self, plan: &Plan) -> Option<Arc<History>> {
+        self.engine
+            .history
+            .clone()
+            .filter(|history| history.role == Role::Server || !plan.dry_run || self.child.is_some())
     }
 
     /// Refuses other API servers than those of an earlier run, so that a stored plan and its secrets go nowhere else.
@@ -327,7 +340,7 @@ pub(super) fn info(cluster: &Cluster) -> ClusterInfo {
 }
 
 /// Leaves the executor's other contexts out of an error, since a caller may know only those that it has permissions on.
-fn for_caller(engine: &Engine, error: client::access::Error) -> client::access::Error {
+pub(super) fn for_caller(engine: &Engine, error: client::access::Error) -> client::access::Error {
     use client::access::Error::UnknownContext;
     match error {
         UnknownContext { asked, .. } if engine.callers.auth.is_some() => {

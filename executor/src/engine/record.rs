@@ -36,6 +36,7 @@ use crate::{
             revisions::Revision,
         },
         responses::failure::{Failure, Reason, capped},
+        resume::Earlier,
     },
     run::driver::RunEnding,
 };
@@ -54,6 +55,8 @@ pub(super) struct Recording {
     asks_clusters: bool,
     /// The revision of each group of clusters that get the same steps.
     drafts: Clusters<Arc<Draft>>,
+    /// Set if the run only rolls another one back: what was recorded before that one.
+    restores: Option<Option<Deployment>>,
 }
 
 #[derive(Default)]
@@ -96,7 +99,14 @@ impl Recording {
             |at: ClusterIx| plan.steps.iter().map(|step| step.clusters().binary_search(&at).is_ok()).collect();
         let drafts =
             plan.clusters.keys().filter(|_| is_revision).map(|at| groups.entry(steps_on(at)).or_default().clone());
-        Self { deployment: Deployment::default(), parts, asks_clusters, drafts: drafts.collect() }
+        Self { deployment: Deployment::default(), parts, asks_clusters, drafts: drafts.collect(), restores: None }
+    }
+
+    /// Has a run that only rolls another one back restore the record too, and store no revision.
+    pub(super) fn follow(&mut self, earlier: &Earlier) {
+        if earlier.reverts.is_some() {
+            (self.restores, self.parts, self.drafts) = (Some(earlier.former_record.clone()), None, Clusters::new());
+        }
     }
 
     /// Stores the plan on the clusters that do not have it.
@@ -241,7 +251,12 @@ impl Recording {
             revision,
             history_max: plan.options.history_max,
         };
-        let after = record.after.get_or_init(|| run.after(record.former.as_ref(), &end));
+        let restored = record
+            .former
+            .as_ref()
+            .zip(self.restores.as_ref())
+            .map(|(it, before)| it.taken_back(before.as_ref(), state));
+        let after = record.after.get_or_init(|| run.after(restored.as_ref().or(record.former.as_ref()), &end));
         if let Err(Failure { message, .. }) = self.delete_unnamed(record, after.as_ref(), end.left, deadline).await {
             warnings.push(capped(&format!(
                 "a revision that is no longer needed stays on cluster {}: {message}",

@@ -47,9 +47,15 @@ impl Engine {
         preflight: Preflight,
         is_gone: impl Fn() -> bool + Send + 'static,
     ) -> Result<Follower, Error> {
-        let (request, history) = (Request::of(&accepted, &preflight), self.history_for(&accepted.plan));
-        let permitted = self.callers.permit_plan(preflight.caller.as_deref(), &accepted).await;
-        permitted.map_err(|error| request.refuse(error))?;
+        let (request, history) = (Request::of(&accepted, &preflight), preflight.history_for(&accepted.plan));
+        // A rollout checks the right to deploy, also for its dry runs, and the claim on its task does what a reservation would.
+        let is_single = preflight.child.is_none();
+        if is_single {
+            self.callers
+                .permit_plan(preflight.caller.as_deref(), &accepted)
+                .await
+                .map_err(|error| request.refuse(error))?;
+        }
         let starting = Box::pin(start(accepted, preflight, is_gone));
         if request.id.is_empty() {
             return if history.is_some() { self.complete(starting).await } else { starting.await };
@@ -58,7 +64,7 @@ impl Engine {
         if let Some(run) = self.runs.requested(&request.key) {
             return request.joins(&run.info()).map(|()| Follower::of(run));
         }
-        if let Some(history) = &history
+        if let Some(history) = history.as_ref().filter(|_| is_single)
             && let Some(run) = request.reserve(self, history).await.map_err(|error| request.refuse(error))?
         {
             return request.joins(&run).map(|()| Follower::elsewhere(run.run_id));

@@ -2,6 +2,8 @@
 
 use std::{mem, sync::Arc, time::Duration};
 
+use bytes::Bytes;
+use futures::future::OptionFuture;
 use switchyard_proto::v1;
 use switchyard_service::telemetry;
 use tokio::{
@@ -13,6 +15,7 @@ use tracing::{Instrument, Span};
 
 use super::{
     callers::{self, StoredCaller},
+    child,
     claims::{self, HeldClaim},
     error::Error,
     history::History,
@@ -28,8 +31,11 @@ use super::{
 use crate::{
     actions::{Changed, Context, Direct, Site},
     kubernetes::{locks::Locks, objects::lease::Leave},
-    policy::{deployment::Deployment, resume::Earlier},
-    run::driver::Control,
+    policy::{
+        deployment::Deployment,
+        resume::{Earlier, inherited},
+    },
+    run::{self, driver::Control},
     store,
 };
 
@@ -95,22 +101,26 @@ impl Start {
     }
 
     async fn new_run(&mut self, is_gone: impl Fn() -> bool) -> Result<Follower, Error> {
-        let history = self.engine.history_for(&self.accepted.plan);
+        let history = self.preflight.history_for(&self.accepted.plan);
         self.slot = self.engine.callers.slot(self.preflight.caller.as_deref())?;
-        let checked = self.check().await?;
+        let checked = self.check_with_rollouts(history.as_deref()).await?;
         self.lock(&checked, if history.is_some() { 1 } else { 0 }).await?;
+        let (checkpoints, earlier) = Box::pin(self.begin_child(&checked)).await?;
         if is_gone() && !self.accepted.plan.options.continues_without_client {
             return Err(Error::CallerGone);
         }
         let direct = self.hold_to_expectations(&checked).await?;
         let trace_id = telemetry::trace_id_of(&self.span).unwrap_or_default();
-        let (run, controls) = self.admit(&checked, trace_id, history.is_some().then(Stored::default))?;
+        let stored = history.is_some().then(|| Stored { events: Vec::new(), checkpoints: checkpoints.len() as u64 });
+        let (run, controls) = self.admit(&checked, trace_id, stored)?;
         let claim = match history {
-            Some(history) => Some(self.store(history, &run).await.inspect_err(|_| self.engine.runs.forget(&run))?),
+            Some(history) => {
+                Some(self.store(history, &run, checkpoints).await.inspect_err(|_| self.engine.runs.forget(&run))?)
+            }
             None => None,
         };
         let follower = Follower::of(run.clone());
-        self.task(run, controls, claim, Arc::default()).spawn(checked, direct);
+        self.task(run, controls, claim, Arc::new(earlier)).spawn(checked, direct);
         Ok(follower)
     }
 
@@ -146,6 +156,48 @@ impl Start {
         let checked = self.preflight.finish(&self.accepted).await;
         self.span = log::span(&self.preflight.run_id, self.caller(), &self.accepted);
         checked
+    }
+
+    /// Like [`check`](Self::check), and fails if the run would change a deployment that an open rollout has.
+    async fn check_with_rollouts(&mut self, history: Option<&History>) -> Result<Checked, Error> {
+        let plan = self.accepted.plan.clone();
+        let history = history.filter(|_| !plan.dry_run && !plan.tests() && self.preflight.child.is_none());
+        let taken = OptionFuture::from(history.map(|it| Box::pin(it.store.rollout_places(plan.design_key()))));
+        let (checked, taken) = tokio::join!(self.check(), taken);
+        let (checked, taken) =
+            (checked?, history.zip(taken).map(|(history, taken)| history.counted(taken)).transpose()?);
+        if let Some(taken) = taken.filter(|it| !it.is_empty()) {
+            let run = Deployment::of(&plan);
+            checked
+                .sites
+                .iter()
+                .try_for_each(|Site { cluster, .. }| child::check_free(&taken, &run, &cluster.name, &cluster.server))?;
+        }
+        Ok(checked)
+    }
+
+    /// Returns the checkpoints that the run of a rollout begins with, and what they say, unless a run from outside has been there.
+    async fn begin_child(&self, checked: &Checked) -> Result<(Vec<Bytes>, Earlier), Error> {
+        let Some((child, Site { cluster, .. })) = self.preflight.child.as_ref().zip(checked.sites.first()) else {
+            return Ok(Default::default());
+        };
+        let record = match (&self.engine.locking, self.locks.records.first()) {
+            (Some(locking), None) => {
+                let read = locking.recorded(&self.recording.deployment, cluster).instrument(self.span.clone()).await;
+                Some(read.map_err(|why| Error::Unusable(vec![(cluster.name.clone(), why)]))?)
+            }
+            (_, locked) => locked.and_then(|it| Some(it.as_ref()?.former.clone())),
+        };
+        record.iter().try_for_each(|it| child.check(it.as_ref()))?;
+        if child.inherited.is_empty() {
+            return Ok((
+                vec![inherited::of_record(record.flatten().as_ref())],
+                Earlier { is_of_rollout: true, ..Earlier::default() },
+            ));
+        }
+        let earlier = run::resume::load(&self.accepted.plan, &[], &child.inherited);
+        let unread = |why| Error::Rollout(format!("the run that has deployed there cannot be read: {why}"));
+        Ok((child.inherited.clone(), earlier.map_err(unread)?))
     }
 
     /// Locks the clusters. `epoch` is the number of the run's owner; 0 if it is not stored.
@@ -232,20 +284,27 @@ impl Start {
     }
 
     /// Stores a new run with its plan, and returns the claim on it.
-    async fn store(&mut self, history: Arc<History>, run: &Run) -> Result<Arc<HeldClaim>, Error> {
+    async fn store(
+        &mut self,
+        history: Arc<History>,
+        run: &Run,
+        checkpoints: Vec<Bytes>,
+    ) -> Result<Arc<HeldClaim>, Error> {
         let Parts { head, steps, mut secrets } = self.accepted.parts.take().ok_or(Error::Internal)?;
         if let Some(identity) = self.preflight.caller.as_deref().cloned() {
             secrets = StoredCaller { identity, impersonated: self.engine.callers.impersonates }.before(&secrets);
         }
         let (plan, header) = (store::Plan { head, steps }, self.accepted.header.clone());
         let (request_id, contexts) = (run.request_key.clone(), run.origin.contexts.clone());
-        let new = store::NewRun { info: run.info(), request_id, contexts, header, plan, secrets };
+        let parent = self.preflight.child.as_ref().map(|it| (it.task, checkpoints));
+        let new = store::NewRun { info: run.info(), request_id, contexts, header, plan, secrets, parent };
         // Nothing is applied until the run is stored. After that, the revision would compete with the run for the processor.
         let (claim, ()) = tokio::join!(
             HeldClaim::of_new_run(&history, &new),
             self.recording.prepare(&self.accepted.plan, &self.locks)
         );
-        if claim.is_err() {
+        // A rollout finds its run by the request id, and waits for its end.
+        if claim.is_err() && new.parent.is_none() {
             // The commit may have happened, and a run that was refused must not be carried out by a takeover.
             let run_id = run.id.clone();
             let cancelling = tokio::time::timeout(claims::term() * 4, async move {
@@ -270,6 +329,7 @@ impl Start {
         let (plan, options, share) = (plan.clone(), header.options.take(), share.hand_over());
         let locks = mem::replace(&mut self.locks, Locks::none(self.engine.tasks.clone(), Vec::new()));
         let (engine, span) = (self.engine.clone(), self.span.clone());
+        self.recording.follow(&earlier);
         let recording = mem::take(&mut self.recording);
         Task { engine, run, plan, options, controls, locks, recording, share, claim, earlier, span }
     }

@@ -5,12 +5,7 @@ use std::{sync::Arc, time::Duration};
 use switchyard_service::{budget::Budget, shutdown::Shutdown};
 use tokio_util::task::TaskTracker;
 
-use super::{
-    callers::Callers,
-    history::{History, Role},
-    runs::Runs,
-    tail::Tail,
-};
+use super::{callers::Callers, history::History, runs::Runs, tail::Tail};
 use crate::{
     clients::{
         adapter::{Adapters, allow::AddressPattern},
@@ -22,7 +17,6 @@ use crate::{
         locks::Locking,
         objects::{contents::Everywhere, lease::LeftBehind},
     },
-    plan::Plan,
     policy::readiness::Rules,
     run::limit::Limits,
 };
@@ -103,10 +97,5 @@ impl Engine {
             tails: InUse::default(),
             tasks,
         }
-    }
-
-    /// Returns the store that a run of this plan goes into.
-    pub(super) fn history_for(&self, plan: &Plan) -> Option<Arc<History>> {
-        self.history.clone().filter(|history| history.role == Role::Server || !plan.dry_run)
     }
 }

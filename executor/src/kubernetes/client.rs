@@ -621,7 +621,7 @@ fn is_worth_retrying(why: &Unanswered) -> bool {
 }
 
 /// Returns the URL without user name and password.
-fn without_credentials(url: &http::Uri) -> String {
+pub(crate) fn without_credentials(url: &http::Uri) -> String {
     let host = url.host().unwrap_or_default();
     let port = url.port().map_or_else(String::new, |port| format!(":{port}"));
     let path = url.path().trim_end_matches('/');

@@ -246,6 +246,21 @@ impl Locking {
         join_all(read).await
     }
 
+    /// Returns what a cluster records of a deployment, without locking it; nothing if the credentials may read no Lease.
+    pub(crate) async fn recorded(&self, run: &Deployment, cluster: &Cluster) -> Result<Option<Deployment>, String> {
+        let (claim, mut all) = (self.to_read(&run.design, ""), Vec::new());
+        let beside = (run.namespace != claim.namespace).then(|| claim.beside(&run.namespace));
+        for claim in [Some(claim), beside].into_iter().flatten() {
+            match claim.read(cluster, &mut lease::deadline()).await {
+                Ok(Some(lease)) if all.is_empty() => all = lease.deployments_before(&run.design, ""),
+                Ok(Some(lease)) => deployment::merge(&mut all, lease.deployments_before(&run.design, "")),
+                Err(lease::Error::Failed(why)) => return Err(format!("cannot read its Lease: {why}")),
+                Ok(None) | Err(_) => {}
+            }
+        }
+        Ok(deployment::position(&all, run).map(|ix| all.swap_remove(ix)))
+    }
+
     /// Lets messages about a cluster name the deployments of other designs.
     fn lend_names(&self, cluster: &Cluster) {
         cluster.names.claim.get_or_init(|| self.to_read("", ""));

@@ -261,6 +261,20 @@ impl Deployment {
         Some(Self { revision: 0, plan: String::new(), ..next })
     }
 
+    /// Takes back what a run has recorded as its success, since a later one has rolled it back and left this `state`. `before` is the
+    /// record before both.
+    pub(crate) fn taken_back(&self, before: Option<&Self>, state: State) -> Self {
+        let (mut next, before) = (self.clone(), before.cloned().unwrap_or_default());
+        let is_back = matches!(state, State::Untouched | State::RolledBack);
+        for revision in
+            next.revisions.iter_mut().filter(|it| it.state == State::Deployed && !before.revisions.contains(it))
+        {
+            revision.state = if is_back { State::RolledBack } else { State::PartlyChanged };
+        }
+        let Self { revision, plan, partial, version, objects, .. } = before;
+        if is_back { Self { revision, plan, partial, version, objects, ..next } } else { next }
+    }
+
     /// Returns what hides this deployment from those who still find it in the lock namespace.
     pub(crate) fn removed(&self) -> Self {
         let Self { design, namespace, default_namespaces, .. } = self.clone();

@@ -1,6 +1,5 @@
 //! Decides for one cluster which event a run is, whether its hooks run, and what is recorded for the next run. Pure.
 
-use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use switchyard_proto::{
     hooks::{Event, Phase},
@@ -8,32 +7,12 @@ use switchyard_proto::{
     v1::{self, DeploymentState},
 };
 
+pub(crate) use super::hook_record::{Record, Recorded};
 use super::{
     deletion::{Live, hook::HELM_RELEASE},
     ownership::{Instance, Owner, owner, tracking::Tracking},
 };
 use crate::plan::{Plan, kind::group, target::ClusterIx};
-
-/// What a cluster keeps of a deployment's hooks. This is a stored format, so fields may only be added.
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct Record {
-    /// Whether the deployment has ever succeeded there, or was there before its hooks were recorded.
-    pub(crate) installed: bool,
-    /// Whether the last run has not succeeded, or has not ended.
-    pub(crate) unfinished: bool,
-    /// Digest of the upgrade hooks of the last run that has succeeded.
-    pub(crate) digest: String,
-    /// Its hooks for runs that have no manifests: those for rollback, deletion and tests.
-    pub(crate) hooks: Vec<Recorded>,
-}
-
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Recorded {
-    pub(crate) id: String,
-    /// The object as JSON.
-    pub(crate) manifest: String,
-}
 
 /// What a run is to a cluster. The numbers are stored in checkpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]

@@ -6,6 +6,7 @@
 //! What follows from the order of the results is left to `run::resume`, which replays them to the schedule.
 
 pub(crate) mod checkpoint;
+pub(crate) mod inherited;
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -13,13 +14,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use prost::Message;
 use switchyard_proto::{
     Kept,
     v1::{self, execute_response::Event, step_progress, target_result},
 };
 
 pub(crate) use self::checkpoint::{Checkpoint, Recorder};
+use super::{deployment::Deployment, hook_record};
 use crate::plan::{
     Mode, Plan, Work,
     outcome::UnitOutcome,
@@ -92,6 +93,13 @@ pub(crate) struct Earlier {
     pub(crate) hooks_done: Vec<(ClusterIx, checkpoint::HookDone)>,
     /// Results of the hooks that are no steps.
     pub(crate) recorded_hooks: Vec<(ClusterIx, v1::TargetResult)>,
+    /// Whether a later run may roll this one back.
+    pub(crate) is_of_rollout: bool,
+    /// Why the run only rolls back the steps that it has [`inherited`].
+    pub(crate) reverts: Option<String>,
+    /// The cluster's record of the deployment before these steps, and that of its hooks if they have read it.
+    pub(crate) former_record: Option<Deployment>,
+    pub(crate) former_hooks: Option<Option<hook_record::Record>>,
     /// The step whose failure causes a rollback, if the plan asks for one. This and the following are found by the replay.
     pub(crate) failed: Option<StepIx>,
     /// Units without a result that may have been written.
@@ -207,15 +215,19 @@ impl Earlier {
         checkpoints: &[Bytes],
     ) -> Result<Self, Error> {
         let (names, mut earlier) = (Names::new(plan), Self { is_resumed: true, ..Self::default() });
-        let mut called = BTreeMap::new();
+        let (mut called, mut inherited) = (BTreeMap::new(), Vec::new());
         for bytes in checkpoints {
-            let checkpoint = checkpoint::Envelope::decode(bytes.clone()).ok().and_then(|it| it.checkpoint);
-            earlier.read_checkpoint(&names, checkpoint.ok_or(Error::Checkpoint)?, &mut called)?;
+            earlier.read_checkpoint(
+                &names,
+                checkpoint::decoded(bytes).ok_or(Error::Checkpoint)?,
+                &mut called,
+                &mut inherited,
+            )?;
         }
         // The sequence number at which the first owner's events end.
         let mut handed_over = u64::MAX;
         let mut positions = HashMap::<At, usize>::new();
-        for event in events {
+        for event in inherited.iter().chain(events) {
             let v1::ExecuteResponse { sequence, time, event } = event.message().map_err(|_| Error::Event)?;
             let since = earlier.passed(time);
             match event {
@@ -304,6 +316,7 @@ impl Earlier {
         names: &Names<'_>,
         checkpoint: Checkpoint,
         called: &mut BTreeMap<At, Results>,
+        inherited: &mut Vec<Kept<v1::ExecuteResponse>>,
     ) -> Result<(), Error> {
         match checkpoint {
             Checkpoint::FirstRun(()) => self.is_first_run = true,
@@ -326,6 +339,19 @@ impl Earlier {
             Checkpoint::Pruning(pruning) => self.pruning.extend(pruning.objects),
             Checkpoint::Hooks(hooks) => _ = self.hooks.insert(names.cluster_at(hooks.cluster)?, hooks),
             Checkpoint::HookDone(done) => self.hooks_done.push((names.cluster_at(done.cluster)?, done)),
+            Checkpoint::OfRollout(json) => {
+                (self.is_of_rollout, self.former_record) =
+                    (true, serde_json::from_str(&json).map_err(|_| Error::Checkpoint)?);
+            }
+            Checkpoint::FormerHooks(json) => {
+                self.former_hooks.get_or_insert(serde_json::from_str(&json).map_err(|_| Error::Checkpoint)?);
+            }
+            Checkpoint::Inherited(event) => inherited.push(Kept::from_encoded(event)),
+            Checkpoint::Reverts(reason) => {
+                (self.reverts, self.rolling_back) = (Some(reason.clone()), Some(names.step_at(0)?));
+                let by = v1::CancelledBy::Caller.into();
+                self.stopped = Some((checkpoint::Stopped { by, reason, after: u64::MAX, by_first_owner: true }, 0));
+            }
             Checkpoint::Searched(searched) => self.searched = Some(searched),
             Checkpoint::Expected(checkpoint::Expected { step, cluster, uid }) => {
                 self.expected.insert((names.step_at(step)?, names.cluster_at(cluster)?), uid);

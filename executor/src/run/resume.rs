@@ -84,7 +84,7 @@ fn find_doubts(plan: &Plan, schedule: &Schedule, earlier: &mut Earlier) {
             }
             earlier.in_doubt.insert(at);
             let is_prepared = !plan.is_prepared(step) || earlier.charts.contains_key(&at);
-            if has_begun && (is_announced || (has_failed && is_prepared)) {
+            if has_begun && earlier.reverts.is_none() && (is_announced || (has_failed && is_prepared)) {
                 earlier.in_flight.push(at);
             }
         }

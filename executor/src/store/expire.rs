@@ -27,21 +27,23 @@ const LIMIT: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(20);
 
 impl Store {
-    /// Deletes the runs that ended at least `retention` ago, plans without a run and expired reservations. Returns the
+    /// Deletes the runs and rollouts that ended at least `retention` ago, plans without a run and expired reservations. Returns the
     /// number of runs. Only reads if there is nothing to delete.
     pub(crate) async fn expire(&self, retention: Duration) -> Result<u64, Error> {
         let age = millis(retention);
         let runs = self.expire_runs(age).await?;
-        // A new run sets `used`, so a plan is not deleted under a run that is not committed yet.
+        // A new run locks its plan or sets `used`, so a plan is not deleted under a run that is not committed yet.
         let unused = "used <= {now} - $1 AND NOT EXISTS (SELECT 1 FROM runs WHERE plan = plans.number)";
         self.delete("plans", "number", unused, age, 4).await?;
+        self.delete("rollouts", "number", "finished <= {now} - $1", age, 4).await?;
         self.delete("reservations", "request", "expires <= {now} - $1", 0, 1024).await?;
         Ok(runs)
     }
 
     async fn expire_runs(&self, age: i64) -> Result<u64, Error> {
         let due = format!(
-            "SELECT number, id FROM runs WHERE finished <= {{now}} - $1 AND {NOT_KEPT} ORDER BY finished, number LIMIT {AT_ONCE}"
+            "SELECT number, id FROM runs WHERE finished <= {{now}} - $1 AND {NOT_KEPT} \
+             AND NOT EXISTS (SELECT 1 FROM rollout_runs WHERE run = runs.number) ORDER BY finished, number LIMIT {AT_ONCE}"
         );
         let mut all = 0;
         loop {

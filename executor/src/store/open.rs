@@ -38,6 +38,7 @@ const MIGRATIONS: &[Migration] = &[
         then: Some([include_str!("migrations/3.sqlite.sql"), include_str!("migrations/3.postgres.sql")]),
         readable_from: 1,
     },
+    Migration { sql: include_str!("migrations/4.sql"), then: None, readable_from: 1 },
 ];
 
 /// Time limit for a migration, and for waiting for that of another executor.

@@ -8,6 +8,7 @@ use super::{
     database::{
         Session,
         Value::{Blob, Int, Text},
+        Values,
     },
     integer,
     keys::{Place, Undecryptable},
@@ -46,41 +47,61 @@ impl Claim {
     }
 }
 
+/// A row that is to be stored.
+pub(super) struct Part {
+    kind: &'static str,
+    position: i64,
+    value: Bytes,
+}
+
+impl Part {
+    pub(super) fn single(kind: &'static str, value: impl Into<Bytes>) -> Self {
+        Self { kind, position: 0, value: value.into() }
+    }
+
+    /// Returns the rows that add `items` to a list that has `length` items.
+    pub(super) fn list(kind: &'static str, mut length: i64, items: Vec<Bytes>) -> impl Iterator<Item = Self> + Send {
+        let mut items = items.into_iter();
+        std::iter::from_fn(move || {
+            let (mut row, mut bytes) = (Items::default(), 0);
+            while bytes < ROW_BYTES
+                && let Some(item) = items.next()
+            {
+                (bytes, length) = (bytes + item.len(), length + 1);
+                row.items.push(item);
+            }
+            (!row.items.is_empty()).then(|| Self { kind, position: length, value: row.encode_to_vec().into() })
+        })
+    }
+}
+
 impl Store {
-    /// Stores a value. A single one has position 0.
+    /// Stores rows, small ones in one statement.
     pub(super) async fn put(
         &self,
         session: &mut Session<'_>,
         run: Run<'_>,
-        kind: &str,
-        position: i64,
-        value: &[u8],
+        mut parts: impl Iterator<Item = Part> + Send,
     ) -> Result<(), Error> {
-        let encrypted = self.keys.encrypt(Place { of: run.id, kind, position }, value);
-        let sql = "INSERT INTO run_parts (run, kind, position, encrypted) VALUES ($1, $2, $3, $4)";
-        session.execute(sql, &[Int(run.number), Text(kind), Int(position), Blob(&encrypted)]).await.map(drop)
-    }
-
-    /// Adds `items` to a list that has `length` items.
-    pub(super) async fn push(
-        &self,
-        session: &mut Session<'_>,
-        run: Run<'_>,
-        kind: &str,
-        length: i64,
-        items: Vec<Bytes>,
-    ) -> Result<(), Error> {
-        let last = length + integer(items.len());
-        let (mut row, mut bytes) = (Items::default(), 0);
-        for (item, position) in items.into_iter().zip(length + 1..) {
-            bytes += item.len();
-            row.items.push(item);
-            if bytes >= ROW_BYTES || position == last {
-                self.put(session, run, kind, position, &std::mem::take(&mut row).encode_to_vec()).await?;
-                bytes = 0;
+        loop {
+            let (mut some, mut bytes) = (Vec::new(), 0);
+            while bytes < ROW_BYTES
+                && let Some(Part { kind, position, value }) = parts.next()
+            {
+                bytes += value.len();
+                some.push((kind, position, self.keys.encrypt(Place { of: run.id, kind, position }, &value)));
             }
+            if some.is_empty() {
+                return Ok(());
+            }
+            let mut values = Values::default();
+            let rows: Vec<_> = some
+                .iter()
+                .map(|(kind, position, it)| values.list([Int(run.number), Text(kind), Int(*position), Blob(it)]))
+                .collect();
+            let sql = format!("INSERT INTO run_parts (run, kind, position, encrypted) VALUES {}", rows.join(", "));
+            session.execute(&sql, &values.0).await?;
         }
-        Ok(())
     }
 
     /// Reads a single value, if the run has it.
@@ -145,14 +166,17 @@ impl Store {
     pub(super) fn decrypt(&self, run: Run<'_>, place: Place<'_>, value: Vec<u8>) -> Result<Bytes, Error> {
         self.keys.decrypt(place, value).map_err(|why| match why {
             Undecryptable::Damaged => self.lost(run, place.kind),
-            Undecryptable::UnknownKey => Error::Unreadable(format!(
-                "run {} in the store {} is encrypted with a key that is not in the key file {}; add that key as a \
-                 further line, and restart",
-                run.id,
-                self.database.location,
-                self.keys.file.display()
-            )),
+            Undecryptable::UnknownKey => self.lacks_key("run", run.id),
         })
+    }
+
+    pub(super) fn lacks_key(&self, what: &str, id: &str) -> Error {
+        Error::Unreadable(format!(
+            "{what} {id} in the store {} is encrypted with a key that is not in the key file {}; add that key as a \
+             further line, and restart",
+            self.database.location,
+            self.keys.file.display()
+        ))
     }
 
     pub(super) fn decode<M: Message + Default>(&self, run: Run<'_>, kind: &str, value: Bytes) -> Result<M, Error> {

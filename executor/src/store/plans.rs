@@ -50,6 +50,11 @@ impl Store {
 
     /// Stores `steps` unless they are there, and returns their number. They cannot expire during the transaction.
     pub(super) async fn put_steps(&self, session: &mut Session<'_>, digest: &[u8], steps: &[u8]) -> Result<i64, Error> {
+        // The update below would make the runs of a rollout, which have one plan, wait for each other's commits.
+        let sql = "SELECT number FROM plans WHERE digest = $1 AND used > {now} - 10000 {key_share}";
+        if let Some((plan,)) = session.row(sql, &[Blob(digest)]).await? {
+            return Ok(plan);
+        }
         let sql = "INSERT INTO plans (digest, size, used) VALUES ($1, $2, {now}) \
                    ON CONFLICT (digest) DO UPDATE SET used = excluded.used RETURNING number";
         let row = session.row::<(i64,)>(sql, &[Blob(digest), Int(integer(steps.len()))]).await?;

@@ -74,6 +74,15 @@ impl Store {
         Ok(Progress { secrets, events, checkpoints })
     }
 
+    /// Returns the checkpoints of a run whose rollout is open.
+    pub(crate) async fn checkpoints(&self, run_id: &str) -> Result<Vec<Bytes>, Error> {
+        let mut session = self.database.reader().await?;
+        let row =
+            session.row::<(i64, i64)>("SELECT number, checkpoints FROM runs WHERE id = $1", &[Text(run_id)]).await?;
+        let (number, length) = row.ok_or_else(|| self.lost(Run { number: 0, id: run_id }, CHECKPOINTS))?;
+        self.all_items(&mut session, Run { number, id: run_id }, CHECKPOINTS, length).await
+    }
+
     /// Returns the runs that `condition` selects, with their numbers, in no order.
     pub(super) async fn infos(
         &self,

@@ -40,6 +40,7 @@ impl Files {
 
 fn new_run(id: &str) -> NewRun {
     NewRun {
+        parent: None,
         info: v1::RunInfo { run_id: id.into(), started: Some(SystemTime::now().into()), ..Default::default() },
         request_id: String::new(),
         contexts: BTreeSet::new(),

@@ -15,14 +15,14 @@ use super::{
         Value::{Blob, Int, Null, Text},
     },
     index, integer, millis,
-    parts::{CHECKPOINTS, EVENTS, HEAD, HEADER, Run, SECRETS, SUMMARY},
+    parts::{CHECKPOINTS, EVENTS, HEAD, HEADER, Part, Run, SECRETS, SUMMARY},
 };
 
 impl Store {
     /// Stores a run, claimed by `owner` for `term`, and removes its reservation. Returns `None` if its request id has
     /// another run. It can be repeated after a lost response.
     pub(crate) async fn create(&self, run: &NewRun, owner: &str, term: Duration) -> Result<Option<Claim>, Error> {
-        let NewRun { info, request_id, contexts, header, plan, secrets } = run;
+        let NewRun { info, request_id, contexts, header, plan, secrets, parent } = run;
         let id = info.run_id.as_str();
         let claim = |number| Claim { run_id: id.into(), epoch: 1, number };
         let digest = self.digest_of(&plan.steps).await?;
@@ -32,9 +32,10 @@ impl Store {
         let mut session = self.database.transaction().await?;
         // First, because it can take seconds, which must not count against the claim.
         let steps = self.put_steps(&mut session, &digest, &plan.steps).await?;
-        let sql = "INSERT INTO runs (id, request, plan, owner, expires, filters) VALUES ($1, $2, $3, $4, {now} + $5, 1) \
-                   ON CONFLICT DO NOTHING RETURNING number";
-        let values = [Text(id), request, Int(steps), Text(owner), Int(millis(term))];
+        let sql = "INSERT INTO runs (id, request, plan, owner, expires, filters, checkpoints) \
+                   VALUES ($1, $2, $3, $4, {now} + $5, 1, $6) ON CONFLICT DO NOTHING RETURNING number";
+        let checkpoints = parent.as_ref().map(|(_, checkpoints)| checkpoints.clone()).unwrap_or_default();
+        let values = [Text(id), request, Int(steps), Text(owner), Int(millis(term)), Int(integer(checkpoints.len()))];
         let Some((number,)) = session.row::<(i64,)>(sql, &values).await? else {
             let sql = "SELECT number FROM runs WHERE id = $1";
             let earlier = session.row::<(i64,)>(sql, &[Text(id)]).await?;
@@ -49,10 +50,15 @@ impl Store {
         index::start(&mut session, number, info, contexts).await?;
         contexts::record(&mut session, number, contexts).await?;
         let run = Run { number, id };
-        self.put(&mut session, run, HEADER, 0, &header.encode_to_vec()).await?;
-        self.put(&mut session, run, HEAD, 0, &plan.head).await?;
-        self.put(&mut session, run, SECRETS, 0, secrets).await?;
-        if !request_id.is_empty() {
+        let parts = [
+            Part::single(HEADER, header.encode_to_vec()),
+            Part::single(HEAD, plan.head.clone()),
+            Part::single(SECRETS, secrets.clone()),
+        ];
+        self.put(&mut session, run, parts.into_iter().chain(Part::list(CHECKPOINTS, 0, checkpoints))).await?;
+        if let Some((task, _)) = parent {
+            task.add_run(&mut session, number, owner).await?;
+        } else if !request_id.is_empty() {
             session.execute("DELETE FROM reservations WHERE request = $1", &[request]).await?;
         }
         session.commit().await?;
@@ -81,11 +87,15 @@ impl Store {
 
         let (last, all) = (sequence + integer(events.len()), count + integer(checkpoints.len()));
         let events: Vec<Bytes> = events.iter().map(|event| event.encode_to_vec().into()).collect();
-        self.push(&mut session, run, EVENTS, sequence, events).await?;
-        match &batch.end {
-            None => self.push(&mut session, run, CHECKPOINTS, count, checkpoints.to_vec()).await?,
+        let has_checkpoints = match &batch.end {
             Some(end) => self.end(&mut session, run, end).await?,
-        }
+            None => true,
+        };
+        let checkpoints =
+            Part::list(CHECKPOINTS, count, if has_checkpoints { checkpoints.to_vec() } else { Vec::new() });
+        let summary =
+            batch.end.as_ref().and_then(|it| Some(Part::single(SUMMARY, it.summary.as_ref()?.encode_to_vec())));
+        self.put(&mut session, run, Part::list(EVENTS, sequence, events).chain(checkpoints).chain(summary)).await?;
         let end = batch.end.as_ref().map(|end| format!(", finished = {{now}}, verdict = {}", i32::from(end.verdict)));
         let (end, number) = (end.unwrap_or_default(), run.number);
         session
@@ -105,7 +115,7 @@ impl Store {
         session.execute(sql, &[Int(number), Blob(uuid.as_bytes())]).await?;
         let sql = "INSERT INTO runs (number, id, plan, expires, finished, filters) VALUES ($1, $2, $1, 0, 0, 1)";
         session.execute(sql, &[Int(number), Text(run.id)]).await?;
-        self.put(&mut session, run, HEAD, 0, &vec![0; bytes]).await?;
+        self.put(&mut session, run, std::iter::once(Part::single(HEAD, vec![0; bytes]))).await?;
         session
             .commit_after(&format!(
                 "DELETE FROM runs WHERE number = {number}; DELETE FROM plans WHERE number = {number}"
@@ -113,20 +123,21 @@ impl Store {
             .await
     }
 
-    async fn end(&self, session: &mut Session<'_>, run: Run<'_>, end: &End) -> Result<(), Error> {
+    /// Reports whether the run keeps its checkpoints, because its rollout may still need them.
+    async fn end(&self, session: &mut Session<'_>, run: Run<'_>, end: &End) -> Result<bool, Error> {
         session.execute("DELETE FROM run_owners WHERE run = $1", &[Int(run.number)]).await?;
+        let sql = "SELECT info, (SELECT rollout FROM rollout_runs WHERE run = $1) FROM run_infos WHERE run = $1";
+        let (info, rollout) = session.row::<(Vec<u8>, Option<i64>)>(sql, &[Int(run.number)]).await?.unwrap_or_default();
         let sql = "DELETE FROM run_parts WHERE run = $1 AND kind IN ($2, $3)";
-        session.execute(sql, &[Int(run.number), Text(SECRETS), Text(CHECKPOINTS)]).await?;
+        session
+            .execute(sql, &[Int(run.number), Text(SECRETS), Text(if rollout.is_some() { "" } else { CHECKPOINTS })])
+            .await?;
         if let Some(summary) = &end.summary {
-            self.put(session, run, SUMMARY, 0, &summary.encode_to_vec()).await?;
             // Lists do not read summaries. Appending to an encoded message sets the field, and keeps those of newer executors.
-            let info =
-                session.row::<(Vec<u8>,)>("SELECT info FROM run_infos WHERE run = $1", &[Int(run.number)]).await?;
-            let state = v1::RunInfo { state: summary.state, ..Default::default() }.encode_to_vec();
-            let info = [info.unwrap_or_default().0, state].concat();
+            let info = [info, v1::RunInfo { state: summary.state, ..Default::default() }.encode_to_vec()].concat();
             session.execute("UPDATE run_infos SET info = $2 WHERE run = $1", &[Int(run.number), Blob(&info)]).await?;
         }
-        index::end(session, run.number, end.verdict).await
+        index::end(session, run.number, end.verdict).await.map(|()| rollout.is_some())
     }
 }
 

@@ -55,6 +55,9 @@ pub(crate) struct OfStore {
     errors: Counter<u64>,
     commits: Histogram<f64>,
     taken_over: Counter<u64>,
+    rollouts: Counter<u64>,
+    clusters: Counter<u64>,
+    tasks: Gauge<u64>,
 }
 
 impl OfStore {
@@ -71,11 +74,20 @@ impl OfStore {
                 .with_boundaries(SECONDS.to_vec())
                 .build(),
             taken_over: counter("switchyard.runs.taken_over", "Runs that were taken over, by result"),
+            rollouts: counter("switchyard.rollouts", "Rollouts that have entered a state"),
+            clusters: counter("switchyard.rollout.clusters", "Clusters of rollouts that have entered a state"),
+            tasks: meter
+                .u64_gauge("switchyard.rollout.tasks")
+                .with_description("Clusters of rollouts that it works on")
+                .build(),
         };
         // An alert on an increase would miss the first value of a series.
         own.errors.add(0, &[]);
         for result in ["continued", "ended"] {
             own.taken_over.add(0, &[KeyValue::new("result", result)]);
+        }
+        for state in (1..).map_while(|it| v1::RolloutState::try_from(it).ok()) {
+            own.rollouts.add(0, &state_label(state.as_str_name()));
         }
         own.up.record(1, &[]);
         own
@@ -86,6 +98,18 @@ impl OfStore {
         self.errors.add(has_failed.into(), &[]);
     }
 
+    pub(crate) fn rollout_entered(&self, state: v1::RolloutState) {
+        self.rollouts.add(1, &state_label(state.as_str_name()));
+    }
+
+    pub(crate) fn cluster_entered(&self, state: v1::RolloutClusterState) {
+        self.clusters.add(1, &state_label(state.as_str_name()));
+    }
+
+    pub(crate) fn has_tasks(&self, number: usize) {
+        self.tasks.record(number as u64, &[]);
+    }
+
     pub(crate) fn committed(&self, took: Duration) {
         self.commits.record(took.as_secs_f64(), &[]);
     }
@@ -93,6 +117,10 @@ impl OfStore {
     pub(crate) fn taken_over(&self, continued: bool) {
         self.taken_over.add(1, &[KeyValue::new("result", if continued { "continued" } else { "ended" })]);
     }
+}
+
+fn state_label(name: &str) -> [KeyValue; 1] {
+    [KeyValue::new("state", name.split_once("STATE_").unwrap_or_default().1.to_lowercase())]
 }
 
 /// Counts a run as active until it is dropped.

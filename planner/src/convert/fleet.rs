@@ -13,7 +13,7 @@ use crate::plan::Refusal;
 use crate::problem::shortened;
 
 pub(crate) fn fleet(source: Option<Source>, budget: &Budget) -> Result<Fleet, Invalid> {
-    let v1::Fleet { clusters, overrides } = match source {
+    let v1::Fleet { clusters, overrides, stages, on_failure } = match source {
         Some(Source::File(file)) if file.name.len() > 1_024 => {
             return Fleet::read(&shortened(&file.name), &file.content, budget);
         }
@@ -28,11 +28,26 @@ pub(crate) fn fleet(source: Option<Source>, budget: &Budget) -> Result<Fleet, In
             patches.into_iter().map(|v1::Patch { target, merge }| json!({"target": target, "merge": merge})).collect();
         json!({"select": select, "patches": patches, "values": values})
     });
-    Fleet::read(
-        "",
-        format!(r#"{{"clusters":{clusters},"overrides":{}}}"#, overrides.collect::<Value>()).as_bytes(),
-        budget,
-    )
+    let set = |text: String| Some(text).filter(|it| !it.is_empty());
+    let stage = |it: v1::Stage| {
+        without_nulls(json!({
+            "name": it.name, "select": set(it.select), "atOnce": set(it.at_once), "maxFailures": set(it.max_failures),
+            "soak": set(it.soak), "runTests": it.run_tests, "approval": it.approval, "separateApprover": it.separate_approver,
+        }))
+    };
+    let stages = (!stages.is_empty()).then(|| stages.into_iter().map(stage).collect::<Value>());
+    let fields = [
+        ("clusters", clusters),
+        ("overrides", overrides.collect()),
+        ("stages", stages.into()),
+        ("onFailure", set(on_failure).into()),
+    ];
+    Fleet::read("", without_nulls(Value::from_iter(fields)).to_string().as_bytes(), budget)
+}
+
+fn without_nulls(mut map: Value) -> Value {
+    map.as_object_mut().into_iter().for_each(|it| it.retain(|_, value| !value.is_null()));
+    map
 }
 
 impl Invalid {

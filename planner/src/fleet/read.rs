@@ -1,5 +1,7 @@
 //! Reads the JSON form of `switchyard.v1.Fleet`, written as JSON or YAML, and finds all its problems.
 
+mod stages;
+
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
@@ -40,8 +42,15 @@ impl Fleet {
             }
         };
         let file = Arc::new(FleetFile { name: name.into(), text: text.as_deref().unwrap_or_default().into() });
-        let fleet =
-            Self { file, entries: Vec::new(), by_name: HashMap::new(), patterns: Vec::new(), overrides: Vec::new() };
+        let fleet = Self {
+            file,
+            entries: Vec::new(),
+            by_name: HashMap::new(),
+            patterns: Vec::new(),
+            overrides: Vec::new(),
+            stages: Vec::new(),
+            on_failure: switchyard_proto::v1::OnStageFailure::Pause,
+        };
         let mut reader = Reader { fleet, problems: Vec::new(), budget };
         match text {
             Ok(text) => {
@@ -82,7 +91,8 @@ impl Reader<'_> {
 
     fn root(&mut self, root: &Node<'static>) -> Option<()> {
         let root = (root, Path::root());
-        let [clusters, overrides] = self.fields(&root, ["clusters", "overrides"])?;
+        let [clusters, overrides, _, on_failure] =
+            self.fields(&root, ["clusters", "overrides", "stages", "onFailure"])?;
         for cluster in self.items(clusters, MAX_CLUSTERS) {
             self.cluster(&cluster);
         }
@@ -97,7 +107,9 @@ impl Reader<'_> {
         for it in self.items(overrides, MAX_OVERRIDES) {
             self.an_override(&it, keys.as_ref());
         }
-        Some(())
+        // Also if it is null, as in a file that was cut short.
+        let stages = root.0.as_map()?.get("stages").map(|it| (it, Path::root().key("stages")));
+        self.stages(stages, on_failure, keys.as_ref())
     }
 
     fn cluster(&mut self, cluster: &Field<'_>) -> Option<()> {
@@ -119,7 +131,13 @@ impl Reader<'_> {
             return self.refuse(&field, format!("there are more than {MAX_PATTERNS} patterns"));
         }
         self.fleet.by_name.insert(name.into(), position);
-        self.fleet.entries.push(Entry { name: name.into(), at: field.0.at, labels, overrides: Vec::new() });
+        self.fleet.entries.push(Entry {
+            name: name.into(),
+            at: field.0.at,
+            labels,
+            overrides: Vec::new(),
+            stage: None,
+        });
         Some(())
     }
 
@@ -146,32 +164,33 @@ impl Reader<'_> {
         self.fleet.overrides.push(Override { patches, values });
 
         let field = select.or_else(|| self.refuse(whole, "an override needs `select`, such as `select: region=us`"))?;
-        let text = self.text(&field, MAX_TEXT)?;
+        let selected = self.select(&field, keys)?;
+        selected.iter().for_each(|ix| self.fleet.entries[*ix].overrides.extend(position));
+        self.budget
+            .spend(selected.len() * 2 * size_of::<u16>())
+            .map_or_else(|why| self.refuse(&field, why.to_string()), Some)
+    }
+
+    /// Returns the positions of the entries that a selector matches, at least one.
+    fn select(&mut self, field: &Field<'_>, keys: Option<&HashSet<String>>) -> Option<Vec<usize>> {
+        let text = self.text(field, MAX_TEXT)?;
         let forms =
             "write key=value, key!=value, key in (a,b), key notin (a,b), key or !key, with commas between several";
         let selector = Selector::parse(text)
-            .or_else(|| self.refuse(&field, format!("{} is not a selector; {forms}", quoted(text))))?;
+            .or_else(|| self.refuse(field, format!("{} is not a selector; {forms}", quoted(text))))?;
         // With `!=`, a misspelled key would select every cluster.
         let keys = keys?;
         if let Some(key) = selector.keys().find(|key| !keys.contains(*key)) {
             return self.refuse(
-                &field,
+                field,
                 format!("no cluster has the label {}; correct it, or add it to `clusters`", quoted(key)),
             );
         }
-        let mut selected = 0;
-        for entry in self.fleet.entries.iter_mut().filter(|it| selector.matches(&it.labels)) {
-            entry.overrides.extend(position);
-            selected += 1;
-        }
-        match self.budget.spend(selected * 2 * size_of::<u16>()) {
-            Err(why) => self.refuse(&field, why.to_string()),
-            Ok(()) if selected == 0 => self.refuse(
-                &field,
-                format!("{} matches no cluster; compare it with the labels in `clusters`", quoted(text)),
-            ),
-            Ok(()) => Some(()),
-        }
+        let entries = self.fleet.entries.iter().enumerate();
+        let selected: Vec<_> = entries.filter(|(_, it)| selector.matches(&it.labels)).map(|(ix, _)| ix).collect();
+        Some(selected).filter(|it| !it.is_empty()).or_else(|| {
+            self.refuse(field, format!("{} matches no cluster; compare it with the labels in `clusters`", quoted(text)))
+        })
     }
 
     fn patch(&mut self, patch: &Field<'_>) -> Option<Patch> {

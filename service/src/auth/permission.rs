@@ -23,6 +23,8 @@ pub enum Verb {
     Cancel,
     /// Deploy the stored plan of another caller's run again.
     Rollback,
+    /// Approve a stage of a rollout.
+    Approve,
 }
 
 /// A verb on a resource. Displayed as `deploy clusters/east`.
@@ -44,6 +46,7 @@ impl Permission {
             Verb::Get => "get",
             Verb::Cancel => "cancel",
             Verb::Rollback => "rollback",
+            Verb::Approve => "approve",
         };
         Self { verb, resource: "clusters", name: context.map(str::to_owned) }
     }

@@ -132,14 +132,20 @@ pub enum ExtendedReason {
     PermissionDenied,
     /// The cluster that checks callers and permissions does not answer.
     AuthUnavailable,
+    /// No rollout has this id, or the caller may not see it.
+    RolloutUnknown,
+    /// The state of a rollout, or the executor's flags, do not allow the call.
+    RolloutRefused,
 }
 
-const EXTENDED: [(ExtendedReason, &str, Code); 5] = [
+const EXTENDED: [(ExtendedReason, &str, Code); 7] = [
     (ExtendedReason::StoreUnavailable, "STORE_UNAVAILABLE", Code::Unavailable),
     (ExtendedReason::StoreUnreadable, "STORE_UNREADABLE", Code::DataLoss),
     (ExtendedReason::Unauthenticated, "UNAUTHENTICATED", Code::Unauthenticated),
     (ExtendedReason::PermissionDenied, "PERMISSION_DENIED", Code::PermissionDenied),
     (ExtendedReason::AuthUnavailable, "AUTH_UNAVAILABLE", Code::Unavailable),
+    (ExtendedReason::RolloutUnknown, "ROLLOUT_UNKNOWN", Code::NotFound),
+    (ExtendedReason::RolloutRefused, "ROLLOUT_REFUSED", Code::FailedPrecondition),
 ];
 
 impl ExtendedReason {

@@ -76,7 +76,10 @@ pub struct Stub {
 pub type Plan = Pin<Box<dyn Stream<Item = Result<PlanResponse, Status>> + Send>>;
 
 pub fn part(plan_id: &str) -> PlanResponse {
-    PlanResponse { part: Some(Part::Header(PlanHeader { plan_id: plan_id.to_owned(), ..PlanHeader::default() })) }
+    PlanResponse {
+        part: Some(Part::Header(PlanHeader { plan_id: plan_id.to_owned(), ..PlanHeader::default() })),
+        strategy: None,
+    }
 }
 
 #[tonic::async_trait]

@@ -170,7 +170,7 @@ const FORBIDDEN: &[(&str, &[&str], &[&str])] = &[
         &["plan", "run::schedule", "run::limit", "policy::proof", "policy::readiness", "mask", "wire"],
         &["kubernetes", "clients", "run::journal", "telemetry::metrics"],
     ),
-    ("executor", &["policy"], &["kubernetes", "store", "actions", "run"]),
+    ("executor", &["policy", "rollout"], &["kubernetes", "store", "actions", "run"]),
     // The clients of the outside know nothing of runs.
     ("executor", &["kubernetes", "clients", "store"], &["actions", "run", "engine", "api"]),
     // A connection knows nothing of what is done to objects.

@@ -4,6 +4,7 @@ mod identity;
 mod impersonate;
 mod permissions;
 mod reviews;
+mod rollouts;
 mod same_name;
 mod stage;
 mod table;

@@ -307,3 +307,12 @@ async fn demo_names_clusters_of_others_before_it_writes_and_takes_nothing_down_u
     assert!(!has_namespace().await, "it was to go");
     demo.nothing_is_left().await;
 }
+
+#[tokio::test]
+async fn demo_of_rollouts_catches_the_bad_version_in_the_canary() {
+    let (demo, output, text) = Demo::new(&["--rollout"]).run().await;
+    assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
+    let untouched = "prod-east has the image shop:good, in generation 1";
+    assert_in_order(&text, &["of shop 1: succeeded", "has restarted", "of shop 2: failed, rolled back", untouched]);
+    demo.nothing_is_left().await;
+}

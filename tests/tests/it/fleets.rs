@@ -2,7 +2,11 @@
 
 use futures::TryStreamExt as _;
 use serde_json::{Value, json};
-use switchyard_planner::embedded::{Embedded, Settings};
+use switchyard_planner::{
+    budget::Budget,
+    embedded::{Embedded, Settings},
+    fleet::Fleet,
+};
 use switchyard_proto::v1::{self, PlanRequest, fleet_input::Source, plan_response::Part, plan_step::Route};
 use switchyard_tests::{
     client,
@@ -45,7 +49,8 @@ async fn planned(labels: &[Value], select: &str, merge: &str) -> Result<Vec<(v1:
     };
     let patches = vec![v1::Patch { target: "deployment.apps/web".into(), merge: merge.into() }];
     let overrides = vec![v1::Override { select: select.into(), patches, values: Vec::new() }];
-    let fleet = v1::Fleet { clusters: labels.iter().enumerate().map(cluster).collect(), overrides };
+    let fleet =
+        v1::Fleet { clusters: labels.iter().enumerate().map(cluster).collect(), overrides, ..Default::default() };
     let clusters = fleet.clusters.iter().map(|it| it.name.clone()).collect();
     let fleet = Some(v1::FleetInput { source: Some(Source::Structured(fleet)), values_applied: false });
     let request = PlanRequest { name: "shop".into(), clusters, fleet, ..client::deploy(WEB, &[]) };
@@ -115,6 +120,7 @@ async fn mistakes_have_their_line_and_no_cluster_is_contacted() {
     user.write("web.yaml", WEB);
     let east = "clusters:\n- {name: east, labels: {region: eu}}\n";
     let with = |line: &str| format!("{east}overrides:\n- {line}\n");
+    let stage = |line: &str| format!("{east}stages:\n- {line}\n");
     let patch = |target: &str, merge: &str| {
         with(&format!("select: region\n  patches:\n  - target: {target}\n    merge: {merge}"))
     };
@@ -130,6 +136,21 @@ async fn mistakes_have_their_line_and_no_cluster_is_contacted() {
         (with("select: regoin!=us"), "4:11", "no cluster has the label"),
         (with("select: region is eu"), "4:11", "not a selector"),
         (with("{select: region, values: [eu.yaml]}"), "4:29", "for a chart"),
+        (format!("{east}stages: []\n"), "3:9", "there is no stage"),
+        (format!("{east}stages:\n"), "3:", "there is no stage"),
+        (format!("{east}onFailure: pause\n"), "3:12", "there is no stage"),
+        (stage("{name: a}\nonFailure: rollback"), "5:12", "rollBackAll"),
+        (stage("{select: region}"), "4:3", "needs a `name`"),
+        (stage("{name: a, select: region=us}"), "4:21", "matches no cluster"),
+        (stage("{name: a, select: }"), "4:", "has no value"),
+        (stage("{name: a, approve: true}"), "4:13", "unknown key"),
+        (stage("{name: a, approval: maybe}"), "4:23", "true or false"),
+        (stage("{name: a, soak: 10}"), "4:19", "with its unit"),
+        (stage("{name: a, atOnce: 0}"), "4:21", "from 1"),
+        (stage("{name: a, maxFailures: 101%}"), "4:26", "to 100%"),
+        (stage("{name: a, separateApprover: true}"), "4:31", "needs `approval: true`"),
+        (stage("{name: a}\n- {name: b}"), "5:3", "earlier stages have all"),
+        (stage("{name: a}\n- {name: a}"), "5:10", "rename one"),
         (patch("web", "{}"), "6:13", "KIND/NAME"),
         (patch("Deployment/prod/web", "{}"), "6:13", "did you mean \"Deployment/shop/web\""),
         (patch("Deployment/web", "{metadata: {name: x}}"), "7:30", "cannot replace"),
@@ -212,4 +233,12 @@ async fn values_of_an_override_lie_between_those_of_files_and_of_set() {
     user.write("env/us,ca.yaml", "{a: us, b: us}");
     user.run(deploy).await.ends(0, &[]);
     user.run(&modes).await.ends(0, &["all-set;us-set;"]);
+}
+
+#[test]
+fn clusters_come_in_the_order_of_entries_and_then_of_numbers() {
+    let file = b"clusters: [{name: 'us-*'}, {name: 'eu-*'}]";
+    let fleet = Fleet::read("fleet.yaml", file, &Budget::of_document(file.len())).ok().unwrap();
+    let contexts = ["eu-10", "eu-9", "eu-9b", "other", "us-1"].map(String::from);
+    assert_eq!(fleet.members(&contexts).ok().unwrap(), ["us-1", "eu-9", "eu-9b", "eu-10"]);
 }

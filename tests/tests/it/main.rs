@@ -41,6 +41,7 @@ mod reasons;
 mod registration;
 mod relations;
 mod releases;
+mod rollouts;
 mod sandbox;
 mod schemas;
 mod secrets;

@@ -24,6 +24,7 @@ use crate::{
             classify::{Subject, Verdict},
             failure::{Failure, Reason},
         },
+        resume::Checkpoint,
     },
 };
 
@@ -58,7 +59,17 @@ impl<'a> There<'a> {
 
     /// Returns the record as it was before the run.
     pub(super) async fn stored(self) -> Result<&'a Stored, Verdict> {
-        self.state.stored.get_or_try_init(|| Box::pin(self.read())).await
+        let read = async || {
+            let (stored, cx) = (self.read().await?, &self.direct.cx);
+            if cx.earlier.is_of_rollout && self.plan.rolls_back() {
+                cx.recorder
+                    .commit(|| Checkpoint::FormerHooks(json!(stored.record()).to_string()))
+                    .await
+                    .map_err(Verdict::Refused)?;
+            }
+            Ok(stored)
+        };
+        self.state.stored.get_or_try_init(|| Box::pin(read())).await
     }
 
     async fn read(self) -> Result<Stored, Verdict> {
@@ -116,6 +127,10 @@ impl<'a> There<'a> {
     }
 
     pub(super) async fn remove(self) -> Result<(), Verdict> {
+        // Its rollout may have to restore it.
+        if self.direct.cx.earlier.is_of_rollout {
+            self.stored().await?;
+        }
         let (cluster, name) = (self.direct.cx.cluster(self.at), self.record_name());
         let (place, deadline) = (self.place(&name), Instant::now() + TIMEOUT);
         let was_found = self.state.stored.get().is_some_and(|stored| stored.record().is_some());

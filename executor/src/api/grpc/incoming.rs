@@ -121,6 +121,22 @@ impl Incoming {
         }
     }
 
+    /// Reads the messages of a rollout to their end.
+    pub(super) async fn receive_rollout(
+        &self,
+        caller: Option<&Identity>,
+        mut requests: Streaming<v1::StartRolloutRequest>,
+        waiting: Option<Received>,
+    ) -> Result<intake::rollout::Request, Status> {
+        let (place, end) = (self.enter(caller)?, Instant::now() + self.timeout);
+        let mut request = intake::rollout::Request::new(self.engine.budget.clone(), self.max_plan_bytes);
+        while let Some(message) = self.next(&place, &mut requests, end, None).await? {
+            waiting.iter().for_each(Received::taken_out);
+            request.take(message.part).map_err(|error| refuse::intake(&error))?;
+        }
+        request.finish().map_err(|error| refuse::intake(&error))
+    }
+
     /// Completes a request with a revision that a cluster keeps.
     async fn load_revision(
         &self,
@@ -146,13 +162,13 @@ impl Incoming {
     }
 
     /// Returns the next message, or `None` at the end of the stream.
-    async fn next(
+    async fn next<M>(
         &self,
         place: &Receiving<'_>,
-        requests: &mut Streaming<ExecuteRequest>,
+        requests: &mut Streaming<M>,
         end: Instant,
         deadline: Option<Instant>,
-    ) -> Result<Option<ExecuteRequest>, Status> {
+    ) -> Result<Option<M>, Status> {
         let since = Instant::now();
         loop {
             let check = [Some(end), deadline, Some(Instant::now() + CHECK_EVERY)];

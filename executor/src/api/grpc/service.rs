@@ -64,15 +64,7 @@ const FEATURES: [&str; 23] = [
 ];
 
 /// Further features, with a store.
-const WITH_STORE: [&str; 2] = ["store", "stored_plan"];
-
-/// Limits for the plans that the service receives.
-pub(crate) struct Limits {
-    pub(crate) max_message_bytes: usize,
-    pub(crate) max_plan_bytes: usize,
-    /// Time limit for receiving a plan.
-    pub(crate) plan_timeout: Duration,
-}
+const WITH_STORE: [&str; 3] = ["store", "stored_plan", "rollouts"];
 
 /// Serves `switchyard.v1.ExecutorService`.
 #[derive(Clone)]
@@ -93,10 +85,9 @@ impl Executor {
     pub(crate) fn server(
         engine: Arc<Engine>,
         ahead: Arc<Ahead>,
-        limits: Limits,
+        (incoming, max_message_bytes): (Arc<Incoming>, usize),
         streams: TaskTracker,
     ) -> ExecutorServiceServer<Self> {
-        let Limits { max_message_bytes, max_plan_bytes, plan_timeout } = limits;
         let capabilities = v1::ExecutorServiceGetCapabilitiesResponse {
             version: env!("CARGO_PKG_VERSION").into(),
             features: FEATURES
@@ -107,14 +98,13 @@ impl Executor {
                 .map(String::from)
                 .collect(),
             max_message_bytes: max_message_bytes as u64,
-            max_plan_bytes: max_plan_bytes as u64,
+            max_plan_bytes: incoming.max_plan_bytes as u64,
             max_runs: engine.runs.most as u32,
             max_in_flight: engine.max_in_flight.unwrap_or_default() as u32,
             has_helm: false,
             takes_kubeconfigs: engine.access.takes_kubeconfigs(),
             contexts: Vec::new(),
         };
-        let incoming = Arc::new(Incoming::new(engine.clone(), max_plan_bytes, plan_timeout));
         ExecutorServiceServer::new(Self { engine, ahead, incoming, streams, capabilities })
             .accept_compressed(CompressionEncoding::Gzip)
             .max_decoding_message_size(max_message_bytes)
@@ -246,7 +236,11 @@ pub(super) fn caller<T>(engine: &Engine, request: &Request<T>) -> Result<Option<
 
 /// Returns once the caller has lost its credential or one of these permissions, or they cannot be checked. A stream that needs no
 /// permission is that of the caller's own run, and goes on.
-async fn revoked(engine: &Engine, caller: Option<(&Identity, Credential)>, permissions: &[Permission]) -> Status {
+pub(super) async fn revoked(
+    engine: &Engine,
+    caller: Option<(&Identity, Credential)>,
+    permissions: &[Permission],
+) -> Status {
     let Some(((caller, credential), auth)) =
         caller.zip(engine.callers.auth.as_ref()).filter(|_| !permissions.is_empty())
     else {

@@ -12,11 +12,11 @@ use std::{
 use bytes::Bytes;
 use prost::Message as _;
 use ring::digest::{Context, SHA256};
-use switchyard_proto::v1::{self, plan_step::Route};
+use switchyard_proto::v1;
 
 use super::{
     Accepted, Error, Intake, decode, invalid,
-    stored::{self, Parts},
+    stored::{self, Parts, clusters_of},
 };
 use crate::kubernetes::{client::access, objects::revisions::Content};
 
@@ -70,7 +70,7 @@ impl Source {
     }
 
     /// Calls `each` with the steps of the cluster, encoded. What they wait for on other clusters is left out.
-    fn narrow(&self, steps: Vec<Bytes>, mut each: impl FnMut(&[u8]) -> Option<()>) -> Option<()> {
+    pub(super) fn narrow(&self, steps: Vec<Bytes>, mut each: impl FnMut(&[u8]) -> Option<()>) -> Option<()> {
         let mut kept = HashSet::new();
         for bytes in steps {
             let mut step = v1::PlanStep::decode(bytes).ok()?;
@@ -92,13 +92,6 @@ fn digest_of(header: &v1::PlanHeader) -> Context {
     let mut digest = Context::new(&SHA256);
     digest.update(&v1::PlanHeader { options, ..header.clone() }.encode_length_delimited_to_vec());
     digest
-}
-
-fn clusters_of(step: &mut v1::PlanStep) -> Option<&mut Vec<String>> {
-    Some(match step.route.as_mut()? {
-        Route::Direct(route) => &mut route.clusters,
-        Route::Adapter(route) => &mut route.clusters,
-    })
 }
 
 impl Intake {

@@ -38,7 +38,7 @@ pub(super) fn check(v1::Start { request_id, labels }: &v1::Start) -> Result<(), 
     Ok(())
 }
 
-fn is_plain(byte: u8) -> bool {
+pub(super) fn is_plain(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"-_./".contains(&byte)
 }
 

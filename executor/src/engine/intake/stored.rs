@@ -45,14 +45,17 @@ pub(super) struct Head {
     /// Names of the clusters that came with a kubeconfig.
     #[prost(string, repeated, tag = "3")]
     with_kubeconfig: Vec<String>,
+    /// Whether the steps name no cluster and are for those of the header, so that the runs of a rollout can share them.
+    #[prost(bool, tag = "4")]
+    shares_steps: bool,
 }
 
 #[derive(Message)]
 #[prost(skip_debug)]
-struct Steps {
+pub(super) struct Steps {
     /// Each `PlanStep`, as it arrived.
     #[prost(bytes = "bytes", repeated, tag = "1")]
-    steps: Vec<Bytes>,
+    pub(super) steps: Vec<Bytes>,
 }
 
 #[derive(Message)]
@@ -148,7 +151,10 @@ impl Intake {
         if self.header.is_some() {
             return invalid("stored", "a stored plan was sent after a header; a stream carries one plan");
         }
-        let mut header = again(header, stored)?;
+        self.take_with_new_id(head, again(header, stored)?, steps)
+    }
+
+    fn take_with_new_id(&mut self, head: Head, mut header: v1::PlanHeader, steps: &[Bytes]) -> Result<Accepted, Error> {
         let mut digest = PlanDigest::new(&header);
         steps.iter().for_each(|step| digest.encoded_step(step));
         header.plan_id = digest.plan_id();
@@ -223,8 +229,45 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
 
 pub(super) fn read(head: &[u8], steps: &Bytes) -> Result<(Head, v1::PlanHeader, Vec<Bytes>), Error> {
     let head = Head::decode(head).or_else(|_| damaged())?;
-    let header = decode("switchyard.v1.PlanHeader", "header", &head.header)?;
-    Ok((head, header, Steps::decode(steps.clone()).or_else(|_| damaged())?.steps))
+    let header: v1::PlanHeader = decode("switchyard.v1.PlanHeader", "header", &head.header)?;
+    let steps = split(steps, head.shares_steps.then_some(&header.clusters))?;
+    Ok((head, header, steps))
+}
+
+/// Returns each step, for these clusters if there are any.
+fn split(steps: &Bytes, clusters: Option<&Vec<String>>) -> Result<Vec<Bytes>, Error> {
+    let steps = Steps::decode(steps.clone()).or_else(|_| damaged())?.steps;
+    let Some(clusters) = clusters else { return Ok(steps) };
+    let each = steps.iter().map(|bytes| {
+        let mut step: v1::PlanStep = decode("switchyard.v1.PlanStep", "steps", bytes)?;
+        clusters_of(&mut step).map_or_else(damaged, Ok)?.clone_from(clusters);
+        Ok(step.encode_to_vec().into())
+    });
+    each.collect()
+}
+
+pub(super) fn clusters_of(step: &mut v1::PlanStep) -> Option<&mut Vec<String>> {
+    Some(match step.route.as_mut()? {
+        Route::Direct(route) => &mut route.clusters,
+        Route::Adapter(route) => &mut route.clusters,
+    })
+}
+
+/// Returns the plan for a run of a rollout. `shared` are encoded [`Steps`] that name no cluster.
+pub(crate) fn of_rollout(
+    share: Share,
+    mut header: v1::PlanHeader,
+    shared: Bytes,
+    access: Option<v1::ClusterAccess>,
+) -> Result<Accepted, Error> {
+    let steps = split(&shared, Some(&header.clusters))?;
+    header.step_count = steps.len() as u32;
+    let mut intake = Intake::new(share).keeping();
+    access.map(|it| intake.take(Some(Part::Cluster(it)))).transpose()?;
+    intake.keeper.iter_mut().for_each(|it| it.head.shares_steps = true);
+    let mut accepted = intake.take_with_new_id(Head::default(), header, &steps)?;
+    accepted.parts.iter_mut().for_each(|it| it.steps = shared.clone());
+    Ok(accepted)
 }
 
 fn encoded(kind: v1::PlanPartKind, bytes: Vec<u8>) -> Option<Part> {

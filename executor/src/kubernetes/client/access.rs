@@ -166,6 +166,17 @@ impl Access {
         Ok(Way { known_as, ..self.way_of(name, source).await? })
     }
 
+    /// Returns the URL of a cluster's API server. It neither logs in nor sends a request.
+    pub(crate) async fn url(&self, name: &str, source: &Source) -> Result<http::Uri, Error> {
+        let context = if let Source::Context(context) = source { context } else { name };
+        let own = self.own.as_ref().filter(|_| !matches!(source, Source::Kubeconfig(_)) && self.has_context(context));
+        let Some(own) = own else { return Ok(self.way(name, source).await?.config.cluster_url) };
+        self.refresh();
+        let (mut entries, _) = minify(&own.last(), Some(context))?;
+        entries.auth_infos.iter_mut().for_each(|it| it.auth_info = Some(AuthInfo::default()));
+        Ok(load(entries, Some(context)).await?.cluster_url)
+    }
+
     async fn way_of(&self, name: &str, source: &Source) -> Result<Way, Error> {
         match source {
             Source::Kubeconfig(_) if self.deny_request_kubeconfigs => Err(Error::Denied),

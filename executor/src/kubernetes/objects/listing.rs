@@ -3,6 +3,8 @@
 //! All checks for foreign objects in a cluster use this module. A list is complete or an error: a response that may not come from
 //! the API server, such as a proxy's 404 or an empty page that is not a list, never counts as "no objects".
 
+use std::collections::HashSet;
+
 use futures::{StreamExt, stream::FuturesOrdered};
 use http::{Request, StatusCode, header};
 use kube::client::Body;
@@ -118,6 +120,17 @@ pub(super) async fn list<T>(
     })
     .await?;
     Ok(listed)
+}
+
+/// Returns the names of all objects of a kind in a namespace, if they can be listed and fit on one page.
+pub(crate) async fn names(
+    cluster: &Cluster,
+    kind: &Kind,
+    namespace: &str,
+    deadline: Instant,
+) -> Option<HashSet<String>> {
+    let listed = list(cluster, kind, namespace, deadline, |it| it.name, |_| true).await.ok()?;
+    (!listed.more).then(|| listed.items.into_iter().collect())
 }
 
 /// Calls `visit` with each whole object of a kind, in all namespaces if `namespace` is empty. It sees an object again if the list has

@@ -25,6 +25,8 @@ pub(crate) const FRESH: Duration = Duration::from_millis(500);
 pub(crate) struct Pod {
     pub(crate) metadata: Metadata,
     pub(crate) uses: Vec<Name>,
+    /// Restarts of its containers; 0 for a Job's, for which they are retries.
+    pub(crate) restarts: u64,
 }
 
 type Listed = Result<Arc<Vec<Pod>>, Unlisted>;
@@ -54,7 +56,11 @@ impl Cluster {
         let keep = |pod: &Value| {
             if !matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed")) {
                 let metadata = Metadata { annotations: Default::default(), ..Metadata::of(pod) };
-                pods.push(Pod { metadata, uses: Relations::of("v1", "Pod", namespace, pod).uses });
+                let statuses = ["containerStatuses", "initContainerStatuses"].map(|it| pod["status"][it].as_array());
+                let restarts = statuses.into_iter().flatten().flatten().filter_map(|it| it["restartCount"].as_u64());
+                let restarts =
+                    restarts.filter(|_| pod["spec"]["restartPolicy"] == "Always").fold(0, u64::saturating_add);
+                pods.push(Pod { metadata, restarts, uses: Relations::of("v1", "Pod", namespace, pod).uses });
             }
         };
         listing::each(self, &kind, namespace, deadline, keep).await?;

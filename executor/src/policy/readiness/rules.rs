@@ -62,6 +62,11 @@ struct Expression {
 }
 
 impl Rules {
+    /// Reports whether they are the shipped ones and no others.
+    pub(crate) fn are_default(&self) -> bool {
+        self.own.is_empty() && !self.omits_shipped
+    }
+
     /// Reads and checks the installation's own rules.
     ///
     /// # Errors

@@ -17,7 +17,7 @@ use crate::{
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Envelope {
-    #[prost(oneof = "Checkpoint", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16")]
+    #[prost(oneof = "Checkpoint", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20")]
     pub(super) checkpoint: Option<Checkpoint>,
 }
 
@@ -67,6 +67,18 @@ pub(crate) enum Checkpoint {
     /// Committed when a hook has succeeded, before its object may be deleted.
     #[prost(message, tag = "16")]
     HookDone(HookDone),
+    /// First checkpoint of a rollout's run: the cluster's record of the deployment as JSON, or `null`.
+    #[prost(string, tag = "17")]
+    OfRollout(String),
+    /// The same for the record of the hooks, committed before such a run changes that. May hold secrets.
+    #[prost(string, tag = "18")]
+    FormerHooks(String),
+    /// An event of the run whose steps this one prunes after, or rolls back.
+    #[prost(bytes, tag = "19")]
+    Inherited(Bytes),
+    /// Why the inherited steps are rolled back.
+    #[prost(string, tag = "20")]
+    Reverts(String),
 }
 
 /// Which hooks run on a cluster. [`hooks`](crate::policy::hooks) defines the numbers in it.
@@ -275,6 +287,10 @@ impl Recorder {
     }
 }
 
-fn encoded(checkpoint: Checkpoint) -> Bytes {
+pub(super) fn decoded(bytes: &Bytes) -> Option<Checkpoint> {
+    Envelope::decode(bytes.clone()).ok()?.checkpoint
+}
+
+pub(super) fn encoded(checkpoint: Checkpoint) -> Bytes {
     Envelope { checkpoint: Some(checkpoint) }.encode_to_vec().into()
 }

@@ -113,6 +113,8 @@ impl Journal {
     /// Waits until there is something to commit, and takes it. Call [`committed`](Self::committed) before the next call.
     pub(crate) async fn uncommitted(&self) -> Uncommitted {
         loop {
+            // Whoever waits by now is served by this commit, and must not cut the pause after it short.
+            self.awaited.notified().now_or_never();
             if let Some(uncommitted) = self.take() {
                 return uncommitted;
             }

@@ -474,6 +474,7 @@ impl Account {
         let component = repeated(&self.plan.steps[failed].component.name);
         let cancel = self.causes.stop.as_ref().filter(|stop| stop.by != v1::CancelledBy::Failure);
         self.rollback.because = match cancel.filter(|_| self.own_failure(failed).is_none()) {
+            _ if let Some(why) = &self.earlier.reverts => why.clone(),
             Some(stop) => format!("the run was stopped: {}", stop.reason),
             None => format!("{component} {}", self.causes.did_not(failed)),
         };
@@ -518,7 +519,8 @@ impl Account {
         Facts {
             steps: Counts::of(rows().map(|row| row.outcome).chain(self.hooks.outcomes())),
             stopped_by: self.causes.stop.as_ref().map(|stop| stop.by),
-            cancelled_in_doubt: self.has_doubted,
+            // A run that only rolls back has neither failed nor deployed its plan.
+            cancelled_in_doubt: self.has_doubted || self.earlier.reverts.is_some(),
             lacks_readiness: self.plan.options.require_ready && rows().any(|row| is_not_ready(row.readiness)),
             prune: self.left_overs.prune(&self.plan),
             gives_up: self.earlier.given_up.is_some(),
@@ -562,7 +564,7 @@ impl Account {
         let (state, clusters) = States::decide(&plan, &marks, run);
         // A prune or an undeploy does not rely on the absence of a Lease, which may have been lost.
         let may_have_left_overs = !(is_first_run || earlier.is_first_run) || plan.prunes() || plan.undeploys();
-        if may_have_left_overs && !is_searched && plan.options.prune != v1::Prune::Never {
+        if may_have_left_overs && !is_searched && earlier.reverts.is_none() && plan.options.prune != v1::Prune::Never {
             warnings.push("the run failed or was stopped before the search for left-overs, so some may remain".into());
         }
         let finished = Finished { verdict, state, counts, cancelled_by: stopped_by.unwrap_or_default(), elapsed };

@@ -29,6 +29,7 @@ mod records;
 mod redeploy;
 mod registrations;
 mod report;
+mod rollouts;
 mod samples;
 mod scaling;
 mod soak;
@@ -92,6 +93,8 @@ pub(crate) enum Named {
     Watchers(watchers::Args),
     /// Plans beside 2,700 registrations of an adapter, and the reloads that these cause.
     Registrations,
+    /// A rollout to 1,000 null API servers on three executors beside one run, and the cost of rollouts that wait.
+    Rollouts(rollouts::Args),
     /// Three executors on PostgreSQL under load and with kills; fails if a run is lost or memory grows.
     Soak(soak::Args),
     /// Deployments with SQLite and PostgreSQL beside no store.
@@ -175,6 +178,11 @@ async fn run(args: Args) -> anyhow::Result<()> {
         let text = registrations::measure().await?;
         println!("{text}");
         return Ok(fs::write(out.join("registrations.md"), text)?);
+    }
+    if let Some(Named::Rollouts(rollouts)) = &args.named {
+        let text = rollouts::measure(rollouts).await?;
+        println!("{text}");
+        return Ok(fs::write(out.join("rollouts.md"), text)?);
     }
     if let Some(Named::Watchers(watchers)) = &args.named {
         let text = watchers::measure(watchers).await?;

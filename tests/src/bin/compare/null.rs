@@ -174,8 +174,8 @@ fn answer(method: &Method, path: &str, body: &[u8]) -> (StatusCode, Bytes) {
         "api/v1" => {
             (StatusCode::OK, json!({"kind": "APIResourceList", "groupVersion": "v1", "resources": KINDS.map(resource)}))
         }
-        "api/v1/replicationcontrollers" => {
-            let list = json!({"kind": "ReplicationControllerList", "metadata": {"resourceVersion": "1"}, "items": []});
+        _ if path == "api/v1/replicationcontrollers" || path.ends_with("/configmaps") => {
+            let list = json!({"kind": "List", "metadata": {"resourceVersion": "1"}, "items": []});
             (StatusCode::OK, list)
         }
         "openapi/v3" => {
@@ -199,6 +199,7 @@ fn lease(method: &Method, path: &str, body: &[u8]) -> (StatusCode, Value) {
     let takes = sent[0] == json!({"op": "test", "path": "/spec/holderIdentity", "value": ""});
     match *method {
         Method::PATCH if takes => missing(path),
+        Method::GET => missing(path),
         Method::POST => {
             sent["metadata"]["uid"] = "lease".into();
             sent["metadata"]["resourceVersion"] = "1".into();
@@ -216,8 +217,8 @@ fn lease(method: &Method, path: &str, body: &[u8]) -> (StatusCode, Value) {
 }
 
 fn missing(path: &str) -> (StatusCode, Value) {
-    let name = path.rsplit('/').next().unwrap_or_default();
-    let details = json!({"name": name, "kind": "leases"});
+    let mut segments = path.rsplit('/');
+    let details = json!({"name": segments.next(), "kind": segments.next()});
     let status = json!({"kind": "Status", "status": "Failure", "reason": "NotFound", "details": details, "code": 404});
     (StatusCode::NOT_FOUND, status)
 }

@@ -8,12 +8,14 @@ use tokio::task::JoinSet;
 use super::{
     adapter::{Adapter, MODEL},
     own::{Own, Place},
-    pods,
     receiver::Receiver,
     screen::{Paint, Screen},
     wait::{rounded, wait},
 };
-use switchyard_tests::sandbox::{Cluster, ControlPlane, Folder, Kubeconfig, Toolbox};
+use switchyard_tests::{
+    pods,
+    sandbox::{Cluster, ControlPlane, Folder, Kubeconfig, Toolbox},
+};
 
 /// User name of the executor and the adapter on the demo's clusters, by which their requests are found in the audit logs.
 const USER: &str = "switchyard";
@@ -85,7 +87,7 @@ impl Ground {
         let mut control_plane = Box::new(clusters.tracing(&receiver.address.to_string()).audit().start().await?);
         let mut tasks = JoinSet::new();
         for cluster in control_plane.clusters() {
-            tasks.spawn(pods::simulate(cluster.client().await?));
+            tasks.spawn(pods::simulate(kube::Api::all(cluster.client().await?)));
         }
         let etcd_is_traced = control_plane.etcd().is_traced();
         Ok(Self::Ours { adapter: Adapter::start(receiver.url())?, _pods: tasks, control_plane, etcd_is_traced })

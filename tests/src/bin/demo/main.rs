@@ -22,9 +22,9 @@ mod ground;
 mod invitation;
 mod own;
 mod plan;
-mod pods;
 mod receiver;
 mod registry;
+mod rollout;
 mod run;
 mod screen;
 mod second_day;
@@ -79,6 +79,9 @@ pub(crate) struct Args {
     /// Undeploy from your own clusters at the end. By default they keep the design.
     #[arg(long, requires = "kubeconfig")]
     undeploy: bool,
+    /// Show two rollouts to three clusters instead: of a good version, and of one that the canary catches.
+    #[arg(long, conflicts_with_all = ["jaeger", "kubeconfig", "fail"])]
+    rollout: bool,
 }
 
 fn main() -> ExitCode {
@@ -106,12 +109,18 @@ fn main() -> ExitCode {
 }
 
 async fn demo(args: Args, screen: &mut Screen) -> anyhow::Result<u8> {
-    let Args { once, jaeger, kubeconfig, context, fail, undeploy } = args;
+    let Args { once, jaeger, kubeconfig, context, fail, undeploy, rollout } = args;
     let design = Design::example()?;
     // Wrong arguments are reported before anything is built or started.
     let failing = fail.map(|name| design.component(&name).cloned()).transpose()?;
     let own = kubeconfig.map(|path| Own::read(path, context)).transpose()?;
     let mut signals = Signals::new()?;
+    if rollout {
+        return tokio::select! {
+            shown = rollout::show(screen) => shown.map(|()| 0),
+            () = signals.next() => Ok(interrupted(screen)),
+        };
+    }
 
     screen.line(screen.paint(Paint::Strong, "Switchyard deploys a design to Kubernetes clusters"))?;
     let started = tokio::select! {

@@ -2,8 +2,11 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use prost::Message as _;
 use serde_json::{Value, json};
-use switchyard_proto::v1::{GetRunRequest, GetRunResponse, Start, execute_request::Part, execute_response::Event};
+use switchyard_proto::v1::{
+    self, GetRunRequest, GetRunResponse, Start, execute_request::Part, execute_response::Event, start_rollout_request,
+};
 use switchyard_service::status::reason_and_message;
 use switchyard_tests::{
     client::{Client, Execution, Outcome},
@@ -76,6 +79,29 @@ impl Stage {
     pub(super) fn draft(&self, clusters: &[&str]) -> Draft {
         let id = Uuid::new_v4().to_string();
         Draft::on(clusters).design(&id).step_timeout(600_000).apply(&id, &[], &self.config_map(&id, &id))
+    }
+
+    pub(super) fn storing(&self, executor: Preparation) -> Preparation {
+        executor.arg(format!("--store=sqlite://{}/rollouts.db", self.folder.path().display()))
+    }
+
+    /// Returns a rollout of a new design to one cluster, which somebody else has to approve.
+    pub(super) fn rollout(&self, cluster: &str) -> Vec<start_rollout_request::Part> {
+        let stage = v1::PlannedStage {
+            name: "all".into(),
+            clusters: vec![cluster.into()],
+            approval: true,
+            separate_approver: true,
+            ..Default::default()
+        };
+        let plan = self
+            .draft(&[cluster])
+            .seal()
+            .into_parts()
+            .map(|part| v1::ExecuteRequest { part: Some(part) }.encode_to_vec());
+        let plan = plan.map(|bytes| v1::StartRolloutRequest::decode(&*bytes).unwrap().part.unwrap());
+        plan.chain([start_rollout_request::Part::Strategy(v1::Strategy { stages: vec![stage], ..Default::default() })])
+            .collect()
     }
 
     pub(super) fn config_map(&self, design: &str, name: &str) -> Value {

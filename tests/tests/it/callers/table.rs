@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use prost::Message;
 use prost_reflect::DescriptorPool;
 use switchyard_proto::v1::{
-    CancelRunRequest, DeploymentFilter, ExecuteRequest, GetRunRequest, ListDeploymentsRequest, ListRunsRequest,
-    StoredPlan, StoredRevision, Verdict, WatchRunRequest, execute_request::Part,
+    AbortRolloutRequest, CancelRunRequest, DeploymentFilter, ExecuteRequest, GetRunRequest, ListDeploymentsRequest,
+    ListRunsRequest, StartRolloutRequest, StoredPlan, StoredRevision, Verdict, WatchRunRequest, execute_request::Part,
 };
 use switchyard_tests::{
     client,
     plan::Draft,
     programs::Program,
+    rollout::Rollout,
     work::{Shape, Work},
 };
 
@@ -31,7 +32,7 @@ const TENANTS: [(&str, &[&str], &[&str]); 5] = [
 
 /// A method, its request, and the results on east and on west. Results have a letter for each caller: `+` OK, `-` OK but
 /// without the run, `U` UNAUTHENTICATED, `D` PERMISSION_DENIED, `N` NOT_FOUND, `I` the revision does not exist.
-/// The run is that of the cluster's team.
+/// The run is that of the cluster's team. So is the rollout, which has ended: `E` is the refusal for that, after the check of permissions.
 const ROWS: &[(&str, Ask, [&str; 2])] = &[
     ("switchyard.v1.ExecutorService/Execute", Ask::Deploy, ["UD+DDD", "UDD+DD"]),
     ("switchyard.v1.ExecutorService/Execute", Ask::Undeploy, ["UD+DDD", "UDDDDD"]),
@@ -45,6 +46,15 @@ const ROWS: &[(&str, Ask, [&str; 2])] = &[
     ("switchyard.v1.ExecutorService/GetCapabilities", Ask::Nothing, ["U+++++"; 2]),
     ("switchyard.v1.DeploymentService/ListDeployments", Ask::Deployments, ["UD+D++", "UDDD+D"]),
     ("switchyard.v1.DeploymentService/GetStatus", Ask::Deployments, ["UD+D++", "UDDD+D"]),
+    // Requests about rollouts have their id or page size in the same field as those about runs.
+    ("switchyard.v1.RolloutService/StartRollout", Ask::Rollout, ["UD+DDD", "UDD+DD"]),
+    ("switchyard.v1.RolloutService/WatchRollout", Ask::Get, ["UN+N++", "UNN++N"]),
+    ("switchyard.v1.RolloutService/GetRollout", Ask::Get, ["UN+N++", "UNN++N"]),
+    ("switchyard.v1.RolloutService/ListRollouts", Ask::List, ["U-+-++", "U--++-"]),
+    ("switchyard.v1.RolloutService/ApproveRollout", Ask::Get, ["UNDNDD", "UNNDDN"]),
+    ("switchyard.v1.RolloutService/PauseRollout", Ask::Get, ["UNENDE", "UNNEDN"]),
+    ("switchyard.v1.RolloutService/ResumeRollout", Ask::Get, ["UNENDD", "UNNEDN"]),
+    ("switchyard.v1.RolloutService/AbortRollout", Ask::Get, ["UNENDE", "UNNEDN"]),
     ("switchyard.v1.PlannerService/Plan", Ask::Plan, ["U+++++"; 2]),
     ("switchyard.v1.PlannerService/GetCapabilities", Ask::Nothing, ["U+++++"; 2]),
     ("switchyard.v1.RegistryService/ListModels", Ask::Nothing, ["U+++++"; 2]),
@@ -59,6 +69,7 @@ enum Ask {
     Undeploy,
     DryRun,
     Revision,
+    Rollout,
     Deployments,
     Watch,
     Get,
@@ -79,6 +90,13 @@ impl Ask {
             Self::Deploy => return execute(stage.draft(&[cluster])),
             Self::Undeploy => return execute(stage.draft(&[cluster]).undeploy()),
             Self::DryRun => return execute(stage.draft(&[cluster]).dry_run()),
+            Self::Rollout => {
+                return stage
+                    .rollout(cluster)
+                    .into_iter()
+                    .map(|it| StartRolloutRequest { part: Some(it) }.encode_to_vec())
+                    .collect();
+            }
             Self::Revision => {
                 let (design_id, namespace) = ("none".to_owned(), "default".to_owned());
                 let revision = Some(StoredRevision { design_id, namespace, number: 1, clusters: vec![cluster.into()] });
@@ -126,6 +144,7 @@ async fn each_caller_gets_what_rbac_allows() {
     let stage = Stage::set().await;
     let planner = stage.start(Program::Planner.prepare().arg(WEB)).await;
     let executor = stage.start(Program::Executor.prepare().arg(WEB)).await;
+    let with_store = stage.start(stage.storing(Program::Executor.prepare().arg(WEB))).await;
     let (mut tenants, mut headers) = (Vec::new(), vec![None]);
     for (account, verbs, contexts) in TENANTS {
         let tenant = stage.tenant(account, verbs, contexts).await;
@@ -136,10 +155,22 @@ async fn each_caller_gets_what_rbac_allows() {
     for (column, (cluster, team)) in [("east", &tenants[1]), ("west", &tenants[2])].into_iter().enumerate() {
         let outcome = run(&connect(&executor, team).await, parts("", &stage.draft(&[cluster]))).await.unwrap();
         assert_eq!((outcome.verdict(), &outcome.started().unwrap().caller), (Verdict::Succeeded, &team.name));
-        let run_id = &outcome.summary.run_id;
+        let client = connect(&with_store, team).await;
+        let mut rollout = Rollout::start(&client, stage.rollout(cluster)).await.unwrap();
+        client
+            .rollouts()
+            .abort_rollout(AbortRolloutRequest { rollout_id: rollout.id.clone(), ..Default::default() })
+            .await
+            .unwrap();
+        rollout.until(|_| false).await.unwrap();
         for &(method, ask, expected) in ROWS {
+            let (executor, run_id) = if method.contains("Rollout") {
+                (&with_store, &rollout.id)
+            } else {
+                (&executor, &outcome.summary.run_id)
+            };
             let is_planners = method.contains("Planner") || method.contains("Registry");
-            let services = [(&planner, is_planners), (&executor, !is_planners)];
+            let services = [(&planner, is_planners), (executor, !is_planners)];
             for (service, _) in services.into_iter().filter(|(_, serves)| *serves || method.starts_with("grpc.")) {
                 for protocol in [Protocol::Grpc, Protocol::Web] {
                     let mut results = String::new();
@@ -153,7 +184,10 @@ async fn each_caller_gets_what_rbac_allows() {
                             Ok(_) => "+".to_owned(),
                             Err(status) if is(&status, UNAUTHENTICATED) => "U".to_owned(),
                             Err(status) if is(&status, DENIED) => "D".to_owned(),
-                            Err(status) if is(&status, UNKNOWN) => "N".to_owned(),
+                            Err(status) if is(&status, UNKNOWN) || is(&status, (UNKNOWN.0, "ROLLOUT_UNKNOWN")) => {
+                                "N".to_owned()
+                            }
+                            Err(status) if status.message().contains("the rollout has ended") => "E".to_owned(),
                             Err(status) if status.message().contains("has no revision 1") => "I".to_owned(),
                             Err(status) => format!("({status})"),
                         };

@@ -1,0 +1,124 @@
+//! The subcommands of `switchyard rollout`.
+
+use std::path::PathBuf;
+
+use super::{Credentials, Executor, History, Output, RunOutput};
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Rollout {
+    /// List rollouts, newest first
+    #[command(alias = "ls")]
+    List {
+        /// Only those of this deployment
+        #[arg(long)]
+        name: Option<String>,
+        /// Only those that have not ended
+        #[arg(long)]
+        active: bool,
+        /// Maximum number of rollouts
+        #[arg(long, default_value_t = 50, value_name = "N")]
+        max: usize,
+        #[command(flatten)]
+        history: History,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Show the stages and clusters of a rollout, and the diffs of a stage that waits for its approval
+    Status(Reading),
+    /// Show the events of a rollout from its start, until it ends or waits for a person
+    Watch {
+        #[command(flatten)]
+        flags: Reading,
+        /// Go on watching while it waits for a person
+        #[arg(long)]
+        until_end: bool,
+    },
+    /// Show the diffs of the stage that waits, ask, approve it, and follow the rollout
+    Approve {
+        #[command(flatten)]
+        flags: Steering,
+        /// Approve without the question if the diffs still have this digest, which `rollout status` shows
+        #[arg(long)]
+        digest: Option<String>,
+        /// Approve the diffs without the question, whatever they are
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Start no further cluster; runs in progress go on to their end
+    Pause {
+        #[command(flatten)]
+        flags: Reading,
+        /// Reason, which everybody who can read the rollout sees
+        #[arg(long, value_name = "TEXT")]
+        reason: Option<String>,
+    },
+    /// Go on with a rollout that is paused, or whose command was killed, and follow it
+    Resume {
+        #[command(flatten)]
+        flags: Steering,
+        /// Try the clusters that have failed again
+        #[arg(long)]
+        retry: bool,
+        /// Go on without the clusters that have failed
+        #[arg(long, conflicts_with = "retry")]
+        skip: bool,
+    },
+    /// End a rollout, and roll back all clusters that it has changed
+    Abort {
+        #[command(flatten)]
+        flags: Steering,
+        /// Let the clusters that have the new version keep it
+        #[arg(long)]
+        keep: bool,
+        /// Reason, which everybody who can read the rollout sees
+        #[arg(long, value_name = "TEXT")]
+        reason: Option<String>,
+    },
+    /// Write the stages and clusters as an HTML page, and the reports of their runs into a folder beside it
+    Report {
+        /// Id of the rollout, its first characters, or the name of a deployment for its latest rollout
+        rollout: String,
+        /// The file to write [default: rollout-ID.html]
+        #[arg(short, long, alias = "report", value_name = "FILE.html")]
+        output: Option<PathBuf>,
+        #[command(flatten)]
+        history: History,
+    },
+}
+
+/// For a subcommand that contacts no cluster.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Reading {
+    /// Id of the rollout, its first characters, or the name of a deployment for its latest rollout
+    pub(crate) rollout: String,
+    #[command(flatten)]
+    pub(crate) history: History,
+    #[command(flatten)]
+    pub(crate) output: RunOutput,
+}
+
+/// For a subcommand after which the rollout works on clusters.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Steering {
+    /// Id of the rollout, its first characters, or the name of a deployment for its latest rollout
+    pub(crate) rollout: String,
+    #[command(flatten)]
+    pub(crate) executor: Executor,
+    #[command(flatten)]
+    pub(crate) credentials: Credentials,
+    #[command(flatten)]
+    pub(crate) output: RunOutput,
+}
+
+impl Rollout {
+    pub(super) fn is_json(&self) -> bool {
+        match self {
+            Self::List { output, .. } => output.is_json(),
+            Self::Status(flags) | Self::Watch { flags, .. } | Self::Pause { flags, .. } => flags.output.is_json(),
+            Self::Approve { flags, .. } | Self::Resume { flags, .. } | Self::Abort { flags, .. } => {
+                flags.output.is_json()
+            }
+            Self::Report { .. } => false,
+        }
+    }
+}

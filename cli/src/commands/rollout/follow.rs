@@ -1,0 +1,173 @@
+//! Follows one rollout, asks for its approvals, and shows where it has got.
+
+use std::collections::HashMap;
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use switchyard_proto::v1::{self, FailedClusters, RolloutCluster, RolloutClusterState as State, RolloutState};
+use tokio_util::sync::CancellationToken;
+use tonic::Code;
+
+use crate::{
+    approval::Terminal,
+    args::Format,
+    commands::{
+        interruptible,
+        runs::{self, ReportFile, page_name},
+    },
+    connect::Executor,
+    error::{Error, Exit},
+    render::{self, LiveRollout, Screen},
+    report,
+    rollout::{
+        self,
+        view::{self, View},
+    },
+};
+
+/// What is escaped of a folder's name in a link.
+const IN_URL: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');
+
+pub(super) struct Follower<'a> {
+    pub(super) executor: &'a Executor,
+    pub(super) screen: &'a Screen,
+    pub(super) stop: &'a CancellationToken,
+    pub(super) format: Format,
+    pub(super) view: View,
+}
+
+impl Follower<'_> {
+    pub(super) fn id(&self) -> String {
+        self.view.info.rollout_id.clone()
+    }
+
+    pub(super) async fn watch(&mut self, is_done: fn(&View) -> bool) -> Result<(), Error> {
+        let mut live = LiveRollout::after(&self.view, self.screen, self.format);
+        rollout::follow(self.executor, &mut self.view, is_done, self.screen, |event| live.show(event)).await
+    }
+
+    /// Follows the rollout until it ends or waits for somebody else; an interrupt pauses it. If approvals may be asked for,
+    /// `asks` says whether standard input has carried the files.
+    pub(super) async fn conduct(&mut self, asks: Option<bool>) -> Result<Exit, Error> {
+        while self.stop.run_until_cancelled(self.watch(View::is_at_rest)).await.transpose()?.is_some() {
+            let awaited = self.view.awaited().filter(|_| self.view.info.state() == RolloutState::AwaitingApproval);
+            let may_approve = awaited.and_then(|it| it.settings.as_ref()).is_some_and(|it| !it.separate_approver);
+            let Some(terminal) = asks.filter(|_| may_approve).and_then(|it| Terminal::open(it).ok()) else {
+                return Ok(self.view.exit());
+            };
+            let approving = async { self.ask_for_approval(terminal).await.map(|()| self.approve(None))?.await };
+            match approving.await {
+                Ok(()) => continue,
+                Err(Error::Interrupted) => return Ok(Exit::Interrupted),
+                Err(Error::Declined) => {}
+                // Its exit code would claim that nothing was written.
+                Err(error) => self.screen.note(&render::error(&error)),
+            }
+            return self.watch(View::is_at_rest).await.map(|()| self.view.exit());
+        }
+        // A rollback that is cut short would leave the fleet in a state that nobody asked for.
+        if self.view.info.state() != RolloutState::RollingBack
+            && let Err(error) = self.pause("interrupted on the command line".into()).await
+        {
+            self.screen.say(&format!("the rollout was not paused: {error}"));
+            return self.watch(|_| true).await.map(|()| Exit::Interrupted);
+        }
+        self.watch(View::is_at_rest).await.map(|()| Exit::Interrupted)
+    }
+
+    pub(super) async fn ask_for_approval(&self, terminal: Terminal) -> Result<(), Error> {
+        self.screen.note(&format!("{}{}\n\n", self.awaited_diffs().await?, render::rollout::overview(&self.view)));
+        if !self.view.info.message.is_empty() {
+            self.screen.say(&self.view.info.message);
+        }
+        let question = format!("Approve stage {} of {}?", self.view.info.stage, view::subject(&self.view.info));
+        interruptible(self.stop, terminal.ask(&render::rollout::question(&question), self.screen)).await
+    }
+
+    /// Without a digest, approves the diffs of the view.
+    pub(super) async fn approve(&self, digest: Option<String>) -> Result<(), Error> {
+        let digest = digest.or_else(|| Some(self.view.awaited()?.digest.clone())).unwrap_or_default();
+        let request = v1::ApproveRolloutRequest { rollout_id: self.id(), digest };
+        self.executor.rollouts.clone().approve_rollout(request).await.map(drop).map_err(Error::Refused)
+    }
+
+    pub(super) async fn pause(&self, reason: String) -> Result<(), Error> {
+        let request = v1::PauseRolloutRequest { rollout_id: self.id(), reason };
+        self.executor.rollouts.clone().pause_rollout(request).await.map(drop).map_err(Error::Refused)
+    }
+
+    pub(super) async fn resume(&self, failed: FailedClusters) -> Result<(), Error> {
+        let request = v1::ResumeRolloutRequest { rollout_id: self.id(), failed: failed.into() };
+        self.executor.rollouts.clone().resume_rollout(request).await.map(drop).map_err(Error::Refused)
+    }
+
+    pub(super) async fn abort(&self, reason: String, keep: bool) -> Result<(), Error> {
+        let request = v1::AbortRolloutRequest { rollout_id: self.id(), reason, keep };
+        self.executor.rollouts.clone().abort_rollout(request).await.map(drop).map_err(Error::Refused)
+    }
+
+    /// Returns the diffs of the last dry runs on the clusters that are `wanted`, equal ones once.
+    pub(super) async fn diffs(&self, wanted: impl Fn(&RolloutCluster) -> bool) -> Result<String, Error> {
+        let mut groups =
+            view::grouped(&self.view.clusters, |it| Some(&it.diff_id).filter(|id| !id.is_empty() && wanted(it)));
+        groups.sort_by_cached_key(|(id, _)| self.view.clusters.iter().position(|it| it.diff_id == **id));
+        let mut text = String::new();
+        for (_, clusters) in groups {
+            if let Some(run) = clusters[0].runs.iter().rfind(|it| it.purpose() == State::Checking) {
+                text += &render::rollout::diff(&clusters, &self.events(&run.run_id).await?);
+            }
+        }
+        Ok(text)
+    }
+
+    async fn awaited_diffs(&self) -> Result<String, Error> {
+        let stage = self.view.awaited().map(view::name);
+        self.diffs(|it| Some(&*it.stage) == stage && it.state() == State::Waiting).await
+    }
+
+    /// Also after an interrupt: the run has ended, and what it has done is still to be shown.
+    async fn events(&self, run_id: &str) -> Result<Vec<v1::ExecuteResponse>, Error> {
+        runs::events(self.executor, run_id.into(), self.screen, &CancellationToken::new()).await
+    }
+
+    /// Prints the state of the rollout, with the diffs that somebody has to decide on.
+    pub(super) async fn conclude(&self) {
+        let diffs = match self.view.info.state() {
+            _ if self.format == Format::Json => Ok(String::new()),
+            _ if self.view.info.dry_run => self.diffs(|_| true).await,
+            RolloutState::Paused if !self.view.has_failed() && !self.stop.is_cancelled() => {
+                self.diffs(|it| it.stage == self.view.info.stage && it.state() == State::Waiting).await
+            }
+            _ => self.awaited_diffs().await,
+        };
+        let diffs =
+            diffs.unwrap_or_else(|error| render::caution(&format!("the diffs cannot be shown: {error}")) + "\n");
+        self.screen.note("");
+        self.screen.result(&render::rollout::conclusion(&self.view, &diffs, self.format));
+    }
+
+    /// Writes the page of the rollout, and those of its runs that have ended into a folder beside it.
+    pub(super) async fn report(&self, file: ReportFile) -> Result<(), Error> {
+        let name = format!("{}-runs", file.path.file_stem().unwrap_or_default().display());
+        let (folder, url, mut links) =
+            (file.path.with_file_name(&name), utf8_percent_encode(&name, IN_URL), HashMap::new());
+
+        std::fs::create_dir_all(&folder).map_err(|source| Error::Report { path: folder.clone(), source })?;
+        for cluster in &self.view.clusters {
+            let (mut dry_run, is_going) =
+                (Vec::new(), cluster.runs.last().is_some_and(|it| it.purpose == cluster.state));
+            for run in &cluster.runs[..cluster.runs.len() - usize::from(is_going)] {
+                let events = match self.events(&run.run_id).await {
+                    // A run expires before its rollout, which ends later.
+                    Err(Error::Refused(status)) if status.code() == Code::NotFound => continue,
+                    events => events?,
+                };
+                let (page, preview) =
+                    (page_name("run", &run.run_id), if run.purpose() == State::Deploying { &dry_run[..] } else { &[] });
+                ReportFile::prepare(&folder.join(&page))?.write(&[], preview, &events)?;
+                links.insert(run.run_id.clone(), format!("{url}/{page}"));
+                dry_run = if run.purpose() == State::Checking { events } else { Vec::new() };
+            }
+        }
+        file.write_page(report::rollout::html(&self.view, &links))
+    }
+}

@@ -1,0 +1,108 @@
+//! Finds a rollout, and reads its events, also across lost connections.
+
+pub(crate) mod view;
+
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use switchyard_proto::v1::{self, ListRolloutsRequest, RolloutInfo};
+use tokio::time::{Instant, sleep};
+use tonic::{Code, Status};
+
+use self::view::View;
+use crate::{
+    connect::Executor,
+    error::Error,
+    render::Screen,
+    run::{PAUSE, RECONNECT, is_lost, is_passing},
+};
+
+pub(crate) fn list(
+    executor: &Executor,
+    request: ListRolloutsRequest,
+) -> impl Stream<Item = Result<RolloutInfo, Error>> {
+    let pages = stream::try_unfold(Some(request), move |request| async move {
+        let Some(request) = request else { return Ok(None) };
+        let page = executor.rollouts.clone().list_rollouts(request.clone()).await.map_err(Error::Refused)?.into_inner();
+        let next = Some(page.next_page_token)
+            .filter(|it| !it.is_empty())
+            .map(|page_token| ListRolloutsRequest { page_token, ..request });
+        Ok(Some((stream::iter(page.rollouts).map(Ok), next)))
+    });
+    pages.try_flatten()
+}
+
+/// Returns the id of the rollout that a person means: the open or else the latest one of a deployment, or the one whose id begins so.
+pub(crate) async fn resolve(executor: &Executor, text: &str) -> Result<String, Error> {
+    if uuid::Uuid::try_parse(text).is_ok() {
+        return Ok(text.to_owned());
+    }
+    let named = ListRolloutsRequest { name: text.into(), ..Default::default() };
+    let prefixed = ListRolloutsRequest { rollout_id_prefix: text.into(), ..Default::default() };
+    let searches = [(ListRolloutsRequest { open: true, ..named.clone() }, 2), (named, 1), (prefixed, 2)];
+    for (request, most) in searches.into_iter().filter(|_| !text.is_empty()) {
+        match &list(executor, request).take(most).try_collect::<Vec<_>>().await?[..] {
+            [] => {}
+            [one] => return Ok(one.rollout_id.clone()),
+            _ => {
+                return Err(Error::Usage(format!(
+                    "several rollouts match {text}; name one by its id from `switchyard rollout list`"
+                )));
+            }
+        }
+    }
+    Err(Error::NotFound(format!("no rollout has the name or id {text}; `switchyard rollout list` shows them")))
+}
+
+/// Returns a rollout as it is now.
+pub(crate) async fn get(executor: &Executor, id: &str, screen: &Screen) -> Result<View, Error> {
+    let request = v1::GetRolloutRequest { rollout_id: id.into() };
+    let state = executor.rollouts.clone().get_rollout(request).await.map_err(Error::Refused)?.into_inner();
+    if state.clusters_left_out == 0 {
+        return Ok(View::from(state));
+    }
+    let mut view = View::before_events(id);
+    follow(executor, &mut view, |_| true, screen, |_| {}).await?;
+    view.is_unattended = state.unattended;
+    Ok(view)
+}
+
+/// Adds the events so far to the view, and further ones until it `is_done`. `each` gets every event once.
+pub(crate) async fn follow(
+    executor: &Executor,
+    view: &mut View,
+    is_done: fn(&View) -> bool,
+    screen: &Screen,
+    mut each: impl FnMut(&v1::WatchRolloutResponse),
+) -> Result<(), Error> {
+    let (id, mut lost_since) = (view.info.rollout_id.clone(), None);
+    loop {
+        let reading = async {
+            let mut client = executor.rollouts.clone();
+            let so_far =
+                client.get_rollout(v1::GetRolloutRequest { rollout_id: id.clone() }).await?.into_inner().last_sequence;
+            let request = v1::WatchRolloutRequest { rollout_id: id.clone(), after_sequence: view.sequence };
+            let mut events = client.watch_rollout(request).await?.into_inner();
+            lost_since = None;
+            while view.sequence < so_far || !is_done(view) {
+                let event = events.message().await?.ok_or_else(|| Status::unavailable("the stream ended early"))?;
+                each(&event);
+                view.take(event);
+            }
+            Ok::<_, Status>(())
+        };
+        let Err(status) = reading.await else { return Ok(()) };
+        // A rollout can outlast a token, and the file may have a new one by now.
+        let may_pass =
+            is_lost(&status) || is_passing(&status) || (status.code() == Code::Unauthenticated && lost_since.is_none());
+        if !may_pass || lost_since.is_some_and(|since: Instant| since.elapsed() > RECONNECT) {
+            return Err(Error::Lost {
+                status,
+                advice: format!("`switchyard rollout status {id}` shows how far the rollout has got"),
+            });
+        }
+        if lost_since.is_none() {
+            screen.say(&format!("the rollout cannot be read: {}; trying again", status.message()));
+            lost_since = Some(Instant::now());
+        }
+        sleep(PAUSE).await;
+    }
+}

@@ -1,0 +1,67 @@
+//! Learns from one list, in place of a read for each, that many objects do not exist yet.
+//!
+//! A list answers only those who have asked before it was sent, so it is as current as their own reads would be.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
+};
+
+use tokio::sync::OnceCell;
+
+use crate::{
+    actions::{inventory::deadline_of, task::Task},
+    kubernetes::objects::listing::{self, Kind},
+    plan::{kind::group, target::ClusterIx},
+};
+
+/// Number of reads from which a list is worth it.
+const MANY: usize = 12;
+/// Number of listed objects that cost about as much as one read.
+const PER_READ: usize = 8;
+/// Time in which the steps that have started together arrive.
+const GATHER: Duration = Duration::from_millis(1);
+
+/// A cluster, an apiVersion, a kind and a namespace.
+type Collection = (ClusterIx, [String; 3]);
+/// The names in a collection, or `None` if each object has to be read.
+type Names = Arc<OnceCell<Option<HashSet<String>>>>;
+
+/// The next list of each collection; `None` once one has failed or was too long.
+#[derive(Default)]
+pub(super) struct Lists(Mutex<HashMap<Collection, Option<Names>>>);
+
+impl Lists {
+    /// Reports whether the object is known not to exist.
+    pub(super) async fn lack(&self, task: &Task<'_>) -> bool {
+        let (subject, group) = (&task.subject, group(task.subject.api_version));
+        // Aggregated API servers, and proxies for tenants, may leave out of a list what they would let the caller read.
+        let is_listed_whole = !subject.namespace.is_empty() && (!group.contains('.') || group.ends_with(".k8s.io"));
+        if !is_listed_whole || task.cx.plan.steps.len() < MANY {
+            return false;
+        }
+        let collection = (task.at, [subject.api_version, subject.kind, subject.namespace].map(String::from));
+        let next = self.next().entry(collection.clone()).or_insert_with(|| Some(Names::default())).clone();
+        let Some(next) = next else { return false };
+        let names = next.get_or_init(|| Box::pin(self.list(task, collection, &next))).await;
+        names.as_ref().is_some_and(|all| !all.contains(subject.name))
+    }
+
+    async fn list(&self, task: &Task<'_>, collection: Collection, shared: &Names) -> Option<HashSet<String>> {
+        tokio::time::sleep(GATHER).await;
+        *self.next().get_mut(&collection)?.as_mut()? = Names::default();
+        let reads = Some(Arc::strong_count(shared)).filter(|it| *it >= MANY)?;
+        let [api_version, kind, namespace] = collection.1.clone();
+        let kind = Kind { api_version, kind, resource: task.resource.clone() };
+        let names = listing::names(task.cluster, &kind, &namespace, deadline_of(task.order)).await;
+        if names.as_ref().is_none_or(|all| all.len() > reads * PER_READ) {
+            self.next().insert(collection, None);
+        }
+        names
+    }
+
+    fn next(&self) -> MutexGuard<'_, HashMap<Collection, Option<Names>>> {
+        self.0.lock().expect("nothing panics while it holds the lock")
+    }
+}

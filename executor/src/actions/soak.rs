@@ -1,0 +1,72 @@
+//! One check of a cluster during a soak: the health of a deployment's objects, and the restarts of their pods.
+
+use std::{
+    collections::{BTreeSet, HashSet},
+    ops::ControlFlow,
+};
+
+use super::status::{ObjectStatus, Status};
+use crate::{
+    kubernetes::objects::{lease::list::Recorded, listing::Unlisted, owners::Owners},
+    policy::deletion::Live,
+    rollout::soak::{Object, Pod, Seen},
+};
+
+impl Status<'_> {
+    /// The error says why the pods cannot be read now.
+    pub(crate) async fn for_soak(&self, recorded: &Recorded) -> Result<Seen, String> {
+        let mut objects = self.of(recorded).await.objects;
+        objects.retain(|it| it.counts);
+        // Only an object with a spec can lead to pods.
+        let parents: Vec<_> =
+            objects.iter().filter(|it| it.generation > 0 || it.object.kind == "Pod").map(|it| &it.object).collect();
+        let uids: HashSet<_> = parents.iter().map(|it| &it.uid).collect();
+        let judge = |it: Live<'_>| {
+            if uids.contains(&it.metadata.uid) { ControlFlow::Break(Some(())) } else { ControlFlow::Continue(()) }
+        };
+        let (mut seen, mut owners) = (Seen::default(), Owners::new(self.cluster, self.deadline));
+        let namespaces: BTreeSet<_> = parents.iter().map(|it| &it.namespace).filter(|it| !it.is_empty()).collect();
+        for namespace in namespaces {
+            let pods = match self.cluster.pods(namespace, self.deadline).await {
+                Err(Unlisted::Forbidden(_)) => {
+                    seen.warning = format!(
+                        "restarts were not watched, because the credentials may not list pods in namespace {namespace}"
+                    );
+                    continue;
+                }
+                pods => pods?,
+            };
+            for pod in pods.iter() {
+                let (it, restarts) = (&pod.metadata, pod.restarts);
+                if restarts == 0 || it.deletion_timestamp.is_some() {
+                    continue;
+                }
+                // For credentials that may not read a ReplicaSet: its name is that of its Deployment and a hash.
+                let is_named = |owner: &str| {
+                    let name = owner.rsplit_once('-').unwrap_or_default().0;
+                    parents.iter().any(|it| it.kind == "Deployment" && it.namespace == *namespace && it.name == name)
+                };
+                let is_named = it.owner_references.iter().any(|it| it.kind == "ReplicaSet" && is_named(&it.name));
+                if uids.contains(&it.uid) || is_named || matches!(owners.find(it, &judge).await, Ok(Some(()))) {
+                    seen.pods.push(Pod { name: format!("{namespace}/{}", it.name), uid: it.uid.clone(), restarts });
+                }
+            }
+        }
+        Ok(Seen { objects: objects.into_iter().map(object).collect(), ..seen })
+    }
+}
+
+fn object(ObjectStatus { object, generation, health, readiness, cause, changed_by, .. }: ObjectStatus) -> Object {
+    let foreign_fields =
+        changed_by.iter().flat_map(|(_, paths)| paths).filter(|it| it.starts_with("spec.template.spec.")).count()
+            as u64;
+    Object {
+        label: format!("{} {}", object.kind, object.name),
+        uid: object.uid,
+        generation,
+        health,
+        readiness,
+        cause,
+        foreign_fields,
+    }
+}

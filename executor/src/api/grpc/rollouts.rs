@@ -1,0 +1,188 @@
+//! The gRPC service for rollouts.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use switchyard_proto::v1::{
+    self,
+    rollout_service_server::{RolloutService, RolloutServiceServer},
+};
+use switchyard_service::{
+    auth::Credential,
+    received::Received,
+    status::{Reason, capped, refusal},
+};
+use tonic::{Request, Response, Status, Streaming, codec::CompressionEncoding};
+
+use super::{
+    incoming::Incoming,
+    refuse,
+    service::{Answers, caller, revoked},
+};
+use crate::{
+    engine::{Engine, Error, rollouts},
+    rollout::Order,
+    run::journal::fit::keep_within,
+};
+
+/// Maximum size of the clusters in one message, and of a person's reason, in bytes.
+const MOST_CLUSTERS: usize = 3 * 1024 * 1024;
+const MAX_REASON: usize = 256;
+
+/// Serves `switchyard.v1.RolloutService`.
+pub(crate) struct Rollouts {
+    engine: Arc<Engine>,
+    incoming: Arc<Incoming>,
+    /// `None` without a store.
+    stored: Option<Arc<rollouts::Rollouts>>,
+}
+
+impl Rollouts {
+    pub(crate) fn server(
+        engine: Arc<Engine>,
+        (incoming, max_message_bytes): (Arc<Incoming>, usize),
+    ) -> RolloutServiceServer<Self> {
+        RolloutServiceServer::new(Self { stored: rollouts::Rollouts::open(&engine), engine, incoming })
+            .accept_compressed(CompressionEncoding::Gzip)
+            .max_decoding_message_size(max_message_bytes)
+    }
+
+    fn stored(&self) -> Result<&rollouts::Rollouts, Error> {
+        self.stored
+            .as_deref()
+            .ok_or_else(|| Error::Rollout("rollouts need a store, and this executor has none; give it --store".into()))
+    }
+
+    async fn order<T: Sync>(
+        &self,
+        request: &Request<T>,
+        id: &str,
+        order: Order,
+    ) -> Result<Option<v1::RolloutInfo>, Status> {
+        let caller = caller(&self.engine, request)?;
+        Ok(Some(self.stored()?.order(caller.as_deref(), id, order).await?))
+    }
+}
+
+#[tonic::async_trait]
+impl RolloutService for Rollouts {
+    type WatchRolloutStream = Answers<v1::WatchRolloutResponse>;
+
+    async fn start_rollout(
+        &self,
+        request: Request<Streaming<v1::StartRolloutRequest>>,
+    ) -> Result<Response<v1::StartRolloutResponse>, Status> {
+        let (stored, caller) = (self.stored()?, caller(&self.engine, &request)?);
+        let (_, mut extensions, requests) = request.into_parts();
+        let receiving = self.incoming.receive_rollout(caller.as_deref(), requests, extensions.remove::<Received>());
+        let request =
+            self.engine.shutdown.token().run_until_cancelled(receiving).await.ok_or(Error::ShuttingDown)??;
+        // Plans may take minutes to arrive.
+        if let Some((caller, credential)) = caller.as_deref().zip(extensions.remove::<Credential>()) {
+            credential.check(caller).await?;
+        }
+        Ok(Response::new(v1::StartRolloutResponse { rollout: Some(stored.create(caller.as_deref(), &request).await?) }))
+    }
+
+    async fn watch_rollout(
+        &self,
+        request: Request<v1::WatchRolloutRequest>,
+    ) -> Result<Response<Self::WatchRolloutStream>, Status> {
+        let (engine, caller) = (self.engine.clone(), caller(&self.engine, &request)?);
+        let (_, mut extensions, v1::WatchRolloutRequest { rollout_id, after_sequence }) = request.into_parts();
+        let (rollout, permissions) = self.stored()?.read(caller.as_deref(), &rollout_id).await?;
+        let last = rollout.last_sequence().await?;
+        if after_sequence > last {
+            let text = format!("cannot read after event {after_sequence}: rollout {rollout_id} has only {last} events");
+            return Err(refusal(Reason::SequenceUnknown, text)
+                .metadata("last_sequence", last.to_string())
+                .into_status());
+        }
+        let (sender, batches) = tokio::sync::mpsc::channel(1);
+        // In a task, so that a client which stops reading cannot stop in the middle of a read that others wait for.
+        tokio::spawn(async move {
+            let reading = async {
+                let mut after = after_sequence;
+                loop {
+                    let events = rollout.events(after).await?;
+                    after += events.len() as u64;
+                    if events.is_empty() || sender.send(Ok(events)).await.is_err() {
+                        return Ok::<_, Status>(());
+                    }
+                }
+            };
+            let elsewhere = "this executor is shutting down; the rollout goes on, so call WatchRollout again";
+            let ended = tokio::select! {
+                ended = reading => ended,
+                () = sender.closed() => Ok(()),
+                status = revoked(&engine, caller.as_deref().zip(extensions.remove::<Credential>()), &permissions) => Err(status),
+                () = engine.shutdown.draining() => Err(refusal(Reason::ShuttingDown, elsewhere).retry_after(Duration::from_secs(1)).into_status()),
+            };
+            if let Err(status) = ended {
+                sender.send(Err(status)).await.ok();
+            }
+        });
+        let batches = tokio_stream::wrappers::ReceiverStream::new(batches);
+        Ok(Response::new(Box::pin(batches.map_ok(|events| stream::iter(events).map(Ok)).try_flatten())))
+    }
+
+    async fn get_rollout(
+        &self,
+        request: Request<v1::GetRolloutRequest>,
+    ) -> Result<Response<v1::GetRolloutResponse>, Status> {
+        let caller = caller(&self.engine, &request)?;
+        let mut state = self.stored()?.read(caller.as_deref(), &request.get_ref().rollout_id).await?.0.state().await?;
+        let all = state.clusters.len();
+        keep_within(&mut state.clusters, MOST_CLUSTERS);
+        Ok(Response::new(v1::GetRolloutResponse { clusters_left_out: (all - state.clusters.len()) as u32, ..state }))
+    }
+
+    async fn list_rollouts(
+        &self,
+        request: Request<v1::ListRolloutsRequest>,
+    ) -> Result<Response<v1::ListRolloutsResponse>, Status> {
+        let (caller, request) = (caller(&self.engine, &request)?, request.into_inner());
+        let before = if request.page_token.is_empty() { Ok(i64::MAX) } else { request.page_token.parse() };
+        let before =
+            before.map_err(|_| refuse::request("page_token", "must be the `next_page_token` of the page before"))?;
+        Ok(Response::new(self.stored()?.list(caller.as_deref(), &request, before).await?))
+    }
+
+    async fn approve_rollout(
+        &self,
+        request: Request<v1::ApproveRolloutRequest>,
+    ) -> Result<Response<v1::ApproveRolloutResponse>, Status> {
+        let v1::ApproveRolloutRequest { rollout_id, digest } = request.get_ref();
+        let order = Order::Approve { digest: digest.clone() };
+        Ok(Response::new(v1::ApproveRolloutResponse { rollout: self.order(&request, rollout_id, order).await? }))
+    }
+
+    async fn pause_rollout(
+        &self,
+        request: Request<v1::PauseRolloutRequest>,
+    ) -> Result<Response<v1::PauseRolloutResponse>, Status> {
+        let v1::PauseRolloutRequest { rollout_id, reason } = request.get_ref();
+        let order = Order::Pause { reason: capped(reason, MAX_REASON) };
+        Ok(Response::new(v1::PauseRolloutResponse { rollout: self.order(&request, rollout_id, order).await? }))
+    }
+
+    async fn resume_rollout(
+        &self,
+        request: Request<v1::ResumeRolloutRequest>,
+    ) -> Result<Response<v1::ResumeRolloutResponse>, Status> {
+        let v1::ResumeRolloutRequest { rollout_id, failed } = request.get_ref();
+        let order = Order::Resume(
+            (*failed).try_into().map_err(|_| refuse::request("failed", "must be retry, skip or unspecified"))?,
+        );
+        Ok(Response::new(v1::ResumeRolloutResponse { rollout: self.order(&request, rollout_id, order).await? }))
+    }
+
+    async fn abort_rollout(
+        &self,
+        request: Request<v1::AbortRolloutRequest>,
+    ) -> Result<Response<v1::AbortRolloutResponse>, Status> {
+        let v1::AbortRolloutRequest { rollout_id, reason, keep } = request.get_ref();
+        let order = Order::Abort { reason: capped(reason, MAX_REASON), keeps: *keep };
+        Ok(Response::new(v1::AbortRolloutResponse { rollout: self.order(&request, rollout_id, order).await? }))
+    }
+}

@@ -1,0 +1,244 @@
+//! Receives the strategy and the plans of a rollout, and accepts them only if every cluster of a stage has one plan.
+
+use std::{
+    collections::{BTreeMap, HashMap, HashSet},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use prost::Message;
+use switchyard_proto::{
+    LONGEST_SOAK, MAX_STAGES, hooks,
+    v1::{self, execute_request::Part as OfPlan, start_rollout_request::Part},
+};
+use switchyard_service::{
+    budget::{Budget, Share},
+    status::capped,
+};
+
+use super::{Accepted, Error, Intake, bounds, invalid, known, revision, start, stored};
+use crate::{plan::target::ClusterIx, policy::deployment::Deployment, rollout::outcome::MAX_CAUSE};
+
+const MAX_CLUSTERS: usize = 10_000;
+/// Memory of a part, or of a cluster's name in it, besides its encoding.
+const OVERHEAD: usize = 256;
+
+/// The plan of some clusters. This is a stored format, so fields may only be added.
+#[derive(Message)]
+#[prost(skip_debug)]
+pub(crate) struct Template {
+    /// Neither the header nor the steps name a cluster.
+    #[prost(message, required, tag = "1")]
+    pub(crate) header: v1::PlanHeader,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(crate) steps: Bytes,
+}
+
+pub(crate) struct Variant {
+    pub(crate) template: Template,
+    pub(crate) deployment: Deployment,
+    has_tests: bool,
+}
+
+/// The parts of a StartRollout request so far.
+pub(crate) struct Request {
+    pub(crate) start: v1::Start,
+    pub(crate) strategy: v1::Strategy,
+    pub(crate) is_paused: bool,
+    pub(crate) variants: Vec<Variant>,
+    /// The position of each cluster's variant.
+    pub(crate) planned: BTreeMap<String, u32>,
+    pub(crate) unplanned: BTreeMap<String, String>,
+    pub(crate) access: HashMap<String, v1::ClusterAccess>,
+    /// The plan that is arriving.
+    intake: Option<Intake>,
+    budget: Budget,
+    max_bytes: usize,
+    share: Share,
+}
+
+impl Request {
+    /// `max_bytes` limits each plan as it arrives, and what is kept of all.
+    pub(crate) fn new(budget: Budget, max_bytes: usize) -> Self {
+        let (start, strategy, is_paused, variants, planned, unplanned, access, intake) = Default::default();
+        let share = budget.share(max_bytes);
+        Self { start, strategy, is_paused, variants, planned, unplanned, access, intake, budget, max_bytes, share }
+    }
+
+    pub(crate) fn take(&mut self, part: Option<Part>) -> Result<(), Error> {
+        match part {
+            None => return invalid("part", "the message is empty; send the strategy or a part of a plan"),
+            Some(Part::Header(it)) => self.of_plan(OfPlan::Header(it))?,
+            Some(Part::Step(it)) => self.of_plan(OfPlan::Step(it))?,
+            Some(Part::Trailer(it)) => self.of_plan(OfPlan::Trailer(it))?,
+            Some(Part::Encoded(it)) => self.of_plan(OfPlan::Encoded(it))?,
+            Some(Part::Paused(is_paused)) => self.is_paused = is_paused,
+            Some(Part::Start(_)) if self.start != v1::Start::default() => {
+                return invalid("start", "start was sent twice");
+            }
+            Some(Part::Start(it)) => self.start = start::check(&it).map(|()| it)?,
+            Some(Part::Strategy(_)) if !self.strategy.stages.is_empty() => {
+                return invalid("strategy", "the strategy was sent twice");
+            }
+            Some(Part::Strategy(it)) => {
+                self.share.take(it.encoded_len() + check(&it)? * OVERHEAD)?;
+                self.strategy = it;
+            }
+            Some(Part::Cluster(it)) => {
+                self.share.take(bounds::check_access(&it)? + OVERHEAD)?;
+                if it.source.is_none() || self.access.contains_key(&it.name) {
+                    return invalid(
+                        "cluster",
+                        format!("send access to `{}` once, with a kubeconfig or a context", it.name),
+                    );
+                }
+                self.access.insert(it.name.clone(), it);
+            }
+            Some(Part::Unplanned(it)) => {
+                self.share.take(it.encoded_len() + OVERHEAD)?;
+                self.unplanned.insert(it.name, capped(&it.cause, MAX_CAUSE));
+            }
+        }
+        Ok(())
+    }
+
+    fn of_plan(&mut self, part: OfPlan) -> Result<(), Error> {
+        let intake = self.intake.get_or_insert_with(|| Intake::new(self.budget.share(self.max_bytes)).keeping());
+        let Some(accepted) = intake.take(Some(part))? else { return Ok(()) };
+        self.intake = None;
+        let plan = &accepted.plan;
+        if !plan.deploys() {
+            return invalid("header.operation", "a rollout deploys; use Execute to undeploy or test");
+        }
+        if self
+            .variants
+            .first()
+            .is_some_and(|it| it.deployment.design != plan.design_key() || it.template.header.dry_run != plan.dry_run)
+        {
+            return invalid("header", "the plans of a rollout must be of one design, and either all dry runs or none");
+        }
+        // Clusters of one plan differ if components are placed on some of them.
+        let mut positions = HashMap::new();
+        for (at, name) in plan.clusters.iter_enumerated() {
+            let has: Vec<_> = plan.steps.iter().map(|step| step.clusters().binary_search(&at).is_ok()).collect();
+            let position = *positions.entry(has).or_insert(self.variants.len());
+            if position == self.variants.len() {
+                let variant = variant(&accepted, at)?;
+                self.share.take(2 * variant.template.encoded_len() + plan.steps.len())?;
+                self.variants.push(variant);
+            }
+            self.share.take(name.len() + OVERHEAD)?;
+            if self.planned.insert(name.clone(), position as u32).is_some() {
+                return invalid("header.clusters", format!("cluster `{name}` is in two plans"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the request once its stream has ended.
+    pub(crate) fn finish(self) -> Result<Self, Error> {
+        if let Some(intake) = &self.intake {
+            return Err(intake.cut_short());
+        }
+        if self.strategy.stages.is_empty() || self.variants.is_empty() {
+            return Err(Error::Incomplete(
+                "a rollout needs a strategy and a plan; plan with a fleet that has `stages`".into(),
+            ));
+        }
+        let mut named: HashSet<_> = self.strategy.without_stage.iter().collect();
+        for (ix, stage) in self.strategy.stages.iter().enumerate() {
+            for name in &stage.clusters {
+                named.insert(name);
+                match (self.planned.get(name), self.unplanned.contains_key(name)) {
+                    (None, false) => return Err(Error::Incomplete(format!("no plan for cluster `{name}` was sent"))),
+                    (Some(_), true) => return invalid("unplanned.name", format!("cluster `{name}` has a plan")),
+                    (Some(variant), _) if stage.run_tests && !self.variants[*variant as usize].has_tests => {
+                        let what = format!(
+                            "stage {} is to run tests, but no test hook would run on cluster `{name}`",
+                            stage.name
+                        );
+                        return invalid(format!("strategy.stages[{ix}].run_tests"), what);
+                    }
+                    _ => {}
+                }
+            }
+        }
+        if let Some(name) =
+            self.planned.keys().chain(self.unplanned.keys()).chain(self.access.keys()).find(|it| !named.contains(it))
+        {
+            return invalid(
+                "strategy",
+                format!("cluster `{}` is neither in a stage nor in `without_stage`", capped(name, 253)),
+            );
+        }
+        Ok(self)
+    }
+}
+
+fn variant(Accepted { plan, parts, header, .. }: &Accepted, at: ClusterIx) -> Result<Variant, Error> {
+    let (cluster, is_there) =
+        (plan.clusters[at].clone(), |step: &&crate::plan::Step| step.clusters().binary_search(&at).is_ok());
+    if let Some(step) =
+        plan.steps.iter().filter(is_there).find(|it| !it.depends_on.iter().all(|ix| is_there(&&plan.steps[*ix])))
+    {
+        let what = format!(
+            "{} depends on a component that is not on cluster `{cluster}`; a rollout deploys each cluster alone",
+            step.component.name
+        );
+        return invalid("step.depends_on", what);
+    }
+    let source = revision::Source { parts: parts.clone().expect("the intake keeps them"), cluster };
+    let mut steps = Vec::new();
+    source.narrow(stored::read(&source.parts.head, &source.parts.steps)?.2, |mut step| {
+        prost::decode_length_delimiter(&mut step).ok().map(|_| steps.push(Bytes::copy_from_slice(step)))
+    });
+    if steps.is_empty() {
+        return invalid(
+            "header.clusters",
+            format!("the plan has nothing for cluster `{}`; leave that cluster out", source.cluster),
+        );
+    }
+    let (plan_id, traceparent, clusters) = Default::default();
+    let header = v1::PlanHeader { plan_id, traceparent, clusters, ..header.clone() };
+    let has_tests = plan.options.hooks != v1::Hooks::Never
+        && plan.hooks().any(|(_, hook)| hook.object.is_on(at) && hook.spec.events.contains(&hooks::Event::Test));
+    let template = Template { header, steps: stored::Steps { steps }.encode_to_vec().into() };
+    Ok(Variant { template, deployment: Deployment::of(plan), has_tests })
+}
+
+/// Returns the number of clusters.
+fn check(v1::Strategy { stages, on_failure, without_stage }: &v1::Strategy) -> Result<usize, Error> {
+    known::<v1::OnStageFailure>(*on_failure, "strategy.on_failure")?;
+    if !(1..=MAX_STAGES).contains(&stages.len()) {
+        return invalid(
+            "strategy.stages",
+            format!("a rollout needs 1 to {MAX_STAGES} stages; select a cluster that is in one"),
+        );
+    }
+    for (ix, it) in stages.iter().enumerate() {
+        let is_word = (1..=63).contains(&it.name.len()) && it.name.bytes().all(start::is_plain);
+        let is_soak = |soak| Duration::try_from(soak).is_ok_and(|it| it <= LONGEST_SOAK && it.try_into() == Ok(soak));
+        for (field, holds, what) in [
+            ("name", is_word, "must be 1 to 63 letters, digits and `-_./`"),
+            ("name", stages[..ix].iter().all(|other| other.name != it.name), "an earlier stage has this name"),
+            ("clusters", !it.clusters.is_empty(), "a stage needs a cluster"),
+            ("soak", it.soak.is_none_or(is_soak), "must be between 0 and 30 days"),
+            ("separate_approver", it.approval || !it.separate_approver, "needs `approval`"),
+        ] {
+            if !holds {
+                return invalid(format!("strategy.stages[{ix}].{field}"), what);
+            }
+        }
+    }
+    let mut seen = HashSet::new();
+    for name in stages.iter().flat_map(|it| &it.clusters).chain(without_stage) {
+        if !(1..=253).contains(&name.len()) || !seen.insert(name) || seen.len() > MAX_CLUSTERS {
+            let what = format!(
+                "cluster `{}`: name at most {MAX_CLUSTERS} clusters, each once and with 1 to 253 bytes",
+                capped(name, 253)
+            );
+            return invalid("strategy", what);
+        }
+    }
+    Ok(seen.len())
+}

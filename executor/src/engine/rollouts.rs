@@ -1,0 +1,65 @@
+//! Rollouts at work. [`create`] stores one, [`calls`] read and steer it, and its [`log`] commits what [`crate::rollout`] decides.
+//!
+//! No executor owns a rollout. Each claims tasks from a [`queue`]; a [`task`] is one [`run`] or one [`soak`] on a cluster.
+
+mod calls;
+mod create;
+mod log;
+mod queue;
+mod run;
+mod setup;
+mod soak;
+mod task;
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex},
+};
+
+use tokio::sync::Notify;
+
+pub(crate) use self::log::Rollout;
+use super::{
+    history::{History, Role},
+    state::Engine,
+};
+use crate::{
+    in_use::InUse,
+    store::{rollouts::Key, tasks::OF_SERVERS},
+};
+
+/// The rollouts of a store, as one executor has them.
+pub(crate) struct Rollouts {
+    engine: Arc<Engine>,
+    history: Arc<History>,
+    /// Those that it works on, or that somebody reads.
+    in_use: InUse<Key, Rollout>,
+    /// The queues from which it takes tasks. A command has those of the rollouts that it was told to go on with.
+    queues: Mutex<BTreeSet<i64>>,
+    /// Notified when there may be a new task.
+    wake: Arc<Notify>,
+}
+
+impl Rollouts {
+    /// Begins to work on rollouts, until the executor drains. Returns `None` if it has no store.
+    pub(crate) fn open(engine: &Arc<Engine>) -> Option<Arc<Self>> {
+        let history = engine.history.clone()?;
+        let queues = Mutex::new(BTreeSet::from_iter((history.role == Role::Server).then_some(OF_SERVERS)));
+        let rollouts =
+            Arc::new(Self { engine: engine.clone(), history, in_use: InUse::default(), queues, wake: Arc::default() });
+        engine.tasks.spawn(queue::serve(rollouts.clone()));
+        Some(rollouts)
+    }
+
+    fn get(&self, key: Key) -> Arc<Rollout> {
+        self.in_use.get(key.clone(), || Rollout::new(key, self.history.clone(), self.wake.clone()))
+    }
+
+    /// Has a command work on a rollout.
+    fn take_up(&self, rollout: &Rollout) {
+        if self.history.role == Role::Command {
+            self.queues.lock().expect("nothing panics while it holds the lock").insert(rollout.key.number);
+        }
+        self.wake.notify_one();
+    }
+}

@@ -1,0 +1,43 @@
+//! The checkpoints that the runs of a rollout begin with.
+//!
+//! A rollout prunes, or rolls back, long after the run that has deployed. A new run then inherits the record of that one up to its last
+//! step, and goes on as it would have. So there is one way to prune and one to roll back, and no step is carried out twice.
+
+use bytes::Bytes;
+use prost::Message as _;
+use switchyard_proto::v1::{self, execute_response::Event};
+
+use super::checkpoint::{Checkpoint, decoded, encoded};
+use crate::policy::deployment::Deployment;
+
+/// Returns the checkpoint for what a cluster records when a run begins.
+pub(crate) fn of_record(record: Option<&Deployment>) -> Bytes {
+    encoded(Checkpoint::OfRollout(serde_json::json!(record).to_string()))
+}
+
+/// Returns what the cluster has recorded when the run with these checkpoints began.
+pub(crate) fn record_in(checkpoints: &[Bytes]) -> Option<Deployment> {
+    let Checkpoint::OfRollout(json) = decoded(checkpoints.first()?)? else { return None };
+    serde_json::from_str(&json).ok()
+}
+
+/// Returns the checkpoints of a run that follows the one with this record. It rolls back if there is a reason for that.
+pub(crate) fn after(events: Vec<Event>, mut checkpoints: Vec<Bytes>, reverts: Option<String>) -> Vec<Bytes> {
+    checkpoints.retain(|it| match decoded(it) {
+        Some(
+            Checkpoint::OfRollout(_) | Checkpoint::Searched(_) | Checkpoint::Stopped(_) | Checkpoint::RollingBack(_),
+        ) => false,
+        // What the search has held back in a run that does not prune must not keep a rollback from deleting.
+        Some(Checkpoint::Fact(fact)) => reverts.is_none() || !fact.gone.is_empty(),
+        Some(Checkpoint::Former(_) | Checkpoint::Changed(_)) => reverts.is_some(),
+        _ => true,
+    });
+    let of_steps = events.into_iter().filter(|event| match event {
+        Event::StepResult(result) => result.rolled_back.is_empty(),
+        other => matches!(other, Event::StepStarted(_) | Event::TargetResult(_)),
+    });
+    let inherited = of_steps.map(|event| v1::ExecuteResponse { event: Some(event), ..Default::default() });
+    checkpoints.extend(inherited.map(|it| encoded(Checkpoint::Inherited(it.encode_to_vec().into()))));
+    checkpoints.extend(reverts.map(|why| encoded(Checkpoint::Reverts(why))));
+    checkpoints
+}

@@ -1,0 +1,191 @@
+//! Judges what is seen of a cluster during its soak, and counts the time for which it was seen healthy.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use prost::Message;
+use switchyard_proto::v1::{Health, Readiness};
+
+/// Time that one check of a cluster may take.
+pub(crate) const CHECK_LIMIT: Duration = Duration::from_secs(10);
+
+/// What later checks are compared with, by uid. This is a stored format, so fields may only be added.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Counters {
+    /// Restarts of each pod's containers when the soak began.
+    #[prost(btree_map = "string, uint64", tag = "1")]
+    restarts: BTreeMap<String, u64>,
+    /// Number of fields that others owned in each pod template then.
+    #[prost(btree_map = "string, uint64", tag = "2")]
+    foreign_fields: BTreeMap<String, u64>,
+    /// The generation in which each object was last healthy.
+    #[prost(btree_map = "string, uint64", tag = "3")]
+    generations: BTreeMap<String, u64>,
+}
+
+/// One check of a cluster.
+#[derive(Clone, Default)]
+pub(crate) struct Seen {
+    pub(crate) objects: Vec<Object>,
+    /// The pods of these objects whose containers have restarted.
+    pub(crate) pods: Vec<Pod>,
+    pub(crate) warning: String,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Object {
+    /// Kind and name.
+    pub(crate) label: String,
+    pub(crate) uid: String,
+    pub(crate) generation: u64,
+    pub(crate) health: Health,
+    pub(crate) readiness: Readiness,
+    pub(crate) cause: String,
+    pub(crate) foreign_fields: u64,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Pod {
+    pub(crate) name: String,
+    pub(crate) uid: String,
+    pub(crate) restarts: u64,
+}
+
+/// The soak of one cluster in one executor.
+pub(crate) struct Soak {
+    pub(crate) soaked: Duration,
+    pub(crate) counters: Option<Counters>,
+    /// Pause between checks.
+    pub(crate) interval: Duration,
+    /// Time for which the cluster's health may be in doubt.
+    patience: Duration,
+    /// Time of the last check, if that has shown the cluster healthy.
+    healthy_at: Option<Instant>,
+    in_doubt_since: Option<Instant>,
+}
+
+impl Soak {
+    pub(crate) fn new(length: Duration, patience: Duration, soaked: Duration, counters: Option<Counters>) -> Self {
+        let interval = (length / 40).clamp(Duration::from_millis(500), Duration::from_secs(10));
+        Self { soaked, counters, interval, patience, healthy_at: None, in_doubt_since: None }
+    }
+
+    /// Takes a check, or why it could not be made. The error is why the cluster has failed.
+    pub(crate) fn take(&mut self, seen: Result<&Seen, &String>, now: Instant) -> Result<(), String> {
+        let (last, doubt) =
+            (self.healthy_at.take(), seen.map_or_else(|why| Ok(Some(why.clone())), |it| self.judge(it))?);
+        match doubt {
+            Some(why) if now - *self.in_doubt_since.get_or_insert(now) >= self.patience => {
+                return Err(format!(
+                    "it was not seen healthy for {}: {why}",
+                    humantime::format_duration(self.patience)
+                ));
+            }
+            Some(_) => {}
+            None => {
+                // After a longer gap, the process was stopped or has waited for its store.
+                self.soaked +=
+                    last.map(|it| now - it).filter(|gap| *gap <= self.interval + CHECK_LIMIT).unwrap_or_default();
+                (self.healthy_at, self.in_doubt_since) = (Some(now), None);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns why the health is in doubt, if it is.
+    fn judge(&mut self, Seen { objects, pods, .. }: &Seen) -> Result<Option<String>, String> {
+        let doubt =
+            objects.iter().find(|it| it.health != Health::Healthy).map(|it| format!("{}: {}", it.label, it.cause));
+        // The pods of an object that cannot be read are missing, and their old restarts would count later.
+        if self.counters.is_none() && objects.iter().any(|it| it.health == Health::Unknown) {
+            return Ok(doubt);
+        }
+        let of_objects = |number: fn(&Object) -> u64| {
+            objects.iter().map(|it| (it.uid.clone(), number(it))).filter(|(_, number)| *number > 0).collect()
+        };
+        let known = self.counters.get_or_insert_with(|| Counters {
+            restarts: pods.iter().map(|it| (it.uid.clone(), it.restarts)).collect(),
+            foreign_fields: of_objects(|it| it.foreign_fields),
+            generations: of_objects(|it| it.generation),
+        });
+        let exceeds =
+            |number: u64, all: &BTreeMap<String, u64>, uid: &String| number > all.get(uid).copied().unwrap_or(0);
+        if let Some(pod) = pods.iter().find(|it| exceeds(it.restarts, &known.restarts, &it.uid)) {
+            return Err(format!("a container of pod {} has restarted", pod.name));
+        }
+        for Object { label, uid, generation, health, readiness, cause, foreign_fields } in objects {
+            if exceeds(*foreign_fields, &known.foreign_fields, uid) {
+                return Err(format!(
+                    "somebody else has changed the pods of {label}, so they no longer run this version"
+                ));
+            }
+            let is_newer = exceeds(*generation, &known.generations, uid);
+            match health {
+                Health::Healthy if is_newer => _ = known.generations.insert(uid.clone(), *generation),
+                // New pods need time to start after an autoscaler has added them.
+                Health::Unhealthy if is_newer && *readiness == Readiness::Progressing => {}
+                Health::Unhealthy => return Err(format!("{label} is not healthy: {cause}")),
+                _ => {}
+            }
+        }
+        Ok(doubt.or_else(|| objects.is_empty().then(|| "none of its objects can be read".into())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn web(generation: u64, readiness: Readiness, restarts: u64) -> Option<Seen> {
+        let health = crate::policy::deployment::health::of_object(readiness);
+        let object = Object { label: "Deployment web".into(), generation, health, readiness, ..Object::default() };
+        Some(Seen {
+            objects: vec![object],
+            pods: vec![Pod { name: "web-1".into(), restarts, ..Pod::default() }],
+            ..Seen::default()
+        })
+    }
+
+    /// Returns the seconds that count. A check is `None` if the cluster is down.
+    fn soak(checks: &[(u64, Option<Seen>)]) -> Result<u64, String> {
+        let (start, seconds) = (Instant::now(), Duration::from_secs);
+        let mut soak = Soak::new(seconds(600), seconds(60), Duration::ZERO, None);
+        for (at, seen) in checks {
+            soak.take(seen.as_ref().ok_or(&"down".to_owned()), start + seconds(*at))?;
+        }
+        Ok(soak.soaked.as_secs())
+    }
+
+    #[test]
+    fn only_time_between_two_healthy_checks_counts() {
+        let well = || web(1, Readiness::Ready, 3);
+        assert_eq!(soak(&[(0, well()), (10, well()), (20, well())]), Ok(20));
+        assert_eq!(soak(&[(0, well()), (5, None), (10, well()), (20, well())]), Ok(10));
+        assert_eq!(soak(&[(0, well()), (500, well()), (510, well())]), Ok(10));
+        assert_eq!(soak(&[(0, well()), (10, None), (70, None)]), Err("it was not seen healthy for 1m: down".into()));
+    }
+
+    #[test]
+    fn scaling_gets_time_and_all_other_trouble_is_harm() {
+        let after = |seen| soak(&[(0, web(1, Readiness::Ready, 3)), (10, seen)]);
+        let mut edited = web(2, Readiness::Ready, 3).unwrap();
+        edited.objects[0].foreign_fields = 1;
+        for (seen, harm) in [
+            (web(1, Readiness::Ready, 4), "has restarted"),
+            (web(1, Readiness::Progressing, 3), "is not healthy"),
+            (web(2, Readiness::Stalled, 3), "is not healthy"),
+            (Some(edited), "no longer run this version"),
+        ] {
+            assert!(after(seen).unwrap_err().contains(harm), "{harm}");
+        }
+        assert_eq!(after(web(2, Readiness::Progressing, 3)), Ok(0));
+        let scaled = [
+            (0, web(1, Readiness::Ready, 0)),
+            (5, web(2, Readiness::Ready, 0)),
+            (9, web(2, Readiness::Progressing, 0)),
+        ];
+        assert!(soak(&scaled).is_err());
+    }
+}

@@ -1,0 +1,316 @@
+//! Seeded rollouts in virtual time, against a model of what their clusters have.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::{Duration, SystemTime},
+};
+
+use proptest::{
+    prelude::Rng as _,
+    test_runner::{RngAlgorithm, TestRng},
+};
+use prost::Message as _;
+use switchyard_proto::v1::{self, FailedClusters, RolloutClusterState as State, RolloutState, StageState};
+
+use super::{
+    Entry, Machine, Order, Report,
+    outcome::{Left, Outcome, Preview},
+    state::Cluster,
+};
+
+/// What is true of a cluster, whatever the machine believes.
+#[derive(Clone, Default)]
+struct Truth {
+    has_changes: bool,
+    is_ready: bool,
+    watched: u64,
+    is_tested: bool,
+    is_foreign: bool,
+    /// Number of changes by hand: now, in its last dry run, and in the dry run that was approved.
+    edits: u32,
+    checked: Option<u32>,
+    approved: Option<u32>,
+    /// The task whose run has started.
+    running: Option<u32>,
+}
+
+#[derive(Clone)]
+struct World {
+    seed: u64,
+    dice: TestRng,
+    /// One in this many results is bad.
+    luck: u32,
+    now: SystemTime,
+    machine: Machine,
+    /// Knows only the log, as another executor does.
+    replica: Machine,
+    truths: Vec<Truth>,
+    has_pruned: bool,
+}
+
+impl World {
+    fn new(seed: u64) -> Self {
+        let mut dice = TestRng::from_seed(RngAlgorithm::ChaCha, &seed.to_le_bytes().repeat(4));
+        let mut below = |limit: u32| dice.next_u32() % limit;
+        let stages = (0..1 + below(3)).map(|stage| v1::RolloutStage {
+            settings: Some(v1::PlannedStage {
+                name: stage.to_string(),
+                clusters: (0..1 + below(4)).map(|it| format!("{stage}-{it}")).collect(),
+                at_once: below(3),
+                max_failures: below(4).saturating_sub(1),
+                soak: Duration::from_secs((below(3) * 10).into()).try_into().ok(),
+                run_tests: below(3) == 0,
+                approval: below(3) == 0,
+                separate_approver: below(2) == 0,
+            }),
+            ..Default::default()
+        });
+        let stages = stages.collect();
+        let info = v1::RolloutInfo { caller: "author".into(), on_failure: 1 + below(3) as i32, ..Default::default() };
+        let unplanned = BTreeMap::from_iter((below(20) == 0).then(|| ("1-0".to_owned(), "down".to_owned())));
+        let (now, luck) = (SystemTime::UNIX_EPOCH, [4, 10, 40][below(3) as usize]);
+        let (machine, entries) = Machine::begin(info, stages, &unplanned, below(4) == 0, now);
+        let truths = vec![Truth::default(); machine.clusters.len()];
+        let mut world = Self { seed, dice, luck, now, machine, replica: Machine::default(), truths, has_pruned: false };
+        world.logged(&entries);
+        world
+    }
+
+    fn below(&mut self, limit: usize) -> usize {
+        self.dice.next_u32() as usize % limit
+    }
+
+    #[track_caller]
+    fn check(&self, holds: bool, what: &str) {
+        assert!(holds, "seed {}: {what}\n{:#?}", self.seed, self.machine);
+    }
+
+    fn has_passed(&self, ix: usize) -> bool {
+        let (truth, settings) = (&self.truths[ix], self.machine.settings(self.machine.clusters[ix].stage as usize));
+        truth.is_ready
+            && truth.watched as i64 >= settings.soak.unwrap().seconds
+            && (truth.is_tested || !settings.run_tests)
+    }
+
+    fn has_stage_passed(&self, stage: usize) -> bool {
+        let lacks = |ix: &usize| !self.has_passed(*ix) && !self.machine.clusters[*ix].shown.skipped;
+        let short: Vec<_> = self.machine.members(stage..stage + 1).filter(lacks).collect();
+        short.len() <= self.machine.settings(stage).max_failures as usize
+            && short.iter().all(|ix| self.machine.clusters[*ix].shown.failed)
+    }
+
+    fn logged(&mut self, entries: &[Entry]) {
+        for entry in entries {
+            self.replica.apply(&Entry::decode(&*entry.encode_to_vec()).unwrap());
+            let is_active = |it: &&Cluster| {
+                matches!(it.state(), State::Deploying | State::Soaking | State::Testing | State::Pruning)
+            };
+            let active: Vec<_> = self.replica.clusters.iter().filter(is_active).map(|it| it.stage as usize).collect();
+            self.check(active.first() == active.last(), "after each event, one stage is at work");
+            let at_once = active.first().map_or(0, |stage| self.replica.settings(*stage).at_once as usize);
+            self.check(at_once == 0 || active.len() <= at_once, "after each event, atOnce is kept");
+        }
+        self.check(self.replica == self.machine, "the log has the whole state");
+        let (machine, info) = (&self.machine, &self.machine.head.info);
+        let waits = matches!(info.state(), RolloutState::Paused | RolloutState::AwaitingApproval);
+        self.check(
+            info.busy == machine.clusters.iter().any(|it| it.task().is_some()),
+            "busy means that there is a task",
+        );
+        self.check(
+            if machine.has_ended() { !info.busy } else { info.busy || waits },
+            "it works, waits for a person, or has ended",
+        );
+        self.check(machine.has_ended() == info.finished.is_some(), "its end has a time");
+        for (ix, (cluster, truth)) in machine.clusters.iter().zip(&self.truths).enumerate() {
+            let is_true = match cluster.state() {
+                State::Passed | State::Pruning => self.has_passed(ix),
+                State::Waiting | State::Checking | State::Untouched | State::RolledBack => !truth.has_changes,
+                _ => true,
+            };
+            self.check(
+                is_true && truth.is_foreign == (cluster.state() == State::Superseded),
+                "the state of a cluster is true",
+            );
+        }
+        let is_true = match info.state() {
+            RolloutState::Succeeded => (0..self.truths.len()).all(|ix| self.has_passed(ix)),
+            RolloutState::Partial => machine.all().all(|stage| self.has_stage_passed(stage)),
+            RolloutState::Refused | RolloutState::RolledBack => self.truths.iter().all(|it| !it.has_changes),
+            _ => true,
+        };
+        self.check(is_true, "the result is true");
+    }
+
+    fn order(&mut self, order: &Order, by: &str) -> bool {
+        let result = self.machine.order(order, by, self.now);
+        self.logged(result.as_deref().unwrap_or_default());
+        result.is_ok()
+    }
+
+    fn approve(&mut self) {
+        let (stage, by, is_stale) = (self.machine.current(), ["author", "other"][self.below(2)], self.below(5) == 0);
+        let digest = if is_stale { "stale".into() } else { self.machine.stages[stage].digest.clone() };
+        let shown = self.machine.find(stage..stage + 1, |it| it.state() == State::Waiting);
+        if self.order(&Order::Approve { digest }, by) {
+            self.check(
+                !is_stale && (by != "author" || !self.machine.settings(stage).separate_approver),
+                "the approval is valid",
+            );
+            shown.into_iter().for_each(|ix| self.truths[ix].approved = self.truths[ix].checked);
+        }
+    }
+
+    /// Checks that the run of a task may start.
+    fn starts(&mut self, ix: usize) {
+        let (machine, cluster, truth) = (&self.machine, &self.machine.clusters[ix], &self.truths[ix]);
+        let (stage, settings) = (cluster.stage as usize, machine.settings(cluster.stage as usize));
+        match cluster.state() {
+            State::Deploying => {
+                self.check((0..stage).all(|it| self.has_stage_passed(it)), "earlier stages have passed");
+                self.check(!settings.approval || truth.approved == Some(truth.edits), "what is deployed was approved");
+                let failed = machine.find(stage..stage + 1, |it| it.shown.failed && !it.shown.skipped);
+                self.check(failed.len() <= settings.max_failures as usize, "the budget is kept");
+                self.check(
+                    machine.head.info.state() == RolloutState::Running && truth.checked.is_some(),
+                    "it is checked and runs",
+                );
+            }
+            State::Pruning => {
+                self.check(machine.all().all(|it| self.has_stage_passed(it)), "pruning comes last");
+                self.has_pruned = true;
+            }
+            State::RollingBack => {
+                let later = machine
+                    .find(stage + 1..machine.stages.len(), |it| matches!(it.state(), State::Passed | State::Deployed));
+                self.check(later.is_empty() && !self.has_pruned, "later stages have gone back, and nothing is pruned");
+            }
+            _ => {}
+        }
+    }
+
+    /// Lets one task start its run, or end.
+    fn work(&mut self) {
+        let busy = self.machine.find(self.machine.all(), |it| it.task().is_some());
+        let ix = busy[self.below(busy.len())];
+        let (state, task) = (self.machine.clusters[ix].state(), self.machine.clusters[ix].tasks);
+        let is_reviewed = self.machine.is_reviewed(self.machine.clusters[ix].stage as usize);
+        let (trouble, seconds) = ((self.below(self.luck as usize) == 0).then(|| self.below(6)), self.below(15) as u64);
+        let mut left = [Left::Untouched, Left::RolledBack, Left::Changed][self.below(3)];
+        let truth = &mut self.truths[ix];
+        let outcome = if truth.running != Some(task) {
+            match trouble {
+                _ if !self.machine.may_start(state) => Outcome::Interrupted(Left::Untouched),
+                Some(0) => Outcome::Denied("denied".into()),
+                Some(1) => Outcome::Superseded("foreign".into()),
+                _ if state == State::Deploying && is_reviewed && truth.checked != Some(truth.edits) => {
+                    Outcome::Outdated
+                }
+                _ => {
+                    truth.running = Some(task);
+                    self.starts(ix);
+                    Outcome::Started
+                }
+            }
+        } else {
+            match (state, trouble) {
+                (State::Deploying, _) => {
+                    (truth.is_ready, truth.has_changes) =
+                        (trouble.is_none(), trouble.is_none() || left == Left::Changed);
+                    (truth.watched, truth.is_tested) = (0, false);
+                }
+                (State::RollingBack, _) => {
+                    (truth.is_ready, truth.has_changes, left) = (false, trouble.is_some(), Left::Changed)
+                }
+                (State::Soaking, None) => truth.watched += seconds,
+                (State::Testing, None) => truth.is_tested = true,
+                (State::Checking, None | Some(5)) => truth.checked = Some(truth.edits),
+                _ => left = Left::Untouched,
+            }
+            match (state, trouble) {
+                (State::Checking, None | Some(5)) => Outcome::Checked(Preview {
+                    digest: truth.edits.to_string(),
+                    removals: ix as u32 % 2,
+                    refusal: trouble.map(|_| "refused".into()),
+                    ..Preview::default()
+                }),
+                (State::Soaking, None) => Outcome::Watched {
+                    soaked: Duration::from_secs(truth.watched),
+                    counters: Default::default(),
+                    warning: String::new(),
+                },
+                (_, None) => Outcome::Done,
+                (_, Some(0 | 1)) => Outcome::Interrupted(left),
+                _ => Outcome::Failed("failed".into(), left),
+            }
+        };
+        self.truths[ix].is_foreign |= matches!(outcome, Outcome::Superseded(_));
+        self.now += Duration::from_secs(seconds);
+        let run_id = if self.truths[ix].running == Some(task) { task.to_string() } else { String::new() };
+        let report = Report { cluster: ix, task, run_id, outcome };
+        let entries = self.machine.report(&report, self.now);
+        let repeated = if seconds == 1 { self.machine.report(&report, self.now) } else { Vec::new() };
+        self.check(repeated.is_empty(), "a repeated report changes nothing");
+        self.logged(&entries);
+    }
+
+    fn step(&mut self) {
+        let failed = [FailedClusters::Unspecified, FailedClusters::Retry, FailedClusters::Skip][self.below(3)];
+        match self.below(if self.machine.head.info.busy { 60 } else { 7 }) {
+            0 => _ = self.order(&Order::Pause { reason: String::new() }, ""),
+            1 => {
+                let ix = self.below(self.truths.len());
+                self.truths[ix].edits += 1;
+            }
+            2 | 3 => _ = self.order(&Order::Resume(failed), ""),
+            4..7 => self.approve(),
+            _ => self.work(),
+        }
+    }
+
+    fn abort(mut self) {
+        let keeps = self.below(4) == 0;
+        let stays = keeps || self.machine.head.phase() == super::state::Phase::Pruning;
+        let is_accepted = self.order(&Order::Abort { reason: String::new(), keeps }, "");
+        for _ in 0..1_000 {
+            if self.machine.head.info.busy {
+                self.work();
+            }
+        }
+        self.check(
+            is_accepted && self.machine.head.info.state() == RolloutState::Aborted,
+            "an abort ends it without a person",
+        );
+        let is_named = |it: &Cluster| matches!(it.state(), State::NotRolledBack | State::Superseded);
+        let mut all = self.truths.iter().zip(&self.machine.clusters);
+        self.check(stays || all.all(|(truth, it)| !truth.has_changes || is_named(it)), "an abort rolls back");
+    }
+}
+
+#[test]
+fn rollouts_keep_their_rules_and_can_be_aborted_in_every_state() {
+    let (mut ends, mut aborted) = (BTreeMap::<_, u32>::new(), BTreeSet::new());
+    for seed in 0..10_000 {
+        let mut world = World::new(seed);
+        for step in 0.. {
+            world.check(step < 5_000, "it ends");
+            let machine = &world.machine;
+            if machine.has_ended() {
+                break;
+            }
+            let is_new = aborted.insert((
+                machine.head.info.state(),
+                machine.stages[machine.current()].state(),
+                machine.head.info.busy,
+            ));
+            if is_new || step == seed % 100 {
+                world.clone().abort();
+            }
+            world.step();
+        }
+        *ends.entry(world.machine.head.info.state()).or_default() += 1;
+    }
+    assert!(ends.len() == 5 && ends.values().all(|it| *it > 100), "{ends:?}");
+    assert_eq!(aborted.iter().map(|it| it.0).collect::<BTreeSet<_>>().len(), 6, "{aborted:?}");
+    assert!(aborted.contains(&(RolloutState::Paused, StageState::Failed, false)));
+}

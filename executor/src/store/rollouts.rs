@@ -1,0 +1,281 @@
+//! Rollouts: their logs, what they need until they end, and the deployments that they keep other runs from.
+//!
+//! A rollout has no owner. Whoever changes it locks its row, reads the log to its end, and adds to it.
+
+use std::collections::{BTreeSet, HashMap};
+
+use bytes::Bytes;
+use prost::Message;
+use switchyard_proto::v1;
+
+use super::{
+    Error, Store,
+    claims::request,
+    database::{
+        Session,
+        Value::{Blob, Int, Null, Text},
+        Values,
+    },
+    digest, integer,
+    keys::{Place, Undecryptable},
+    parts::CHECKPOINTS,
+    pool::Work,
+    tasks::{self, NewTask, OF_SERVERS},
+};
+
+/// The part that stays with the log when a rollout ends. All others are erased then.
+pub(crate) const SETUP: &str = "setup";
+const LOG: &str = "log";
+const INFO: &str = "info";
+/// Size of a row of a part, in bytes.
+const CHUNK: usize = 1024 * 1024;
+/// Number of rows that one statement inserts or names.
+const ROWS: usize = 500;
+
+/// A rollout, by its row and by its id.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Key {
+    pub(crate) number: i64,
+    pub(crate) id: String,
+}
+
+/// How a rollout is looked up.
+pub(crate) enum By<'a> {
+    Id(&'a str),
+    Number(i64),
+    Request(&'a str),
+}
+
+pub(crate) struct NewRollout {
+    /// Empty if the caller sent none.
+    pub(crate) request_id: String,
+    pub(crate) parts: Vec<(String, Bytes)>,
+    /// The design, and the places where no other run may work on it.
+    pub(crate) design: String,
+    pub(crate) places: BTreeSet<[u8; 16]>,
+    pub(crate) first: Change,
+}
+
+/// What is committed together.
+pub(crate) struct Change {
+    /// The next row of the log.
+    pub(crate) entries: Vec<u8>,
+    pub(crate) info: v1::RolloutInfo,
+    /// Whether servers leave its tasks alone.
+    pub(crate) is_of_command: bool,
+    /// The clusters whose tasks have ended.
+    pub(crate) ended: Vec<u32>,
+    pub(crate) begun: Vec<NewTask>,
+}
+
+impl Store {
+    /// Stores a rollout. Returns `None` if another one has its request id or one of its places.
+    pub(crate) async fn create_rollout(&self, new: &NewRollout) -> Result<Option<Key>, Error> {
+        let (id, request, design) =
+            (new.first.info.rollout_id.clone(), request(&new.request_id), digest(&[&new.design]));
+        let mut session = self.database.transaction().await?;
+        let sql = "INSERT INTO rollouts (id, request, version, info) VALUES ($1, $2, 0, $3) ON CONFLICT DO NOTHING RETURNING number";
+        let values = [Text(&id), if new.request_id.is_empty() { Null } else { Blob(&request) }, Blob(&[0])];
+        let Some((number,)) = session.row(sql, &values).await? else { return session.roll_back().await.map(|()| None) };
+        for places in Vec::from_iter(&new.places).chunks(ROWS) {
+            let mut values = Values(vec![Blob(&design)]);
+            let rows: Vec<_> = places.iter().map(|it| format!("($1, {}, {number})", values.add(Blob(*it)))).collect();
+            let sql = format!(
+                "INSERT INTO rollout_deployments (design, place, rollout) VALUES {} ON CONFLICT DO NOTHING",
+                rows.join(", ")
+            );
+            if session.execute(&sql, &values.0).await? < places.len() as u64 {
+                return session.roll_back().await.map(|()| None);
+            }
+        }
+        let key = Key { number, id };
+        for (kind, value) in &new.parts {
+            // The last row is shorter than the others, so a reader knows when it has them all.
+            for (position, start) in (1..).zip((0..=value.len()).step_by(CHUNK)) {
+                self.put_row(&mut session, &key, (kind, position), &value[start..value.len().min(start + CHUNK)])
+                    .await?;
+            }
+        }
+        self.commit_change(session, &key, 1, &new.first).await.map(|()| Some(key))
+    }
+
+    /// Adds to the log of a rollout, of which the caller knows `known` rows. `decide` gets the further ones. Fails as fenced if the
+    /// store has fewer.
+    pub(crate) async fn change_rollout(
+        &self,
+        key: &Key,
+        known: i64,
+        decide: impl FnOnce(Vec<Bytes>) -> Result<Option<Change>, Error>,
+    ) -> Result<(), Error> {
+        let mut session = self.database.transaction().await?;
+        let sql = "UPDATE rollouts SET version = version WHERE number = $1 AND id = $2 RETURNING version";
+        let (version, newer) = self.read_log(&mut session, sql, key, known).await?;
+        match decide(newer)? {
+            Some(change) => self.commit_change(session, key, version + 1, &change).await,
+            None => session.roll_back().await,
+        }
+    }
+
+    /// Returns the rows of a log after the first `known`. Fails as fenced if the store has fewer.
+    pub(crate) async fn rollout_log(&self, key: &Key, known: i64) -> Result<Vec<Bytes>, Error> {
+        let sql = "SELECT version FROM rollouts WHERE number = $1 AND id = $2";
+        Ok(self.read_log(&mut self.database.reader().await?, sql, key, known).await?.1)
+    }
+
+    /// `sql` returns the number of rows.
+    async fn read_log(
+        &self,
+        session: &mut Session<'_>,
+        sql: &str,
+        key: &Key,
+        known: i64,
+    ) -> Result<(i64, Vec<Bytes>), Error> {
+        let version = session.numbers(sql, &[Int(key.number), Text(&key.id)]).await?.pop();
+        let version = version.filter(|it| *it >= known).ok_or(Error::Fenced)?;
+        let mut rows = Vec::new();
+        for first in (known + 1..=version).step_by(ROWS) {
+            rows.extend(self.read_rows(session, key, LOG, (first, version.min(first + integer(ROWS) - 1))).await?);
+        }
+        Ok((version, rows))
+    }
+
+    async fn commit_change(
+        &self,
+        mut session: Session<'_>,
+        key: &Key,
+        version: i64,
+        change: &Change,
+    ) -> Result<(), Error> {
+        self.put_row(&mut session, key, (LOG, version), &change.entries).await?;
+        let (number, info) = (
+            key.number,
+            self.keys.encrypt(Place { of: &key.id, kind: INFO, position: 0 }, &change.info.encode_to_vec()),
+        );
+        session
+            .execute(
+                "UPDATE rollouts SET version = $2, info = $3 WHERE number = $1",
+                &[Int(number), Int(version), Blob(&info)],
+            )
+            .await?;
+        let mut sql = tasks::replace(
+            number,
+            if change.is_of_command { number } else { OF_SERVERS },
+            &change.ended,
+            &change.begun,
+        );
+        if change.info.finished.is_some() {
+            sql += &format!(
+                "; DELETE FROM run_parts WHERE kind = '{CHECKPOINTS}' AND run IN (SELECT run FROM rollout_runs WHERE rollout = {number}); \
+                 DELETE FROM rollout_runs WHERE rollout = {number}; DELETE FROM rollout_deployments WHERE rollout = {number}; \
+                 DELETE FROM rollout_parts WHERE rollout = {number} AND kind NOT IN ('{LOG}', '{SETUP}'); \
+                 UPDATE rollouts SET finished = {{now}} WHERE number = {number}"
+            );
+        }
+        session.commit_after(&sql).await
+    }
+
+    pub(crate) async fn find_rollout(&self, by: By<'_>) -> Result<Option<Key>, Error> {
+        let (column, value) = match by {
+            By::Id(id) => ("id", Text(id)),
+            By::Number(number) => ("number", Int(number)),
+            By::Request(id) => ("request", Blob(&request(id))),
+        };
+        let sql = format!("SELECT number, id FROM rollouts WHERE {column} = $1");
+        Ok(self.database.reader().await?.row(&sql, &[value]).await?.map(|(number, id)| Key { number, id }))
+    }
+
+    pub(crate) async fn rollout_part(&self, key: &Key, kind: &str) -> Result<Bytes, Error> {
+        let (mut session, mut value, mut rows) = (self.database.reader().await?, Vec::new(), 0);
+        while value.len() == rows * CHUNK {
+            rows += 1;
+            value.extend(self.read_rows(&mut session, key, kind, (integer(rows), integer(rows))).await?.concat());
+        }
+        Ok(value.into())
+    }
+
+    /// Returns the number of rows in the logs of these rollouts.
+    pub(crate) async fn rollout_versions(&self, numbers: &[i64]) -> Result<HashMap<i64, i64>, Error> {
+        let mut all = HashMap::new();
+        for some in numbers.chunks(ROWS) {
+            let (list, values) = Values::numbers(some);
+            let sql = format!("SELECT number, version FROM rollouts WHERE number IN {list}");
+            all.extend(self.database.session(Work::Poll).await?.rows::<(i64, i64)>(&sql, &values).await?);
+        }
+        Ok(all)
+    }
+
+    /// Returns the newest rollouts with a number below `before`. Of one that does not decrypt, only the id is known.
+    pub(crate) async fn list_rollouts(
+        &self,
+        v1::ListRolloutsRequest { open, rollout_id_prefix, .. }: &v1::ListRolloutsRequest,
+        before: i64,
+        most: usize,
+    ) -> Result<Vec<(Key, v1::RolloutInfo)>, Error> {
+        let open = if *open { "AND finished IS NULL" } else { "" };
+        let sql = format!(
+            "SELECT number, id, info FROM rollouts WHERE number < $1 AND substr(id, 1, length($2)) = $2 {open} ORDER BY number DESC LIMIT $3"
+        );
+        let rows = self
+            .database
+            .reader()
+            .await?
+            .rows(&sql, &[Int(before), Text(rollout_id_prefix), Int(integer(most))])
+            .await?;
+        let each = rows.into_iter().map(|(number, id, info): (i64, String, Vec<u8>)| {
+            let info = self.keys.decrypt(Place { of: &id, kind: INFO, position: 0 }, info).ok();
+            let info = info.and_then(|it| v1::RolloutInfo::decode(it).ok()).unwrap_or_default();
+            (Key { number, id: id.clone() }, v1::RolloutInfo { rollout_id: id, ..info })
+        });
+        Ok(each.collect())
+    }
+
+    /// Returns the places where open rollouts have a design, each with the rollout's id.
+    pub(crate) async fn rollout_places(&self, design: &str) -> Result<HashMap<Vec<u8>, String>, Error> {
+        let sql = "SELECT place, id FROM rollout_deployments JOIN rollouts ON number = rollout WHERE design = $1";
+        Ok(self
+            .database
+            .reader()
+            .await?
+            .rows::<(Vec<u8>, String)>(sql, &[Blob(&digest(&[design]))])
+            .await?
+            .into_iter()
+            .collect())
+    }
+
+    /// Returns the error for a part of a rollout that is missing or has been changed.
+    pub(crate) fn lost_of_rollout(&self, key: &Key, kind: &str) -> Error {
+        self.database.damaged(format_args!("the {kind} of rollout {} cannot be read", key.id))
+    }
+
+    async fn put_row(
+        &self,
+        session: &mut Session<'_>,
+        key: &Key,
+        (kind, position): (&str, i64),
+        value: &[u8],
+    ) -> Result<(), Error> {
+        let encrypted = self.keys.encrypt(Place { of: &key.id, kind, position }, value);
+        let sql = "INSERT INTO rollout_parts (rollout, kind, position, encrypted) VALUES ($1, $2, $3, $4)";
+        session.execute(sql, &[Int(key.number), Text(kind), Int(position), Blob(&encrypted)]).await.map(drop)
+    }
+
+    async fn read_rows(
+        &self,
+        session: &mut Session<'_>,
+        key: &Key,
+        kind: &str,
+        (first, last): (i64, i64),
+    ) -> Result<Vec<Bytes>, Error> {
+        let sql = "SELECT encrypted FROM rollout_parts WHERE rollout = $1 AND kind = $2 AND position BETWEEN $3 AND $4 ORDER BY position";
+        let mut rows =
+            session.rows::<(Vec<u8>,)>(sql, &[Int(key.number), Text(kind), Int(first), Int(last)]).await?.into_iter();
+        let each = (first..=last).map(|position| {
+            let (value,) = rows.next().ok_or(Undecryptable::Damaged)?;
+            self.keys.decrypt(Place { of: &key.id, kind, position }, value)
+        });
+        each.collect::<Result<_, _>>().map_err(|why| match why {
+            Undecryptable::Damaged => self.lost_of_rollout(key, kind),
+            Undecryptable::UnknownKey => self.lacks_key("rollout", &key.id),
+        })
+    }
+}

@@ -1,0 +1,136 @@
+//! Rollouts to three clusters with controllers and simulated pods.
+
+mod api;
+mod command;
+mod disturbed;
+
+use kube::Api;
+use serde_json::{Value, json};
+use switchyard_tests::{
+    fault::Proxy,
+    pods,
+    sandbox::{ControlPlane, Kubeconfig, Tool},
+};
+use tokio::{sync::OnceCell, task::JoinSet};
+
+use crate::command::{Ran, User, config_map};
+
+const CLUSTERS: [&str; 3] = ["a", "b", "c"];
+
+/// A namespace on each cluster, and a user who reaches them through proxies. The deployment has the name of the namespace.
+struct Site {
+    name: &'static str,
+    plane: &'static ControlPlane,
+    user: User,
+    proxies: Vec<Proxy>,
+    _kubelets: JoinSet<()>,
+}
+
+impl Site {
+    async fn new(name: &'static str) -> Self {
+        static PLANE: OnceCell<ControlPlane> = OnceCell::const_new();
+        let builder = || CLUSTERS.into_iter().fold(ControlPlane::builder(), |it, name| it.cluster(name));
+        let plane = PLANE.get_or_init(async || builder().controller_manager().start().await.unwrap()).await;
+        let (mut proxies, mut kubelets) = (Vec::new(), JoinSet::new());
+        for cluster in plane.clusters() {
+            let (client, namespace) = (cluster.client().await.unwrap(), json!({"metadata": {"name": name}}));
+            let request = http::Request::post("/api/v1/namespaces").header("content-type", "application/json");
+            client.request::<Value>(request.body(namespace.to_string().into_bytes()).unwrap()).await.unwrap();
+            kubelets.spawn(pods::simulate(Api::namespaced(client, name)));
+            proxies.push(Proxy::before(cluster).await.unwrap());
+        }
+        let user =
+            User::new(&proxies.iter().map(Proxy::kubeconfig).fold(Kubeconfig::new(), Kubeconfig::merge).to_string());
+        user.install(Tool::Kubectl, "kubectl").await;
+        Self { name, plane, user, proxies, _kubelets: kubelets }
+    }
+
+    /// Writes the files, and returns the line that deploys them.
+    fn line(&self, manifests: &str, fleet: &str) -> String {
+        self.user.write("app.yaml", manifests);
+        self.user.write("fleet.yaml", fleet);
+        format!("switchyard deploy -f app.yaml --name {0} -n {0} --fleet fleet.yaml --prune --timeout 2m", self.name)
+    }
+
+    async fn roll_out(&self, manifests: &str, fleet: &str) -> Ran {
+        self.user.run(&format!("{} --yes", self.line(manifests, fleet))).await
+    }
+
+    /// Deploys with an ordinary run.
+    async fn deploy(&self, manifests: &str, flags: &str) -> Ran {
+        self.user.write("plain.yaml", manifests);
+        self.user
+            .run(&format!("switchyard deploy -f plain.yaml --name {0} -n {0} --wait --yes {flags}", self.name))
+            .await
+    }
+
+    async fn rollout(&self, words: &str) -> Ran {
+        self.user.run(&format!("switchyard rollout {words} {}", self.name)).await
+    }
+
+    async fn kubectl(&self, cluster: &str, words: &str) -> String {
+        self.user.run(&format!("kubectl --context {cluster} -n {} {words}", self.name)).await.ends(0, &[]).out.clone()
+    }
+
+    /// Returns for each cluster the values of its ConfigMaps and the images of its Deployments, such as `one=1 web=shop:1`.
+    async fn contents(&self) -> Vec<String> {
+        let mut all = Vec::new();
+        for cluster in self.plane.clusters() {
+            let (client, mut found) = (cluster.client().await.unwrap(), Vec::new());
+            for (group, plural, field) in [
+                ("api/v1", "configmaps", "/data/mode"),
+                ("apis/apps/v1", "deployments", "/spec/template/spec/containers/0/image"),
+            ] {
+                let request = http::Request::get(format!("/{group}/namespaces/{}/{plural}", self.name));
+                let list: Value = client.request(request.body(Vec::new()).unwrap()).await.unwrap();
+                let shown =
+                    |it: &Value| Some(format!("{}={}", it["metadata"]["name"].as_str()?, it.pointer(field)?.as_str()?));
+                found.extend(list["items"].as_array().unwrap().iter().filter_map(shown));
+            }
+            all.push(found.join(" "));
+        }
+        all
+    }
+
+    fn writes(&self, cluster: usize) -> usize {
+        self.proxies[cluster].count(|it| it.is_write() && !it.query.contains("dryRun"))
+    }
+}
+
+/// Returns a fleet with one cluster in each stage. `settings` are those of the stages.
+fn fleet(settings: [&str; 3], rest: &str) -> String {
+    let clusters = CLUSTERS.map(|it| format!("- {{name: {it}, labels: {{is: {it}}}}}\n")).concat();
+    let stages = [0, 1, 2].map(|ix| {
+        format!("- {{name: {}, select: is={}, {}}}\n", ["first", "second", "third"][ix], CLUSTERS[ix], settings[ix])
+    });
+    format!("clusters:\n{clusters}stages:\n{}{rest}\n", stages.concat())
+}
+
+fn web(tag: &str) -> String {
+    let template = json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"name": "web", "image": format!("shop:{tag}")}]}});
+    let spec = json!({"selector": {"matchLabels": {"app": "web"}}, "template": template});
+    format!(
+        "---\n{}\n",
+        json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": spec})
+    )
+}
+
+fn hook(name: &str, events: &str) -> String {
+    let spec = json!({"restartPolicy": "Never", "containers": [{"name": "hook", "image": "hook:1"}]});
+    let metadata = json!({"name": name, "annotations": {"helm.sh/hook": events}});
+    format!("---\n{}\n", json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}))
+}
+
+/// Returns a version that changes one ConfigMap and its image, and has a ConfigMap that no other version has.
+fn version(number: &str) -> String {
+    config_map("one", number) + &config_map(&format!("only-{number}"), number) + &web(number)
+}
+
+/// What [`Site::contents`] says of these versions.
+const FIRST: &str = "one=1 only-1=1 web=shop:1";
+const SECOND: &str = "one=2 only-2=2 web=shop:2";
+const SECOND_UNPRUNED: &str = "one=2 only-1=1 only-2=2 web=shop:2";
+
+/// Has the hook `check` fail on the third cluster, and everything rolled back.
+const FAILS_LAST: &str = "onFailure: rollBackAll
+overrides: [{select: is=c, patches: [{target: Pod/check, merge: {spec: {containers: [{name: hook, image: 'hook:fails'}]}}}]}]";

@@ -1,0 +1,176 @@
+//! RolloutService of a server: its input, its queue, its metrics and its traces.
+
+use switchyard_proto::v1::{
+    self, RolloutClusterState as State, RolloutState, start_rollout_request::Part, watch_rollout_response::Event,
+};
+use switchyard_service::status::reason_and_message;
+use switchyard_tests::{
+    client::{self, Client},
+    programs::{Preparation, Program, Running},
+    rollout::{self, Rollout},
+    sandbox::{Collector, Tool},
+};
+
+use super::{CLUSTERS, Site, fleet, web};
+use crate::{
+    command::config_map,
+    metrics,
+    readme::examples,
+    world::{LIMIT, within},
+};
+
+const ALL_AT_ONCE: &str = "{clusters: [{name: '*'}], stages: [{name: all, soak: 1s}]}";
+
+pub(super) fn reaching(site: &Site, executor: Preparation) -> Preparation {
+    executor.arg("--kubeconfig").arg(site.user.folder.path().join(".kube/config"))
+}
+
+pub(super) async fn plan(client: &Client, site: &Site, manifests: String, fleet: &str) -> Vec<Part> {
+    let options = v1::RunOptions {
+        default_namespace: site.name.into(),
+        prune: v1::Prune::Delete.into(),
+        history_max: 5,
+        ..Default::default()
+    };
+    let request =
+        v1::PlanRequest { name: site.name.into(), options: Some(options), ..client::deploy(manifests, &CLUSTERS) };
+    rollout::plan(client, request, fleet).await.unwrap()
+}
+
+/// Starts a planner, and the executor with a SQLite file.
+async fn serve(site: &Site, executor: Preparation) -> (Client, Running, Running) {
+    let executor =
+        reaching(site, executor).arg(format!("--store=sqlite://{}/server.db", site.user.folder.path().display()));
+    let (planner, executor) =
+        (Program::Planner.prepare().start().await.unwrap(), executor.start_serving().await.unwrap());
+    (Client::connect(&planner.url(), &executor.url()).await.unwrap(), planner, executor)
+}
+
+#[tokio::test]
+async fn bad_requests_contact_no_cluster_and_a_repeated_one_starts_nothing() {
+    let site = Site::new("requests").await;
+    let (client, planner, _executor) = serve(&site, Program::Executor.prepare()).await;
+    let good = plan(&client, &site, config_map("one", "1"), &fleet(["approval: true", "", ""], "")).await;
+    let changed = |change: fn(&mut v1::Strategy)| {
+        let mut parts = good.clone();
+        let Part::Strategy(strategy) = &mut parts[0] else { panic!("the strategy comes first") };
+        change(strategy);
+        parts
+    };
+    for (parts, wanted) in [
+        (good[1..].to_vec(), "PLAN_INCOMPLETE"),
+        (good[..3].to_vec(), "PLAN_INCOMPLETE"),
+        ([&good[..], &good[1..]].concat(), "PLAN_INVALID"),
+        (changed(|it| it.stages[0].clusters.push("d".into())), "PLAN_INCOMPLETE"),
+        (changed(|it| it.stages[0].clusters.push("b".into())), "PLAN_INVALID"),
+        (changed(|it| it.stages.truncate(2)), "PLAN_INVALID"),
+        (changed(|it| it.stages[0].soak = Some(prost_types::Duration { seconds: -1, nanos: 0 })), "PLAN_INVALID"),
+        (changed(|it| it.on_failure = 9), "PLAN_TOO_NEW"),
+        (changed(|it| it.stages[0].separate_approver = true), "ROLLOUT_REFUSED"),
+        ([good.clone(), vec![Part::Cluster(client::context("c", "none"))]].concat(), "CLUSTER_UNUSABLE"),
+    ] {
+        let refusal = Rollout::start(&client, parts).await.unwrap_err();
+        assert_eq!(reason_and_message(&refusal).0, wanted, "{refusal}");
+    }
+    let bare = reaching(&site, Program::Executor.prepare()).start().await.unwrap();
+    let refusal =
+        Rollout::start(&Client::connect(&planner.url(), &bare.url()).await.unwrap(), good.clone()).await.unwrap_err();
+    assert!(refusal.message().contains("--store"), "{refusal}");
+    assert!(site.proxies.iter().all(|it| it.seen().is_empty()));
+
+    let start = async |parts| {
+        Rollout::start(
+            &client,
+            [parts, vec![Part::Start(v1::Start { request_id: "once".into(), ..Default::default() })]].concat(),
+        )
+        .await
+    };
+    assert_eq!(start(good.clone()).await.unwrap().id, start(good.clone()).await.unwrap().id);
+    assert_eq!(reason_and_message(&start(changed(|it| it.on_failure = 3)).await.unwrap_err()).0, "REQUEST_ID_REUSED");
+}
+
+#[tokio::test]
+async fn runs_wait_for_a_place_and_are_counted_and_traced() {
+    let (site, collector) = (Site::new("places").await, Collector::start().await.unwrap());
+    let executor = Program::Executor
+        .prepare()
+        .arg("--max-runs=1")
+        .arg("--metrics-listen=127.0.0.1:0")
+        .traced(&collector.otlp_url());
+    let (client, _planner, executor) = serve(&site, executor).await;
+    let mut rollout =
+        Rollout::start(&client, plan(&client, &site, config_map("one", "1"), ALL_AT_ONCE).await).await.unwrap();
+    let v1::GetRolloutResponse { rollout: info, stages, .. } = within(rollout.rest()).await.unwrap();
+    assert_eq!(site.contents().await, ["one=1"; 3]);
+
+    let counts = metrics::get(&metrics::address(&executor), "/metrics").replace(",otel_scope_name=\"switchyard\"", "");
+    for wanted in
+        ["switchyard_rollouts_total{state=\"succeeded\"} 1", "switchyard_rollout_clusters_total{state=\"passed\"} 3"]
+    {
+        assert!(counts.contains(wanted) && !counts.contains("runs_refused"), "{counts}");
+    }
+    let request = v1::ListRunsRequest {
+        labels: [("switchyard.dev/rollout".into(), rollout.id.clone())].into(),
+        ..Default::default()
+    };
+    let runs = client.executor().list_runs(request).await.unwrap().into_inner().runs;
+    let trace = collector.wait_for(&stages[0].trace_id, LIMIT, |it| it.spans.len() >= 10).await.unwrap();
+    let mut linked: Vec<_> = trace.spans.iter().flat_map(|it| &it.links).map(|it| it.trace_id.clone()).collect();
+    let mut wanted: Vec<_> = runs.iter().map(|it| it.trace_id.clone()).chain([info.unwrap().trace_id]).collect();
+    [&mut linked, &mut wanted].into_iter().for_each(|it| it.sort());
+    assert_eq!((runs.len(), trace.spans.len(), linked), (6, 10, wanted), "{}", trace.tree());
+}
+
+#[tokio::test]
+async fn abort_cancels_the_run_in_progress_and_starts_none_that_has_waited() {
+    let site = Site::new("abort").await;
+    let (client, _planner, executor) = serve(&site, Program::Executor.prepare().arg("--max-runs=1")).await;
+    let mut rollout = Rollout::start(&client, plan(&client, &site, web("fails"), ALL_AT_ONCE).await).await.unwrap();
+    assert!(
+        within(rollout.until(|it| matches!(&it.event, Some(Event::Cluster(it)) if it.runs.len() == 2))).await.unwrap()
+    );
+    site.rollout(&format!("abort --reason wrong --executor {}", executor.url())).await.ends(0, &["aborted: wrong"]);
+    let end = rollout.rest().await.unwrap();
+    assert_eq!(end.rollout.unwrap().state(), RolloutState::Aborted);
+    let states: Vec<_> = end.clusters.iter().map(|it| (it.state(), it.failed)).collect();
+    assert_eq!(states, [State::RolledBack, State::Untouched, State::Untouched].map(|it| (it, false)));
+    assert_eq!((site.contents().await.concat(), site.writes(1), site.writes(2)), (String::new(), 0, 0));
+}
+
+#[tokio::test]
+async fn rollout_from_a_backup_waits_for_a_person() {
+    let site = Site::new("restored").await;
+    let (client, _planner, executor) = serve(&site, Program::Executor.prepare()).await;
+    let parts = plan(&client, &site, config_map("one", "1"), &fleet(["soak: 10m", "", ""], "")).await;
+    let mut rollout = Rollout::start(&client, parts).await.unwrap();
+    assert!(
+        within(rollout.until(|it| matches!(&it.event, Some(Event::Cluster(it)) if it.soaked.is_some()))).await.unwrap()
+    );
+    assert!(executor.stop().await.0.success());
+    let now = prost_types::Timestamp::from(std::time::SystemTime::now());
+    let (_, _planner, executor) = serve(&site, Program::Executor.prepare().arg(format!("--restored-at={now}"))).await;
+    site.rollout(&format!("watch --executor {}", executor.url()))
+        .await
+        .ends(6, &["restored from a backup", "1 deployed a"]);
+    site.rollout(&format!("abort --executor {}", executor.url())).await.ends(0, &["1 rolled back a"]);
+    assert_eq!(site.contents().await, [""; 3]);
+}
+
+#[tokio::test]
+async fn example_for_grpcurl_works() {
+    let site = Site::new("grpcurl").await;
+    let (_, planner, executor) = serve(&site, Program::Executor.prepare()).await;
+    site.user.install(Tool::Grpcurl, "grpcurl").await;
+    let request = serde_json::json!({
+        "design": {"document": config_map("one", "1")}, "name": "grpcurl", "clusters": CLUSTERS, "options": {"defaultNamespace": "grpcurl"},
+        "fleet": {"structured": {"clusters": [{"name": "*"}], "stages": [{"name": "all", "atOnce": "50%"}]}},
+    });
+    site.user.write("request.json", &request.to_string());
+    let line = examples("docs/rollouts.md", "sh").pop().unwrap();
+    let line = line
+        .replace("localhost:7001", &planner.address().to_string())
+        .replace("localhost:7002", &executor.address().to_string());
+    site.user.run(&line).await.ends(0, &["ROLLOUT_STATE_CHECKING"]);
+    site.rollout(&format!("watch --executor {}", executor.url())).await.ends(0, &["all passed (1 at once)"]);
+    assert_eq!(site.contents().await, ["one=1"; 3]);
+}

@@ -1,0 +1,243 @@
+//! Rollouts of the command, in its own process and with its SQLite file.
+
+use switchyard_tests::{
+    fault::{Canned, Fault, Gate, Rule},
+    sandbox::{Kubeconfig, Tool},
+};
+
+use super::{FAILS_LAST, FIRST, SECOND, SECOND_UNPRUNED, Site, fleet, hook, version, web};
+use crate::{command::config_map, readme::examples};
+
+const APPROVAL: &str = "approval: true";
+
+#[tokio::test]
+async fn version_that_crashes_after_ten_seconds_never_reaches_the_second_stage() {
+    let site = Site::new("crashes").await;
+    site.roll_out(&web("1"), &fleet(["soak: 1s", "", ""], "")).await.ends(0, &["succeeded"]);
+    site.proxies.iter().for_each(|it| it.forget());
+    let ran = site.roll_out(&web("crashes"), &fleet(["soak: 30s", "", ""], "onFailure: rollBackAll")).await;
+    ran.ends(4, &["failed, rolled back", "a: in the soak, a container of pod crashes/web-", "second not started"]);
+    assert_eq!(site.contents().await, ["web=shop:1"; 3]);
+    assert_eq!([1, 2].map(|it| site.writes(it)), [0, 0]);
+}
+
+#[tokio::test]
+async fn failure_in_the_third_stage_puts_back_objects_records_and_hooks() {
+    let site = Site::new("back").await;
+    let first = version("1") + &hook("old-test", "test") + &hook("old-undo", "post-rollback");
+    site.deploy(&first, "--context a,c --app-version v1").await.ends(0, &[]);
+    let secret = "---\n{apiVersion: v1, kind: Secret, metadata: {name: key}, stringData: {key: planted-secret}}\n";
+    let second =
+        version("2") + secret + &hook("check", "post-install,post-upgrade") + &hook("new-undo", "post-rollback,test");
+    let line = site.line(&second, &fleet(["soak: 1s", "", ""], FAILS_LAST));
+    let ran = site.user.run(&format!("{line} --yes --app-version v2 --history-max 1 --report 'a #1.html'")).await;
+    ran.ends(4, &["failed, rolled back", "cluster c failed"]);
+    assert!(ran.err.find(" b rolled back").unwrap() < ran.err.find(" a rolling back").unwrap(), "{}", ran.err);
+    assert_eq!(site.contents().await, [FIRST, "", FIRST]);
+
+    let status = site.user.run("switchyard status back --context a -o json").await.ends(0, &[]).json().remove(0);
+    let record =
+        &status.as_object().unwrap().values().find_map(|it| it.get("deployment")).unwrap_or(&status["deployment"]);
+    let facts = ["/version", "/revision", "/lastGoodRevision", "/revisions/1/state"]
+        .map(|it| record.pointer(it).unwrap().to_string());
+    assert_eq!(facts, ["\"v1\"", "1", "1", "\"DEPLOYMENT_STATE_ROLLED_BACK\""]);
+    site.user.run("switchyard test --name back -n back --context a").await.ends(0, &["old-test"]);
+    let pods = site.kubectl("a", "get pods -o name").await;
+    assert!(pods.contains("old-undo") && !pods.contains("new-undo"), "{pods}");
+
+    let page = std::fs::read_to_string(site.user.folder.path().join("a #1.html")).unwrap();
+    let links: Vec<_> = page.split("href=\"a%20%231-runs/").skip(1).map(|it| it.split('"').next().unwrap()).collect();
+    assert!(
+        links.len() == 8 && links.iter().all(|it| site.user.folder.path().join("a #1-runs").join(it).exists()),
+        "{links:?}"
+    );
+    site.user.run("grep -r -e planted-secret -e cGxhbnRlZC1zZWNyZXQ state a\\ *").await.ends(1, &[]);
+
+    // A version without hooks deletes their record, and going back restores that too.
+    site.roll_out(&version("2"), &fleet(["", APPROVAL, ""], "")).await.ends(6, &[]);
+    site.rollout("abort").await.ends(0, &["aborted"]);
+    site.user.run("switchyard test --name back -n back --context a").await.ends(0, &["old-test"]);
+}
+
+#[tokio::test]
+async fn approval_is_void_after_a_change_by_hand_and_pruning_comes_last() {
+    let site = Site::new("approval").await;
+    site.deploy(&version("1"), "--context a,b,c").await.ends(0, &[]);
+    let line = site.line(&version("2"), &fleet(["", APPROVAL, ""], "onFailure: rollBackAll"));
+    let preview = site.user.run(&format!("{line} --dry-run")).await;
+    assert_eq!(preview.ends(0, &["On a, b, c:", "(dry run)"]).out.matches("DELETE ConfigMap").count(), 1);
+    let digest = |out: &str| out.split_whitespace().last().unwrap().to_owned();
+    let shown = digest(&site.user.run(&format!("{line} --yes")).await.ends(6, &["On b:", "awaiting approval"]).out);
+    assert_eq!(site.contents().await, [SECOND_UNPRUNED, FIRST, FIRST]);
+
+    let id = site.user.run("switchyard rollout list --active -o json").await.json()[0]["rollout"]["rolloutId"].clone();
+    site.deploy(&version("3"), "--context c").await.ends(3, &[]).notes(&[id.as_str().unwrap()]);
+    site.user
+        .run("switchyard undeploy --name approval -n approval --context a -y")
+        .await
+        .ends(3, &[])
+        .notes(&[id.as_str().unwrap()]);
+    site.user.run(&format!("{line} --yes")).await.ends(3, &[]).notes(&[id.as_str().unwrap()]);
+    site.rollout("abort --run-lock process").await.ends(3, &[]).notes(&["started with --lock-namespace kube-system"]);
+    site.user.write("other", &site.plane.kubeconfig().to_string());
+    site.rollout("approve --yes --kubeconfig other").await.ends(3, &[]).notes(&["the rollout was started for"]);
+
+    site.kubectl("b", "patch configmap one -p '{\"data\": {\"mode\": \"by hand\"}}'").await;
+    site.rollout(&format!("approve --digest {shown}")).await.ends(6, &["the approval is void", "would fail"]);
+    site.rollout(&format!("approve --digest {shown}")).await.ends(3, &[]).notes(&["another digest"]);
+    site.kubectl("b", "delete configmap one").await;
+    let shown = digest(&site.rollout("approve --yes").await.ends(6, &["the approval is void"]).out);
+    assert_eq!(site.contents().await, [SECOND_UNPRUNED, "only-1=1 web=shop:1", FIRST]);
+    site.rollout(&format!("approve --digest {shown}")).await.ends(0, &["succeeded"]);
+    assert_eq!(site.contents().await, [SECOND; 3]);
+    site.user.run("switchyard rollback --name approval --context a,b,c --prune -y").await.ends(0, &[]);
+    assert_eq!(site.contents().await, [FIRST; 3]);
+}
+
+#[tokio::test]
+async fn object_that_was_there_among_many_new_ones_is_restored_and_not_deleted() {
+    let site = Site::new("many").await;
+    for cluster in ["a", "b"] {
+        site.kubectl(cluster, "create configmap map-7 --from-literal=mode=mine").await;
+    }
+    site.proxies[1].add(Rule::get("/api/v1/namespaces/many/configmaps", Fault::Answer(Canned::status(403))).whole());
+    let manifests: String = (0..60).map(|it| config_map(&format!("map-{it}"), "new")).collect();
+    let line = site.line(&manifests, &fleet(["", "", APPROVAL], ""));
+    site.user.run(&format!("{line} --yes --force-conflicts")).await.ends(6, &[]);
+    assert_eq!(site.contents().await.concat().matches("=new").count(), 120);
+    let reads = [0, 1].map(|it| site.proxies[it].count(|it| !it.is_write() && it.path.contains("/configmaps/map-")));
+    assert!(reads[0] < reads[1], "a list saves reads: {reads:?}");
+    site.rollout("abort").await.ends(0, &[]);
+    assert_eq!(site.contents().await, ["map-7=mine", "map-7=mine", ""]);
+}
+
+#[tokio::test]
+async fn unreachable_cluster_stops_nothing_within_the_budget() {
+    let site = Site::new("down").await;
+    site.proxies[1].close();
+    site.roll_out(&config_map("one", "1"), &fleet([""; 3], ""))
+        .await
+        .ends(3, &["cluster b failed", "nothing was changed"]);
+    assert_eq!([0, 2].map(|it| site.writes(it)), [0, 0]);
+    site.roll_out(&config_map("one", "1"), &fleet(["", "maxFailures: 1", ""], "")).await.ends(7, &["cluster b failed"]);
+    assert_eq!(site.contents().await, ["one=1", "", "one=1"]);
+
+    site.user.install(Tool::Helm, "helm").await;
+    site.user.chart(&[("templates/one.yaml", &config_map("one", "chart"))]);
+    site.user
+        .run("switchyard deploy --chart chart --name down -n down --fleet fleet.yaml -y")
+        .await
+        .ends(7, &["cluster b failed"]);
+    assert_eq!(site.contents().await, ["one=chart", "", "one=chart"]);
+}
+
+#[tokio::test]
+async fn run_from_another_store_is_overwritten_neither_by_a_later_stage_nor_by_going_back() {
+    let site = Site::new("foreign").await;
+    site.roll_out(&config_map("one", "2"), &fleet(["", APPROVAL, ""], "onFailure: rollBackAll")).await.ends(6, &[]);
+    site.deploy(&config_map("one", "fix"), "--context a,c --store none").await.ends(0, &[]);
+    site.rollout("approve --yes").await.ends(4, &["clusters a, c had a run from outside", "1 rolled back b"]);
+    assert_eq!(site.contents().await, ["one=fix", "", "one=fix"]);
+}
+
+#[tokio::test]
+async fn paused_rollout_retries_and_skips_and_waits_for_a_cluster_that_cannot_go_back() {
+    let site = Site::new("paused").await;
+    let refuse =
+        |cluster: usize| site.proxies[cluster].add(Rule::patch("/configmaps/one", Fault::Answer(Canned::status(403))));
+    site.roll_out(&config_map("one", "1"), &fleet([APPROVAL, "", ""], "")).await.ends(6, &[]);
+    [1, 2].into_iter().for_each(refuse);
+    site.rollout("approve --yes").await.ends(4, &["paused", "cluster b failed", "--retry"]);
+    site.rollout("resume").await.ends(3, &[]).notes(&["retry or skip"]);
+    site.proxies[1].clear();
+    site.rollout("resume --retry").await.ends(4, &["cluster c failed"]);
+    site.rollout("resume --skip").await.ends(7, &["skipped"]);
+    assert_eq!(site.contents().await, ["one=1", "one=1", ""]);
+
+    site.proxies[2].clear();
+    site.roll_out(&config_map("one", "2"), &fleet(["", APPROVAL, ""], "onFailure: rollBackAll")).await.ends(6, &[]);
+    [0, 2].into_iter().for_each(refuse);
+    site.rollout("approve --yes").await.ends(
+        4,
+        &["paused", "cluster a could not be fully rolled back", "first not fully rolled back", "reverted 0 of 1"],
+    );
+    assert_eq!(site.contents().await, ["one=2", "one=1", ""]);
+    site.proxies[0].clear();
+    site.rollout("resume --retry").await.ends(4, &["failed, rolled back"]);
+    assert_eq!(site.contents().await, ["one=1", "one=1", ""]);
+}
+
+#[tokio::test]
+async fn team_with_one_namespace_soaks_tests_and_rolls_one_stage_back() {
+    let (site, mut kubeconfig) = (Site::new("team").await, Kubeconfig::new());
+    for cluster in site.plane.clusters() {
+        for (group, resources) in [
+            ("", &["configmaps", "secrets", "pods"][..]),
+            ("apps", &["deployments"]),
+            ("coordination.k8s.io", &["leases"]),
+        ] {
+            cluster
+                .grant_in("team", "team", &["get", "list", "watch", "create", "patch", "delete"], group, resources)
+                .await
+                .unwrap();
+        }
+        kubeconfig = kubeconfig.merge(cluster.kubeconfig_for("team", &[]).unwrap());
+    }
+    site.user.write(".kube/config", &kubeconfig.to_string());
+    let fleet = fleet(["soak: 1s, runTests: true"; 3], &FAILS_LAST.replace("All", "Stage"));
+    site.roll_out(&(version("1") + &hook("check", "post-delete")), &fleet).await.ends(2, &[]).notes(&["no test hook"]);
+    site.roll_out(&(version("1") + &hook("check", "test")), &fleet)
+        .await
+        .ends(4, &["clusters a, b kept the new version"]);
+    assert_eq!(site.contents().await, [FIRST, FIRST, ""]);
+}
+
+#[tokio::test]
+async fn terminal_asks_first_and_again_at_an_approval() {
+    let site = Site::new("asks").await;
+    let line = site.line(&config_map("one", "1"), &fleet(["", APPROVAL, ""], "").replace("- {name: third", "#"));
+    let mut going = site.user.on_terminal(&line).await;
+    going.until("in these stages?").await;
+    going.types("n\n").await;
+    going.end().await.ends(3, &["On a, b:", "no stage selects c", "not approved"]);
+    assert_eq!(site.writes(0), 0);
+
+    let mut going = site.user.on_terminal(&line).await;
+    going.until("in these stages?").await;
+    site.kubectl("a", "create configmap one").await;
+    going.types("y\n").await;
+    going.end().await.ends(6, &["an object on cluster a has changed"]);
+    let mut going = site.user.on_terminal("switchyard rollout resume asks").await;
+    going.until("Approve stage second").await;
+    going.types("y\n").await;
+    going.end().await.ends(0, &["succeeded"]);
+    assert_eq!(site.contents().await, ["one=1", "one=1", ""]);
+
+    site.user.write("fleet.yaml", &examples("docs/rollouts.md", "yaml")[0]);
+    let plan = "switchyard plan -f app.yaml --fleet fleet.yaml --context canary,prod-eu-1,prod-eu-2";
+    site.user.run(plan).await.ends(0, &["europe prod-eu-1, prod-eu-2 1 at once, soak 30m, 1 may fail"]);
+}
+
+#[tokio::test]
+async fn interrupt_pauses_and_a_killed_command_is_continued_by_the_next() {
+    let site = Site::new("killed").await;
+    site.deploy(&version("1"), "--context a,b,c").await.ends(0, &[]);
+    let mut going =
+        site.user.start(&format!("{} --yes", site.line(&version("2"), &fleet(["soak: 5s", "", ""], "")))).await;
+    going.until("a soaking").await;
+    going.interrupt();
+    going.end().await.ends(130, &["paused: interrupted"]);
+
+    site.proxies[1].forget();
+    site.proxies[1].add(Rule::patch("/deployments/web", Fault::Hold(Gate::shut())).times(1));
+    let short = "env SWITCHYARD_TEST_LEASE_HELD_FOR=6 SWITCHYARD_TEST_LEASE_RENEWAL=1";
+    let going = site.user.start(&format!("{short} switchyard rollout resume killed")).await;
+    site.proxies[1].wait_for(1, |it| it.is_apply_of("/deployments/web")).await.unwrap();
+    drop(going);
+    while !site.rollout("status").await.ends(0, &["running"]).out.contains("no executor works on it") {
+        assert!(site.proxies[1].seen()[0].at.elapsed() < crate::world::LIMIT);
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    }
+    site.rollout("resume").await.ends(0, &["succeeded"]);
+    assert_eq!(site.contents().await, [SECOND; 3]);
+}

@@ -1,0 +1,101 @@
+//! Three executors on PostgreSQL are killed at seeded moments of a rollout, and the database is restarted.
+
+use std::time::Duration;
+
+use futures::TryStreamExt as _;
+use switchyard_proto::v1::{
+    self, RolloutClusterState as State, RolloutState, StageState, watch_rollout_response::Event,
+};
+use switchyard_tests::{
+    client::Client,
+    fleet::{self, Fleet, KeyFile},
+    programs::Program,
+    rollout::Rollout,
+    sandbox::Postgres,
+};
+
+use super::{FAILS_LAST, FIRST, SECOND, Site, api, fleet, hook, version};
+use crate::{
+    dice::Dice,
+    world::{eventually, heavy, within},
+};
+
+/// Disturbs each phase of one rollout, which fails in its last stage if the seed is even.
+async fn disturb(name: &'static str, seed: u64) {
+    let (_turn, mut dice, fails) = (heavy().await, Dice(seed), seed.is_multiple_of(2));
+    let Some(mut postgres) = Postgres::start().await.unwrap() else { return };
+    postgres.make_durable().await.unwrap();
+    let (site, key, url) = (Site::new(name).await, KeyFile::random().unwrap(), postgres.database().await.unwrap());
+    site.deploy(&version("1"), "--context a,c").await.ends(0, &[]);
+    let mut executors =
+        Fleet::start(3, api::reaching(&site, fleet::with_term(fleet::executor(&url, &key), 6))).await.unwrap();
+    let planner = Program::Planner.prepare().start().await.unwrap();
+    let client = Client::connect(&planner.url(), &executors.url()).await.unwrap();
+    let stages = fleet(["soak: 3s", "approval: true", ""], if fails { FAILS_LAST } else { "" });
+    let parts = api::plan(&client, &site, version("2") + &hook("check", "post-install,post-upgrade"), &stages).await;
+    let mut rollout = Rollout::start(&client, parts).await.unwrap();
+
+    let last = if fails { State::RollingBack } else { State::Pruning };
+    let restart = dice.below(5);
+    for (turn, moment) in
+        [Some(State::Deploying), Some(State::Soaking), None, Some(State::Deploying), Some(last)].into_iter().enumerate()
+    {
+        let is_moment = |it: &v1::WatchRolloutResponse| match &it.event {
+            Some(Event::Cluster(cluster)) => Some(cluster.state()) == moment,
+            Some(Event::Stage(stage)) => moment.is_none() && stage.state() == StageState::AwaitingApproval,
+            _ => false,
+        };
+        assert!(within(rollout.until(is_moment)).await.unwrap(), "seed {seed}: no {moment:?} in {:#?}", rollout.events);
+        tokio::time::sleep(Duration::from_millis(dice.below(600) as u64)).await;
+        // Which of them has the task is not known here.
+        (0..3).for_each(|it| executors.kill(it));
+        for it in 0..3 {
+            executors.restart(it).await.unwrap();
+        }
+        if turn == restart {
+            tokio::time::sleep(Duration::from_millis(dice.below(8_000) as u64)).await;
+            postgres.restart().await.unwrap();
+        }
+        if let Some(Event::Stage(stage)) = &rollout.events.last().unwrap().event {
+            assert_eq!(postgres.sql(&url, "SELECT count(*) FROM rollout_tasks").await.unwrap(), "0");
+            let request = v1::ApproveRolloutRequest { rollout_id: rollout.id.clone(), digest: stage.digest.clone() };
+            eventually("the approval", async || client.rollouts().approve_rollout(request.clone()).await.is_ok()).await;
+        }
+    }
+
+    let end = within(rollout.rest()).await.unwrap();
+    let found =
+        (end.rollout.as_ref().unwrap().state(), Vec::from_iter(end.clusters.iter().map(|it| (it.state(), it.failed))));
+    let (wanted, contents) = match fails {
+        true => (
+            (RolloutState::RolledBack, [false, false, true].map(|it| (State::RolledBack, it)).to_vec()),
+            [FIRST, "", FIRST],
+        ),
+        false => ((RolloutState::Succeeded, vec![(State::Passed, false); 3]), [SECOND; 3]),
+    };
+    assert_eq!(found, wanted, "seed {seed}: {end:#?}");
+    assert_eq!(site.contents().await, contents, "seed {seed}");
+    let all = client
+        .rollouts()
+        .watch_rollout(v1::WatchRolloutRequest { rollout_id: rollout.id.clone(), after_sequence: 0 })
+        .await;
+    assert_eq!(all.unwrap().into_inner().try_collect::<Vec<_>>().await.unwrap(), rollout.events);
+    assert!(rollout.events.iter().map(|it| it.sequence).eq(1..=end.last_sequence));
+    let kept = "SELECT kind FROM rollout_parts UNION SELECT kind FROM run_parts WHERE kind IN ('checkpoints', 'secrets') ORDER BY 1";
+    assert_eq!(postgres.sql(&url, kept).await.unwrap(), "log\nsetup");
+}
+
+/// Returns the even seed that `SWITCHYARD_SEED` stands for.
+fn seed() -> u64 {
+    std::env::var("SWITCHYARD_SEED").map_or(0, |it| it.parse::<u64>().unwrap().wrapping_mul(2))
+}
+
+#[tokio::test]
+async fn rollout_that_goes_back_ends_as_without_kills() {
+    disturb("kills-back", seed()).await;
+}
+
+#[tokio::test]
+async fn rollout_that_passes_ends_as_without_kills() {
+    disturb("kills-pass", seed() + 1).await;
+}
