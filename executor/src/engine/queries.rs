@@ -85,7 +85,14 @@ impl Engine {
     pub(crate) async fn get(self: &Arc<Self>, run_id: &str) -> Result<Option<v1::GetRunResponse>, store::Error> {
         let mut found = match self.unstored(run_id) {
             Some(run) => {
-                Some(v1::GetRunResponse { run: Some(run.info()), header: run.header(), summary: run.journal.summary() })
+                let (mut info, summary) = (run.info(), run.journal.summary());
+                // A run writes its summary a moment before it is marked as ended.
+                if let Some(summary) = summary.as_ref().filter(|_| info.finished.is_none()) {
+                    (info.verdict, info.state) = (summary.verdict, summary.state);
+                    (info.finished, info.last_sequence) =
+                        (Some(std::time::SystemTime::now().into()), run.journal.last_sequence());
+                }
+                Some(v1::GetRunResponse { run: Some(info), header: run.header(), summary })
             }
             None => match history_to_read(self).await {
                 Some(history) => history.counted(history.store.get(run_id).await)?,
