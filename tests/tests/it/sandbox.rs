@@ -111,7 +111,10 @@ async fn requests_are_in_the_audit_log_the_metrics_and_the_trace() {
     assert_eq!(east.metrics().await.unwrap().requests("APPLY", "limitranges"), before + 1);
     let trace = world
         .collector()
-        .wait_for(trace_id, SOON, |trace| trace.services().contains("apiserver") && trace.of("etcd").count() > 0)
+        .wait_for(trace_id, SOON, |trace| {
+            // The span of the request ends last, and may be exported after its children.
+            trace.of("apiserver").any(|span| span.parent.as_deref() == Some(span_id)) && trace.of("etcd").count() > 0
+        })
         .await
         .unwrap();
     let patch = trace.roots().next().unwrap();
