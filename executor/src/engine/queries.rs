@@ -85,13 +85,8 @@ impl Engine {
     pub(crate) async fn get(self: &Arc<Self>, run_id: &str) -> Result<Option<v1::GetRunResponse>, store::Error> {
         let mut found = match self.unstored(run_id) {
             Some(run) => {
-                let (mut info, summary) = (run.info(), run.journal.summary());
-                // A run writes its summary a moment before it is marked as ended.
-                if let Some(summary) = summary.as_ref().filter(|_| info.finished.is_none()) {
-                    (info.verdict, info.state) = (summary.verdict, summary.state);
-                    (info.finished, info.last_sequence) =
-                        (Some(std::time::SystemTime::now().into()), run.journal.last_sequence());
-                }
+                let info = run.info();
+                let summary = info.finished.and_then(|_| run.journal.summary());
                 Some(v1::GetRunResponse { run: Some(info), header: run.header(), summary })
             }
             None => match history_to_read(self).await {

@@ -333,6 +333,9 @@ impl Run {
     /// Returns the run as a message, with all of its clusters. Of a stored run, the store has the true one.
     pub(crate) fn info(&self) -> v1::RunInfo {
         let ended = *self.ended();
+        // A client can have the summary a moment before the run is marked as ended.
+        let ended = ended
+            .or_else(|| self.journal.summary().map(|it| (SystemTime::now(), Instant::now(), it.verdict(), it.state())));
         v1::RunInfo {
             finished: ended.map(|(at, ..)| Timestamp::from(at)),
             verdict: ended.map_or(v1::Verdict::Unspecified, |(_, _, verdict, _)| verdict).into(),
