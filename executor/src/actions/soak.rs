@@ -47,8 +47,11 @@ impl Status<'_> {
                     parents.iter().any(|it| it.kind == "Deployment" && it.namespace == *namespace && it.name == name)
                 };
                 let is_named = it.owner_references.iter().any(|it| it.kind == "ReplicaSet" && is_named(&it.name));
-                if uids.contains(&it.uid) || is_named || matches!(owners.find(it, &judge).await, Ok(Some(()))) {
-                    seen.pods.push(Pod { name: format!("{namespace}/{}", it.name), uid: it.uid.clone(), restarts });
+                let found =
+                    if uids.contains(&it.uid) || is_named { Ok(Some(())) } else { owners.find(it, &judge).await };
+                if found != Ok(None) {
+                    let name = format!("{namespace}/{}", it.name);
+                    seen.pods.push(Pod { name, uid: it.uid.clone(), restarts, owner_error: found.err() });
                 }
             }
         }

@@ -29,7 +29,7 @@ pub(crate) struct Counters {
 #[derive(Clone, Default)]
 pub(crate) struct Seen {
     pub(crate) objects: Vec<Object>,
-    /// The pods of these objects whose containers have restarted.
+    /// The pods whose containers have restarted, unless they are known to belong to other objects.
     pub(crate) pods: Vec<Pod>,
     pub(crate) warning: String,
 }
@@ -51,12 +51,16 @@ pub(crate) struct Pod {
     pub(crate) name: String,
     pub(crate) uid: String,
     pub(crate) restarts: u64,
+    /// Why its owner cannot be read. It may then be the pod of another application.
+    pub(crate) owner_error: Option<String>,
 }
 
 /// The soak of one cluster in one executor.
 pub(crate) struct Soak {
     pub(crate) soaked: Duration,
     pub(crate) counters: Option<Counters>,
+    /// The latest thing that a check could not judge; empty if there was none.
+    pub(crate) warning: String,
     /// Pause between checks.
     pub(crate) interval: Duration,
     /// Time for which the cluster's health may be in doubt.
@@ -69,7 +73,7 @@ pub(crate) struct Soak {
 impl Soak {
     pub(crate) fn new(length: Duration, patience: Duration, soaked: Duration, counters: Option<Counters>) -> Self {
         let interval = (length / 40).clamp(Duration::from_millis(500), Duration::from_secs(10));
-        Self { soaked, counters, interval, patience, healthy_at: None, in_doubt_since: None }
+        Self { soaked, counters, warning: String::new(), interval, patience, healthy_at: None, in_doubt_since: None }
     }
 
     /// Takes a check, or why it could not be made. The error is why the cluster has failed.
@@ -95,7 +99,10 @@ impl Soak {
     }
 
     /// Returns why the health is in doubt, if it is.
-    fn judge(&mut self, Seen { objects, pods, .. }: &Seen) -> Result<Option<String>, String> {
+    fn judge(&mut self, Seen { objects, pods, warning }: &Seen) -> Result<Option<String>, String> {
+        if !warning.is_empty() {
+            self.warning.clone_from(warning);
+        }
         let doubt =
             objects.iter().find(|it| it.health != Health::Healthy).map(|it| format!("{}: {}", it.label, it.cause));
         // The pods of an object that cannot be read are missing, and their old restarts would count later.
@@ -112,8 +119,10 @@ impl Soak {
         });
         let exceeds =
             |number: u64, all: &BTreeMap<String, u64>, uid: &String| number > all.get(uid).copied().unwrap_or(0);
-        if let Some(pod) = pods.iter().find(|it| exceeds(it.restarts, &known.restarts, &it.uid)) {
-            return Err(format!("a container of pod {} has restarted", pod.name));
+        for pod in pods.iter().filter(|it| exceeds(it.restarts, &known.restarts, &it.uid)) {
+            let restart = format!("a container of pod {} has restarted", pod.name);
+            let Some(why) = &pod.owner_error else { return Err(restart) };
+            self.warning = format!("{restart}, which was not counted because its owner cannot be read: {why}");
         }
         for Object { label, uid, generation, health, readiness, cause, foreign_fields } in objects {
             if exceeds(*foreign_fields, &known.foreign_fields, uid) {
@@ -165,6 +174,14 @@ mod tests {
         assert_eq!(soak(&[(0, well()), (5, None), (10, well()), (20, well())]), Ok(10));
         assert_eq!(soak(&[(0, well()), (500, well()), (510, well())]), Ok(10));
         assert_eq!(soak(&[(0, well()), (10, None), (70, None)]), Err("it was not seen healthy for 1m: down".into()));
+    }
+
+    #[test]
+    fn only_new_restarts_count_once_the_owner_of_a_pod_can_be_read() {
+        let mut first = web(1, Readiness::Ready, 3).unwrap();
+        first.pods[0].owner_error = Some("timeout".into());
+        let then = |restarts| soak(&[(0, Some(first.clone())), (10, web(1, Readiness::Ready, restarts))]);
+        assert_eq!((then(3), then(4)), (Ok(10), Err("a container of pod web-1 has restarted".into())));
     }
 
     #[test]

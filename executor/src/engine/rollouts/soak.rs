@@ -38,6 +38,10 @@ pub(super) async fn watch(work: &Work<'_>) -> Result<Outcome, Error> {
     let [length, soaked] = [work.settings.soak, work.cluster.shown.soaked]
         .map(|it| Duration::try_from(it.unwrap_or_default()).unwrap_or_default());
     let mut soak = Soak::new(length, patience, soaked, work.cluster.counters.clone());
+    // A soak that goes on after a pause or in another executor keeps its warning.
+    if soak.counters.is_some() {
+        soak.warning.clone_from(&work.cluster.shown.warning);
+    }
     let (mut reported, mut connected) = (soak.counters.as_ref().map(|_| soaked), None);
     loop {
         let checking = async {
@@ -65,7 +69,8 @@ pub(super) async fn watch(work: &Work<'_>) -> Result<Outcome, Error> {
         if let Err(why) = soak.take(seen.as_ref(), Instant::now().into_std()) {
             return Ok(Outcome::Failed(format!("in the soak, {}", secrets.secrets().mask(&why)), Left::Changed));
         }
-        if let (Ok(Seen { warning, .. }), Some(counters)) = (seen, soak.counters.clone()) {
+        if let Some(counters) = soak.counters.clone().filter(|_| seen.is_ok()) {
+            let warning = secrets.secrets().mask(&soak.warning).to_string();
             let outcome = Outcome::Watched { soaked: soak.soaked.min(length), counters, warning };
             if soak.soaked >= length {
                 return Ok(outcome);

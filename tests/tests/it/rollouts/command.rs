@@ -22,6 +22,34 @@ async fn version_that_crashes_after_ten_seconds_never_reaches_the_second_stage()
 }
 
 #[tokio::test]
+async fn soak_warns_of_a_restart_in_a_pod_whose_owner_cannot_be_read() {
+    let site = Site::new("owner").await;
+    let owner = "{apiVersion: example.com/v1, kind: PodSet, name: set, uid: '1'}";
+    let spec = "{containers: [{name: db, image: 'db:fails'}]}";
+    site.user.write(
+        "pod.yaml",
+        &format!("apiVersion: v1\nkind: Pod\nmetadata: {{name: db, ownerReferences: [{owner}]}}\nspec: {spec}"),
+    );
+    site.deploy(&web("1"), "--context a").await.ends(0, &[]);
+    site.kubectl("a", "create -f pod.yaml").await;
+    let restart = async |count: u32| {
+        let status = serde_json::json!({"status": {"containerStatuses": [{"name": "db", "restartCount": count}]}});
+        site.kubectl("a", &format!("patch pod db --subresource status --type merge -p '{status}'")).await
+    };
+    restart(1).await;
+
+    // Only the checks of the soak list all pods. The second one waits for the restart.
+    let (gate, pods) = (Gate::shut(), "/api/v1/namespaces/owner/pods");
+    site.proxies[0].forget();
+    site.proxies[0].add(Rule::get(pods, Fault::Hold(gate.clone())).whole().after(1));
+    let going = site.user.start(&format!("{} --yes", site.line(&web("1"), &fleet(["soak: 3s", "", ""], "")))).await;
+    site.proxies[0].wait_for(2, |it| it.path == pods).await.unwrap();
+    restart(2).await;
+    gate.open();
+    going.end().await.ends(0, &["on a, a container of pod owner/db has restarted", "PodSet"]);
+}
+
+#[tokio::test]
 async fn failure_in_the_third_stage_puts_back_objects_records_and_hooks() {
     let site = Site::new("back").await;
     let first = version("1") + &hook("old-test", "test") + &hook("old-undo", "post-rollback");
