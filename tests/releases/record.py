@@ -1,24 +1,18 @@
 #!/usr/bin/env python3
-"""Records what the programs of a release do: record.py PROGRAMS OUT.
+"""Records what the programs of a release do: record.py PROGRAMS OUT POSTGRES.
 
-PROGRAMS is a folder with the release's `switchyard`, `switchyard-planner` and `switchyard-executor`. The current context of
-kubectl must be an empty cluster on loopback, such as that of `sandbox-up`.
+PROGRAMS is a folder with the release's `switchyard`, `switchyard-planner` and `switchyard-executor`. OUT is named after the
+release. POSTGRES is the URL of an empty database. kubectl must have the contexts `east` and `west`, two empty clusters on
+loopback as `sandbox-up east west` starts them.
 """
 
-import base64
 import json
 import re
-import socket
-import socketserver
-import sqlite3
-import subprocess
-import sys
-import tempfile
-import threading
-from pathlib import Path
+from collections.abc import Iterator
 
-HERE = Path(__file__).resolve().parent
-PROGRAMS, OUT = (Path(it).resolve() for it in sys.argv[1:])
+import registry
+import rollouts
+from setting import HERE, OUT, PROGRAMS, RELEASE, User, new_objects, object_ids, output, save
 
 # In these lines, $FILES names the manifests and their deployment, and $RUN is the run with the label team=web.
 SESSION = [
@@ -49,96 +43,56 @@ SESSION = [
     " > app.yaml; switchyard deploy $FILES --yes --wait -o json > events &"
     " until grep -qs stepStarted events || ! kill -0 $!; do sleep 0.1; done; kill $!; wait $!",
     "switchyard undeploy --name session --yes >&2",
+    "echo '{apiVersion: v1, kind: ConfigMap, metadata: {name: session-staged}}' > app.yaml;"
+    " echo '{clusters: [{name: main}], stages: [{name: all, approval: true}]}' > fleet.yaml;"
+    " switchyard plan $FILES --fleet fleet.yaml -o json",
+    "switchyard deploy $FILES --fleet fleet.yaml --yes -o json",
+    "switchyard rollout list --active -o json",
+    "switchyard rollout pause session --reason wait -o json",
+    "switchyard rollout resume session -o json",
+    "switchyard rollout approve session --digest wrong",
+    "switchyard rollout abort session --reason wrong -o json",
+    "switchyard deploy $FILES --fleet fleet.yaml --yes >&2",
+    "switchyard rollout approve session --yes -o json",
+    "switchyard rollout report session -o rollout.html >&2 && test -s rollout.html",
+    "switchyard undeploy --name session --yes >&2",
 ]
 STORE = [
     "switchyard deploy $FILES --yes --labels team=web",
     "sed -i 's/blue/red/; s/port: 80/port: 80000/' app.yaml; switchyard deploy $FILES --yes --on-failure roll-back",
     "switchyard undeploy --name stored --yes",
 ]
-RUN = """$(switchyard runs -l team=web -o json | sed 's/.*"runId":"\\([^"]*\\)".*/\\1/')"""
-
-
-def output(*command):
-    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
-
-
-def save(name, lines):
-    text = (it if isinstance(it, str) else json.dumps(it, separators=(",", ":"), ensure_ascii=False) for it in lines)
-    (OUT / name).write_text("".join(it + "\n" for it in text))
 
 
 def options(*command):
     """Yields each flag of a help text, with its short form, aliases, variable, values and default."""
     for text in re.split(r"\n(?= {2,6}-[-a-zA-Z])", output(*command, "--help"))[1:]:
         short, flag = re.match(r" *(?:(-\w), )?(--[\w-]+)", text).groups()
-        lists = re.findall(r"\[(?:possible values|alias(?:es)?): ([^\]]+)\]", text)
+        # The help is wrapped, also within the brackets.
+        unwrapped = " ".join(text.split())
+        lists = re.findall(r"\[(?:possible values|alias(?:es)?): ([^\]]+)\]", unwrapped)
         values = [it for found in lists for it in found.split(", ")] + re.findall(r"^ +- ([\w-]+)(?::|$)", text, re.M)
-        variables, default = re.findall(r"\[env: (\w+)", text), re.findall(r"\[default: ([\w-]+)\]", text)
+        variables, default = re.findall(r"\[env: (\w+)", unwrapped), re.findall(r"\[default: ([\w-]+)\]", unwrapped)
         yield flag, variables, [*filter(None, [short]), *values, *(f"default:{it}" for it in default)]
 
 
 def flags():
     for program in ["switchyard-planner", "switchyard-executor"]:
         save(f"{program}.flags", [it for flag, variables, _ in options(PROGRAMS / program) for it in [flag, *variables]])
-    command = PROGRAMS / "switchyard"
-    listed = output(command, "--help").split("Commands:\n")[1].split("\n\n")[0]
-    names = [it for it in re.findall(r"^  (\w+)", listed, re.M) if it != "help"]
-    save("switchyard.flags", [" ".join([it, flag, *more, *rest]) for it in names for flag, more, rest in options(command, it)])
+    lines = []
+    for words in subcommands():
+        for flag, variables, rest in options(PROGRAMS / "switchyard", *words):
+            lines.append(" ".join([*words, flag, *variables, *rest]))
+    save("switchyard.flags", lines)
 
 
-def kubeconfig():
-    """Returns a kubeconfig for the cluster under a fixed address, because a stored plan runs only at the address it had."""
-    config = json.loads(output("kubectl", "config", "view", "--raw", "--minify", "-o", "json"))
-    cluster = config["clusters"][0]["cluster"]
-    port = int(re.fullmatch(r"https://127\.0\.0\.1:(\d+)", cluster["server"])[1])
-
-    def pass_on(source, sink):
-        try:
-            while data := source.recv(65536):
-                sink.sendall(data)
-        except OSError:
-            pass
-
-    class Tunnel(socketserver.StreamRequestHandler):
-        def handle(self):
-            while self.rfile.readline().strip():
-                pass
-            self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n")
-            with socket.create_connection(("127.0.0.1", port)) as server:
-                threading.Thread(target=pass_on, args=(server, self.request), daemon=True).start()
-                pass_on(self.request, server)
-
-    proxy = socketserver.ThreadingTCPServer(("127.0.0.1", 0), Tunnel)
-    proxy.daemon_threads = True
-    threading.Thread(target=proxy.serve_forever, daemon=True).start()
-    cluster["server"], cluster["tls-server-name"] = "https://cluster.invalid", "localhost"
-    cluster["proxy-url"] = f"http://127.0.0.1:{proxy.server_address[1]}"
-    config["contexts"][0]["name"] = config["current-context"] = "main"
-    return json.dumps(config)
-
-
-class User:
-    """A home folder with that kubeconfig, the manifests under a name, and the well-known key of the tests' stores."""
-
-    def __init__(self, name):
-        self.name, self.folder = name, tempfile.TemporaryDirectory()
-        self.home = Path(self.folder.name)
-        self.write(".kube/config", KUBECONFIG)
-        self.write("app.yaml", (HERE / "manifests.yaml").read_text().replace("fixture-", f"{name}-"))
-        self.write(".local/state/switchyard/runs.db.key", base64.b64encode(bytes([7] * 32)).decode() + "\n")
-
-    def write(self, name, text):
-        (self.home / name).parent.mkdir(parents=True, exist_ok=True)
-        (self.home / name).touch(0o600)
-        (self.home / name).write_text(text)
-
-    def run(self, line):
-        line = line.replace("$FILES", f"-f app.yaml --name {self.name}").replace("$RUN", RUN)
-        variables = {"HOME": str(self.home), "PATH": f"{PROGRAMS}:/usr/bin:/bin"}
-        ran = subprocess.run(line, shell=True, cwd=self.home, env=variables, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
-        printed = [json.loads(it) for it in ran.stdout.splitlines()] if line.endswith("-o json") else []
-        # Whether a step takes long enough to report its progress depends on the machine.
-        return {"line": line, "exit": ran.returncode, "json": [it for it in printed if "stepProgress" not in it]}
+def subcommands(*parent: str) -> Iterator[list[str]]:
+    """Yields the words of each subcommand, such as `deploy` and `rollout approve`."""
+    _, _, listed = output(PROGRAMS / "switchyard", *parent, "--help").partition("Commands:\n")
+    for name in re.findall(r"^  (\w+)", listed.split("\n\n")[0], re.M):
+        if name != "help":
+            yield [*parent, name]
+            yield from subcommands(*parent, name)
 
 
 def store():
@@ -146,8 +100,7 @@ def store():
     assert [user.run(line)["exit"] for line in STORE] == [0, 4, 0]
     runs = user.run("switchyard runs -o json")
     save("runs.jsonl", [runs, *(user.run(f"switchyard watch {it['run']['runId']} -o json") for it in runs["json"])])
-    (OUT / "runs.db").unlink(missing_ok=True)
-    sqlite3.connect(user.home / ".local/state/switchyard/runs.db").execute("VACUUM INTO ?", [str(OUT / "runs.db")])
+    user.copy_store(OUT / "runs.db")
 
 
 def objects():
@@ -169,10 +122,29 @@ def objects():
     save("shared.json", [get(names[0])])
 
 
+def revisions() -> None:
+    """Records a deployment with two revisions and a test hook."""
+    name = f"revisions-{RELEASE}"
+    user = User(name)
+    before = object_ids("east")
+    annotations = {"helm.sh/hook": "test"}
+    hook = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "check", "annotations": annotations}}
+    user.write("hook.json", json.dumps(hook))
+    deploy = f"switchyard deploy $FILES -f hook.json -n {name} --create-namespace --yes --labels team=web"
+    user.expect(0, f"sed -i s,/default/,/{name}/, app.yaml; {deploy} --app-version 1.0")
+    user.expect(0, f"sed -i 's/blue/red/; s/made-up/changed/' app.yaml; {deploy} --app-version 2.0")
+    save("revisions.objects.jsonl", new_objects("east", before))
+    lines = [f"switchyard {words} -n {name} -o json" for words in ["list", f"status {name}", f"history {name}"]]
+    save("revisions.jsonl", [user.expect(0, line) for line in lines])
+
+
 OUT.mkdir(exist_ok=True)
-KUBECONFIG = kubeconfig()
 flags()
 session = User("session")
 save("command.jsonl", [session.run(line) for line in SESSION])
 store()
 objects()
+revisions()
+registry.record()
+rollouts.record_command()
+rollouts.record_server()

@@ -20,6 +20,7 @@ use super::{
 
 mod access;
 mod observe;
+mod restore;
 
 /// Limit for the stop. An API server ends within a second or two after its last answer.
 const STOP: Duration = Duration::from_secs(20);
@@ -46,6 +47,8 @@ pub(crate) struct Settings {
 #[derive(Debug)]
 pub struct Cluster {
     name: String,
+    /// URL of its etcd.
+    etcd: String,
     folder: Folder,
     authority: Authority,
     admin: Identity,
@@ -77,6 +80,7 @@ impl Cluster {
         let admin = authority.client("sandbox-admin", &["system:masters"])?;
         let mut cluster = Self {
             name: name.to_owned(),
+            etcd: etcd.to_owned(),
             authority,
             admin,
             process: Mutex::new(None),

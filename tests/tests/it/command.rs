@@ -36,6 +36,7 @@ const LIMIT: Duration = Duration::from_secs(600);
 /// A home folder with a kubeconfig in kubectl's default place.
 pub(crate) struct User {
     pub(crate) folder: Folder,
+    variables: Vec<(&'static str, String)>,
 }
 
 #[derive(Debug)]
@@ -56,7 +57,7 @@ impl User {
         let folder = Folder::new("command").unwrap();
         std::fs::create_dir(folder.path().join(".kube")).unwrap();
         folder.write(".kube/config", kubeconfig).unwrap();
-        Self { folder }
+        Self { folder, variables: Vec::new() }
     }
 
     /// Returns an administrator whose context names a new namespace, and that namespace.
@@ -73,11 +74,17 @@ impl User {
         self.folder.write(name, text).unwrap();
     }
 
+    /// Sets a variable for all further lines.
+    pub(crate) fn set(&mut self, variable: &'static str, value: &str) {
+        self.variables.push((variable, value.to_owned()));
+    }
+
     async fn shell(&self, line: &str) -> Command {
         let program = programs::command().await.unwrap();
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", line]).current_dir(self.folder.path()).kill_on_drop(true).env_clear();
         shell.env("HOME", self.folder.path()).env("TERM", "xterm").env("SHELL", "/bin/sh");
+        shell.envs(self.variables.iter().cloned());
         shell.env("XDG_STATE_HOME", self.folder.path().join("state"));
         shell.env(
             "PATH",

@@ -1,6 +1,9 @@
 //! Programs written against a release keep working. `tests/releases` has what each release was.
 
 mod command;
+mod recorded;
+mod registry;
+mod rollouts;
 mod stored;
 
 use std::process::Command;
@@ -18,7 +21,7 @@ use crate::{
     world::World,
 };
 
-const RELEASES: [&str; 3] = ["9fe7bad", "1489aae", "b525fc5"];
+const RELEASES: [&str; 4] = ["9fe7bad", "1489aae", "b525fc5", "a56267d"];
 
 /// Returns the releases from this one on.
 fn since(release: &str) -> impl Iterator<Item = &'static str> {
@@ -44,6 +47,7 @@ macro_rules! release {
 release!(first, "9fe7bad");
 release!(second, "1489aae");
 release!(third, "b525fc5");
+release!(fourth, "a56267d");
 
 mod second_with_todays_crate {
     use ::switchyard_proto;
@@ -55,10 +59,20 @@ mod third_with_todays_crate {
     include!(concat!(env!("OUT_DIR"), "/releases/b525fc5/example.rs"));
 }
 
+mod fourth_with_todays_crate {
+    use ::switchyard_proto;
+    include!(concat!(env!("OUT_DIR"), "/releases/a56267d/example.rs"));
+}
+
 /// Compiles only while the crates have every public item of the release, with the same types and traits.
 #[allow(warnings, clippy::all, reason = "generated code that is compiled and never run")]
 mod public_items_of_b525fc5 {
     include!("../../releases/b525fc5/items.rs");
+}
+
+#[allow(warnings, clippy::all, reason = "generated code that is compiled and never run")]
+mod public_items_of_a56267d {
+    include!("../../releases/a56267d/items.rs");
 }
 
 /// Returns a plan after a client that has these types for header and step has passed it on.
@@ -73,8 +87,8 @@ fn passed_on<H: Message + Default, S: Message + Default>(plan: &PlanParts) -> Pl
 #[tokio::test]
 async fn examples_of_the_readmes_deploy() {
     let (pair, folder) = (Pair::shared().await, Folder::new("examples").unwrap());
-    let roles = [(); 5].map(|()| uuid::Uuid::new_v4().to_string()).map(|id| (object("ClusterRole", &id, ""), id));
-    let [a, b, c, d, e] = roles.each_ref().map(|(role, id)| {
+    let roles = [(); 7].map(|()| uuid::Uuid::new_v4().to_string()).map(|id| (object("ClusterRole", &id, ""), id));
+    let [a, b, c, d, e, f, g] = roles.each_ref().map(|(role, id)| {
         let file = folder.write(id, &design(id, &[role]).to_string()).unwrap();
         [pair.planner.url(), pair.executor.url(), file.display().to_string()]
     });
@@ -83,6 +97,8 @@ async fn examples_of_the_readmes_deploy() {
     second_with_todays_crate::main(c).await.unwrap();
     third::main(d).await.unwrap();
     third_with_todays_crate::main(e).await.unwrap();
+    fourth::main(f).await.unwrap();
+    fourth_with_todays_crate::main(g).await.unwrap();
     for (role, _) in &roles {
         assert!(Api::of(pair.world.west()).await.has(role).await);
     }

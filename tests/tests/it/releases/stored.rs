@@ -1,5 +1,6 @@
 //! Objects and Leases as each release wrote them are changed, pruned and undeployed.
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 use switchyard_proto::{
     derived,
@@ -8,8 +9,13 @@ use switchyard_proto::{
         Verdict::{Failed, Succeeded},
     },
 };
+use switchyard_tests::sandbox::Sandbox;
 
-use super::{RELEASES, since};
+use super::{
+    RELEASES,
+    recorded::{self, replay},
+    since,
+};
 use crate::{
     command::User,
     deletion::{Api, Request, lease, text, until, with},
@@ -35,6 +41,19 @@ fn fixture(name: &str, namespace: &str, id: &str) -> String {
     read(&format!("tests/releases/{name}")).replace("fixture-space", namespace).replace("fixture-design", id)
 }
 
+/// Puts the test's namespace into the compressed lists of objects that a Lease has since format 4.
+fn move_listed_objects(lease: &mut Value, namespace: &str) {
+    let Some(annotation) = lease.pointer_mut("/metadata/annotations/switchyard.dev~1deployments") else { return };
+    let mut deployments: Vec<Value> = serde_json::from_str(text(annotation)).unwrap();
+    for deployment in &mut deployments {
+        let packed = STANDARD.decode(text(&deployment["objects"])).unwrap();
+        let list = String::from_utf8(zstd::decode_all(&*packed).unwrap()).unwrap();
+        let moved = list.replace("fixture-space", namespace);
+        deployment["objects"] = STANDARD.encode(zstd::encode_all(moved.as_bytes(), 1).unwrap()).into();
+    }
+    *annotation = Value::from(deployments).to_string().into();
+}
+
 impl Stored {
     async fn by(release: &str, id_of_name: fn(&str) -> String) -> Self {
         let cluster = World::shared().await.cluster();
@@ -44,7 +63,8 @@ impl Stored {
         let mut objects: Vec<Value> =
             file(&format!("{release}/objects.jsonl")).lines().map(|it| it.parse().unwrap()).collect();
         // The Lease of 9fe7bad exists during a run, and after a crash. By now it has expired.
-        let stored_lease = with(&objects.pop().unwrap(), "metadata name", lease(&id)["metadata"]["name"].clone());
+        let mut stored_lease = with(&objects.pop().unwrap(), "metadata name", lease(&id)["metadata"]["name"].clone());
+        move_listed_objects(&mut stored_lease, &namespace);
         for object in objects.iter().chain([&stored_lease]) {
             api.restore(object).await.unwrap();
         }
@@ -72,12 +92,14 @@ async fn deployment_is_found_by_its_name_and_a_later_run_completes_its_record() 
         let user = User::new(&World::shared().await.cluster().kubeconfig_admin().to_string());
 
         let status = user.run(&format!("switchyard status {name}")).await;
+        // Before format 4, a Lease has no name of a deployment.
+        let known_as = if since("a56267d").any(|later| later == release) { name } else { &id };
         assert!(
-            status.out.contains(&format!("Deployment {name}/")) && status.out.starts_with(&id),
+            status.out.contains(&format!("Deployment {name}/")) && status.out.starts_with(known_as),
             "{release}: {status:?}"
         );
         let listed = user.run("switchyard list").await;
-        assert_eq!(listed.ends(0, &[]).out.contains(&id), release != "9fe7bad", "{release}: {}", listed.out);
+        assert_eq!(listed.ends(0, &[]).out.contains(known_as), release != "9fe7bad", "{release}: {}", listed.out);
 
         stored.request().run(Succeeded).await;
         let listed = user.run(&format!("switchyard history {id} -o json")).await.ends(0, &[]).json();
@@ -181,14 +203,19 @@ async fn objects_with_the_id_derived_from_the_name_move_to_the_outer_id() {
     }
 }
 
+/// Keys of a deployment's record whose values differ between runs.
+const VARYING_IN_A_RECORD: &[&str] = &["run", "time", "caller", "plan", "digest", "objects"];
+
 /// Executors of that release may still work on the same cluster, and read these.
 #[tokio::test]
-async fn labels_and_annotations_of_format_3_are_still_written() {
+async fn labels_and_annotations_since_format_3_are_still_written() {
     for release in since("b525fc5") {
         let cluster = World::shared().await.cluster();
         let (api, name) = (Api::of(cluster).await, cluster.namespace_for("format").await.unwrap());
         let design = fixture("design.json", &name, &name).parse().unwrap();
-        Request::of(&design).default_namespace(&name).prune().run(Succeeded).await;
+        let request = Request::of(&design).default_namespace(&name).prune();
+        // The command, which has written the fixtures, keeps revisions by default.
+        request.options(|options| options.history_max = 10).run(Succeeded).await;
         for line in fixture(&format!("{release}/objects.jsonl"), &name, &name).lines() {
             let then: Value = line.parse().unwrap();
             let now = api.get(&if then["kind"] == "Lease" { lease(&name) } else { then.clone() }).await.unwrap();
@@ -200,8 +227,13 @@ async fn labels_and_annotations_of_format_3_are_still_written() {
                         "switchyard.dev/applied" => assert!(found.is_string(), "{release}: {now}"),
                         "switchyard.dev/last-run" => {
                             let [then, now] = [value, found].map(|it| text(it).parse::<Value>().unwrap());
-                            assert!(then.as_object().unwrap().keys().all(|key| now[key].is_string()), "{now}");
+                            let keys: Vec<_> = then.as_object().unwrap().keys().map(String::as_str).collect();
+                            assert!(recorded::has(&now, &then, &keys), "{release}: {now}\nwas {then}");
                             assert_eq!((&now["operation"], &now["verdict"]), (&then["operation"], &then["verdict"]));
+                        }
+                        "switchyard.dev/deployments" => {
+                            let [then, now] = [value, found].map(|record| text(record).parse::<Value>().unwrap());
+                            assert!(recorded::has(&now, &then, VARYING_IN_A_RECORD), "{release}: {now}\nwas {then}");
                         }
                         _ => assert_eq!(found, value, "{release}: {key} of the {}", then["kind"]),
                     }
@@ -226,5 +258,33 @@ async fn shared_object_passes_to_its_user_and_goes_with_it() {
         let user = format!("{name}-user");
         assert_eq!(api.get(&shared).await.unwrap()["metadata"]["labels"]["design.meshery.io/id"], user);
         undeploy(&user).expect(Succeeded, &[(&shared, "REMOVED")]).await;
+    }
+}
+
+#[tokio::test]
+async fn revisions_and_recorded_hooks_are_read_used_and_removed() {
+    let cluster = Sandbox::shared().await.unwrap().east();
+    let api = Api::of(cluster).await;
+    for release in since("a56267d") {
+        let name = format!("revisions-{release}");
+        let objects = recorded::restore(cluster, &format!("tests/releases/{release}/revisions.objects.jsonl")).await;
+        let user = recorded::user(&name, &[("main", cluster)]).await;
+        replay(&user, &format!("tests/releases/{release}/revisions.jsonl"), &["resourceVersion"]).await;
+        let run = async |words: &str| user.run(&format!("switchyard {words} --name {name} -n {name}")).await;
+        let live = async |suffix: &str| {
+            let object = objects.iter().find(|object| object["metadata"]["name"] == format!("{name}-{suffix}"));
+            api.get(object.unwrap()).await.unwrap()
+        };
+
+        run("test").await.ends(0, &[&format!("ConfigMap {name}/check")]);
+        run("rollback --yes").await.ends(0, &[]);
+        assert_eq!(live("settings").await["data"]["colour"], "blue");
+        assert_eq!(live("login").await["data"]["password"], STANDARD.encode("made-up-for-the-fixture"));
+        run("history").await.ends(0, &["3 1.0 deployed"]);
+
+        run("undeploy --yes").await.ends(0, &[]);
+        for object in objects.iter().filter(|object| object["kind"] != "Namespace") {
+            assert!(!api.has(object).await, "{release} leaves {}", object["metadata"]["name"]);
+        }
     }
 }

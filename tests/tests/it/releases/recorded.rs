@@ -1,0 +1,124 @@
+//! Repeats what `tests/releases/record.py` has recorded: its user, the objects on its clusters, and its lines of the shell.
+
+use std::fs;
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde::Deserialize;
+use serde_json::Value;
+use switchyard_tests::sandbox::Cluster;
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, copy_bidirectional},
+    net::{TcpListener, TcpStream},
+};
+
+use crate::{
+    command::User,
+    readme::{read, root},
+};
+
+/// The command's own store, below the user's home folder.
+pub(super) const STORE: &str = "state/switchyard/runs.db";
+
+/// A line of the shell, and what it gave with the command of a release.
+#[derive(Deserialize)]
+pub(super) struct Recorded {
+    pub(super) line: String,
+    pub(super) exit: i32,
+    pub(super) json: Vec<Value>,
+}
+
+/// Runs the lines of a file, and checks that each exits as it did and prints at least what it did. Of the keys in
+/// `varying`, only the type is compared.
+pub(super) async fn replay(user: &User, file: &str, varying: &[&str]) -> Vec<Recorded> {
+    let lines: Vec<Recorded> = read(file).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    assert!(lines.iter().any(|line| !line.json.is_empty()), "{file} has no output");
+    for Recorded { line, exit, json } in &lines {
+        let ran = user.run(line).await;
+        assert_eq!(ran.code, *exit, "{file}: {line}\n{}{}", ran.out, ran.err);
+        let mut now = if json.is_empty() { Vec::new() } else { ran.json() };
+        for then in json {
+            let at = now.iter().position(|now| has(now, then, varying));
+            now.remove(at.unwrap_or_else(|| panic!("{file}: {line}\nprinted {then}\nand now prints\n{}", ran.out)));
+        }
+    }
+    lines
+}
+
+/// Reports whether `now` has all that `then` had. It may have more keys and more items.
+pub(super) fn has(now: &Value, then: &Value, varying: &[&str]) -> bool {
+    match (now, then) {
+        (Value::Object(now), Value::Object(then)) => then.iter().all(|(key, then)| {
+            now.get(key).is_some_and(|now| match varying.contains(&key.as_str()) {
+                true => std::mem::discriminant(now) == std::mem::discriminant(then),
+                false => has(now, then, varying),
+            })
+        }),
+        (Value::Array(now), Value::Array(then)) => {
+            then.iter().all(|then| now.iter().any(|now| has(now, then, varying)))
+        }
+        _ => now == then,
+    }
+}
+
+/// Returns the user of the recordings, with the manifests under `name` and a context for each cluster. A stored plan runs
+/// only at the address that it had, so the clusters get those addresses through proxies.
+pub(super) async fn user(name: &str, contexts: &[(&str, &Cluster)]) -> User {
+    let mut user = User::new("");
+    let mut kubeconfigs = Vec::new();
+    for (context, cluster) in contexts {
+        let host = if *context == "main" { "cluster" } else { context };
+        let proxy = tunnel(cluster.port()).await;
+        let server = format!("https://{host}.invalid\n    tls-server-name: localhost\n    proxy-url: {proxy}");
+        let kubeconfig = cluster.kubeconfig_admin().to_string();
+        let renamed = kubeconfig.replace(&format!(": {}\n", cluster.name()), &format!(": {context}\n"));
+        kubeconfigs.push(serde_saphyr::from_str::<Value>(&renamed.replace(&cluster.url(), &server)).unwrap());
+    }
+    let merged = kubeconfigs.into_iter().reduce(|mut merged, next| {
+        for list in ["clusters", "contexts", "users"] {
+            merged[list].as_array_mut().unwrap().push(next[list][0].clone());
+        }
+        merged
+    });
+    user.write(".kube/config", &merged.unwrap_or_default().to_string());
+    user.write("app.yaml", &read("tests/releases/manifests.yaml").replace("fixture-", &format!("{name}-")));
+    fs::create_dir_all(user.folder.path().join(STORE).parent().unwrap()).unwrap();
+    user.write(&format!("{STORE}.key"), &STANDARD.encode([7; 32]));
+    // The default would delete the runs of a fixture after 30 days.
+    user.set("SWITCHYARD_RETENTION", "100years");
+    user
+}
+
+/// Starts an HTTP proxy that leads every connection to a port on loopback, and returns the proxy's URL.
+async fn tunnel(port: u16) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            tokio::spawn(async move {
+                let mut stream = BufReader::new(stream);
+                while stream.read_line(&mut String::new()).await? > 2 {}
+                stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await?;
+                copy_bidirectional(&mut stream, &mut TcpStream::connect(("127.0.0.1", port)).await?).await
+            });
+        }
+    });
+    url
+}
+
+/// Makes a copy of a file the user's store.
+pub(super) fn copy_store(user: &User, file: &str) {
+    fs::copy(root().join(file), user.folder.path().join(STORE)).unwrap();
+}
+
+/// Restores the objects of a file, and returns them.
+pub(super) async fn restore(cluster: &Cluster, file: &str) -> Vec<Value> {
+    let mut objects: Vec<Value> = read(file).lines().map(|line| line.parse().unwrap()).collect();
+    for object in &mut objects {
+        // The Lease of a killed run has expired, whatever the clock of this machine says.
+        if let Some(renewed) = object.pointer_mut("/spec/renewTime") {
+            *renewed = "2020-01-01T00:00:00.000000Z".into();
+        }
+        cluster.restore(object).await.unwrap();
+    }
+    objects
+}

@@ -1,0 +1,149 @@
+//! The rollouts that a release has stored read as they did, and the open ones go on.
+
+use std::collections::BTreeSet;
+
+use futures::future::join_all;
+use serde_json::Value;
+use sqlx::{Connection as _, SqliteConnection};
+use switchyard_proto::v1::RolloutState;
+use switchyard_tests::{
+    programs::Program,
+    sandbox::{Postgres, Sandbox},
+};
+
+use super::{
+    recorded::{self, STORE, replay},
+    since,
+};
+use crate::{
+    command::User,
+    deletion::{Api, text},
+    readme::read,
+};
+
+/// The first release that has rollouts.
+const FIRST: &str = "a56267d";
+
+/// Ends the claims of the executor that was killed, whatever the clock of this machine says.
+const EXPIRE: &str = "UPDATE runs SET expires = 0 WHERE expires > 0; UPDATE rollout_tasks SET expires = 0";
+
+/// The ConfigMaps of a deployment with their versions.
+const FIRST_VERSION: &str = "only-1=1 shared=1";
+const SECOND_VERSION: &str = "only-2=2 shared=2";
+
+/// An open rollout of `tests/releases/rollouts.py`, and how it ends.
+struct Open {
+    case: &'static str,
+    /// What a person has to do. Without that, a server goes on by itself, and a command with `resume`.
+    order: Option<&'static str>,
+    ends: RolloutState,
+}
+
+const OPEN: [Open; 8] = [
+    Open { case: "paused", order: Some("resume --retry"), ends: RolloutState::Succeeded },
+    Open { case: "awaiting", order: Some("abort"), ends: RolloutState::Aborted },
+    Open { case: "checking", order: None, ends: RolloutState::Succeeded },
+    Open { case: "deploying", order: None, ends: RolloutState::Succeeded },
+    Open { case: "soaking", order: None, ends: RolloutState::Succeeded },
+    Open { case: "testing", order: None, ends: RolloutState::Succeeded },
+    Open { case: "pruning", order: None, ends: RolloutState::Succeeded },
+    Open { case: "going-back", order: None, ends: RolloutState::RolledBack },
+];
+
+/// The clusters as the rollouts of a command or of a server have left them, and a user who reaches them.
+struct Scene {
+    user: User,
+    namespace: String,
+    /// Path of the fixtures, without an extension.
+    files: String,
+}
+
+impl Scene {
+    async fn restore(release: &str, owner: &str) -> Self {
+        let sandbox = Sandbox::shared().await.unwrap();
+        let files = format!("tests/releases/{release}/rollouts/{owner}");
+        let contexts = [("east", sandbox.east()), ("west", sandbox.west())];
+        for (context, cluster) in contexts {
+            recorded::restore(cluster, &format!("{files}.{context}.jsonl")).await;
+        }
+        Self { user: recorded::user(owner, &contexts).await, namespace: format!("{owner}-{release}"), files }
+    }
+
+    async fn assert_reads_as_recorded(&self) {
+        let lines = replay(&self.user, &format!("{}.jsonl", self.files), &[]).await;
+        let states: BTreeSet<_> = lines[0].json.iter().map(|line| text(&line["rollout"]["state"])).collect();
+        assert_eq!(states.len(), RolloutState::Aborted as usize, "a state has no rollout: {states:?}");
+    }
+
+    /// Takes all open rollouts to their end. `by_default` is the subcommand for those that need no order.
+    async fn assert_goes_on(&self, by_default: &str) {
+        let sandbox = Sandbox::shared().await.unwrap();
+        let finish = async |open: &Open| {
+            let name = format!("{}-{}", open.case, self.namespace);
+            let ran =
+                self.user.run(&format!("switchyard rollout {} {name} -o json", open.order.unwrap_or(by_default))).await;
+            let last = ran.json().pop().unwrap_or_default();
+            assert_eq!(last["status"]["rollout"]["state"], open.ends.as_str_name(), "{name}: {last}\n{}", ran.err);
+            let wanted = if open.ends == RolloutState::Succeeded { SECOND_VERSION } else { FIRST_VERSION };
+            for cluster in [sandbox.east(), sandbox.west()] {
+                assert_eq!(self.versions(&Api::of(cluster).await, &name).await, wanted, "{name} on {}", cluster.name());
+            }
+        };
+        join_all(OPEN.iter().map(finish)).await;
+    }
+
+    /// Returns the ConfigMaps of a deployment with their versions, without its hook.
+    async fn versions(&self, api: &Api, name: &str) -> String {
+        let path = format!("/api/v1/namespaces/{}/configmaps?labelSelector=deployment%3D{name}", self.namespace);
+        let list = api.send("GET", &path, &Value::Null).await.unwrap();
+        let mut versions = Vec::new();
+        for object in list["items"].as_array().unwrap() {
+            let suffix = &text(&object["metadata"]["name"])[name.len() + 1..];
+            if suffix != "test" {
+                versions.push(format!("{suffix}={}", text(&object["data"]["version"])));
+            }
+        }
+        versions.join(" ")
+    }
+}
+
+#[tokio::test]
+async fn rollouts_of_a_command_read_as_they_did_and_go_on() {
+    for release in since(FIRST) {
+        let scene = Scene::restore(release, "command").await;
+        recorded::copy_store(&scene.user, &format!("{}.db", scene.files));
+        let url = format!("sqlite://{}", scene.user.folder.path().join(STORE).display());
+        let mut connection = SqliteConnection::connect(&url).await.unwrap();
+        sqlx::raw_sql(EXPIRE).execute(&mut connection).await.unwrap();
+        connection.close().await.unwrap();
+
+        scene.assert_reads_as_recorded().await;
+        scene.assert_goes_on("resume").await;
+    }
+}
+
+#[tokio::test]
+async fn rollouts_of_a_server_read_as_they_did_and_go_on() {
+    let Some(postgres) = Postgres::start().await.unwrap() else { return };
+    for release in since(FIRST) {
+        let mut scene = Scene::restore(release, "server").await;
+        let home = scene.user.folder.path().to_owned();
+        let key = home.join(format!("{STORE}.key"));
+        // A command that reads a store ends its abandoned runs, so the server gets a copy of its own.
+        let [to_read, to_serve] = [postgres.database().await.unwrap(), postgres.database().await.unwrap()];
+        for url in [&to_read, &to_serve] {
+            postgres.restore(url, &read(&format!("{}.sql", scene.files))).await.unwrap();
+            postgres.sql(url, EXPIRE).await.unwrap();
+        }
+        scene.user.set("SWITCHYARD_STORE", &to_read);
+        scene.user.set("SWITCHYARD_STORE_KEY_FILE", key.to_str().unwrap());
+        scene.assert_reads_as_recorded().await;
+
+        let executor = Program::Executor.prepare().env("SWITCHYARD_STORE", to_serve).arg("--retention=100years");
+        let executor = executor.arg("--store-key-file").arg(key).arg("--kubeconfig").arg(home.join(".kube/config"));
+        let executor = executor.start_serving().await.unwrap();
+        scene.user = User::new("");
+        scene.user.set("SWITCHYARD_EXECUTOR", &executor.url());
+        scene.assert_goes_on("watch").await;
+    }
+}
