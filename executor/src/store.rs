@@ -19,6 +19,7 @@ mod pool;
 mod postgres;
 mod read;
 pub(crate) mod rollouts;
+mod sqlite;
 pub(crate) mod tasks;
 #[cfg(test)]
 mod tests;

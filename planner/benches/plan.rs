@@ -7,9 +7,8 @@
 use std::fmt::Write as _;
 use std::fs;
 use std::hint::black_box;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use criterion::{BatchSize, BenchmarkId, Criterion, Throughput};
 use switchyard_planner::convert::{Intake, Parts};
 use switchyard_planner::document::Limits;
 use switchyard_planner::plan::plan;
@@ -29,6 +28,9 @@ enum Shape {
 
 const SHAPES: [(&str, Shape); 3] = [("chain", Shape::Chain), ("fan", Shape::Fan), ("layered", Shape::Layered)];
 const SIZES: [usize; 3] = [1_000, 10_000, 100_000];
+/// Each design is planned at least this often, and for at least this long.
+const LEAST_ROUNDS: usize = 10;
+const LEAST_TIME: Duration = Duration::from_secs(2);
 
 impl Shape {
     /// Returns the dependencies of component `number`. Layers have ten components, each of which depends on three in the layer
@@ -94,25 +96,45 @@ fn parts(request: v1::PlanRequest, registry: &Registry) -> Parts {
     intake.parts(planned, String::new())
 }
 
-fn planning(criterion: &mut Criterion) {
-    let registry = Registry::builtin();
+/// Returns name and text of each design whose name contains `filter`, the smaller ones of a format first.
+fn designs(filter: &str) -> impl Iterator<Item = (String, String)> {
+    let mut chosen = Vec::new();
     for (format, write) in [("json", json as fn(Shape, usize) -> String), ("yaml", yaml)] {
-        let mut group = criterion.benchmark_group(format);
-        group.sample_size(10).warm_up_time(Duration::from_millis(500)).measurement_time(Duration::from_secs(2));
         for size in SIZES {
-            for (name, shape) in SHAPES {
-                let text = write(shape, size);
-                group.throughput(Throughput::Elements(size as u64));
-                group.bench_with_input(BenchmarkId::new(name, size), &text, |bencher, text| {
-                    bencher.iter_batched(
-                        || request(text),
-                        |request| parts(request, &registry),
-                        BatchSize::PerIteration,
-                    );
-                });
+            for (shape_name, shape) in SHAPES {
+                let name = format!("{format}/{shape_name}/{size}");
+                // `$` marks the end: `json/chain/10000$` does not match 100,000.
+                if format!("{name}$").contains(filter) {
+                    chosen.push((name, write, shape, size));
+                }
             }
         }
-        group.finish();
+    }
+    chosen.into_iter().map(|(name, write, shape, size)| (name, write(shape, size)))
+}
+
+/// Plans each design repeatedly, and prints the times.
+fn repeatedly(filter: &str) {
+    let registry = Registry::builtin();
+    for (name, text) in designs(filter) {
+        let measure = || {
+            let request = request(&text);
+            let start = Instant::now();
+            let made = black_box(parts(request, &registry));
+            let took = start.elapsed();
+            drop(made);
+            took
+        };
+        // The first round fills the allocator's and the processor's caches.
+        measure();
+        let mut times = Vec::new();
+        while times.len() < LEAST_ROUNDS || times.iter().sum::<Duration>() < LEAST_TIME {
+            times.push(measure());
+        }
+        times.sort();
+        let rounds = times.len();
+        let mean = times.iter().sum::<Duration>() / rounds as u32;
+        println!("{name}: mean {mean:.1?}, from {:.1?} to {:.1?} in {rounds} rounds", times[0], times[rounds - 1]);
     }
 }
 
@@ -131,41 +153,31 @@ fn processor() -> Duration {
 
 fn once(filter: &str) {
     let registry = Registry::builtin();
-    for (format, write) in [("json", json as fn(Shape, usize) -> String), ("yaml", yaml)] {
-        for size in SIZES {
-            for (name, shape) in SHAPES {
-                // As in criterion, `$` marks the end: `json/chain/10000$` does not match 100,000.
-                if !format!("{format}/{name}/{size}$").contains(filter) {
-                    continue;
-                }
-                let text = write(shape, size);
-                let request = request(&text);
-                let _ = fs::write("/proc/self/clear_refs", "5");
-                let (before, start) = (peak(), processor());
-                let made = parts(request, &registry);
-                let (used, took) = (peak().saturating_sub(before), processor().saturating_sub(start));
-                let document = text.len() >> 10;
-                println!(
-                    "once {format}/{name}/{size}: {took:?} of CPU time, {used} KiB beside a document of {document} KiB, \
-                     {:.1} times the document in total",
-                    1.0 + used as f64 / document as f64
-                );
-                drop(black_box(made));
-            }
-        }
+    // The allocator reuses freed memory for the next size, so the sizes have to be in ascending order.
+    for (name, text) in designs(filter) {
+        let request = request(&text);
+        let _ = fs::write("/proc/self/clear_refs", "5");
+        let memory_before = peak();
+        let start = processor();
+        let made = parts(request, &registry);
+        let used = peak().saturating_sub(memory_before);
+        let took = processor().saturating_sub(start);
+        let document = text.len() >> 10;
+        println!(
+            "once {name}: {took:?} of CPU time, {used} KiB beside a document of {document} KiB, {:.1} times the document in total",
+            1.0 + used as f64 / document as f64
+        );
+        drop(black_box(made));
     }
 }
 
 fn main() {
-    // The allocator reuses freed memory for the next size, so the sizes are in ascending order.
     let args: Vec<String> = std::env::args().skip(1).collect();
-    if !args.iter().any(|arg| matches!(arg.as_str(), "--list" | "--test" | "--profile-time")) {
-        once(args.iter().find(|arg| !arg.starts_with('-')).map_or("", String::as_str));
+    let has_flag = |flag: &str| args.iter().any(|arg| arg == flag);
+    let filter = args.iter().find(|arg| !arg.starts_with('-')).map_or("", String::as_str);
+    once(filter);
+    // `cargo test --benches` does not pass `--bench`, and its unoptimised build would take many minutes.
+    if has_flag("--bench") && !has_flag("--once") {
+        repeatedly(filter);
     }
-    if args.iter().any(|arg| arg == "--once") {
-        return;
-    }
-    let mut criterion = Criterion::default().configure_from_args();
-    planning(&mut criterion);
-    criterion.final_summary();
 }

@@ -2,21 +2,20 @@
 
 use std::time::Duration;
 
-use futures::{FutureExt as _, future::BoxFuture};
-use sqlx::{
-    AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, FromRow, Sqlite, SqliteConnection,
-    query::Query,
-    sqlite::{SqliteArguments, SqliteConnectOptions, SqliteRow, SqliteSynchronous},
+use futures::future::BoxFuture;
+use rusqlite::{
+    ffi::{
+        SQLITE_BUSY, SQLITE_CANTOPEN, SQLITE_CONSTRAINT, SQLITE_CORRUPT, SQLITE_ERROR, SQLITE_FULL, SQLITE_LOCKED,
+        SQLITE_NOTADB, SQLITE_PERM, SQLITE_PROTOCOL, SQLITE_READONLY,
+    },
+    types::FromSql,
 };
 use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
 
-use super::{Error, location::Location, postgres};
-
-/// How long a statement waits for another process's lock on a SQLite file.
-pub(super) const BUSY_TIMEOUT: Duration = Duration::from_secs(20);
+use super::{Error, location::Location, postgres, sqlite};
 
 pub(super) enum Connection {
-    Sqlite(SqliteConnection),
+    Sqlite(sqlite::Connection),
     Postgres(Box<postgres::Connection>),
 }
 
@@ -31,16 +30,18 @@ pub(super) enum Value<'a> {
 }
 
 /// A tuple that a row of either database can be read into.
-pub(super) trait Row: for<'r> FromRow<'r, SqliteRow> + Send + Unpin + 'static {
+pub(super) trait Row: Sized + Send + 'static {
+    fn of_sqlite(row: &rusqlite::Row<'_>) -> Result<Self, rusqlite::Error>;
     fn of_postgres(row: &tokio_postgres::Row) -> Result<Self, tokio_postgres::Error>;
 }
 
 macro_rules! rows {
     ($(($($name:ident $column:literal),+))+) => {$(
-        impl<$($name: FromSqlOwned),+> Row for ($($name,)+)
-        where
-            Self: for<'r> FromRow<'r, SqliteRow> + Send + Unpin + 'static,
-        {
+        impl<$($name: FromSql + FromSqlOwned + Send + 'static),+> Row for ($($name,)+) {
+            fn of_sqlite(row: &rusqlite::Row<'_>) -> Result<Self, rusqlite::Error> {
+                Ok(($(row.get::<usize, $name>($column)?,)+))
+            }
+
             fn of_postgres(row: &tokio_postgres::Row) -> Result<Self, tokio_postgres::Error> {
                 Ok(($(row.try_get::<usize, $name>($column)?,)+))
             }
@@ -54,7 +55,7 @@ rows! { (A 0) (A 0, B 1) (A 0, B 1, C 2) (A 0, B 1, C 2, D 3) (A 0, B 1, C 2, D 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
     #[error(transparent)]
-    Sqlite(#[from] sqlx::Error),
+    Sqlite(#[from] sqlite::Error),
     #[error(transparent)]
     Postgres(#[from] postgres::Error),
     /// A value is not of its column's type.
@@ -73,65 +74,63 @@ pub(super) type Statement<'a, T> = BoxFuture<'a, Result<T, Failure>>;
 impl Connection {
     pub(super) fn open(location: &Location, limit: Duration) -> Statement<'_, Self> {
         Box::pin(async move {
-            let path = match location {
-                Location::Postgres(server) => return Ok(Self::Postgres(Box::new(server.connect(limit).await?))),
-                Location::Sqlite(path) => path,
-            };
-            let options = SqliteConnectOptions::new()
-                .filename(path)
-                .busy_timeout(BUSY_TIMEOUT)
-                .synchronous(SqliteSynchronous::Full)
-                .pragma("secure_delete", "ON")
-                .pragma("journal_size_limit", "8388608")
-                .disable_statement_logging();
-            Ok(Self::Sqlite(options.connect().await?))
+            match location {
+                Location::Sqlite(path) => Ok(Self::Sqlite(sqlite::Connection::open(path).await?)),
+                Location::Postgres(server) => Ok(Self::Postgres(Box::new(server.connect(limit).await?))),
+            }
         })
     }
 
     pub(super) async fn close(self) {
         match self {
-            Self::Sqlite(connection) => drop(connection.close().boxed().await),
-            Self::Postgres(connection) => connection.close().await,
+            Self::Sqlite(file) => file.close().await,
+            Self::Postgres(server) => server.close().await,
         }
     }
 
     pub(super) fn execute<'a>(&'a mut self, sql: String, values: &'a [Value<'_>]) -> Statement<'a, u64> {
-        match self {
-            Self::Sqlite(it) => it.execute(bound(sql, values)).map(|done| Ok(done?.rows_affected())).boxed(),
-            Self::Postgres(it) => Box::pin(async move { Ok(it.client.execute_typed(&sql, &typed(values)).await?) }),
-        }
+        Box::pin(async move {
+            match self {
+                Self::Sqlite(file) => Ok(file.execute(sql, owned(values)).await?),
+                Self::Postgres(server) => Ok(server.client.execute_typed(&sql, &typed(values)).await?),
+            }
+        })
     }
 
     pub(super) fn rows<'a, T: Row>(&'a mut self, sql: String, values: &'a [Value<'_>]) -> Statement<'a, Vec<T>> {
-        match self {
-            Self::Sqlite(it) => Box::pin(it.fetch_all(bound(sql, values)).map(|rows| {
-                rows?.iter().map(|row| T::from_row(row).map_err(|error| Failure::Value(error.to_string()))).collect()
-            })),
-            Self::Postgres(it) => Box::pin(async move {
-                let rows = it.client.query_typed(&sql, &typed(values)).await?;
-                rows.iter().map(|row| T::of_postgres(row).map_err(|error| Failure::Value(chain(&error)))).collect()
-            }),
-        }
+        Box::pin(async move {
+            match self {
+                Self::Sqlite(file) => Ok(file.rows(sql, owned(values), T::of_sqlite).await?),
+                Self::Postgres(server) => {
+                    let rows = server.client.query_typed(&sql, &typed(values)).await?;
+                    rows.iter().map(|row| T::of_postgres(row).map_err(|error| Failure::Value(chain(&error)))).collect()
+                }
+            }
+        })
     }
 
     pub(super) fn script(&mut self, sql: String) -> Statement<'_, ()> {
-        match self {
-            Self::Sqlite(it) => it.execute(AssertSqlSafe(sql)).map(|done| Ok(done.map(drop)?)).boxed(),
-            Self::Postgres(it) => Box::pin(async move { Ok(it.client.batch_execute(&sql).await?) }),
-        }
+        Box::pin(async move {
+            match self {
+                Self::Sqlite(file) => Ok(file.script(sql).await?),
+                Self::Postgres(server) => Ok(server.client.batch_execute(&sql).await?),
+            }
+        })
     }
 }
 
 /// Stands for a text with a NUL, which PostgreSQL refuses. No stored text has one, but a caller can ask for any.
 const NO_SUCH_TEXT: &str = "\u{fffd}";
 
-fn bound(sql: String, values: &[Value<'_>]) -> Query<'static, Sqlite, SqliteArguments> {
-    values.iter().fold(sqlx::query(AssertSqlSafe(sql)), |query, value| match *value {
-        Value::Int(number) => query.bind(number),
-        Value::Text(text) => query.bind(if text.contains('\0') { NO_SUCH_TEXT } else { text }),
-        Value::Blob(bytes) => query.bind(bytes),
-        Value::Null => query.bind(None::<Vec<u8>>),
-    })
+/// Copies the parameters for SQLite's thread.
+fn owned(values: &[Value<'_>]) -> Vec<rusqlite::types::Value> {
+    let owned = values.iter().map(|value| match *value {
+        Value::Int(number) => number.into(),
+        Value::Text(text) => if text.contains('\0') { NO_SUCH_TEXT } else { text }.to_owned().into(),
+        Value::Blob(bytes) => bytes.to_vec().into(),
+        Value::Null => rusqlite::types::Value::Null,
+    });
+    owned.collect()
 }
 
 fn typed<'a>(values: &'a [Value<'_>]) -> Vec<(&'a (dyn ToSql + Sync), Type)> {
@@ -155,7 +154,6 @@ impl Failure {
     pub(super) fn explain(&self, location: &Location) -> Error {
         // PostgreSQL's detail would quote the values of a row.
         let cause = match self {
-            Self::Sqlite(sqlx::Error::Database(error)) => error.message().to_owned(),
             Self::Postgres(postgres::Error::Driver(error)) => {
                 error.as_db_error().map_or_else(|| chain(error), |it| it.message().to_owned())
             }
@@ -165,19 +163,19 @@ impl Failure {
         let away = |advice| Error::Unavailable(format!("the store {location} is unavailable: {cause}; {advice}"));
         let full = "free some space on its disk, or shorten the retention";
         match self {
-            Self::Value(_) => location.damaged(&cause),
-            // The low byte is SQLite's primary result code.
-            Self::Sqlite(error) => {
-                match error.as_database_error().and_then(|it| it.code()?.parse::<u32>().ok()).unwrap_or(0) & 0xff {
-                    1 | 11 | 19 | 26 => location.damaged(&cause),
-                    3 | 8 | 14 => config("check that this user may write the file and its folder"),
-                    5 | 6 | 15 => {
-                        away("another process holds its lock; try again, and end that process if it is stopped")
-                    }
-                    13 => away(full),
-                    _ => away("check that its disk works and is not full"),
+            Self::Value(_) | Self::Sqlite(sqlite::Error::Value(_)) => location.damaged(&cause),
+            Self::Sqlite(sqlite::Error::Database { code, .. }) => match *code {
+                SQLITE_ERROR | SQLITE_CORRUPT | SQLITE_CONSTRAINT | SQLITE_NOTADB => location.damaged(&cause),
+                SQLITE_PERM | SQLITE_READONLY | SQLITE_CANTOPEN => {
+                    config("check that this user may write the file and its folder")
                 }
-            }
+                SQLITE_BUSY | SQLITE_LOCKED | SQLITE_PROTOCOL => {
+                    away("another process holds its lock; try again, and end that process if it is stopped")
+                }
+                SQLITE_FULL => away(full),
+                _ => away("check that its disk works and is not full"),
+            },
+            Self::Sqlite(sqlite::Error::Start(_) | sqlite::Error::Ended) => away("try again"),
             Self::Postgres(error) if error.is_about_tls() => away("check sslmode and the certificates in the URL"),
             Self::Postgres(error) if error.is_mismatch() => {
                 config("check the password, sslmode and channel_binding in the URL")

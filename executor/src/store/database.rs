@@ -7,9 +7,10 @@ use tokio::time::timeout;
 pub(super) use super::connection::Value;
 use super::{
     Error,
-    connection::{BUSY_TIMEOUT, Connection, Row, Statement},
+    connection::{Connection, Row, Statement},
     location::Location,
     pool::{Pool, Taken, Work},
+    sqlite::BUSY_TIMEOUT,
 };
 
 /// The time limit grows by a second for this many bytes written.

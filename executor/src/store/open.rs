@@ -11,7 +11,6 @@ use std::{
 
 use super::{
     Error, Store,
-    connection::BUSY_TIMEOUT,
     database::{
         Database, Session,
         Value::{Blob, Int},
@@ -19,6 +18,7 @@ use super::{
     integer,
     keys::Keys,
     location::Location,
+    sqlite::BUSY_TIMEOUT,
 };
 
 /// A change of the schema. Its version is its position in [`MIGRATIONS`], from 1. A released one is never edited.

@@ -1,8 +1,7 @@
 //! Metrics of the process itself, collected whenever the metrics are read.
 
-use std::{sync::LazyLock, time::Instant};
+use std::{fs, sync::LazyLock, time::Instant};
 
-use metrics_process::collector::collect;
 use opentelemetry::global;
 use rustix::time::{ClockId, clock_gettime};
 
@@ -20,7 +19,6 @@ pub(super) fn show() {
         .with_description("Processor time used by the process")
         .with_unit("s")
         .with_callback(|seconds| {
-            // More exact than `collect`, which counts whole ticks of 10 ms.
             let used = clock_gettime(ClockId::ProcessCPUTime);
             seconds.observe(used.tv_sec as f64 + used.tv_nsec as f64 / 1e9, &[]);
         })
@@ -30,7 +28,7 @@ pub(super) fn show() {
         .with_description("Resident memory of the process")
         .with_unit("By")
         .with_callback(|bytes| {
-            if let Some(held) = collect().resident_memory_bytes {
+            if let Some(held) = resident_bytes() {
                 bytes.observe(held, &[]);
             }
         })
@@ -39,7 +37,7 @@ pub(super) fn show() {
         .u64_observable_gauge("process.unix.file_descriptor.count")
         .with_description("Number of open file descriptors of the process")
         .with_callback(|files| {
-            if let Some(open) = collect().open_fds {
+            if let Some(open) = open_files() {
                 files.observe(open, &[]);
             }
         })
@@ -60,4 +58,32 @@ pub(super) fn show() {
             }
         })
         .build();
+}
+
+fn resident_bytes() -> Option<u64> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    let kibibytes: u64 = line.trim().strip_suffix(" kB")?.parse().ok()?;
+    Some(kibibytes * 1024)
+}
+
+fn open_files() -> Option<u64> {
+    // Since Linux 6.2, the size of the folder is that number. This also works when no descriptor is left to open the folder.
+    match fs::metadata("/proc/self/fd").ok()?.len() {
+        0 => Some(fs::read_dir("/proc/self/fd").ok()?.count() as u64),
+        count => Some(count),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_and_files_that_the_process_holds_are_counted() {
+        let memory = std::hint::black_box(vec![1_u8; 32 << 20]);
+        let files: Vec<_> = (0..50).map(|_| fs::File::open("/dev/null").unwrap()).collect();
+        assert!((memory.len() as u64..4 << 30).contains(&resident_bytes().unwrap()));
+        assert!((files.len() as u64..1_000).contains(&open_files().unwrap()));
+    }
 }

@@ -8,7 +8,6 @@ use std::{
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::json;
-use sqlx::{Connection as _, SqliteConnection};
 use switchyard_proto::v1::{
     self, GetRunRequest, GetRunResponse, ListRunsRequest, Start, Verdict, execute_request::Part,
 };
@@ -255,8 +254,7 @@ async fn run_that_an_earlier_version_has_left_in_progress_is_understood() {
         let store = Store::sqlite();
         fs::copy(fixture(schema), store.file()).unwrap();
         // Whatever the clock of this machine says.
-        let mut connection = SqliteConnection::connect(&store.url).await.unwrap();
-        sqlx::query("UPDATE runs SET expires = 0").execute(&mut connection).await.unwrap();
+        rusqlite::Connection::open(store.file()).unwrap().execute_batch("UPDATE runs SET expires = 0").unwrap();
         let executor = store.executor(&[FIXTURE_KEY]).start_serving().await.unwrap();
         let id = list(&executor, ListRunsRequest::default()).await.remove(0);
 
@@ -285,12 +283,11 @@ async fn write_run_in_progress(path: &Path) {
     let _execution = connect(&executor).await.execute(draft.seal(), Vec::new()).await.unwrap();
     proxy.wait_for(1, |seen| seen.is_apply_of("/second")).await.unwrap();
     executor.process().kill();
-    copy_sqlite(&store, path).await;
+    copy_sqlite(&store, path);
 }
 
-async fn copy_sqlite(store: &Store, path: &Path) {
-    let mut connection = SqliteConnection::connect(&store.url).await.unwrap();
-    sqlx::query("VACUUM INTO $1").bind(path.to_str()).execute(&mut connection).await.unwrap();
+fn copy_sqlite(store: &Store, path: &Path) {
+    rusqlite::Connection::open(store.file()).unwrap().execute("VACUUM INTO $1", [path.to_str()]).unwrap();
 }
 
 async fn write_fixture(store: &Store) {
@@ -304,6 +301,6 @@ async fn write_fixture(store: &Store) {
         let dump = postgres.dump(&store.url).await.unwrap();
         fs::write(path, dump.lines().filter(is_sql).flat_map(|line| [line, "\n"]).collect::<String>()).unwrap();
     } else {
-        copy_sqlite(store, &path).await;
+        copy_sqlite(store, &path);
     }
 }

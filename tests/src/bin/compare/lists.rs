@@ -4,7 +4,6 @@ use std::{path::PathBuf, time::Instant};
 
 use anyhow::{Context as _, ensure};
 use serde_json::json;
-use sqlx::{AssertSqlSafe, Connection as _, Executor as _, SqliteConnection};
 use switchyard_proto::v1::{self, ListRunsRequest, execute_request::Part};
 use switchyard_tests::{
     client::Client,
@@ -130,10 +129,8 @@ impl Bench {
             [("run_infos", "info"), ("run_filters", "digest"), ("run_contexts", "context")]
                 .map(|(table, it)| copy(table, "run", it, it)),
         );
-        if url.starts_with("sqlite:") {
-            let mut connection = SqliteConnection::connect(url).await?;
-            connection.execute(AssertSqlSafe(sql)).await?;
-            connection.close().await?;
+        if let Some(file) = url.strip_prefix("sqlite://") {
+            rusqlite::Connection::open(file)?.execute_batch(&sql)?;
         } else {
             // Without checks of foreign keys, which would take most of the time.
             self.postgres.sql(url, &format!("SET session_replication_role = replica; {sql}")).await?;

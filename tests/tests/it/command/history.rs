@@ -10,7 +10,6 @@ use std::{
 use futures::future::join_all;
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
-use sqlx::{Connection as _, SqliteConnection};
 use switchyard_tests::programs::Program;
 
 use super::{LIMIT, NEVER_READY, User, config_map, config_maps};
@@ -226,8 +225,8 @@ async fn named_store_keeps_its_runs_unless_a_retention_is_given() {
     let deploy = "switchyard deploy -f a.yaml --name retention -y";
     let old = user.deployed(deploy).await;
     let url = format!("sqlite://{}/runs.db", user.state().display());
-    let mut store = SqliteConnection::connect(&url).await.unwrap();
-    sqlx::query("UPDATE runs SET finished = 1").execute(&mut store).await.unwrap();
+    let store = rusqlite::Connection::open(user.state().join("runs.db")).unwrap();
+    store.execute_batch("UPDATE runs SET finished = 1").unwrap();
 
     user.deployed(&format!("{deploy} --store {url}")).await;
     assert!(user.ids(&format!("--store {url}")).await.contains(&old));

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use futures::future::join_all;
 use serde_json::Value;
-use sqlx::{Connection as _, SqliteConnection};
 use switchyard_proto::v1::RolloutState;
 use switchyard_tests::{
     programs::Program,
@@ -112,10 +111,8 @@ async fn rollouts_of_a_command_read_as_they_did_and_go_on() {
     for release in since(FIRST) {
         let scene = Scene::restore(release, "command").await;
         recorded::copy_store(&scene.user, &format!("{}.db", scene.files));
-        let url = format!("sqlite://{}", scene.user.folder.path().join(STORE).display());
-        let mut connection = SqliteConnection::connect(&url).await.unwrap();
-        sqlx::raw_sql(EXPIRE).execute(&mut connection).await.unwrap();
-        connection.close().await.unwrap();
+        let store = scene.user.folder.path().join(STORE);
+        rusqlite::Connection::open(store).unwrap().execute_batch(EXPIRE).unwrap();
 
         scene.assert_reads_as_recorded().await;
         scene.assert_goes_on("resume").await;

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use sqlx::{Connection as _, SqliteConnection};
 use switchyard_proto::v1::{
     CancelRunRequest, CancelledBy, ExecuteResponse, ListRunsRequest, Outcome, Start, Verdict, WatchRunRequest,
 };
@@ -270,12 +269,12 @@ async fn nothing_is_written_unless_the_first_event_is_stored() {
 async fn run_that_had_to_wait_for_the_database_keeps_its_claim() {
     let stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
     let (app, url) = (App::new().await, stage.fleet.url());
-    let mut other = SqliteConnection::connect(&stage.url).await.unwrap();
-    sqlx::query("BEGIN IMMEDIATE").execute(&mut other).await.unwrap();
+    let other = rusqlite::Connection::open(stage.folder.path().join("runs.db")).unwrap();
+    other.execute_batch("BEGIN IMMEDIATE").unwrap();
     let waiting = async {
         stage.proxies[0].wait_for(1, |seen| seen.path.contains("/leases")).await.unwrap();
         tokio::time::sleep(Duration::from_secs(TERM - 2)).await;
-        other.close().await.unwrap();
+        other.close().unwrap();
     };
     let (draft, gate) = (app.chain(2, "1"), Gate::shut());
     stage.hold("map-0", &gate);
