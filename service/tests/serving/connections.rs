@@ -1,9 +1,5 @@
 //! Lifetime of connections (case 322).
 
-#![expect(clippy::unwrap_used, reason = "in a test a panic is the report")]
-
-mod support;
-
 use std::{
     io::{Read, Write},
     sync::{
@@ -13,10 +9,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use crate::support::{LIMIT, Running, ask, start};
 use http_body_util::Empty;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use support::{LIMIT, Running, ask, start};
 use switchyard_proto::v1::planner_service_client::PlannerServiceClient;
 use tokio::{net::TcpStream, time::timeout};
 use tonic::transport::{Channel, Endpoint};

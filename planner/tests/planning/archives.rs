@@ -1,8 +1,6 @@
 //! Archives and encodings: what is read, and what is refused.
-#![allow(clippy::unwrap_used, reason = "a panic in a test is its report")]
 
-#[path = "common/archives.rs"]
-mod build;
+use crate::build;
 
 use build::{encodings, exported, gzip, layout, tar};
 use proptest::prelude::*;

@@ -4,15 +4,13 @@
 //! That is this test binary again, with only one of the `child_…` tests, which do nothing unless they are started in
 //! this way.
 
-#![expect(clippy::unwrap_used, reason = "in a test a panic is the report")]
-
 #[path = "export/over_http.rs"]
 mod over_http;
-mod support;
 
 use std::time::Duration;
 
-use support::{Collector, in_a_process, is_child};
+use crate::support;
+use crate::support::{Collector, in_a_process, is_child};
 use switchyard_service::telemetry;
 use tokio::net::TcpListener;
 
@@ -65,14 +63,14 @@ async fn the_exporter_does_not_export_its_own_exporting() {
     let collector = Collector::default();
     let environment =
         vec![("OTEL_EXPORTER_OTLP_ENDPOINT", collector.start().await), ("OTEL_BSP_SCHEDULE_DELAY", "50".to_owned())];
-    let output = in_a_process("child_that_goes_on_for_a_while", environment).await;
+    let output = in_a_process("export::child_that_goes_on_for_a_while", environment).await;
     assert!(output.status.success(), "{output:?}");
     assert_eq!(collector.span_names(), ["work"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn spans_leave_before_the_end_on_any_runtime() {
-    for child in ["child_on_one_thread", "child_on_one_worker"] {
+    for child in ["export::child_on_one_thread", "export::child_on_one_worker"] {
         let collector = Collector::default();
         let endpoint = collector.start().await;
         let output = in_a_process(child, vec![("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint)]).await;
@@ -92,7 +90,7 @@ async fn the_environment_wins_over_what_we_know_of_ourselves() {
         ("OTEL_SERVICE_NAME", "mine".to_owned()),
         ("OTEL_RESOURCE_ATTRIBUTES", "service.version=9,deployment.environment=test".to_owned()),
     ];
-    let output = in_a_process("child_on_one_thread", environment).await;
+    let output = in_a_process("export::child_on_one_thread", environment).await;
     assert!(output.status.success(), "{output:?}");
     assert_eq!(collector.resource("service.name").as_deref(), Some("mine"));
     assert_eq!(collector.resource("service.version").as_deref(), Some("9"));
@@ -105,7 +103,7 @@ async fn nothing_is_exported_when_the_environment_says_so() {
     {
         let collector = Collector::default();
         let endpoint = ("OTEL_EXPORTER_OTLP_ENDPOINT", collector.start().await);
-        let output = in_a_process("child_on_one_thread", vec![endpoint, (off.0, off.1.to_owned())]).await;
+        let output = in_a_process("export::child_on_one_thread", vec![endpoint, (off.0, off.1.to_owned())]).await;
         assert!(output.status.success(), "{output:?}");
         assert!(collector.span_names().is_empty(), "{off:?}");
     }
@@ -116,7 +114,7 @@ async fn a_collector_that_is_down_or_silent_holds_up_nobody() {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let silent = format!("http://{}", silent.local_addr().unwrap());
     for endpoint in ["http://127.0.0.1:9".to_owned(), silent] {
-        for child in ["child_on_one_thread", "child_on_one_worker"] {
+        for child in ["export::child_on_one_thread", "export::child_on_one_worker"] {
             // An export that is waited for takes an hour.
             let environment = vec![
                 ("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint.clone()),
@@ -134,7 +132,7 @@ async fn a_telemetry_setting_that_cannot_be_met_is_said_and_does_not_stop_the_pr
         ("OTEL_EXPORTER_OTLP_ENDPOINT", "http://user:hunter2@127.0.0.1:9".to_owned()),
         ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/json".to_owned()),
     ];
-    let output = in_a_process("child_on_one_thread", environment).await;
+    let output = in_a_process("export::child_on_one_thread", environment).await;
     let log = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{output:?}");
     assert!(
@@ -145,7 +143,7 @@ async fn a_telemetry_setting_that_cannot_be_met_is_said_and_does_not_stop_the_pr
 
     // Case 300.
     let environment = vec![("OTEL_EXPORTER_OTLP_ENDPOINT", "localhost:4317".to_owned())];
-    let output = in_a_process("child_on_one_thread", environment).await;
+    let output = in_a_process("export::child_on_one_thread", environment).await;
     let log = String::from_utf8_lossy(&output.stderr);
     assert!(
         output.status.success() && log.contains("OTEL_EXPORTER_OTLP_ENDPOINT needs a scheme: http://"),
@@ -163,7 +161,7 @@ async fn settings_that_would_be_ignored_are_reported() {
         ("OTEL_BSP_SCHEDULE_DELAY", "soon".to_owned()),
         ("OTEL_EXPORTER_OTLP_COMPRESSION", "brotli".to_owned()),
     ];
-    let output = in_a_process("child_on_one_thread", environment).await;
+    let output = in_a_process("export::child_on_one_thread", environment).await;
     let log = String::from_utf8_lossy(&output.stderr);
     for warning in ["OTEL_TRACES_SAMPLER is", "OTEL_BSP_SCHEDULE_DELAY is", "OTEL_EXPORTER_OTLP_COMPRESSION is"] {
         assert!(log.contains(warning), "{log}");
@@ -177,7 +175,7 @@ async fn an_insecure_endpoint_needs_no_scheme() {
         ("OTEL_EXPORTER_OTLP_ENDPOINT", collector.start().await.replace("http://", "")),
         ("OTEL_EXPORTER_OTLP_INSECURE", "true".to_owned()),
     ];
-    let output = in_a_process("child_that_goes_on_for_a_while", environment).await;
+    let output = in_a_process("export::child_that_goes_on_for_a_while", environment).await;
     assert!(output.status.success(), "{output:?}");
     assert_eq!(collector.span_names(), ["work"]);
 }

@@ -1,13 +1,10 @@
 //! Tests of the planner's API over a socket, with a real client.
-#![allow(clippy::unwrap_used, reason = "a panic in a test is its report")]
-
-mod common;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use common::server::{Server, of_text};
-use common::{component, configured, dependent, design, drawing, kind, of_model};
+use crate::common::server::{Server, of_text};
+use crate::common::{component, configured, dependent, design, drawing, kind, of_model};
 use prost_types::value::Kind;
 use prost_types::{ListValue, Struct, Value};
 use serde_json::json;

@@ -66,7 +66,7 @@ fn environment(variables: &[(&'static str, &str)]) -> Vec<(&'static str, String)
 
 /// Runs a program that has one span until its log has `wanted`. Returns the log.
 async fn log_until(wanted: &str, variables: &[(&'static str, &str)]) -> String {
-    let command = support::command("child_that_waits_for_its_input", environment(variables));
+    let command = support::command("export::child_that_waits_for_its_input", environment(variables));
     let mut child = tokio::process::Command::from(command).stdin(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
     let (mut stderr, mut log) = (BufReader::new(child.stderr.take().unwrap()), String::new());
     while !log.contains(wanted) {
@@ -86,7 +86,7 @@ fn span_names(request: &Request<Bytes>) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn spans_leave_before_the_end_on_any_runtime() {
-    for child in ["child_on_one_thread", "child_on_one_worker"] {
+    for child in ["export::child_on_one_thread", "export::child_on_one_worker"] {
         let (url, mut requests) = collector(&[], None).await;
         let output = in_a_process(child, environment(&[(ENDPOINT, &url)])).await;
         assert!(output.status.success(), "{output:?}");
@@ -142,7 +142,8 @@ async fn collector_that_is_down_or_silent_is_reported_and_holds_up_nobody() {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", silent.local_addr().unwrap());
     log_until("deadline has elapsed", &[(ENDPOINT, &url), ("OTEL_EXPORTER_OTLP_TIMEOUT", "100")]).await;
-    let output = timeout(LIMIT, in_a_process("child_on_one_thread", environment(&[(ENDPOINT, &url)]))).await.unwrap();
+    let output =
+        timeout(LIMIT, in_a_process("export::child_on_one_thread", environment(&[(ENDPOINT, &url)]))).await.unwrap();
     assert!(output.status.success() && String::from_utf8_lossy(&output.stderr).contains("last spans"), "{output:?}");
 }
 

@@ -1,9 +1,5 @@
 //! Authentication and permissions, against a mock of the review APIs.
 
-#![expect(clippy::unwrap_used, reason = "in a test a panic is the report")]
-
-mod support;
-
 use std::{
     convert::Infallible,
     fs, io,
@@ -13,6 +9,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use crate::support;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use clap::Parser as _;

@@ -1,10 +1,7 @@
 //! Behaviour of all calls of both programs, over a real connection.
 
-#![expect(clippy::unwrap_used, reason = "in a test a panic is the report")]
-
-mod support;
-
-use support::{ask, health_of, start};
+use crate::support;
+use crate::support::{ask, health_of, start};
 use switchyard_proto::v1::{
     Design, GetRunRequest, ListRunsRequest, PlanRequest, PlanResponse, design::Source,
     executor_service_client::ExecutorServiceClient,

@@ -1,17 +1,14 @@
 //! Access to a port with TLS.
 
-#![expect(clippy::unwrap_used, reason = "in a test a panic is the report")]
-
-mod support;
-
 use std::{
     fs,
     path::PathBuf,
     time::{Duration, Instant},
 };
 
+use crate::support;
+use crate::support::{Running, ask};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, date_time_ymd};
-use support::{Running, ask};
 use switchyard_proto::v1::planner_service_client::PlannerServiceClient;
 use switchyard_service::Shutdown;
 use tempfile::TempDir;

@@ -1,5 +1,4 @@
 //! Error messages of the program for an invalid registry.
-#![expect(clippy::unwrap_used, reason = "a panic in a test is its report")]
 
 use std::process::Command;
 

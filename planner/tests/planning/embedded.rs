@@ -1,12 +1,9 @@
 //! The planner called inside the process.
-#![allow(clippy::unwrap_used, reason = "a panic in a test is its report")]
-
-mod common;
 
 use std::path::Path;
 
-use common::server::of_text;
-use common::{component, configured, design, of_model};
+use crate::common::server::of_text;
+use crate::common::{component, configured, design, of_model};
 use serde_json::json;
 use switchyard_planner::embedded::{self, Settings};
 use switchyard_proto::v1::plan_response::Part;

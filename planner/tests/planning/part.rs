@@ -1,12 +1,8 @@
 //! Plans for a part of a design (L8).
 
-#![expect(clippy::unwrap_used, reason = "in a test a panic is the report")]
-
-mod common;
-
 use std::sync::Arc;
 
-use common::{component, configured, dependent, design, drawing, edges, kind, of_model, request, warned};
+use crate::common::{component, configured, dependent, design, drawing, edges, kind, of_model, request, warned};
 use serde_json::json;
 use switchyard_planner::plan::{self, Operation, Placement, Plan, Refusal, Request, Selection};
 use switchyard_planner::registry::{Address, Form, Layers, Port, Registrant, Registry, form::Model};

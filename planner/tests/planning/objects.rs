@@ -1,10 +1,8 @@
 //! Conversion of components to objects and declarations: D10, D11, D15, D25, S1–S6, D1–D3, D21, and the generations of
 //! the format.
-#![allow(clippy::unwrap_used, reason = "a panic in a test is its report")]
 
-mod common;
-
-use common::*;
+use crate::common;
+use crate::common::*;
 use serde_json::{Value, json};
 use switchyard_planner::plan::{self, Plan, Refusal, Request};
 use switchyard_planner::registry::{Address, Chart, Form, Layers, Port, Registrant, Registry, form::Model};

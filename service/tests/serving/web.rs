@@ -1,16 +1,12 @@
 //! gRPC-Web calls from web pages.
 
-#![expect(clippy::unwrap_used, reason = "in a test a panic is the report")]
-
-mod support;
-
+use crate::support::{Running, ask, start};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message as _;
-use support::{Running, ask, start};
 use tokio::net::TcpStream;
 
 const PAGE: &str = "https://deploy.example.com";

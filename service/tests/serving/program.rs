@@ -3,16 +3,13 @@
 //! Each case runs in its own process: this test binary again, with the test `child`, which calls `program::main`. Its
 //! flags come from the environment.
 
-#![expect(clippy::unwrap_used, reason = "in a test a panic is the report")]
-
-mod support;
-
 use std::{
     process::{Child, Command, ExitCode, Output},
     time::{Duration, Instant},
 };
 
-use support::{Collector, LIMIT, PROGRAM, ask, command, is_child};
+use crate::support;
+use crate::support::{Collector, LIMIT, PROGRAM, ask, command, is_child};
 use switchyard_proto::v1::planner_service_client::PlannerServiceClient;
 use switchyard_service::{
     config::ServeArgs,
@@ -47,7 +44,7 @@ fn child() {
         return;
     }
     let code = program::main(&PROGRAM, async |args: ChildArgs, listener, shutdown| {
-        assert!(args.exact && args.nocapture && args.test == "child");
+        assert!(args.exact && args.nocapture && args.test == "program::child");
         tracing::info_span!("start").in_scope(|| ());
         match args.does.as_str() {
             "serve" => Ok(support::serve(&args.serve, listener, shutdown).await?),
@@ -77,7 +74,7 @@ async fn start(mut environment: Vec<(&'static str, String)>) -> Running {
     let folder = tempfile::tempdir().unwrap();
     let port_file = folder.path().join("port");
     environment.push(("SWITCHYARD_PORT_FILE", port_file.display().to_string()));
-    let process = command("child", environment).spawn().unwrap();
+    let process = command("program::child", environment).spawn().unwrap();
     let start = Instant::now();
     let address = loop {
         if let Ok(text) = std::fs::read_to_string(&port_file) {
@@ -115,7 +112,7 @@ impl Running {
 }
 
 async fn run(environment: Vec<(&'static str, String)>) -> Output {
-    let process = command("child", environment).spawn().unwrap();
+    let process = command("program::child", environment).spawn().unwrap();
     let running = Running { process, address: String::new(), _folder: tempfile::tempdir().unwrap() };
     // With a time limit, so that the test fails if the program keeps running.
     running.end().await

@@ -1,10 +1,7 @@
 //! Values of charts, from a registry file or a request to the steps of a plan.
-#![allow(clippy::unwrap_used, reason = "a panic in a test is its report")]
 
-mod common;
-
-use common::server::{Server, of_text};
-use common::{component, design, of_model};
+use crate::common::server::{Server, of_text};
+use crate::common::{component, design, of_model};
 use switchyard_planner::registry::file;
 use switchyard_proto::v1;
 use tonic::Code;

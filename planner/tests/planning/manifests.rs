@@ -1,12 +1,10 @@
 //! Kubernetes manifests, files, and mistakes in what people bring, from request to response.
-#![allow(clippy::unwrap_used, reason = "a panic in a test is its report")]
-
-mod common;
 
 use std::io::Write as _;
 use std::path::Path;
 
-use common::server::{Server, of_text};
+use crate::common;
+use crate::common::server::{Server, of_text};
 use serde_json::{Value, json};
 use switchyard_proto::v1::{self, PlanRequest, plan_response::Part};
 use tonic::Code;

@@ -1,14 +1,11 @@
 //! The program with `--default-registrant`, and with a registry that routes nothing.
-#![allow(clippy::unwrap_used, reason = "a panic in a test is its report")]
-
-mod common;
 
 use std::fs;
 use std::process::Stdio;
 use std::time::Duration;
 
-use common::server::of_text;
-use common::{component, design, of_model};
+use crate::common::server::of_text;
+use crate::common::{component, design, of_model};
 use switchyard_proto::v1::plan_response::Part;
 use switchyard_proto::v1::planner_service_client::PlannerServiceClient;
 use tokio::io::{AsyncBufReadExt, BufReader};

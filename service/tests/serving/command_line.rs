@@ -1,10 +1,6 @@
 //! Parsing of command lines, and their errors.
 
-#![expect(clippy::unwrap_used, reason = "in a test a panic is the report")]
-
-mod support;
-
-use support::{Args, PROGRAM};
+use crate::support::{Args, PROGRAM};
 use switchyard_service::{
     config::{ByteSize, LogFormat},
     listen, program,

@@ -1,12 +1,9 @@
 //! The drain, as seen by callers, health probes and the program itself.
 
-#![expect(clippy::unwrap_used, reason = "in a test a panic is the report")]
-
-mod support;
-
 use std::time::{Duration, Instant};
 
-use support::{LIMIT, UNANSWERED, WINDOW_FULL, ask, health_of, start};
+use crate::support;
+use crate::support::{LIMIT, UNANSWERED, WINDOW_FULL, ask, health_of, start};
 use switchyard_service::{
     serve::Drained,
     status::{self, Reason},

@@ -1,11 +1,8 @@
 //! Compares the answers to all designs of the corpus, plans or lists of problems, with `corpus.tsv`.
 //!
 //! The corpus is not part of the repository (`SWITCHYARD_CORPUS`), so these tests are ignored by default. The gate runs
-//! them where the corpus is available (`cargo test --test corpus -- --ignored`). The designs in `tests/designs` cover
+//! them where the corpus is available (`cargo test --test planning -- --ignored`). The designs in `tests/designs` cover
 //! the same cases (`designs.rs`).
-#![allow(clippy::unwrap_used, reason = "a panic in a test is its report")]
-
-mod common;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,9 +11,9 @@ use switchyard_planner::plan::{Operation, Plan};
 use switchyard_planner::registry::{Form, Layers, Protocol, Registrant, Registry, file};
 use switchyard_planner::route::Route;
 
-use common::designs::{self, everything_direct, files, name, planned, planned_with};
+use crate::common::designs::{self, everything_direct, files, name, planned, planned_with};
 
-const TABLE: &str = include_str!("corpus.tsv");
+const TABLE: &str = include_str!("../corpus.tsv");
 
 /// Returns the folder of the corpus.
 fn corpus() -> PathBuf {

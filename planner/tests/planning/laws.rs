@@ -1,11 +1,8 @@
 //! Properties of every plan, checked with random designs.
-#![allow(clippy::unwrap_used, reason = "a panic in a test is its report")]
-
-mod common;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::*;
+use crate::common::*;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use switchyard_planner::convert::Intake;

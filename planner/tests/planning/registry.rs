@@ -1,8 +1,6 @@
 //! Registries from files: both formats, folders, and invalid files.
-#![allow(clippy::unwrap_used, reason = "a panic in a test is its report")]
 
-#[path = "common/archives.rs"]
-mod build;
+use crate::build;
 
 use std::fs;
 use std::path::Path;

@@ -1,9 +1,6 @@
 //! Compares the planner's answers to the designs in `tests/designs` with a table. Together, these designs have every
 //! peculiarity of published designs; the first line of each describes its own. The table was filled in by hand, from
 //! the rules.
-#![allow(clippy::unwrap_used, reason = "a panic in a test is its report")]
-
-mod common;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,9 +9,9 @@ use switchyard_planner::plan::Operation;
 use switchyard_planner::registry::{Address, Form, Layers, Protocol, Registrant, Registry, form::Model};
 use switchyard_planner::route::Route;
 
-use common::designs::{self, everything_direct, files, planned, planned_with};
+use crate::common::designs::{self, everything_direct, files, planned, planned_with};
 
-const TABLE: &str = include_str!("designs.tsv");
+const TABLE: &str = include_str!("../designs.tsv");
 
 fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/designs")

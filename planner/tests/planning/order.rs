@@ -1,9 +1,6 @@
 //! Names, edges and invalid declarations: S9, S10, D4, D6, S20.
-#![allow(clippy::unwrap_used, reason = "a panic in a test is its report")]
 
-mod common;
-
-use common::*;
+use crate::common::*;
 use serde_json::json;
 use switchyard_planner::plan::{self, Operation};
 use switchyard_planner::registry::{Layers, Registry};
