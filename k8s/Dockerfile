@@ -17,8 +17,8 @@ COPY . .
 # The build folder is gone after this step, so the programs are copied out of it.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
-    cargo build --release --locked --package switchyard-planner --package switchyard-executor --package switchyard-cli \
-    && install -D --target-directory=/out target/release/switchyard-planner target/release/switchyard-executor target/release/switchyard
+    cargo build --profile dist --locked --package switchyard-planner --package switchyard-executor --package switchyard-cli \
+    && install -D --target-directory=/out target/dist/switchyard-planner target/dist/switchyard-executor target/dist/switchyard
 
 # For Include Dependencies: the same helm that the tests use, built from its pinned module. go.sum has the checksums of all
 # downloads, and the build fails if one differs.

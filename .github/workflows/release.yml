@@ -16,9 +16,9 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: rustup toolchain install
-      - run: cargo build --release --locked --package switchyard-cli --package switchyard-planner --package switchyard-executor
-      - run: target/release/switchyard --version
-      - run: tar -czf "switchyard-$GITHUB_REF_NAME-linux-$(uname -m).tar.gz" LICENSE -C target/release switchyard switchyard-planner switchyard-executor
+      - run: cargo build --profile dist --locked --package switchyard-cli --package switchyard-planner --package switchyard-executor
+      - run: target/dist/switchyard --version
+      - run: tar -czf "switchyard-$GITHUB_REF_NAME-linux-$(uname -m).tar.gz" LICENSE -C target/dist switchyard switchyard-planner switchyard-executor
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.runner }}

@@ -72,6 +72,9 @@ const COMMAND: &str = "switchyard";
 /// Cargo's arguments for these. They are built along with the programs, since a second build could select other features.
 const HELPERS: &[&str] = &["--bin", FLOOR, "--example", EXAMPLE, "-p", "switchyard-cli", "--bin", COMMAND];
 
+/// The same without the programs that only tests and benchmarks need.
+const ONLY_COMMAND: &[&str] = &["-p", "switchyard-cli", "--bin", COMMAND];
+
 /// Paths of executables, by name for programs and by main source file for tests.
 type Executables = BTreeMap<String, PathBuf>;
 
@@ -93,14 +96,18 @@ pub async fn floor() -> anyhow::Result<PathBuf> {
     built(FLOOR, HELPERS).await
 }
 
-/// Builds planner and executor alone, for a process that calls neither [`example`] nor [`floor`].
-pub async fn build_servers_only() -> anyhow::Result<()> {
+/// Builds planner, executor and the command, for a process that calls neither [`example`] nor [`floor`]. Returns the path of the
+/// command.
+pub async fn build_product() -> anyhow::Result<PathBuf> {
     for program in [Program::Planner, Program::Executor] {
         if tools::path_in(&program.variable()).is_none() {
-            built(program.name(), &[]).await?;
+            built(program.name(), ONLY_COMMAND).await?;
         }
     }
-    Ok(())
+    match tools::path_in(&tools::variable("cli")) {
+        Some(path) => Ok(path),
+        None => built(COMMAND, ONLY_COMMAND).await,
+    }
 }
 
 /// Returns the test binary whose main source file is `source`, a path in the workspace.
@@ -112,7 +119,7 @@ pub fn test_binary(source: &str) -> anyhow::Result<&'static Path> {
 
 /// Runs all cargo builds that the tests need.
 pub(crate) fn build_for_tests() -> anyhow::Result<()> {
-    // Instructions are counted only in unoptimised test binaries.
+    // Instructions are counted only in the profile of the tests.
     if cfg!(debug_assertions) {
         test_binaries()?;
     }
@@ -283,7 +290,8 @@ fn test_binaries() -> anyhow::Result<&'static Executables> {
 fn build(mut command: Command) -> anyhow::Result<Executables> {
     command.arg("--message-format=json-render-diagnostics");
     if !cfg!(debug_assertions) {
-        command.arg("--release");
+        // `cargo compare` is built in this profile, and measures the programs as they are released.
+        command.arg("--profile=dist");
     }
     let output = command
         .stdin(Stdio::null())

@@ -45,7 +45,7 @@ pub(crate) async fn show(screen: &mut Screen) -> anyhow::Result<()> {
     screen.line(screen.paint(Paint::Strong, "Switchyard rolls a version out in stages"))?;
     screen.heading("Getting ready")?;
     let builder = ControlPlane::builder().toolbox(Toolbox::prebuilt(&Tool::DEMO).await?).controller_manager();
-    programs::build_servers_only().await?;
+    programs::build_product().await?;
     let starting = CLUSTERS.into_iter().fold(builder, |builder, name| builder.cluster(name)).start();
     let (plane, mut kubelets) = (wait(screen, "starting three Kubernetes clusters", starting).await??, JoinSet::new());
     for cluster in plane.clusters() {

@@ -45,8 +45,8 @@ impl World {
         for tool in tools {
             screen.done(format!("{tool} is {}", toolbox.path(tool)?.display()))?;
         }
-        programs::build_servers_only().await?;
-        screen.done("planner and executor are built")?;
+        let command = programs::build_product().await?;
+        screen.done(format!("planner and executor are built, and so is the command {}", command.display()))?;
 
         let folder = Folder::new("demo")?;
         let jaeger = if with_jaeger { Some(wait(screen, "starting Jaeger", Jaeger::start()).await??) } else { None };
