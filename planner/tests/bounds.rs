@@ -136,9 +136,20 @@ fn trivial() -> v1::PlanRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_request_takes_more_than_its_size_allows() {
+async fn no_request_of_the_first_half_takes_more_than_its_size_allows() {
+    try_requests_from(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_request_of_the_second_half_takes_more_than_its_size_allows() {
+    try_requests_from(1).await;
+}
+
+/// Two tests share the requests, so that two cores can work on them. Without `SWITCHYARD_EXHAUSTIVE`, they try a quarter.
+async fn try_requests_from(first: usize) {
+    let step = if std::env::var_os("SWITCHYARD_EXHAUSTIVE").is_some() { 2 } else { 8 };
     let mut wrong = String::new();
-    for (name, request, expected) in cases() {
+    for (name, request, expected) in cases().into_iter().skip(first).step_by(step) {
         let bytes = request();
         let program = Program::start(&[]).await;
         program.send(trivial().encode_to_vec()).await.unwrap();

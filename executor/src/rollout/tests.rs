@@ -290,7 +290,8 @@ impl World {
 #[test]
 fn rollouts_keep_their_rules_and_can_be_aborted_in_every_state() {
     let (mut ends, mut aborted) = (BTreeMap::<_, u32>::new(), BTreeSet::new());
-    for seed in 0..10_000 {
+    let seeds: u32 = if std::env::var_os("SWITCHYARD_EXHAUSTIVE").is_some() { 10_000 } else { 2_000 };
+    for seed in 0..seeds.into() {
         let mut world = World::new(seed);
         for step in 0.. {
             world.check(step < 5_000, "it ends");
@@ -310,7 +311,7 @@ fn rollouts_keep_their_rules_and_can_be_aborted_in_every_state() {
         }
         *ends.entry(world.machine.head.info.state()).or_default() += 1;
     }
-    assert!(ends.len() == 5 && ends.values().all(|it| *it > 100), "{ends:?}");
+    assert!(ends.len() == 5 && ends.values().all(|count| *count > seeds / 100), "{ends:?}");
     assert_eq!(aborted.iter().map(|it| it.0).collect::<BTreeSet<_>>().len(), 6, "{aborted:?}");
     assert!(aborted.contains(&(RolloutState::Paused, StageState::Failed, false)));
 }

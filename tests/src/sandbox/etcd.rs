@@ -9,7 +9,7 @@ use super::{
     http,
     ports::{self, ATTEMPTS, is_clash},
     process::{POLL, Process, START},
-    tools::{Tool, Toolbox, version_of},
+    tools::{Tool, Toolbox, are_pinned, version_of},
 };
 
 /// A running etcd with its data in a temporary folder.
@@ -64,6 +64,10 @@ impl Etcd {
                 // Only requests that are part of a sampled trace.
                 format!("{prefix}distributed-tracing-sampling-rate=0"),
             ]);
+        }
+        if !are_pinned() {
+            // Fewer garbage collections leave more of the processor to the tests. Measurements use Go's default.
+            command.env("GOGC", "400");
         }
         let log = folder.path().join("etcd.log");
         fs::write(&log, "").context("failed to clear etcd's log")?;

@@ -48,6 +48,11 @@ impl Guardian {
         self.send(&format!("+pid {pid}"))
     }
 
+    /// Has an adopted process get SIGQUIT before it is killed. It must not be waited for, since its id could then be reused.
+    pub(crate) fn quit_first(&self, pid: u32) -> anyhow::Result<()> {
+        self.send(&format!("+quit {pid}"))
+    }
+
     /// Undoes [`adopt`](Self::adopt) after the end of the process, since its id may be reused.
     pub(crate) fn forget(&self, pid: u32) {
         // Without a guardian there is nothing to undo.

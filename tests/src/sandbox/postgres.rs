@@ -18,9 +18,12 @@ use std::{
 
 use anyhow::{Context as _, bail, ensure};
 use rustix::process::{Signal, geteuid};
+use tokio::sync::OnceCell;
 
 use super::{
-    Folder, conda, ports,
+    Folder, conda,
+    guardian::Guardian,
+    ports,
     process::{POLL, Process, START},
     suite, tools,
 };
@@ -41,6 +44,7 @@ pub struct Postgres {
     server: Option<Process>,
     databases: AtomicU32,
     is_durable: bool,
+    is_shared: bool,
     /// Set if it listens on loopback.
     port: Option<u16>,
     folder: Folder,
@@ -50,32 +54,63 @@ impl Postgres {
     /// The password in every [URL](Self::url). The server checks it.
     pub const PASSWORD: &str = "sandbox-database-password";
 
+    /// Returns the server that all tests of this process share, each with its own [database](Self::database). A test that stops
+    /// the server, changes its settings or counts its connections has to [start](Self::start) its own.
+    pub async fn shared() -> anyhow::Result<Option<&'static Self>> {
+        static SHARED: OnceCell<Postgres> = OnceCell::const_new();
+        let Some(programs) = Self::programs_or_skip().await? else { return Ok(None) };
+        let start = async || {
+            let mut postgres = Self::start_with(programs).await?;
+            postgres.is_shared = true;
+            // A static is never dropped, and after SIGKILL the server would leave its shared memory behind.
+            Guardian::get()?.quit_first(postgres.server.as_ref().context("PostgreSQL was not started")?.id())?;
+            anyhow::Ok(postgres)
+        };
+        SHARED.get_or_try_init(start).await.map(Some)
+    }
+
     /// Starts an empty server. If PostgreSQL cannot be had, says so and returns `None`, or fails if `CI` is set.
     pub async fn start() -> anyhow::Result<Option<Self>> {
+        let Some(programs) = Self::programs_or_skip().await? else { return Ok(None) };
+        Self::start_with(programs).await.map(Some)
+    }
+
+    async fn programs_or_skip() -> anyhow::Result<Option<&'static Path>> {
         let found = tokio::task::spawn_blocking(|| {
             suite::wait();
             Self::programs()
         });
-        let programs = match found.await? {
-            Ok(programs) => programs,
-            Err(_) => {
-                Prerequisite::Postgres.skip();
-                return Ok(None);
-            }
-        };
+        let programs = found.await?.ok();
+        if programs.is_none() {
+            Prerequisite::Postgres.skip();
+        }
+        Ok(programs)
+    }
+
+    async fn start_with(programs: &'static Path) -> anyhow::Result<Self> {
         let folder = Folder::new("postgres")?;
         let password = folder.write("password", Self::PASSWORD)?;
         for path in [folder.path(), &password] {
             chown(path, unprivileged(), unprivileged())?;
         }
-        let mut postgres =
-            Self { programs, server: None, databases: AtomicU32::new(0), is_durable: false, port: None, folder };
+        let mut postgres = Self {
+            programs,
+            server: None,
+            databases: AtomicU32::new(0),
+            is_durable: false,
+            is_shared: false,
+            port: None,
+            folder,
+        };
         let mut initdb = postgres.command("initdb");
         initdb.args(["--pgdata=data", "--username", USER, "--auth=password", "--pwfile=password"]);
         initdb.args(["--encoding=UTF8", "--no-locale", "--no-sync"]);
+        if let Some(user) = unprivileged() {
+            initdb.uid(user).gid(user);
+        }
         output(initdb).await?;
         postgres.restart().await?;
-        Ok(Some(postgres))
+        Ok(postgres)
     }
 
     /// Returns the folder of PostgreSQL's programs: an installed one, or else conda-forge's.
@@ -123,7 +158,9 @@ impl Postgres {
 
     /// Changes a setting of the running server, and waits until it has read its files again.
     pub async fn set(&self, name: &str, value: &str) -> anyhow::Result<()> {
-        let (url, deadline) = (self.url("postgres"), Instant::now() + START);
+        ensure!(!self.is_shared, "{name} would change for all tests: start a server for this one");
+        let url = self.url("postgres");
+        let deadline = Instant::now() + START;
         self.sql(&url, &format!("ALTER SYSTEM SET {name} = '{value}'")).await?;
         let before = self.sql(&url, "SELECT pg_conf_load_time()").await?;
         self.sql(&url, "SELECT pg_reload_conf()").await?;
@@ -135,9 +172,11 @@ impl Postgres {
 
     /// Replaces all tables of the database at `url` by those of a [dump](Self::dump).
     pub async fn restore(&self, url: &str, dump: &str) -> anyhow::Result<()> {
-        self.write("dump.sql", &format!("DROP SCHEMA public CASCADE; CREATE SCHEMA public;\n{dump}"))?;
+        let script = format!("DROP SCHEMA public CASCADE; CREATE SCHEMA public;\n{dump}");
+        let file = self.folder.write(&format!("{}.sql", uuid::Uuid::new_v4()), &script)?;
         let mut psql = self.command("psql");
-        psql.args(["--no-psqlrc", "--set=ON_ERROR_STOP=1", "--dbname", url, "--file=data/dump.sql"]);
+        psql.args(["--no-psqlrc", "--set=ON_ERROR_STOP=1", "--single-transaction", "--dbname", url, "--file"])
+            .arg(file);
         output(psql).await.map(drop)
     }
 
@@ -177,6 +216,8 @@ impl Postgres {
         let mut command = self.command("postgres");
         command.args(["-D", "data", "-k"]).arg(self.folder.path());
         command.arg(if self.is_durable { "--fsync=on" } else { "--fsync=off" });
+        // Enough for the executors of all tests that share a server.
+        command.arg("--max_connections=500");
         // With mmap, a killed server leaves nothing in /dev/shm.
         command.args(["--listen_addresses=", "--dynamic_shared_memory_type=mmap"]);
         command.args(
@@ -241,9 +282,6 @@ fn installed() -> Option<PathBuf> {
 }
 
 async fn output(mut command: Command) -> anyhow::Result<String> {
-    if let Some(user) = unprivileged() {
-        command.uid(user).gid(user);
-    }
     let program = command.get_program().display().to_string();
     let output = tokio::task::spawn_blocking(move || command.stdin(Stdio::null()).output()).await?;
     let output = output.with_context(|| format!("failed to run {program}"))?;

@@ -133,6 +133,7 @@ const CASES: [(&str, Make, Reason); 14] = [
 
 /// Cases 247 and 244, and similar ones: each is refused, takes little memory, and delays nobody.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn what_is_made_to_grow_is_refused_before_it_has_grown() {
     for (what, make, reason) in CASES {
         let parts = make();
@@ -146,6 +147,7 @@ async fn what_is_made_to_grow_is_refused_before_it_has_grown() {
 
 /// Case 323: plans that never end take no more than the budget, and leave room for an ordinary plan.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn plans_that_never_end_leave_room_for_others() {
     let mut victim = Victim::start(&["--max-held-bytes", "64MiB"]).await;
     let mut open = Vec::new();

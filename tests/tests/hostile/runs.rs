@@ -40,6 +40,7 @@ async fn finish(execution: Execution) -> client::Outcome {
 
 /// Case 248: one refusal with 300 causes and 2,000 dependents held 738 MiB for an hour.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_refusal_with_many_causes_and_dependents_is_reported_briefly() {
     let east = Proxy::before(Sandbox::shared().await.unwrap().east()).await.unwrap();
     let cause = |number| json!({"field": format!("spec.f{number}"), "reason": "FieldValueInvalid", "message": "m".repeat(1000)});
@@ -67,6 +68,7 @@ async fn a_refusal_with_many_causes_and_dependents_is_reported_briefly() {
 
 /// A reason of several megabytes is not repeated for every component, and thousands of cancels do not block.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn cancels_with_long_reasons_and_by_the_thousand_are_reported_briefly() {
     let east = Proxy::before(Sandbox::shared().await.unwrap().east()).await.unwrap();
     let gate = Gate::shut();
@@ -97,6 +99,7 @@ async fn cancels_with_long_reasons_and_by_the_thousand_are_reported_briefly() {
 
 /// Clients that do not read, on a separate connection, block neither the run nor others.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn readers_who_do_not_read_hold_up_nobody() {
     let east = Proxy::before(Sandbox::shared().await.unwrap().east()).await.unwrap();
     east.add(Rule::patch("/root", Fault::Answer(Canned::refusal(403, "Forbidden", &"no ".repeat(1000), json!(null)))));
@@ -121,6 +124,7 @@ async fn readers_who_do_not_read_hold_up_nobody() {
 
 /// Case 249: a result with many changes fits into a message of 4 MiB, and its changes are with its targets.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_dry_run_that_changes_much_is_reported_in_messages_that_fit() {
     let world = Sandbox::shared().await.unwrap();
     let east = Proxy::before(world.east()).await.unwrap();

@@ -49,6 +49,7 @@ fn beginning(bytes: usize) -> Vec<Bytes> {
 
 /// Case 323 at the transport, which holds incomplete messages before any plan is parsed.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn messages_that_never_become_whole_hold_no_more_than_the_budget() {
     let mut victim = Victim::start(&["--max-held-bytes", "32MiB"]).await;
     let mut open = tokio::task::JoinSet::new();
@@ -82,6 +83,7 @@ async fn messages_that_never_become_whole_hold_no_more_than_the_budget() {
 
 /// Case 322: clients that connect and send nothing, or send slowly, are disconnected, and block nobody meanwhile.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn connections_that_say_nothing_are_closed() {
     let mut victim = Victim::start(&["--max-connections", "400", "--max-connections-per-peer", "300"]).await;
     let address = victim.address();
@@ -130,6 +132,7 @@ async fn connections_have_a_bound() {
 
 /// Case 321: without free file descriptors the executor waits for some, and does not spin.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn out_of_file_descriptors_the_executor_rests_and_comes_back() {
     let mut victim = Victim::start(&["--max-connections", "10000", "--max-connections-per-peer", "10000"]).await;
     let pid = victim.pid();

@@ -4,6 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
     path::Path,
+    sync::Mutex,
 };
 
 use syn::{
@@ -13,6 +14,9 @@ use syn::{
 
 /// For each module, by its path in the crate such as `policy::proof`, the modules that its own file uses.
 type Uses = BTreeMap<String, BTreeSet<String>>;
+
+/// For each module, the [`Paths`] in its own file.
+type PathsByModule = BTreeMap<String, BTreeSet<String>>;
 
 fn is_for_tests(attributes: &[syn::Attribute]) -> bool {
     attributes.iter().any(|attribute| {
@@ -72,7 +76,13 @@ impl<'ast> Visit<'ast> for Paths {
 }
 
 /// Returns the paths in each module of a crate, except in modules that only tests have. The root is left out: it connects them.
-fn modules(krate: &str) -> BTreeMap<String, BTreeSet<String>> {
+fn modules(krate: &str) -> PathsByModule {
+    // Parsing takes seconds, and several tests need the same crates.
+    static PARSED: Mutex<BTreeMap<String, PathsByModule>> = Mutex::new(BTreeMap::new());
+    PARSED.lock().unwrap().entry(krate.to_owned()).or_insert_with(|| parse_modules(krate)).clone()
+}
+
+fn parse_modules(krate: &str) -> PathsByModule {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(krate).join("src");
     let (mut modules, mut open) = (BTreeMap::new(), vec![(String::new(), folder.join("lib.rs"))]);
     while let Some((module, file)) = open.pop() {

@@ -21,16 +21,19 @@ use crate::{design::Design, pair::Pair};
 const LIMIT: Duration = Duration::from_secs(120);
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn client_in_go_shows_all_of_it() {
     shows_all_of_it(Language::Go).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn client_in_python_shows_all_of_it() {
     shows_all_of_it(Language::Python).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn client_in_typescript_shows_all_of_it() {
     shows_all_of_it(Language::TypeScript).await;
 }

@@ -285,6 +285,7 @@ async fn try_seeds(number: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn plan_that_is_run_again_after_a_crash_ends_as_if_there_had_been_none() {
     let _cores = heavy().await;
     try_seeds(6).await;

@@ -13,7 +13,7 @@ use k8s_openapi::api::core::v1::Namespace;
 use kube::Api;
 use rustix::process::{Pid, Signal, kill_process};
 use switchyard_tests::{
-    programs::Program,
+    programs::{self, Program},
     sandbox::{ControlPlane, Folder, Tool, Toolbox},
 };
 use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
@@ -49,6 +49,7 @@ impl Demo {
         for program in [Program::Planner, Program::Executor] {
             self.command.env(program.variable(), program.path().await.unwrap());
         }
+        self.command.env("SWITCHYARD_SANDBOX_CLI", programs::command().await.unwrap());
         RUNNING.acquire().await.unwrap()
     }
 
@@ -196,6 +197,7 @@ async fn demo_asks_first_shows_both_paths_and_takes_the_design_down_at_the_end()
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn demo_shows_what_a_failure_withholds() {
     let (demo, output, text) = Demo::new(&["--once", "--fail", "db"]).run().await;
 
@@ -259,6 +261,7 @@ async fn interrupted(mut demo: Demo, places: &'static [&'static str]) -> (Demo, 
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn demo_ends_at_once_and_leaves_nothing_when_it_is_interrupted_for_the_second_time() {
     let places = &["Everything stays up", "The undeploy: dependents first"];
     let (demo, status, text) = interrupted(Demo::new(&[]), places).await;
@@ -269,6 +272,7 @@ async fn demo_ends_at_once_and_leaves_nothing_when_it_is_interrupted_for_the_sec
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn demo_names_clusters_of_others_before_it_writes_and_takes_nothing_down_unless_told_to() {
     let control_plane = ControlPlane::builder().cluster("theirs").controller_manager().start().await.unwrap();
     let cluster = control_plane.first();
@@ -309,6 +313,7 @@ async fn demo_names_clusters_of_others_before_it_writes_and_takes_nothing_down_u
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn demo_of_rollouts_catches_the_bad_version_in_the_canary() {
     let (demo, output, text) = Demo::new(&["--rollout"]).run().await;
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));

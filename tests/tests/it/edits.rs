@@ -35,7 +35,7 @@ struct Place {
 }
 
 #[tokio::test]
-#[ignore = "a long randomised test; .ci/run runs it"]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn object_equals_a_fresh_deployment_after_a_success_and_what_it_was_after_a_rollback() {
     let _turn = heavy().await;
     let chosen = std::env::var("SWITCHYARD_HISTORIES").ok();

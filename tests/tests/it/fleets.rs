@@ -69,6 +69,7 @@ async fn planned(labels: &[Value], select: &str, merge: &str) -> Result<Vec<(v1:
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn selectors_choose_what_the_api_server_does() {
     let (user, _) = User::of(Sandbox::shared().await.unwrap().east(), "selectors").await;
     user.install(Tool::Kubectl, "kubectl").await;

@@ -35,6 +35,7 @@ use crate::{
 const SECRET: &str = "switchyard-store";
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn programs_start_as_in_the_overlay_and_serve_what_dashboard_and_alerts_query() {
     let control_plane = ControlPlane::builder().start().await.unwrap();
     let cluster = control_plane.first();
@@ -43,8 +44,8 @@ async fn programs_start_as_in_the_overlay_and_serve_what_dashboard_and_alerts_qu
     let planner = replicated(&kube, Program::Planner).await;
     let executor = replicated(&kube, Program::Executor).await;
 
-    let Some(postgres) = Postgres::start().await.unwrap() else { return };
-    let secrets = Secrets::new(cluster, &postgres).await;
+    let Some(postgres) = Postgres::shared().await.unwrap() else { return };
+    let secrets = Secrets::new(cluster, postgres).await;
     let readme = read("k8s/README.md");
     assert!(readme.contains(&format!("secret generic {SECRET} --from-file=key=")) && readme.contains("-literal=url="));
     let planner = secrets.start(Program::Planner, &planner).await;
@@ -102,9 +103,10 @@ async fn replicated(kube: &kube::Client, program: Program) -> PodSpec {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn every_combination_of_the_components_starts_and_passes_its_probes() {
-    let Some(postgres) = Postgres::start().await.unwrap() else { return };
-    let secrets = Secrets::new(Sandbox::shared().await.unwrap().east(), &postgres).await;
+    let Some(postgres) = Postgres::shared().await.unwrap() else { return };
+    let secrets = Secrets::new(Sandbox::shared().await.unwrap().east(), postgres).await;
     let (folder, tools) = (Folder::new("overlay").unwrap(), Toolbox::get(&[Tool::Kubectl]).await.unwrap());
     std::os::unix::fs::symlink(concat!(env!("CARGO_MANIFEST_DIR"), "/../k8s"), folder.path().join("k8s")).unwrap();
     let all = [

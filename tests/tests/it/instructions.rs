@@ -1,8 +1,9 @@
 //! Checks that planner and schedule do not become slower unnoticed. Times vary on a busy machine, but the number of instructions
 //! does not: valgrind counts them, and they are compared with `instructions.json`.
 //!
-//! The programs are those of `cargo test`, without optimisation, so that nothing more has to be built. Code that a release build
-//! would optimise away counts too. If a change makes releases no slower, write the new numbers to the file and explain them.
+//! The programs are those of `cargo test`, in which our code is not optimised, so that nothing more has to be built. Code that a
+//! release build would optimise away counts too. If a change makes releases no slower, write the new numbers to the file and
+//! explain them.
 
 use std::{
     collections::BTreeMap,
@@ -43,6 +44,7 @@ struct Counted {
 }
 
 #[test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 fn planner_and_schedule_take_no_more_instructions_than_written_down() -> anyhow::Result<()> {
     if !Prerequisite::Valgrind.is_met() {
         Prerequisite::Valgrind.skip();

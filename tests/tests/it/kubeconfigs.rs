@@ -327,6 +327,7 @@ async fn server_sees_of_the_executor_what_it_sees_of_kubectl() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn https_and_socks_proxies_see_of_the_executor_what_they_see_of_kubectl() {
     let tools = Toolbox::get(&[Tool::Kubectl]).await.unwrap();
     let folder = Folder::new("kubeconfigs").unwrap();

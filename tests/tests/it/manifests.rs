@@ -88,6 +88,7 @@ async fn base_is_taken_strictly_and_its_rights_are_enough_to_deploy_try_and_unde
 
 /// S19: helm's records of a release need more permissions than the executor's own requests.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rights_of_the_base_are_enough_for_helm_to_bring_a_release_to_its_end_and_grant_nothing_beyond() {
     let control_plane = ControlPlane::builder().token_user(IN_CLUSTER, EXECUTOR, &[]).start().await.unwrap();
     let cluster = control_plane.first();
@@ -126,6 +127,7 @@ async fn rights_of_the_base_are_enough_for_helm_to_bring_a_release_to_its_end_an
 
 /// S1, S4: the installation sets the registry, in this ConfigMap.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn example_overlay_is_taken_strictly_and_its_registry_routes_for_the_planner() {
     let control_plane = ControlPlane::builder().start().await.unwrap();
     let cluster = control_plane.first();

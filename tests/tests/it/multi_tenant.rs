@@ -15,6 +15,7 @@ use crate::{command::User, design::Design, manifests::apply, readme::read};
 const TEAM_A: &str = "system:serviceaccount:team-a:deployer";
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn teams_and_auditor_share_the_services_of_the_overlay() {
     let control_plane = ControlPlane::builder().start().await.unwrap();
     let cluster = control_plane.first();

@@ -179,7 +179,7 @@ fn differences(before: &Value, after: &Value) -> Vec<String> {
 
 /// L4: if an object is proven unchanged, the PATCH changes nothing. `SWITCHYARD_SEED` sets another seed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a long randomised test; .ci/run runs it"]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn what_is_proven_the_api_server_would_not_change() {
     let _cores = heavy().await;
     let (first, objects) = (number("SWITCHYARD_SEED", 1), number("SWITCHYARD_PROOF_OBJECTS", OBJECTS));

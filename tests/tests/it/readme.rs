@@ -82,6 +82,7 @@ async fn grpcurl_pipe_of_the_readme_works_as_printed() {
 
 /// The life of a design after its first deployment, with clusters of its own.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn second_day_of_the_manual_works_as_printed() {
     let control_plane = ControlPlane::builder().cluster("east").cluster("west").start().await.unwrap();
     let folder = Folder::new("second-day").unwrap();

@@ -4,6 +4,8 @@ mod api;
 mod command;
 mod disturbed;
 
+use std::sync::Arc;
+
 use kube::Api;
 use serde_json::{Value, json};
 use switchyard_tests::{
@@ -11,16 +13,19 @@ use switchyard_tests::{
     pods,
     sandbox::{ControlPlane, Kubeconfig, Tool},
 };
-use tokio::{sync::OnceCell, task::JoinSet};
+use tokio::task::JoinSet;
 
-use crate::command::{Ran, User, config_map};
+use crate::{
+    command::{Ran, User, config_map},
+    world::SharedPlane,
+};
 
 const CLUSTERS: [&str; 3] = ["a", "b", "c"];
 
 /// A namespace on each cluster, and a user who reaches them through proxies. The deployment has the name of the namespace.
 struct Site {
     name: &'static str,
-    plane: &'static ControlPlane,
+    plane: Arc<ControlPlane>,
     user: User,
     proxies: Vec<Proxy>,
     _kubelets: JoinSet<()>,
@@ -28,9 +33,9 @@ struct Site {
 
 impl Site {
     async fn new(name: &'static str) -> Self {
-        static PLANE: OnceCell<ControlPlane> = OnceCell::const_new();
-        let builder = || CLUSTERS.into_iter().fold(ControlPlane::builder(), |it, name| it.cluster(name));
-        let plane = PLANE.get_or_init(async || builder().controller_manager().start().await.unwrap()).await;
+        static PLANE: SharedPlane = SharedPlane::new();
+        let builder = CLUSTERS.into_iter().fold(ControlPlane::builder(), |builder, name| builder.cluster(name));
+        let plane = PLANE.get(builder.controller_manager()).await;
         let (mut proxies, mut kubelets) = (Vec::new(), JoinSet::new());
         for cluster in plane.clusters() {
             let (client, namespace) = (cluster.client().await.unwrap(), json!({"metadata": {"name": name}}));

@@ -35,7 +35,7 @@ const IN_PROGRESS: [&str; 3] = ["first", "second", "third"];
 /// A database, and a folder for key files.
 struct Store {
     url: String,
-    postgres: Option<Postgres>,
+    postgres: Option<&'static Postgres>,
     folder: Folder,
 }
 
@@ -47,7 +47,7 @@ impl Store {
 
     /// Returns `None`, with a message, without PostgreSQL.
     async fn postgres() -> Option<Self> {
-        let postgres = Postgres::start().await.unwrap()?;
+        let postgres = Postgres::shared().await.unwrap()?;
         let (url, folder) = (postgres.database().await.unwrap(), Folder::new("store").unwrap());
         Some(Self { url, postgres: Some(postgres), folder })
     }

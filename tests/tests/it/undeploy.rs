@@ -241,6 +241,7 @@ async fn namespace_goes_with_what_controllers_put_into_it() {
 
 /// Case 71: a namespace whose deletion hangs fails at the timeout, with the controller's message about the cause.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn namespace_that_hangs_says_what_it_waits_for() {
     let world = World::shared().await;
     let namespace = format!("hangs-{}", &uuid::Uuid::new_v4().simple().to_string()[..8]);

@@ -1,14 +1,18 @@
 //! One cluster with controllers and simulated pods, and both programs, for tests that need an active cluster.
 
-use std::{sync::LazyLock, thread::available_parallelism, time::Duration};
+use std::{
+    sync::{Arc, LazyLock, Weak},
+    thread::available_parallelism,
+    time::Duration,
+};
 
 use switchyard_proto::v1::{ClusterAccess, PlanRequest};
 use switchyard_tests::{
     client::{self, Client},
     programs::{Program, Running},
-    sandbox::{Cluster, ControlPlane},
+    sandbox::{Builder, Cluster, ControlPlane},
 };
-use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
+use tokio::sync::{Mutex, OnceCell, Semaphore, SemaphorePermit};
 
 /// Longer than any run here takes, so that a hanging run fails the test.
 pub(crate) const LIMIT: Duration = Duration::from_secs(120);
@@ -19,11 +23,11 @@ pub(crate) const RUNS_OUT: i64 = 10;
 /// The same in milliseconds.
 pub(crate) const RUNS_OUT_MS: u64 = RUNS_OUT.unsigned_abs() * 1_000;
 
-/// Waits for the turn of a test that starts API servers or keeps the processor busy. One runs for each core, so
-/// that the servers which all tests share still get their time. A test that asks twice may wait for ever.
+/// Waits for the turn of a test that starts API servers or keeps the processor busy. One more than there are cores
+/// may run, so that the servers which all tests share still get their time. A test that asks twice may wait for ever.
 pub(crate) async fn heavy() -> SemaphorePermit<'static> {
     static TURNS: LazyLock<Semaphore> =
-        LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, usize::from)));
+        LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, usize::from) + 1));
     TURNS.acquire().await.expect("it is never closed")
 }
 
@@ -38,6 +42,26 @@ pub(crate) async fn eventually(what: &str, mut done: impl AsyncFnMut() -> bool) 
     while !done().await {
         assert!(tokio::time::Instant::now() < deadline, "waited in vain for {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// A control plane that neighbouring tests share. It stops with its last user, since even an idle API server takes processor time.
+pub(crate) struct SharedPlane(Mutex<Weak<ControlPlane>>);
+
+impl SharedPlane {
+    pub(crate) const fn new() -> Self {
+        Self(Mutex::const_new(Weak::new()))
+    }
+
+    /// Returns the control plane that another test uses now, or else starts one.
+    pub(crate) async fn get(&self, builder: Builder) -> Arc<ControlPlane> {
+        let mut in_use = self.0.lock().await;
+        if let Some(running) = in_use.upgrade() {
+            return running;
+        }
+        let started = Arc::new(builder.start().await.unwrap());
+        *in_use = Arc::downgrade(&started);
+        started
     }
 }
 

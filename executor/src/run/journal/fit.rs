@@ -116,6 +116,8 @@ mod tests {
 
     fn target(number: usize, outcome: v1::Outcome) -> v1::TargetResult {
         let causes = (0..20).map(|_| v1::Cause { message: text(1000), ..Default::default() }).collect();
+        // With a long diff for each of 10,000 targets, the test would take gigabytes.
+        let differences = if outcome == v1::Outcome::Failed { 200 } else { 2 };
         v1::TargetResult {
             step_id: text(200),
             target: Some(v1::target_result::Target::Cluster(format!("cluster-{number}"))),
@@ -126,7 +128,7 @@ mod tests {
                 ..Default::default()
             }),
             warnings: (0..5).map(|_| text(4000)).collect(),
-            diff: (0..200)
+            diff: (0..differences)
                 .map(|_| v1::FieldDiff { path: text(100), before: text(1000), after: text(1000), ..Default::default() })
                 .collect(),
             ..Default::default()

@@ -28,6 +28,7 @@ use crate::{
 
 /// S15, cases 122 and 123: many components of an unreachable adapter fail at once, and the run goes on.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn components_of_an_adapter_that_is_not_there_fail_with_its_address_and_the_run_goes_on() {
     let namespace = namespace("not-there").await;
     let address = adapter::free_address().unwrap();
@@ -301,6 +302,7 @@ async fn plan_with_an_address_that_is_not_usable_touches_no_cluster() {
 /// Case 238: callers choose the adapter's address, so the executor's own credentials go only to adapters that the installation
 /// names.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn credentials_of_the_executors_own_go_to_no_adapter_that_the_installation_does_not_name() {
     let pair = Pair::shared().await;
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -107,6 +107,7 @@ async fn calls_to_one_address_never_overlap() {
 /// Case 268: after a call without an answer in time, the adapter is given some rest. The next call is made anyway, and its result
 /// mentions the earlier one.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn call_after_one_that_timed_out_comes_later_and_says_so() {
     let namespace = namespace("rests").await;
     let adapter = super::adapter(&["--slow=8s"]).await;
@@ -153,6 +154,7 @@ async fn request_that_is_too_large_fails_and_is_not_sent() {
 
 /// Case 130: a call to an overloaded adapter is retried, and the direct path does not wait for it.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn adapter_without_room_is_asked_again() {
     let namespace = namespace("busy").await;
     let adapter = super::adapter(&["--busy=1", "--slow=10s"]).await;

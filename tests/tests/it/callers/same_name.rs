@@ -103,6 +103,7 @@ async fn teams_do_not_block_each_other_unless_they_may_share_objects() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn only_a_run_of_the_same_team_ends_a_run_at_a_handover() {
     let (teams, key) = (Teams::new().await, KeyFile::random().unwrap());
     let url = format!("sqlite://{}/runs.db", teams.stage.folder.path().display());

@@ -34,7 +34,7 @@ async fn teams_are_apart_on_sqlite() {
 
 #[tokio::test]
 async fn teams_are_apart_across_executors_on_postgres() {
-    let Some(postgres) = Postgres::start().await.unwrap() else { return };
+    let Some(postgres) = Postgres::shared().await.unwrap() else { return };
     let (stage, key, url) = (Stage::set().await, KeyFile::random().unwrap(), postgres.database().await.unwrap());
     let (one, two) = (stage.start(fleet::executor(&url, &key)).await, stage.start(fleet::executor(&url, &key)).await);
     let (teams, run_id) = keep_apart(&stage, [&one, &two]).await;

@@ -14,7 +14,7 @@ use crate::command::User;
 #[tokio::test]
 async fn watch_of_another_callers_run_ends_with_the_permission() {
     let (stage, key) = (Stage::set().await, KeyFile::random().unwrap());
-    let postgres = Postgres::start().await.unwrap();
+    let postgres = Postgres::shared().await.unwrap();
     let url = match &postgres {
         Some(postgres) => postgres.database().await.unwrap(),
         None => format!("sqlite://{}/runs.db", stage.folder.path().display()),

@@ -116,11 +116,13 @@ async fn chart_sees_its_cluster_with_helm_4() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_sees_its_cluster_with_helm_3() {
     chart_sees_its_cluster(Tool::Helm3).await;
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_sees_the_apis_of_its_cluster_when_helm_is_exchanged() {
     let case = Case::new("chart-other-helm", Tool::Helm).await;
     case.user.install(Tool::Helm3, "helm3").await;
@@ -146,6 +148,7 @@ async fn chart_that_cannot_be_rendered_without_its_cluster_gets_a_warning_about_
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn upgrade_is_told_from_an_install_without_the_lease() {
     let (mut case, cluster) = (Case::new("chart-no-lease", Tool::Helm).await, World::shared().await.cluster());
     let is_upgrade = async |case: &Case, flags: &str| {
@@ -186,6 +189,7 @@ async fn values_are_those_that_helm_would_have_and_no_argument_of_it() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_is_downloaded_once() {
     let (case, cluster) = (Case::new("chart-url", Tool::Helm).await, World::shared().await.cluster());
     let host = Host::start(cluster.authority()).await.unwrap();
@@ -310,6 +314,7 @@ impl Case {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn failed_list_is_not_taken_for_the_absence_of_a_release() {
     let case = Case::new("from-helm-unlisted", Tool::Helm).await;
     case.user.chart(&[("templates/web.yaml", WEB)]);
@@ -325,6 +330,7 @@ async fn failed_list_is_not_taken_for_the_absence_of_a_release() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn crds_that_are_listed_while_helm_renders_are_not_listed_again() {
     let case = Case::new("chart-crds-ahead", Tool::Helm).await;
     let mut crd = definition(&format!("{}.example", case.id));
@@ -378,6 +384,7 @@ async fn upgrade_is_rendered_during_the_search_unless_a_login_may_be_needed_and_
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn takeover_that_has_labelled_objects_does_not_claim_to_have_changed_nothing() {
     let case = Case::new("from-helm-halfway", Tool::Helm).await;
     let (one, two) = (config_map("one", "1"), config_map("two", "1"));
@@ -410,6 +417,7 @@ async fn release_of_helm_4_is_taken_over() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_of_helm_3_is_taken_over() {
     release_is_taken_over(Tool::Helm3).await;
 }

@@ -159,12 +159,13 @@ async fn compare(control_plane: &ControlPlane, [theirs, ours]: [&Cluster; 2], se
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn objects_and_the_order_of_hooks_are_those_of_helm() {
     agree(0..2).await;
 }
 
 #[tokio::test]
-#[ignore = "takes minutes; SWITCHYARD_HISTORIES chooses the seeds"]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn objects_and_the_order_of_hooks_are_those_of_helm_for_many_charts() {
     agree(seeds().unwrap_or(2..8)).await;
 }

@@ -168,6 +168,7 @@ async fn commands_share_a_new_store_and_one_cancels_the_run_of_another() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_of_a_killed_command_is_ended_by_a_later_one_and_never_continued() {
     let cluster = World::shared().await.cluster();
     let (user, ns) = User::of(cluster, "command-killed").await;
@@ -224,6 +225,10 @@ async fn named_store_keeps_its_runs_unless_a_retention_is_given() {
     user.write("a.yaml", &config_map("one", "a"));
     let deploy = "switchyard deploy -f a.yaml --name retention -y";
     let old = user.deployed(deploy).await;
+    // The last three successful runs of a deployment outlast any retention.
+    for _ in 0..3 {
+        user.deployed(deploy).await;
+    }
     let url = format!("sqlite://{}/runs.db", user.state().display());
     let store = rusqlite::Connection::open(user.state().join("runs.db")).unwrap();
     store.execute_batch("UPDATE runs SET finished = 1").unwrap();
@@ -232,7 +237,8 @@ async fn named_store_keeps_its_runs_unless_a_retention_is_given() {
     assert!(user.ids(&format!("--store {url}")).await.contains(&old));
     eventually("the default retention", async || {
         user.deployed(deploy).await;
-        !user.ids("").await.contains(&old)
+        // With the default of 50, the old run would drop out of the list without being deleted.
+        !user.ids("--max 10000").await.contains(&old)
     })
     .await;
 }

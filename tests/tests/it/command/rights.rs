@@ -74,6 +74,7 @@ async fn reader_needs_no_secrets_and_is_told_what_it_cannot_see() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn lease_beside_the_objects_follows_them_and_keeps_no_namespace() {
     let cluster = World::shared().await.cluster();
     let (admin, name) = User::of(cluster, "moving").await;

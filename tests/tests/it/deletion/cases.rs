@@ -236,6 +236,7 @@ async fn shared_objects_pass_to_the_other_design_which_deletes_them() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn operator_stays_as_long_as_its_resource_is_terminating() {
     let case = Case::new("finalizer").await;
     let (crd, operator) = (case.cluster_scoped(CRD), case.object("Deployment", "operator"));
@@ -362,6 +363,7 @@ async fn rollback_ends_a_use_that_was_recorded_without_an_answer() {
 
 /// An aggregated API and a webhook whose backends never run. Both affect the whole cluster, so the test has its own.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn design_with_backends_that_never_run_is_deployed_again_and_removed_whole() {
     let _turn = crate::world::heavy().await;
     let control_plane = switchyard_tests::sandbox::ControlPlane::builder().controller_manager().start().await.unwrap();

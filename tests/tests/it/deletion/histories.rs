@@ -62,7 +62,7 @@ struct History<'a> {
 }
 
 #[tokio::test]
-#[ignore = "a long randomised test; .ci/run runs it"]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn nothing_is_deleted_that_must_stay_and_the_rest_goes_as_the_dry_run_says() {
     let _turn = heavy().await;
     let control_plane = ControlPlane::builder().controller_manager().start().await.unwrap();

@@ -45,6 +45,7 @@ async fn life_cycle(cluster: &Cluster, throttled: Option<u32>) -> (Vec<BTreeSet<
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn one_throttled_request_changes_no_result() {
     let _cores = heavy().await;
     // On a shared cluster, the kinds of other tests would change the requests and the warnings.

@@ -73,6 +73,7 @@ async fn helm_that_is_not_there_is_the_reason() {
 /// Case 103: a hook that never ends is stopped by the timeout, the component is applied, and the next attempt is not blocked by
 /// it.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn hook_that_never_ends_is_bounded_and_does_not_block_the_next_try() {
     let _cores = heavy().await;
     // A separate executor, so that the charts of other tests do not delay it.
@@ -116,6 +117,7 @@ async fn cancelled_install_leaves_a_failed_release() {
 
 /// Cases 97, 118: the same for an executor that shuts down during an install.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn executor_that_drains_leaves_a_failed_release() {
     let stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
     let Hanging { execution, namespace, release } = Hanging::begin(&stand, "charts_drain").await;
@@ -127,6 +129,7 @@ async fn executor_that_drains_leaves_a_failed_release() {
 
 /// Case 97: a pending release is reported, with instructions.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn pending_release_is_reported_and_left_alone() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_pending").await;
@@ -148,6 +151,7 @@ async fn pending_release_is_reported_and_left_alone() {
 
 /// Case 100: objects that do not belong to helm are not taken over.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn objects_that_are_there_without_helms_marks_are_not_taken_over() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_there").await;
@@ -167,6 +171,7 @@ async fn objects_that_are_there_without_helms_marks_are_not_taken_over() {
 
 /// Case 98: a chart whose record is too large for an object.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn record_that_is_too_large_is_reported() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_record").await;

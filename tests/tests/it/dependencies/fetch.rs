@@ -11,6 +11,7 @@ use crate::world::heavy;
 /// Case 106: a host that is silent, slow, redirects in a circle or has no chart is reported within the time, and the component is
 /// applied.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn host_that_does_not_deliver_is_reported_within_the_time() {
     let _cores = heavy().await;
     let stand = Stand::shared().await;
@@ -45,6 +46,7 @@ async fn host_that_does_not_deliver_is_reported_within_the_time() {
 
 /// Case 350: a host that is busy at first is asked again; one that stays busy is reported.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn host_without_time_is_asked_again() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_busy").await;
@@ -113,6 +115,7 @@ async fn chart_by_digest_is_that_chart_or_none() {
 
 /// Case 145: malicious archives are refused before helm reads them.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn hostile_archive_is_refused() {
     let stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
     let namespace = namespace("charts_hostile").await;

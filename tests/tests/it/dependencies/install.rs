@@ -69,6 +69,7 @@ async fn chart_is_installed_once_a_cluster_however_many_need_it() {
 
 /// Two designs that are deployed together and need the same chart do not disturb each other.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn two_runs_that_need_one_chart_install_it_once() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_two_runs").await;
@@ -121,6 +122,7 @@ async fn chart_that_is_there_is_upgraded_only_when_asked() {
 
 /// Case 104: an upgrade does not overwrite changes by others; that is reported, and the component is applied.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn upgrade_that_conflicts_with_somebody_else_is_reported() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_conflict").await;
@@ -152,6 +154,7 @@ async fn upgrade_that_conflicts_with_somebody_else_is_reported() {
 
 /// Case 99: helm does not change existing definitions, which is reported.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn upgrade_leaves_definitions_as_they_are_and_says_so() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_definitions").await;
@@ -193,6 +196,7 @@ async fn component_of_an_adapter_has_its_chart_on_every_cluster() {
 
 /// A release that somebody else installed from the same chart counts like one of ours.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_that_somebody_else_installed_is_left_as_it_is() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_by_hand").await;
@@ -342,6 +346,7 @@ async fn wait_for_any_release(cluster: &Cluster, namespace: &str) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn user_of_one_namespace_installs_a_chart_there_with_helm_at_a_relative_path() {
     // By way of `src`, so that the path leads to helm only from the working directory.
     let up = "../".repeat(std::env::current_dir().unwrap().components().count());

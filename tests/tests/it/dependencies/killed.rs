@@ -56,6 +56,7 @@ async fn executor_that_is_killed_leaves_no_helm_no_pending_release_and_no_kubeco
 
 /// A second executor does not touch the folders of one that is running.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn executor_that_starts_leaves_the_folders_of_another_that_is_at_work() {
     let stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
     let Hanging { mut execution, namespace, release } = Hanging::begin(&stand, "charts_sweep").await;
@@ -77,6 +78,7 @@ async fn executor_that_starts_leaves_the_folders_of_another_that_is_at_work() {
 
 /// A chart URL without a file name, or with a strange one, leaves no files behind.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_url_without_a_file_name_leaves_nothing_on_disk() {
     let stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
     let namespace = namespace("charts_slash").await;

@@ -74,6 +74,7 @@ async fn token_of_a_plugin_serves_helm_and_an_allowed_adapter() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn certificate_of_a_plugin_serves_helm_and_an_allowed_adapter() {
     let (namespace, user) = (namespace("charts_certificate").await, unique("plugin"));
     let identity = Pair::shared().await.world.east().authority().client(&user, &[]).unwrap();

@@ -36,6 +36,7 @@ async fn define(cluster: &Cluster, group: &str) -> CustomResourceDefinition {
 
 /// Cases 101, 341: helm leaves definitions behind when it removes a release, and clusters have some of their own.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn definitions_are_no_proof_of_a_chart() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_again").await;
@@ -85,6 +86,7 @@ async fn definitions_that_are_there_stay_as_they_are() {
 
 /// Case 341: definitions that belong to a release are not taken over; their owner is reported.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn definition_of_another_release_or_of_none_is_reported_by_its_name() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_owned").await;
@@ -110,6 +112,7 @@ async fn definition_of_another_release_or_of_none_is_reported_by_its_name() {
 
 /// Case 343: a release of another chart with the same name is neither accepted nor replaced, whatever its state.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_of_another_chart_under_the_name_is_reported_and_left_as_it_is() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_other").await;
@@ -163,6 +166,7 @@ async fn release_of_somebody_else_is_neither_upgraded_nor_replaced() {
 
 /// Case 343: an older registry does not downgrade a release, unless it names the version.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn older_version_is_put_in_place_of_a_newer_one_only_when_it_is_named() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_back").await;
@@ -190,6 +194,7 @@ async fn older_version_is_put_in_place_of_a_newer_one_only_when_it_is_named() {
 
 /// Case 344: the URL contains the version, and the release is still found after an upgrade.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_is_found_again_after_an_upgrade_and_removed() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_marked").await;
@@ -218,6 +223,7 @@ async fn release_is_found_again_after_an_upgrade_and_removed() {
 /// Case 345: a chart with cluster-wide objects is installed once, in the first namespace that needs it, and stays until no
 /// namespace needs it. Components of other designs and other runs see it too.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_for_the_whole_cluster_is_installed_in_one_namespace() {
     let stand = Stand::shared().await;
     let namespaces = [namespace("charts_here").await, namespace("charts_there").await];
@@ -259,6 +265,7 @@ async fn chart_for_the_whole_cluster_is_installed_in_one_namespace() {
 /// D17, case 345: a chart without cluster-wide objects is installed in each namespace that needs it; one that somebody else
 /// installed for the whole cluster is not installed again.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn what_a_release_has_for_the_whole_cluster_decides_whether_one_is_enough() {
     let stand = Stand::shared().await;
     let namespaces = [namespace("charts_one").await, namespace("charts_two").await];
@@ -285,6 +292,7 @@ async fn what_a_release_has_for_the_whole_cluster_decides_whether_one_is_enough(
 
 /// Cases 345, 350: two executors that need the same chart install it once, in the same namespace and in different ones.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn executors_install_a_chart_once_between_them() {
     let stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
     let other = Stand::executor(stand.pair, &stand.folder, &stand.authority).await.unwrap();

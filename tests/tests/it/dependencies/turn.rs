@@ -7,6 +7,7 @@ use crate::world::heavy;
 
 /// A run whose charts all hang leaves slots for others.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_whose_charts_hang_does_not_hold_up_another() {
     let _cores = heavy().await;
     let stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
@@ -44,6 +45,7 @@ async fn run_whose_charts_hang_does_not_hold_up_another() {
 
 /// The timeout of a chart starts when it gets its slot; the wait before is reported.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn time_of_a_chart_begins_with_its_turn_and_the_wait_is_reported() {
     let _cores = heavy().await;
     let stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;

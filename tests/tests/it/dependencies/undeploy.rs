@@ -70,6 +70,7 @@ async fn undeploy_removes_a_chart_when_asked_after_the_last_that_needs_it() {
 /// Case 342: definitions that belong to a release are removed with it, and with them all objects of their kinds, also those of
 /// others.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_stays_while_its_definitions_hold_objects_of_others() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_foreign").await;
@@ -112,6 +113,7 @@ async fn release_stays_while_its_definitions_hold_objects_of_others() {
 
 /// D17: a component that could not be removed still needs its chart.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_stays_while_a_component_that_needs_it_is_still_there() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_needed").await;

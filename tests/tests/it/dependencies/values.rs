@@ -74,16 +74,19 @@ async fn only_other_values_cause_an_upgrade(tool: Tool) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn only_other_values_cause_an_upgrade_with_helm_3() {
     only_other_values_cause_an_upgrade(Tool::Helm3).await;
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn only_other_values_cause_an_upgrade_with_helm_4() {
     only_other_values_cause_an_upgrade(Tool::Helm).await;
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn values_that_were_set_with_helm_stay_while_the_registry_has_none() {
     let stand = Stand::shared().await;
     let (namespace, name, east) = (namespace("charts_kept").await, unique("kept"), stand.pair.world.east());
@@ -101,6 +104,7 @@ async fn values_that_were_set_with_helm_stay_while_the_registry_has_none() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_of_somebody_else_keeps_its_values() {
     let stand = Stand::shared().await;
     let (namespace, name) = (namespace("charts_theirs").await, unique("theirs"));
@@ -115,6 +119,7 @@ async fn release_of_somebody_else_keeps_its_values() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn models_that_share_a_release_must_agree_on_its_values() {
     let stand = Stand::shared().await;
     let (namespace, name, east) = (namespace("charts_agree").await, unique("agree"), stand.pair.world.east());

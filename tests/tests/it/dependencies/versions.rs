@@ -62,17 +62,20 @@ async fn life_of_a_release(tool: Tool) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn helm_3_installs_upgrades_and_removes_a_chart() {
     life_of_a_release(Tool::Helm3).await;
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn helm_4_installs_upgrades_and_removes_a_chart() {
     life_of_a_release(Tool::Helm).await;
 }
 
 /// Helm 3 writes with patches and Helm 4 with server-side apply, so they own fields under different entries.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn each_version_changes_and_removes_the_fields_that_the_other_wrote() {
     let _cores = heavy().await;
     let (mut three, four) = (Stand::with_tool(Tool::Helm3).await, Stand::shared().await);

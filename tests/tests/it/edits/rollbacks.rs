@@ -51,6 +51,7 @@ async fn restored_workload_is_waited_for() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn stateful_set_whose_pod_stays_on_the_bad_revision_is_reported_as_not_ready() {
     let (id, web) = workload("StatefulSet", "restored-stuck").await;
     atomic(&id, &[&web], LIMIT.as_secs()).run(Verdict::Succeeded).await;

@@ -22,6 +22,7 @@ fn webhook_away() -> Canned {
 
 /// Case 50, D8: the result of a write whose answer is lost in any way is found out, and the object is stored once.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_write_whose_answer_is_lost_is_sent_again_and_proven() {
     let stage = Stage::set("lost-answers").await;
     let losses = [

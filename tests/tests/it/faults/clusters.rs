@@ -277,6 +277,7 @@ async fn a_dead_cluster_is_dialled_a_few_times_only() {
 
 /// Case 90: a restarting API server is waited for, and the results of requests in flight are checked.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn an_api_server_that_restarts_costs_nothing() {
     let _cores = heavy().await;
     let stage = Stage::set("restarts").await;
@@ -304,6 +305,7 @@ async fn an_api_server_that_restarts_costs_nothing() {
 
 /// Case 90: API servers that sometimes ask clients to reconnect (`--goaway-chance`), as many do, cause no failures.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn an_api_server_that_sends_clients_elsewhere_costs_nothing() {
     let _cores = heavy().await;
     let stage = Stage::set("goaway").await;

@@ -176,6 +176,7 @@ async fn comparison_needs_no_more_than_the_right_to_read() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn comparison_runs_beside_a_deployment_and_refuses_an_undeploy() {
     let shop = Shop::set("compared-beside").await;
     let draft = shop.plan(&["a"]);

@@ -87,6 +87,7 @@ async fn lease_stays_between_runs_and_says_what_the_design_has_and_how_its_last_
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_before_that_never_ended_is_reported() {
     let stage = Stage::set_with("never-ended", &[]).await;
     let mut program = Program::Executor.prepare().start().await.unwrap();

@@ -259,6 +259,7 @@ fn definition(group: &str, versions: &[(&str, bool)]) -> Value {
 
 /// Case 205: an HTML page in place of a group does not mean that the group and its objects are gone.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_page_in_place_of_a_group_is_no_proof_that_its_objects_are_gone() {
     let stage = Stage::set("group-page").await;
     let (group, mut object) = custom_object(&stage, &[("v1", true)]).await;

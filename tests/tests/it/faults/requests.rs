@@ -95,6 +95,7 @@ const PARTS: usize = 4;
 /// once. The API servers confirm it: one write per component and cluster, whatever was cut, and one run per plan.
 /// `SWITCHYARD_CUTS` sets the number of plans (default: 36).
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn calls_that_are_cut_and_repeated_are_one_run() {
     let _cores = heavy().await;
     let plans = std::env::var("SWITCHYARD_CUTS").map_or(36, |text| text.parse().unwrap());

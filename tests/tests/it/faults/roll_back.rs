@@ -319,6 +319,7 @@ async fn rollback_goes_on_during_a_shutdown_for_as_long_as_there_is_time() {
 
 /// After `kill -9` in the middle of a rollback, the former plan gives the former state.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollback_that_is_killed_is_completed_by_the_former_plan() {
     let design = Design::new("killed").await;
     let first = design

@@ -318,6 +318,7 @@ async fn large_plans_go_through_and_a_message_too_large_is_refused() {
 
 /// The contract: a summary that is too large for one message comes in several, and only the last is complete.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_large_summary_comes_in_several_messages() {
     let stage = Stage::set("large-summary").await;
     let long = format!("admission webhook \"a.b\" denied the request: {}", "no ".repeat(2 * 1024));

@@ -138,6 +138,7 @@ fn assert_all(outcome: &Outcome, count: usize, change: Change) {
 /// Each object is the same as with server-side apply by kubectl; deploying again changes nothing; and after the undeploy nothing
 /// is left.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn every_kind_comes_out_as_kubectl_makes_it_stays_when_deployed_again_and_goes() {
     let _cores = heavy().await;
     // There are no controllers to release claims and volumes.

@@ -1,6 +1,8 @@
 //! Admission control of an installation: policies that deny (case 289), and service accounts and priority classes that appear
 //! with a delay (cases 281, 288).
 
+use std::sync::Arc;
+
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -14,7 +16,7 @@ use tokio::time::Instant;
 use crate::{
     design::Design,
     pair::Pair,
-    world::{LIMIT, heavy},
+    world::{LIMIT, SharedPlane},
 };
 
 const ADMISSION: &str = "/apis/admissionregistration.k8s.io/v1";
@@ -175,11 +177,17 @@ fn pod(namespace: &str, account: &str, more: &str) -> String {
     )
 }
 
+/// Returns a cluster whose pods need a service account, and in which no controller creates one.
+async fn without_default_accounts() -> Arc<ControlPlane> {
+    static PLANE: SharedPlane = SharedPlane::new();
+    PLANE.get(ControlPlane::builder().service_accounts().audit()).await
+}
+
 /// Case 288: in a new namespace, the account `default` appears shortly after the first pod.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn pod_waits_for_the_account_that_a_controller_is_about_to_make() {
-    let _cores = heavy().await;
-    let control_plane = ControlPlane::builder().service_accounts().audit().start().await.unwrap();
+    let control_plane = without_default_accounts().await;
     let cluster = control_plane.first();
     let namespace = cluster.namespace_for("account").await.unwrap();
     let design = Design::new().component("pod", ("v1", "Pod"), &[], &pod(&namespace, "default", ""));
@@ -205,9 +213,9 @@ async fn pod_waits_for_the_account_that_a_controller_is_about_to_make() {
 /// Case 281: the objects that a pod names are in the design, without a declared dependency; the order of the writes does not
 /// matter.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn pod_waits_for_the_account_and_the_priority_that_its_design_brings() {
-    let _cores = heavy().await;
-    let control_plane = ControlPlane::builder().service_accounts().start().await.unwrap();
+    let control_plane = without_default_accounts().await;
     let cluster = control_plane.first();
     let namespace = cluster.namespace_for("beside").await.unwrap();
     let design = Design::new()

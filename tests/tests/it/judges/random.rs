@@ -352,7 +352,7 @@ async fn try_one(clusters: &ControlPlane, seed: u64) {
 
 /// S7, S11, S12, S14, S16, S20, S21, D4, D8, D19. A failure names its seed; `SWITCHYARD_SEED` runs only that one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a long randomised test; .ci/run runs it"]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn designs_and_faults_at_random_come_out_as_the_rules_say() {
     let _cores = heavy().await;
     let seeds = match std::env::var("SWITCHYARD_SEED") {

@@ -107,6 +107,7 @@ fn ordinary(namespace: &str) -> Design {
 
 /// Case 327: the base grants the rights that designs need, and no way to those of others.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rights_of_the_base_deploy_ordinary_things_and_give_no_token_shell_or_proxy() {
     let _cores = heavy().await;
     let control_plane = ControlPlane::builder().start().await.unwrap();
@@ -136,6 +137,7 @@ async fn rights_of_the_base_deploy_ordinary_things_and_give_no_token_shell_or_pr
 
 /// Case 327: the overlay for one namespace, including the Lease in that namespace.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rights_of_the_overlay_for_one_namespace_end_with_it() {
     let _cores = heavy().await;
     let control_plane = ControlPlane::builder().start().await.unwrap();

@@ -130,6 +130,7 @@ async fn goes_up_and_down(control_plane: Builder, version: &str) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn recent_version_takes_a_design_up_and_down() {
     goes_up_and_down(ControlPlane::builder(), "v1.3").await;
 }

@@ -34,6 +34,7 @@ fn webhook(name: &str) -> String {
 /// the design can still be undeployed.
 /// can be taken down all the same.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn webhook_for_everything_whose_backend_is_down_does_not_keep_its_design_from_being_taken_down() {
     let _cores = heavy().await;
     let control_plane = ControlPlane::builder().start().await.unwrap();

@@ -38,7 +38,7 @@ fn on_main() -> Draft {
 
 /// `SWITCHYARD_SEED` sets another seed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a long randomised test; .ci/run runs it"]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_that_is_rolled_back_leaves_every_object_as_it_was() {
     let _cores = heavy().await;
     let (first, objects) = (number("SWITCHYARD_SEED", 1), number("SWITCHYARD_PROOF_OBJECTS", OBJECTS));

@@ -76,6 +76,7 @@ async fn repaired_deployment_is_not_judged_by_its_former_failure() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn pod_that_stays_on_an_unwanted_revision_is_named() {
     let world = World::shared().await;
     let namespace = world.cluster().namespace_for("revision").await.unwrap();

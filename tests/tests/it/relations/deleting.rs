@@ -47,6 +47,7 @@ async fn volume_of_a_kept_claim_stays() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn operator_goes_after_its_resource_and_stays_if_that_does_not_go() {
     let case = Case::new("operator").await;
     let widget = with(&case.object("Widget", "one"), "metadata finalizers", json!([FINALIZER]));
@@ -74,6 +75,7 @@ async fn left_over_resource_keeps_workloads_only_in_the_design_that_has_its_crd(
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollback_deletes_a_resource_before_its_operator() {
     let case = Case::new("operator-back").await;
     let widget = with(&case.object("Widget", "one"), "metadata finalizers", json!([FINALIZER]));

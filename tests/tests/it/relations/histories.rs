@@ -52,7 +52,7 @@ struct History<'a> {
 }
 
 #[tokio::test]
-#[ignore = "a long randomised test; .ci/run runs it"]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn pods_keep_what_they_use_and_each_cluster_ends_as_the_summary_says() {
     let _turn = heavy().await;
     let builder = CLUSTERS.iter().fold(ControlPlane::builder(), |builder, name| builder.cluster(name));

@@ -171,6 +171,7 @@ async fn object_that_a_hook_has_deleted_is_created_again_although_it_was_approve
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn name_alone_runs_tests_and_delete_hooks_also_in_a_namespace_of_the_deployment() {
     let mut case = Case::new("hooks-name").await;
     let default_namespace = case.id.clone();

@@ -45,6 +45,7 @@ async fn in_a_meshery_design_a_refused_config_map_withholds_nothing() {
 
 /// Any other webhook is given up after 30 s.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn write_waits_for_a_webhook_of_the_same_manifests() {
     let case = Case::new("own-webhook").await;
     let (service, config) = (case.object("Service", "hook"), case.object("ConfigMap", "checked"));

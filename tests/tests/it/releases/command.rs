@@ -88,6 +88,7 @@ fn options(help: &str) -> BTreeMap<String, Vec<String>> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn exit_codes_and_json_are_as_they_were() {
     for release in since(FIRST) {
         let lines = replay(&user("session").await, &format!("tests/releases/{release}/command.jsonl"), VARYING).await;

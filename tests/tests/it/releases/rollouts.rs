@@ -120,8 +120,9 @@ async fn rollouts_of_a_command_read_as_they_did_and_go_on() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollouts_of_a_server_read_as_they_did_and_go_on() {
-    let Some(postgres) = Postgres::start().await.unwrap() else { return };
+    let Some(postgres) = Postgres::shared().await.unwrap() else { return };
     for release in since(FIRST) {
         let mut scene = Scene::restore(release, "server").await;
         let home = scene.user.folder.path().to_owned();

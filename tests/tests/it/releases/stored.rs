@@ -85,6 +85,7 @@ impl Stored {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn deployment_is_found_by_its_name_and_a_later_run_completes_its_record() {
     for release in RELEASES {
         let stored = Stored::by(release, |name| derived::id(name, "")).await;
@@ -132,6 +133,7 @@ async fn objects_are_migrated_once_and_no_pod_restarts() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn values_are_changed_and_dropped_as_the_dry_run_shows() {
     for release in RELEASES {
         for (data, path) in
@@ -155,6 +157,7 @@ async fn values_are_changed_and_dropped_as_the_dry_run_shows() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollback_of_the_migrating_run_restores_what_it_dropped() {
     for release in RELEASES {
         let mut stored = Stored::by(release, str::to_owned).await;
@@ -168,6 +171,7 @@ async fn rollback_of_the_migrating_run_restores_what_it_dropped() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn objects_are_pruned_and_undeployed_without_a_migration_and_possible_copies_stay() {
     for release in RELEASES {
         let mut stored = Stored::by(release, str::to_owned).await;
@@ -190,6 +194,7 @@ async fn objects_are_pruned_and_undeployed_without_a_migration_and_possible_copi
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn objects_with_the_id_derived_from_the_name_move_to_the_outer_id() {
     for release in RELEASES.into_iter().filter(|it| is_before_format_3(it)) {
         let mut stored = Stored::by(release, |name| derived::id(name, "")).await;
@@ -244,6 +249,7 @@ async fn labels_and_annotations_since_format_3_are_still_written() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn shared_object_passes_to_its_user_and_goes_with_it() {
     for release in since("b525fc5") {
         let cluster = World::shared().await.cluster();

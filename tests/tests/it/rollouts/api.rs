@@ -122,6 +122,7 @@ async fn runs_wait_for_a_place_and_are_counted_and_traced() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn abort_cancels_the_run_in_progress_and_starts_none_that_has_waited() {
     let site = Site::new("abort").await;
     let (client, _planner, executor) = serve(&site, Program::Executor.prepare().arg("--max-runs=1")).await;

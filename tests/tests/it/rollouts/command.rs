@@ -22,6 +22,7 @@ async fn version_that_crashes_after_ten_seconds_never_reaches_the_second_stage()
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn soak_warns_of_a_restart_in_a_pod_whose_owner_cannot_be_read() {
     let site = Site::new("owner").await;
     let owner = "{apiVersion: example.com/v1, kind: PodSet, name: set, uid: '1'}";
@@ -123,6 +124,7 @@ async fn approval_is_void_after_a_change_by_hand_and_pruning_comes_last() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn object_that_was_there_among_many_new_ones_is_restored_and_not_deleted() {
     let site = Site::new("many").await;
     for cluster in ["a", "b"] {
@@ -140,6 +142,7 @@ async fn object_that_was_there_among_many_new_ones_is_restored_and_not_deleted()
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn unreachable_cluster_stops_nothing_within_the_budget() {
     let site = Site::new("down").await;
     site.proxies[1].close();
@@ -160,6 +163,7 @@ async fn unreachable_cluster_stops_nothing_within_the_budget() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_from_another_store_is_overwritten_neither_by_a_later_stage_nor_by_going_back() {
     let site = Site::new("foreign").await;
     site.roll_out(&config_map("one", "2"), &fleet(["", APPROVAL, ""], "onFailure: rollBackAll")).await.ends(6, &[]);
@@ -221,6 +225,7 @@ async fn team_with_one_namespace_soaks_tests_and_rolls_one_stage_back() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn terminal_asks_first_and_again_at_an_approval() {
     let site = Site::new("asks").await;
     let line = site.line(&config_map("one", "1"), &fleet(["", APPROVAL, ""], "").replace("- {name: third", "#"));
@@ -247,6 +252,7 @@ async fn terminal_asks_first_and_again_at_an_approval() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn interrupt_pauses_and_a_killed_command_is_continued_by_the_next() {
     let site = Site::new("killed").await;
     site.deploy(&version("1"), "--context a,b,c").await.ends(0, &[]);

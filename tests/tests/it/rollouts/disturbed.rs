@@ -91,11 +91,13 @@ fn seed() -> u64 {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollout_that_goes_back_ends_as_without_kills() {
     disturb("kills-back", seed()).await;
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollout_that_passes_ends_as_without_kills() {
     disturb("kills-pass", seed() + 1).await;
 }

@@ -220,11 +220,12 @@ async fn history_survives_a_restart_if_there_is_a_store(stage: &mut Stage, store
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn new_runs_are_refused_while_the_database_is_away() {
-    let Some(mut stage) = Stage::set(Store::Postgres, 1, None).await else { return };
+    let Some(mut stage) = Stage::set(Store::OwnPostgres, 1, None).await else { return };
     let (app, url) = (App::new().await, stage.fleet.url());
     let draft = app.chain(2, "1");
-    stage.postgres.as_mut().unwrap().stop().await.unwrap();
+    stage.own_postgres.as_mut().unwrap().stop().await.unwrap();
 
     let mut executor = stage.client().await.executor();
     let (plain, with_id, listed, got) = tokio::join!(
@@ -242,16 +243,17 @@ async fn new_runs_are_refused_while_the_database_is_away() {
     }
     assert!(app.state().await.is_empty());
 
-    stage.postgres.as_mut().unwrap().restart().await.unwrap();
+    stage.own_postgres.as_mut().unwrap().restart().await.unwrap();
     eventually("the store", async || executor.list_runs(ListRunsRequest::default()).await.is_ok()).await;
     assert_eq!(stage.run_at(&url, requested("later"), &draft).await.unwrap().verdict(), Verdict::Succeeded);
     assert_eq!(list(&url, ListRunsRequest::default()).await.0.len(), 1);
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn nothing_is_written_unless_the_first_event_is_stored() {
     let Some(stage) = Stage::set(Store::Postgres, 1, Some(TERM)).await else { return };
-    let (app, postgres) = (App::new().await, stage.postgres.as_ref().unwrap());
+    let (app, postgres) = (App::new().await, stage.database());
     postgres.sql(&stage.url, "ALTER TABLE run_parts ADD CONSTRAINT no_events CHECK (kind <> 'events')").await.unwrap();
     let execution = stage.client().await.open(stage.parts(Start::default(), &app.chain(2, "1"))).await.unwrap();
     eventually("a refused commit", async || stage.logged("accepts no writes") > 0).await;
@@ -266,6 +268,7 @@ async fn nothing_is_written_unless_the_first_event_is_stored() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_that_had_to_wait_for_the_database_keeps_its_claim() {
     let stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
     let (app, url) = (App::new().await, stage.fleet.url());

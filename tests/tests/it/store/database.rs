@@ -25,6 +25,7 @@ fn metric(stage: &Stage, name: &str) -> u64 {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn restore_does_not_revive_an_undeploy_that_was_cancelled() {
     let Some(mut stage) = Stage::set(Store::Postgres, 1, Some(TERM)).await else { return };
     let (app, gate) = (App::new().await, Gate::shut());
@@ -111,8 +112,9 @@ async fn full_database_is_reported_and_outlasted() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn read_only_database_is_reported_without_any_run() {
-    let Some(stage) = Stage::with_flags(Store::Postgres, 1, None, METRICS).await else { return };
+    let Some(stage) = Stage::with_flags(Store::OwnPostgres, 1, None, METRICS).await else { return };
     stage.set_read_only(true).await;
     eventually("the metric to fall", async || metric(&stage, "switchyard_store_up") == 0).await;
     stage.client().await.executor().list_runs(ListRunsRequest::default()).await.unwrap();
@@ -123,8 +125,9 @@ async fn read_only_database_is_reported_without_any_run() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn outages_do_not_use_up_the_takeovers() {
-    let Some(stage) = Stage::set(Store::Postgres, 2, Some(TERM)).await else { return };
+    let Some(stage) = Stage::set(Store::OwnPostgres, 2, Some(TERM)).await else { return };
     let (app, mut gate) = (App::new().await, Gate::shut());
     let (id, _execution) = stage.start_until(&app.chain(2, "1"), "map-1", &gate).await;
     for outage in 1..=4 {
@@ -140,8 +143,9 @@ async fn outages_do_not_use_up_the_takeovers() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn connections_do_not_pile_up_while_commits_wait_for_a_standby() {
-    let Some(stage) = Stage::set(Store::Postgres, 1, None).await else { return };
+    let Some(stage) = Stage::set(Store::OwnPostgres, 1, None).await else { return };
     let (app, url) = (App::new().await, stage.fleet.url());
     stage.database().set("synchronous_standby_names", "away").await.unwrap();
     let retry = async |caller: u32| {
@@ -158,6 +162,7 @@ async fn connections_do_not_pile_up_while_commits_wait_for_a_standby() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_keeps_its_claim_when_connections_fall_silent_and_when_all_writers_wait() {
     let Some(stage) = Stage::set(Store::Relayed, 1, None).await else { return };
     let (app, gate, client) = (App::new().await, Gate::shut(), stage.client().await);
@@ -184,6 +189,7 @@ async fn run_keeps_its_claim_when_connections_fall_silent_and_when_all_writers_w
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn watchers_share_their_reads() {
     const WATCHERS: u32 = 200;
     let Some(mut stage) = Stage::set(Store::Postgres, 2, None).await else { return };

@@ -76,7 +76,7 @@ fn trials(by_default: &[(Disturbance, u64)]) -> Vec<(Disturbance, u64)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a long randomised test; .ci/run runs it"]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn deployment_ends_as_if_it_had_not_been_disturbed() {
     let _cores = heavy().await;
     let Some(mut stage) = Stage::set(Store::Relayed, 3, Some(TERM)).await else { return };
@@ -115,7 +115,7 @@ async fn deployment_ends_as_if_it_had_not_been_disturbed() {
 
 /// With an even seed the disturbance comes before the failure, so that the successor reverts what its predecessor has written.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a long randomised test; .ci/run runs it"]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollback_ends_as_if_it_had_not_been_disturbed() {
     let _cores = heavy().await;
     let Some(mut stage) = Stage::set(Store::Relayed, 3, Some(TERM)).await else { return };
@@ -216,9 +216,9 @@ async fn disturb(
             outcome
         }
         Disturbance::Restart => {
-            stage.postgres.as_mut().unwrap().stop().await.unwrap();
+            stage.own_postgres.as_mut().unwrap().stop().await.unwrap();
             moment.gate.open();
-            stage.postgres.as_mut().unwrap().restart().await.unwrap();
+            stage.own_postgres.as_mut().unwrap().restart().await.unwrap();
             watcher.await
         }
         Disturbance::ReadOnly => {
@@ -255,13 +255,13 @@ async fn disturb(
             watcher.await
         }
         Disturbance::Outage => {
-            stage.postgres.as_mut().unwrap().stop().await.unwrap();
+            stage.own_postgres.as_mut().unwrap().stop().await.unwrap();
             eventually("the claim to expire", async || is_lost(stage)).await;
             let before = writes(stage);
             moment.gate.open();
             eventually("the responses", async || stage.proxies.iter().all(|proxy| proxy.in_flight() == 0)).await;
             assert_eq!(writes(stage), before, "a run starts nothing once its claim has expired");
-            stage.postgres.as_mut().unwrap().restart().await.unwrap();
+            stage.own_postgres.as_mut().unwrap().restart().await.unwrap();
             watcher.await
         }
     };

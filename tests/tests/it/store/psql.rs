@@ -94,6 +94,7 @@ const PASSWORDS: &str =
     "127.0.0.1:*:runs_0:planted\n# note\n*:*:*:other:planted\n127.0.0.1:*:runs_0:app:planted+\\:\\\\\r\n";
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn executor_connects_where_psql_does_and_never_less_safely() {
     let mut servers = Vec::new();
     for _ in 0..2 {

@@ -59,6 +59,7 @@ fn hold_deletion(stage: &Stage, name: &str) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn adapter_call_without_a_result_is_checked_on_the_cluster_and_not_repeated() {
     let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
     let (app, adapter) = (App::new().await, Adapter::prepare().start().await.unwrap());
@@ -103,6 +104,7 @@ async fn adapter_call_that_left_no_trace_is_indeterminate() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn repeated_write_does_not_claim_that_nothing_changed() {
     let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
     let app = App::new().await;
@@ -122,6 +124,7 @@ async fn repeated_write_does_not_claim_that_nothing_changed() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn object_that_the_predecessor_has_deleted_again_is_rolled_back() {
     let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
     let app = App::new().await;
@@ -159,6 +162,7 @@ async fn prune_reports_what_the_predecessor_has_deleted() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn undeploy_keeps_what_an_object_needs_that_the_predecessor_has_kept() {
     let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
     let app = App::new().await;
@@ -181,6 +185,7 @@ async fn undeploy_keeps_what_an_object_needs_that_the_predecessor_has_kept() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn status_from_before_the_write_of_a_predecessor_does_not_count() {
     let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
     let app = App::new().await;

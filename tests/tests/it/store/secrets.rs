@@ -49,7 +49,7 @@ async fn plant(store: Store) {
 }
 
 async fn search(stage: &Stage, run_id: &str) {
-    let stored = match &stage.postgres {
+    let stored = match stage.postgres() {
         Some(postgres) => postgres.dump(&stage.url).await.unwrap(),
         None => {
             let files = std::fs::read_dir(stage.folder.path()).unwrap();

@@ -28,8 +28,11 @@ pub(super) const TERM: u64 = 10;
 pub(super) enum Store {
     None,
     Sqlite,
+    /// A database on the PostgreSQL server that all tests share.
     Postgres,
-    /// PostgreSQL behind a relay.
+    /// A server for this test, which may stop it or change its settings.
+    OwnPostgres,
+    /// Such a server behind a relay.
     Relayed,
 }
 
@@ -37,7 +40,8 @@ pub(super) struct Stage {
     pub(super) fleet: Fleet,
     /// The proxies before east and west.
     pub(super) proxies: [Proxy; 2],
-    pub(super) postgres: Option<Postgres>,
+    pub(super) own_postgres: Option<Postgres>,
+    shared_postgres: Option<&'static Postgres>,
     pub(super) relay: Option<Relay>,
     /// The store's URL.
     pub(super) url: String,
@@ -55,18 +59,20 @@ impl Stage {
     pub(super) async fn with_flags(store: Store, executors: usize, term: Option<u64>, flags: &[&str]) -> Option<Self> {
         let [east, west] = clusters().await;
         let (folder, key) = (Folder::new("store").unwrap(), KeyFile::random().unwrap());
-        let mut postgres = if matches!(store, Store::Postgres | Store::Relayed) {
-            Some(Postgres::start().await.unwrap()?)
-        } else {
-            None
-        };
-        let relay = match &mut postgres {
+        let mut own_postgres = None;
+        let mut shared_postgres = None;
+        match store {
+            Store::None | Store::Sqlite => {}
+            Store::Postgres => shared_postgres = Some(Postgres::shared().await.unwrap()?),
+            Store::OwnPostgres | Store::Relayed => own_postgres = Some(Postgres::start().await.unwrap()?),
+        }
+        let relay = match &mut own_postgres {
             Some(postgres) if store == Store::Relayed => {
                 Some(Relay::before(postgres.listen().await.unwrap()).await.unwrap())
             }
             _ => None,
         };
-        let url = match &postgres {
+        let url = match own_postgres.as_ref().or(shared_postgres) {
             Some(postgres) => postgres.database().await.unwrap(),
             None => format!("sqlite://{}/runs.db", folder.path().display()),
         };
@@ -78,7 +84,7 @@ impl Stage {
         }
         let fleet = Fleet::start(executors, flags.iter().fold(executor, Preparation::arg)).await.unwrap();
         let proxies = [Proxy::before(east).await.unwrap(), Proxy::before(west).await.unwrap()];
-        Some(Self { fleet, proxies, postgres, relay, url, folder, _key: key })
+        Some(Self { fleet, proxies, own_postgres, shared_postgres, relay, url, folder, _key: key })
     }
 
     /// Connects through the balancer.
@@ -142,8 +148,12 @@ impl Stage {
         get(&self.fleet.url(), run_id).await.unwrap()
     }
 
+    pub(super) fn postgres(&self) -> Option<&Postgres> {
+        self.own_postgres.as_ref().or(self.shared_postgres)
+    }
+
     pub(super) fn database(&self) -> &Postgres {
-        self.postgres.as_ref().unwrap()
+        self.postgres().unwrap()
     }
 
     pub(super) async fn sql(&self, sql: &str) -> String {

@@ -27,6 +27,7 @@ pub(super) async fn stored(stage: &Stage, run_id: &str, component: &str) {
 
 /// The only test that waits for the real claim and the real Lease to expire.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn restarted_executor_continues_its_run_with_default_settings() {
     let mut stage = Stage::set(Store::Sqlite, 1, None).await.unwrap();
     let app = App::new().await;
@@ -116,6 +117,7 @@ async fn rollback_is_continued_even_if_the_run_stops_without_its_caller() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn successor_rolls_back_the_cluster_that_it_reaches() {
     let mut stage = Stage::set(Store::Sqlite, 2, Some(TERM)).await.unwrap();
     let app = App::new().await;
@@ -140,6 +142,7 @@ async fn successor_rolls_back_the_cluster_that_it_reaches() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_that_rolls_back_on_cancel_is_rolled_back_when_its_owner_is_lost() {
     let mut stage = Stage::set(Store::Sqlite, 2, Some(TERM)).await.unwrap();
     let app = App::new().await;
@@ -159,6 +162,7 @@ async fn run_that_rolls_back_on_cancel_is_rolled_back_when_its_owner_is_lost() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn undeploy_is_continued_and_reports_what_either_owner_has_removed() {
     let mut stage = Stage::set(Store::Sqlite, 2, Some(TERM)).await.unwrap();
     let app = App::new().await;
@@ -176,6 +180,7 @@ async fn undeploy_is_continued_and_reports_what_either_owner_has_removed() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn cancel_of_a_run_without_an_owner_reaches_its_successor() {
     let mut stage = Stage::set(Store::Sqlite, 2, Some(TERM)).await.unwrap();
     let app = App::new().await;
@@ -198,10 +203,10 @@ async fn cancel_of_a_run_without_an_owner_reaches_its_successor() {
 
 #[tokio::test]
 async fn run_goes_on_across_a_restart_of_the_database() {
-    let Some(mut stage) = Stage::set(Store::Postgres, 2, None).await else { return };
+    let Some(mut stage) = Stage::set(Store::OwnPostgres, 2, None).await else { return };
     let (app, gate) = (App::new().await, Gate::shut());
     let (id, execution) = stage.start_until(&app.chain(4, "1"), "map-1", &gate).await;
-    let postgres = stage.postgres.as_mut().unwrap();
+    let postgres = stage.own_postgres.as_mut().unwrap();
     postgres.stop().await.unwrap();
     gate.open();
     postgres.restart().await.unwrap();
@@ -241,6 +246,7 @@ async fn draining_executor_hands_its_run_over() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_fails_when_it_loses_its_owner_after_three_takeovers() {
     let Some(mut stage) = Stage::set(Store::Postgres, 2, Some(TERM)).await else { return };
     let app = App::new().await;
@@ -262,6 +268,7 @@ async fn run_fails_when_it_loses_its_owner_after_three_takeovers() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_that_has_lost_too_many_executors_is_still_rolled_back() {
     let Some(mut stage) = Stage::set(Store::Postgres, 2, Some(TERM)).await else { return };
     let app = App::new().await;
@@ -280,6 +287,7 @@ async fn run_that_has_lost_too_many_executors_is_still_rolled_back() {
 
 /// Most of the timeout passes while no executor runs. The successor reports a wait every 5 s, so a new timeout would show.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn step_keeps_its_deadline_across_a_handover() {
     let mut stage = Stage::set(Store::Sqlite, 1, None).await.unwrap();
     let app = App::new().await;
@@ -321,6 +329,7 @@ async fn run_goes_on_in_a_drain_and_is_cancelled_through_another_executor() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_is_not_continued_after_another_run_of_its_design() {
     let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
     let app = App::new().await;
@@ -343,11 +352,13 @@ async fn run_is_not_continued_after_another_run_of_its_design() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn without_leases_the_store_shows_that_another_run_came_in_between() {
     is_overtaken(Stage::with_flags(Store::Sqlite, 2, None, &["--run-lock=process"]).await.unwrap()).await;
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn without_the_right_to_leases_the_store_shows_that_another_run_came_in_between() {
     let stage = Stage::set(Store::Sqlite, 2, None).await.unwrap();
     stage.proxies[0].add(Rule::any("/leases", Fault::Answer(Canned::status(403))));
@@ -377,6 +388,7 @@ async fn is_overtaken(mut stage: Stage) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn cancel_while_the_successor_waits_for_the_lease_comes_before_any_write() {
     let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
     let (app, gate) = (App::new().await, Gate::shut());
@@ -394,6 +406,7 @@ async fn cancel_while_the_successor_waits_for_the_lease_comes_before_any_write()
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn successor_holds_the_run_to_what_its_caller_has_observed() {
     let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
     let app = App::new().await;

@@ -80,6 +80,7 @@ fn faults() -> BTreeMap<String, Fault> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn failed_write_is_found_with_component_cluster_and_cause() {
     let faults = faults();
     assert!(faults.len() >= 18, "{:?}", faults.keys());
