@@ -140,7 +140,8 @@ async fn rollouts_of_a_server_read_as_they_did_and_go_on() {
         let executor = Program::Executor.prepare().env("SWITCHYARD_STORE", to_serve).arg("--retention=100years");
         let executor = executor.arg("--store-key-file").arg(key).arg("--kubeconfig").arg(home.join(".kube/config"));
         let executor = executor.start_serving().await.unwrap();
-        scene.user = User::new("");
+        // Dropping the first user would remove the kubeconfig and the key while the executor needs them.
+        let _owner_of_the_files = std::mem::replace(&mut scene.user, User::new(""));
         scene.user.set("SWITCHYARD_EXECUTOR", &executor.url());
         scene.assert_goes_on("watch").await;
     }
