@@ -136,12 +136,12 @@ fn trivial() -> v1::PlanRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_request_of_the_first_half_takes_more_than_its_size_allows() {
+async fn no_request_at_an_even_position_takes_more_than_its_size_allows() {
     try_requests_from(0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_request_of_the_second_half_takes_more_than_its_size_allows() {
+async fn no_request_at_an_odd_position_takes_more_than_its_size_allows() {
     try_requests_from(1).await;
 }
 
