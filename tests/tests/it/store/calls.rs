@@ -253,7 +253,8 @@ async fn new_runs_are_refused_while_the_database_is_away() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn nothing_is_written_unless_the_first_event_is_stored() {
     let Some(stage) = Stage::set(Store::Postgres, 1, Some(TERM)).await else { return };
-    let (app, postgres) = (App::new().await, stage.database());
+    let app = App::new().await;
+    let postgres = stage.database();
     postgres.sql(&stage.url, "ALTER TABLE run_parts ADD CONSTRAINT no_events CHECK (kind <> 'events')").await.unwrap();
     let execution = stage.client().await.open(stage.parts(Start::default(), &app.chain(2, "1"))).await.unwrap();
     eventually("a refused commit", async || stage.logged("accepts no writes") > 0).await;
