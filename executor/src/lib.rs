@@ -5,6 +5,7 @@
 
 mod actions;
 mod api;
+mod backoff;
 mod clients;
 mod engine;
 mod in_use;

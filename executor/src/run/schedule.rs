@@ -30,6 +30,7 @@ use std::{
 };
 
 use self::phases::Phases;
+use crate::backoff::Backoff;
 use crate::plan::{
     Mode,
     outcome::{Patience, Standing, UnitOutcome},
@@ -797,7 +798,8 @@ fn shortest_attempt(timeout: Duration) -> Duration {
 /// a quarter, so that steps which were refused together do not come back together.
 /// The addition is computed from step and attempt, so that a run can be reproduced.
 fn backoff(step: StepIx, attempts: u32) -> Duration {
-    let base = Duration::from_millis(100 << attempts.saturating_sub(1).min(6)).min(Duration::from_secs(5));
+    const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
+    let base = BACKOFF.after(attempts.saturating_sub(1)).pause();
     let spread =
         (usize::from(step) as u32).wrapping_mul(2_654_435_761).wrapping_add(attempts.wrapping_mul(40_503)) >> 24;
     base + base * spread / 1024

@@ -8,6 +8,7 @@ use tokio::time::{Duration, Instant, sleep};
 
 use super::{Key, identity::version};
 use crate::{
+    backoff::Backoff,
     clients::helm::{self, Bounds, Call, Folder, Helm, archive},
     mask::Secrets,
     policy::responses::{
@@ -19,10 +20,10 @@ use crate::{
 /// Memory limit for a fetch, in bytes. Helm buffers the whole download, so this also ends an endless one (case 106).
 const MEMORY: u64 = 512 * 1024 * 1024;
 
-/// Pause before the first retry if the host is busy. It is doubled for each further retry.
-const PAUSE: Duration = Duration::from_millis(500);
-/// Longest pause. After that the fetch fails.
-const LONGEST_PAUSE: Duration = Duration::from_secs(4);
+/// Pauses before the retries if the host is busy.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(4));
+/// Number of these retries. After that the fetch fails.
+const RETRIES: u32 = 4;
 
 /// Reports whether the host answered that it is busy, so that a retry may succeed (case 350).
 fn is_busy(error: &helm::Error) -> bool {
@@ -56,13 +57,14 @@ pub(super) async fn fetch(helm: &Helm, key: &Key, bounds: Bounds<'_>) -> Result<
     arguments.push(format!("--destination={}", destination.display()));
     let about = helm::About { chart: &shown, ..Default::default() };
     let call = Call { command: "pull", arguments, waits: false, files, memory: MEMORY, about };
-    let mut pause = PAUSE;
+    let mut retries = 0;
     while let Err(error) = helm.call(&call, bounds).await {
-        if !is_busy(&error) || pause > LONGEST_PAUSE || Instant::now() + pause >= bounds.deadline {
+        let pause = BACKOFF.after(retries).pause();
+        if !is_busy(&error) || retries == RETRIES || Instant::now() + pause >= bounds.deadline {
             return Err(unfetchable(error));
         }
         bounds.stop.run_until_cancelled(sleep(pause)).await;
-        pause *= 2;
+        retries += 1;
     }
     // The check unpacks the archive, which would block the runtime.
     let checked = tokio::task::spawn_blocking(move || {

@@ -20,6 +20,7 @@ use super::{
     owners,
 };
 use crate::{
+    backoff::Backoff,
     kubernetes::client::discovery::Resource,
     policy::{
         deletion::{Content, Contents, Live},
@@ -38,8 +39,7 @@ const COLLECTION: Duration = Duration::from_secs(10);
 /// Maximum number of failed attempts in a row. Between discovery and list a kind may be removed, or a server may restart.
 const FAILED_LOOKS: u32 = 4;
 /// Pauses between attempts.
-const FIRST_PAUSE: Duration = Duration::from_millis(250);
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(2));
 
 /// Says which objects may be deleted with their Namespace or CRD.
 #[derive(Clone, Copy)]
@@ -171,12 +171,13 @@ pub(crate) async fn of_definitions(
 /// Lists the objects again after a failure, and as long as the garbage collector is about to remove all that were found.
 async fn settled<F: Future<Output = Result<Foreign, String>>>(look: impl Fn() -> F, deadline: Instant) -> F::Output {
     let collected = deadline.min(Instant::now() + COLLECTION);
-    let (mut pause, mut failed) = (FIRST_PAUSE, 0);
+    let mut backoff = BACKOFF;
+    let mut failed = 0;
     let mut uncollected = None;
     loop {
         let seen = look().await;
         failed = if seen.is_err() { failed + 1 } else { 0 };
-        let next = Instant::now() + pause;
+        let next = Instant::now() + backoff.pause();
         let may_change = match &seen {
             Ok(foreign) => foreign.orphaned && next < collected,
             Err(_) => failed < FAILED_LOOKS && next < deadline,
@@ -187,7 +188,7 @@ async fn settled<F: Future<Output = Result<Foreign, String>>>(look: impl Fn() ->
         }
         uncollected = seen.ok().or(uncollected);
         sleep_until(next).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        backoff.grow();
     }
 }
 

@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Cluster;
 use crate::{
+    backoff::Backoff,
     kubernetes::client::{Target, discovery},
     mask::Unmasked,
     policy::responses::{
@@ -23,8 +24,7 @@ use crate::{
 };
 
 /// Pauses between reads. Most definitions are served within 100 ms.
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 /// Size in bytes from which discovery is polled before a definition is read. Reading half a megabyte costs an API server 100 ms of
 /// CPU time, which it needs to establish the definition.
 const LARGE: usize = 32 * 1024;
@@ -111,7 +111,7 @@ async fn until_served(
     if manifest.len() >= LARGE {
         until_discovered(cluster, manifest, deadline).await;
     }
-    let mut pause = FIRST_PAUSE;
+    let mut backoff = BACKOFF;
     let mut not_yet = String::new();
     loop {
         let request = Request::get(&path).body(Body::empty());
@@ -131,7 +131,7 @@ async fn until_served(
                 }
             }
         };
-        let next = Instant::now() + pause;
+        let next = Instant::now() + backoff.pause();
         if next >= deadline {
             return Err(Failure::new(
                 Reason::DefinitionNotServed,
@@ -143,7 +143,7 @@ async fn until_served(
             ));
         }
         sleep_until(next).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        backoff.grow();
     }
 }
 

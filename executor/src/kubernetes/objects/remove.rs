@@ -22,6 +22,7 @@ use super::{
     object::{self, Found, METADATA_ONLY},
 };
 use crate::{
+    backoff::Backoff,
     kubernetes::client::{
         discovery::{Absence, Resource},
         warnings,
@@ -39,8 +40,7 @@ use crate::{
 };
 
 /// Pauses between reads of an object that is being deleted, if its deletion is not watched.
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 /// Time between reads if it is watched. They find what a watch misses that is silently interrupted.
 const BETWEEN_CHECKS: Duration = Duration::from_secs(10);
 /// Number of times that an object is checked and deleted again, if it keeps changing in between.
@@ -450,8 +450,8 @@ async fn until_gone(
     let watch = |version: &str| cluster.deletions.end_of(cluster, subject, what.resource, uid, version);
     let mut end = version.and_then(|version| watch(&version));
     // Leaves time to read why the object still exists.
-    let last_check = deadline - LONGEST_PAUSE.min(deadline.saturating_duration_since(began) / 4);
-    let mut pause = FIRST_PAUSE;
+    let last_check = deadline - BACKOFF.longest().min(deadline.saturating_duration_since(began) / 4);
+    let mut backoff = BACKOFF;
     loop {
         if let Some(wait) = &mut end
             && !std::mem::take(&mut wait.may_be_missed)
@@ -483,7 +483,7 @@ async fn until_gone(
             }
         };
         let now = Instant::now();
-        let is_last = if end.is_some() { now >= last_check } else { now + pause >= deadline };
+        let is_last = if end.is_some() { now >= last_check } else { now + backoff.pause() >= deadline };
         if is_last {
             let after = began.elapsed();
             return Err(match why {
@@ -498,8 +498,8 @@ async fn until_gone(
             });
         }
         if end.is_none() {
-            sleep_until(now + pause).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            sleep_until(now + backoff.pause()).await;
+            backoff.grow();
         }
     }
 }
