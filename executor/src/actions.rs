@@ -88,7 +88,7 @@ impl Site {
     /// Returns the kubeconfig for a call of an adapter, with the current credential. If there is none, that from the start of the
     /// run may still be valid.
     pub(crate) async fn for_adapter_call(&self) -> String {
-        self.cluster.way().kubeconfig(Reader::Adapter).await.unwrap_or_else(|_| self.for_adapters.clone())
+        self.cluster.cluster_config().kubeconfig(Reader::Adapter).await.unwrap_or_else(|_| self.for_adapters.clone())
     }
 }
 

@@ -1,11 +1,11 @@
 //! The life of a run, without a call. A plan is accepted ([`intake`]), and its [`request`] joins a run or [`start`]s one: the
 //! clusters are checked ([`preflight`]) and locked ([`locks`]), and the run becomes a [`task`] of its own. [`runs`] holds it for
-//! those who watch it ([`feed`]), look it up or cancel it ([`queries`]).
+//! those who watch it ([`feed`]), look it up or cancel it ([`queries`]), if they have one of the [`permits`].
 //!
 //! Clusters keep a [`record`] of each run, which [`deployments`] reads.
 //!
-//! With a store ([`history`]), executors hold [`claims`] on their runs, and a run can change hands ([`takeover`]). One poll
-//! ([`upkeep`]) serves all who read the runs of other executors ([`tail`]). [`rollouts`] start runs of their own ([`child`]).
+//! With a store ([`history`]), executors hold [`claims`] on their runs, and a run can change hands ([`takeover`]). One [`poll`]
+//! serves all who wait at the [`tail`] of a [`stored_run`] or a rollout. [`rollouts`] start runs of their own ([`child`]).
 
 pub(crate) mod callers;
 mod child;
@@ -18,6 +18,8 @@ pub(crate) mod intake;
 mod locks;
 mod log;
 mod permissions;
+pub(crate) mod permits;
+mod poll;
 pub(crate) mod preflight;
 mod queries;
 mod record;
@@ -26,6 +28,7 @@ pub(crate) mod rollouts;
 pub(crate) mod runs;
 mod start;
 mod state;
+mod stored_run;
 mod tail;
 mod takeover;
 mod task;
@@ -35,7 +38,6 @@ use std::sync::Arc;
 
 pub(crate) use self::{
     error::{Error, record_refusal},
-    queries::Action,
     state::{Config, Engine},
 };
 

@@ -45,6 +45,14 @@ impl<K: Ord, V> InUse<K, V> {
         self.values().values().filter_map(Weak::upgrade).collect()
     }
 
+    /// Returns the values in use, each with its key.
+    pub(crate) fn entries(&self) -> Vec<(K, Arc<V>)>
+    where
+        K: Clone,
+    {
+        self.values().iter().filter_map(|(key, value)| Some((key.clone(), value.upgrade()?))).collect()
+    }
+
     fn values(&self) -> MutexGuard<'_, BTreeMap<K, Weak<V>>> {
         self.values.lock().expect("nothing panics while it holds the lock")
     }

@@ -1,11 +1,12 @@
 //! What a rollout does next. Pure: a person's [`Order`] or a task's [`Report`] goes in with the time, and entries of its log come out.
 //!
-//! The [`state`] is the sum of these entries, so any executor can go on from the log. The commands are part of it: a cluster with a
-//! task asks for the work that its state names.
+//! The [`state`] is the sum of these entries, so any executor can go on from the log. The state also says what there is to do: the
+//! state of a cluster names the [`Purpose`] of its task.
 
 mod advance;
 mod orders;
 pub(crate) mod outcome;
+mod purpose;
 mod reports;
 pub(crate) mod soak;
 pub(crate) mod state;
@@ -14,6 +15,7 @@ mod tests;
 
 pub(crate) use self::{
     orders::Order,
+    purpose::Purpose,
     reports::Report,
     state::{Entry, Machine},
 };

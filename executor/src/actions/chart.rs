@@ -35,7 +35,7 @@ use crate::{
     clients::helm::{Bounds, Helm, Places},
     kubernetes::{
         locks::Locking,
-        objects::{Cluster, contents::Everywhere},
+        objects::{Cluster, contents::DefaultObjects},
     },
     mask::OfDesign,
     plan::{
@@ -49,7 +49,7 @@ use crate::{
             classify,
             failure::{Failure, Reason},
         },
-        resume::Earlier,
+        resume::ResumeState,
     },
     telemetry::{attributes, errors},
 };
@@ -92,7 +92,7 @@ pub(crate) struct Charts {
     results: Once<Key, Need>,
     secrets: Arc<OfDesign>,
     /// Objects that controllers create in every namespace.
-    everywhere: Arc<Everywhere>,
+    default_objects: Arc<DefaultObjects>,
     /// None if other executors are not excluded.
     locking: Option<Locking>,
     state: Arc<State>,
@@ -193,7 +193,7 @@ impl Key {
 impl Charts {
     /// Returns the charts of a run, with the results that its earlier owners have recorded. Does no work yet.
     pub(crate) fn new(direct: &Direct, (helm, caller): (Arc<Helm>, &str), locking: Option<Locking>) -> Self {
-        let Context { plan, sites, secrets, everywhere, state, earlier, .. } = &direct.cx;
+        let Context { plan, sites, secrets, default_objects, state, earlier, .. } = &direct.cx;
         let mut left = BTreeMap::<_, BTreeSet<_>>::new();
         let mut namespaces = BTreeMap::<_, BTreeSet<_>>::new();
         let mut values = BTreeMap::<_, Vec<StepIx>>::new();
@@ -225,7 +225,7 @@ impl Charts {
             plan: plan.clone(),
             sites: sites.clone(),
             secrets: secrets.clone(),
-            everywhere: everywhere.clone(),
+            default_objects: default_objects.clone(),
             state: state.clone(),
             helm,
             locking,
@@ -235,7 +235,7 @@ impl Charts {
     }
 
     /// Takes over the results that earlier owners of the run have recorded, so that their work is not repeated.
-    fn resume(&self, earlier: &Earlier) {
+    fn resume(&self, earlier: &ResumeState) {
         for (&(step, target), results) in &earlier.charts {
             let needs = results.iter().filter_map(|it| Need::recorded(&self.plan, it));
             for (key, need) in keys(&self.plan, step, target).iter().zip(needs) {
@@ -348,9 +348,11 @@ impl Charts {
             let place = self.places.take(key.cluster).await;
             // After the wait, during which a credential may expire.
             let kubeconfig =
-                cluster.way().kubeconfig(crate::kubernetes::client::access::Reader::Helm).await.map_err(|why| {
-                    Failure::new(Reason::ChartFailed, format!("helm cannot access cluster {}: {why}", cluster.name))
-                })?;
+                cluster.cluster_config().kubeconfig(crate::kubernetes::client::access::Reader::Helm).await.map_err(
+                    |why| {
+                        Failure::new(Reason::ChartFailed, format!("helm cannot access cluster {}: {why}", cluster.name))
+                    },
+                )?;
             Ok(((alone, place), kubeconfig))
         };
         let stopped = || {

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::{Order, Site, manifests::Manifests};
 use crate::{
-    kubernetes::objects::{Cluster, contents::Everywhere},
+    kubernetes::objects::{Cluster, contents::DefaultObjects},
     mask::{OfDesign, Secrets},
     plan::{
         self, Plan, Work,
@@ -29,7 +29,7 @@ use crate::{
             classify::{self, Provided, Provider, ProviderState, Referred, Subject, Verdict},
             failure::{Failure, Reason},
         },
-        resume::{Earlier, Recorder},
+        resume::{Recorder, ResumeState},
     },
 };
 
@@ -41,12 +41,12 @@ pub(crate) struct Context {
     pub(super) manager: String,
     pub(super) secrets: Arc<OfDesign>,
     /// Objects that controllers create in every namespace.
-    pub(super) everywhere: Arc<Everywhere>,
+    pub(super) default_objects: Arc<DefaultObjects>,
     pub(super) manifests: Manifests,
     /// What decisions about deletions are based on.
     pub(super) state: Arc<State>,
     /// The record of the run's earlier owners.
-    pub(super) earlier: Arc<Earlier>,
+    pub(super) earlier: Arc<ResumeState>,
     pub(super) recorder: Recorder,
     /// When each object was changed, in a run that waits for readiness; `None` for one that was as planned.
     pub(super) changed: Mutex<HashMap<(StepIx, ClusterIx), Option<Instant>>>,
@@ -58,7 +58,7 @@ impl Context {
         plan: Arc<Plan>,
         sites: Arc<Clusters<Site>>,
         secrets: Arc<OfDesign>,
-        everywhere: Arc<Everywhere>,
+        default_objects: Arc<DefaultObjects>,
     ) -> Self {
         Self {
             manager: ownership::manager(&plan.design.id),
@@ -71,7 +71,7 @@ impl Context {
             plan,
             sites,
             secrets,
-            everywhere,
+            default_objects,
         }
     }
 

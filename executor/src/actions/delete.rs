@@ -16,7 +16,7 @@ use crate::{
     plan::target::{ClusterIx, StepIx},
     policy::{
         responses::classify::{self, Verdict},
-        resume::Earlier,
+        resume::ResumeState,
     },
 };
 
@@ -62,7 +62,7 @@ pub(super) async fn dry_run(task: &Task<'_>) -> Attempt {
 }
 
 /// Returns the uid that a step's object had before an earlier owner of the run began to undeploy.
-pub(super) fn uid_before(earlier: &Earlier, (step, at): (StepIx, ClusterIx)) -> Option<&String> {
+pub(super) fn uid_before(earlier: &ResumeState, (step, at): (StepIx, ClusterIx)) -> Option<&String> {
     earlier.listed.get(&at)?.uids.get(&step.0)
 }
 

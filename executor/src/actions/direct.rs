@@ -33,7 +33,7 @@ use crate::{
     policy::{
         fields::Policy,
         responses::classify::{self, Subject, Verdict},
-        resume::{Earlier, Recorder},
+        resume::{Recorder, ResumeState},
     },
 };
 
@@ -72,7 +72,7 @@ impl Direct {
     }
 
     /// Continues from what earlier owners of the run have recorded, and records what a successor needs.
-    pub(crate) fn resume(&mut self, earlier: Arc<Earlier>, recorder: Recorder) {
+    pub(crate) fn resume(&mut self, earlier: Arc<ResumeState>, recorder: Recorder) {
         self.cx.state.resume(&earlier, recorder.clone());
         self.expected.resume(&earlier, &recorder);
         self.hooks.resume(&earlier);

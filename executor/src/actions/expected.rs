@@ -23,7 +23,7 @@ use crate::{
             classify::{self, Verdict},
             failure::{Failure, Reason},
         },
-        resume::{Checkpoint, Earlier, Recorder, checkpoint},
+        resume::{Checkpoint, Recorder, ResumeState, checkpoint},
     },
 };
 
@@ -69,7 +69,7 @@ impl Expectations {
     }
 
     /// Records the expectations for a successor, and adds those that an earlier owner of the run has recorded.
-    pub(super) fn resume(&mut self, earlier: &Earlier, recorder: &Recorder) {
+    pub(super) fn resume(&mut self, earlier: &ResumeState, recorder: &Recorder) {
         for (&(step, cluster), uid) in &self.0 {
             let expected = || checkpoint::Expected { step: step.0, cluster: cluster.0.into(), uid: uid.clone() };
             recorder.note(|| Checkpoint::Expected(expected()));

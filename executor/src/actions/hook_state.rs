@@ -13,7 +13,7 @@ use crate::{
     policy::{
         hooks::{Decision, Record},
         responses::failure::Failure,
-        resume::Earlier,
+        resume::ResumeState,
     },
 };
 
@@ -63,7 +63,7 @@ impl Hooks {
     }
 
     /// Continues from what earlier owners of the run have decided and done.
-    pub(super) fn resume(&mut self, earlier: &Earlier) {
+    pub(super) fn resume(&mut self, earlier: &ResumeState) {
         for (&at, hooks) in &earlier.hooks {
             let decision = hooks.occasion.try_into().ok().zip(hooks.cause.try_into().ok());
             let decision = decision.map(|(occasion, cause)| Decision { occasion, cause });

@@ -30,9 +30,9 @@ use crate::{
     },
 };
 
-/// The hooks of a run on one cluster.
+/// Runs the hooks of a run on one cluster.
 #[derive(Clone, Copy)]
-pub(super) struct There<'a> {
+pub(super) struct HookRunner<'a> {
     direct: &'a Direct,
     plan: &'a Plan,
     at: ClusterIx,
@@ -40,8 +40,8 @@ pub(super) struct There<'a> {
 }
 
 impl Direct {
-    pub(super) fn hooks_on(&self, at: ClusterIx) -> There<'_> {
-        There { direct: self, plan: &self.cx.plan, at, state: &self.hooks.clusters[at] }
+    pub(super) fn hooks_on(&self, at: ClusterIx) -> HookRunner<'_> {
+        HookRunner { direct: self, plan: &self.cx.plan, at, state: &self.hooks.clusters[at] }
     }
 
     /// Ends the work on hooks, and records what the next run needs. Returns warnings. `none_left` states that the design has no
@@ -52,7 +52,7 @@ impl Direct {
     }
 }
 
-impl<'a> There<'a> {
+impl<'a> HookRunner<'a> {
     fn deadline(self) -> Instant {
         Instant::now() + self.plan.time_on_cluster() / 2
     }
@@ -115,7 +115,7 @@ impl<'a> There<'a> {
                 let (id, is_repeated) =
                     (&self.plan.steps[order.step].id, decision.occasion == Occasion::RepeatedInstall);
                 let run =
-                    Run { there: self, hook, id, event, because, is_repeated, order: Some(order), stop: &order.stop };
+                    Run { runner: self, hook, id, event, because, is_repeated, order: Some(order), stop: &order.stop };
                 Box::pin(run.attempt()).await
             }
         };

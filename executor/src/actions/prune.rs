@@ -324,7 +324,7 @@ impl<'a> Prune<'a> {
             resource: &found.kind.resource,
             judge: self.cx.judge(at, None),
             manifest: b"{}",
-            everywhere: &self.cx.everywhere,
+            default_objects: &self.cx.default_objects,
             attempt: 1,
             lost_before: false,
             first_seen: &OnceLock::from(uid.clone()),

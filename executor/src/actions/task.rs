@@ -228,7 +228,7 @@ impl<'a> Task<'a> {
             resource: &self.resource,
             judge: self.cx.judge(self.at, Some(self.order.step)),
             manifest: &self.object.manifest,
-            everywhere: &self.cx.everywhere,
+            default_objects: &self.cx.default_objects,
             attempt: self.order.attempt,
             lost_before: self.order.lost_since.is_some(),
             first_seen,

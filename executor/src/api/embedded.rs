@@ -131,7 +131,7 @@ impl Embedded {
         let user = if interactive { User::AtTerminal } else { User::Local };
         let access = Access::of_user(kubeconfig.as_deref(), user)
             .map_err(|error| program::Error::usage(format!("{}: {error}", kubeconfig.unwrap_or_default().display())))?;
-        let everywhere =
+        let default_objects =
             config::IN_EVERY_NAMESPACE.split(',').map(|object| object.parse().expect("the default is valid"));
         let engine = engine::open(engine::Config {
             access,
@@ -139,7 +139,7 @@ impl Embedded {
             adapter_allow,
             helm: config::helm(helm)?,
             rules: config::health_rules(health_rules.as_deref())?,
-            everywhere: everywhere.collect(),
+            default_objects: default_objects.collect(),
             lock_namespace: (run_lock == RunLock::Lease).then_some(lock_namespace),
             max_runs: config::MAX_RUNS.into(),
             max_in_flight: None,
@@ -222,11 +222,9 @@ impl Embedded {
         self.engine.shutdown.drain();
         self.engine.tasks.close();
         self.engine.tasks.wait().await;
-        if let Some(history) = &self.engine.history {
-            // In a task without a span: SQLite's threads would hold the caller's span beyond the export of its trace.
-            let store = history.store.clone();
-            tokio::spawn(async move { store.close().await }).await.ok();
-        }
+        // In a task without a span: SQLite's threads would hold the caller's span beyond the export of its trace.
+        let engine = self.engine.clone();
+        tokio::spawn(async move { engine.close_store().await }).await.ok();
     }
 }
 

@@ -130,8 +130,9 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
     let rules = config::health_rules(health_rules.as_deref())?;
     let url = store.as_ref().map(|url| url.0.as_str());
     let mut history = config::history(url, store_key_file.as_deref(), retention, Role::Server).await?;
-    history.iter_mut().for_each(|history| history.restored_at = restored_at);
-    let store = history.as_ref().map(|history| history.store.clone());
+    if let Some(history) = &mut history {
+        history.restored_at = restored_at;
+    }
     // Failing to remove old folders must not prevent the start.
     tokio::task::spawn_blocking(helm::sweep).await.ok();
     for trouble in access.problems() {
@@ -144,7 +145,7 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
         adapter_allow,
         helm,
         rules,
-        everywhere: in_every_namespace.into_iter().collect(),
+        default_objects: in_every_namespace.into_iter().collect(),
         lock_namespace: (run_lock == RunLock::Lease).then_some(namespace),
         max_runs: max_runs.into(),
         max_in_flight: max_in_flight.map(usize::from),
@@ -162,12 +163,10 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
     let tasks = engine.tasks.clone();
     let server = server.add(grpc::Deployments::server(engine.clone(), serve.max_message_bytes()));
     let server = server.add(grpc::Rollouts::server(engine.clone(), limits.clone()));
-    let service = grpc::Executor::server(engine, Arc::default(), limits, tasks.clone());
+    let service = grpc::Executor::server(engine.clone(), Arc::default(), limits, tasks.clone());
     let server = ABOUT_RUNS.into_iter().fold(server, Server::to_the_end);
     let drained = server.add(service).parent_in_first_message(EXECUTE).tasks(tasks).serve(listener).await?;
-    if let Some(store) = store {
-        // A database that does not answer must not delay the exit.
-        tokio::time::timeout(Duration::from_secs(1), store.close()).await.ok();
-    }
+    // A database that does not respond must not delay the exit.
+    tokio::time::timeout(Duration::from_secs(1), engine.close_store()).await.ok();
     Ok(drained)
 }

@@ -39,9 +39,19 @@ impl Callers {
         Self { auth, impersonates, most, slots: InUse::default() }
     }
 
+    /// Returns the caller whose permissions have to be checked, and where; `None` if callers are not authenticated. With
+    /// authentication, a call without a caller fails instead of getting every permission.
+    pub(super) fn to_check<'a>(
+        &'a self,
+        caller: Option<&'a Identity>,
+    ) -> Result<Option<(&'a Auth, &'a Identity)>, Error> {
+        let Some(auth) = &self.auth else { return Ok(None) };
+        Ok(Some((auth, caller.ok_or(Error::NoCaller)?)))
+    }
+
     /// Checks that the caller may run a plan.
     pub(super) async fn permit_plan(&self, caller: Option<&Identity>, accepted: &Accepted) -> Result<(), Error> {
-        let Some((auth, caller)) = self.auth.as_ref().zip(caller) else { return Ok(()) };
+        let Some((auth, caller)) = self.to_check(caller)? else { return Ok(()) };
         let Accepted { plan, access, .. } = accepted;
         let needed = permissions::of_plan(plan.operation, plan.dry_run, plan.clusters.iter().zip(access));
         Ok(auth.require(caller, &needed).await?)
@@ -50,7 +60,11 @@ impl Callers {
     /// Checks that this executor may continue a run, and that its caller may still run it.
     pub(super) async fn permit_takeover(&self, caller: Option<&StoredCaller>, run: &Accepted) -> Result<(), Error> {
         self.may_continue(caller)?;
-        self.permit_plan(caller.map(|caller| &caller.identity), run).await
+        match caller {
+            Some(caller) => self.permit_plan(Some(&caller.identity), run).await,
+            // The run began in an executor that authenticated nobody.
+            None => Ok(()),
+        }
     }
 
     /// Checks that this executor gives the runs of a stored caller the rights that they began with.
@@ -61,19 +75,22 @@ impl Callers {
             (true, true) => Rights::Impersonated,
         };
         let then = rights(caller.is_some(), caller.is_some_and(|caller| caller.impersonated));
-        permissions::cannot_continue(then, rights(self.auth.is_some(), self.impersonates))
-            .map_or(Ok(()), |why| Err(Error::OtherRights(why)))
+        let now = rights(self.auth.is_some(), self.impersonates);
+        match permissions::cannot_continue(then, now) {
+            Some(why) => Err(Error::OtherRights(why)),
+            None => Ok(()),
+        }
     }
 
     /// Checks that the caller has all these permissions.
     pub(super) async fn require(&self, caller: Option<&Identity>, needed: &[Permission]) -> Result<(), Error> {
-        let Some((auth, caller)) = self.auth.as_ref().zip(caller) else { return Ok(()) };
+        let Some((auth, caller)) = self.to_check(caller)? else { return Ok(()) };
         Ok(auth.require(caller, needed).await?)
     }
 
     /// Returns those of the sorted `contexts` on which the caller has some permission.
     pub(crate) async fn usable(&self, caller: Option<&Identity>, contexts: &[String]) -> Result<Vec<String>, Error> {
-        let Some((auth, caller)) = self.auth.as_ref().zip(caller) else { return Ok(contexts.to_vec()) };
+        let Some((auth, caller)) = self.to_check(caller)? else { return Ok(contexts.to_vec()) };
         let mut without: BTreeSet<_> = contexts.iter().cloned().collect();
         for verb in [Verb::Deploy, Verb::Get, Verb::Compare, Verb::Undeploy, Verb::Cancel] {
             let with = allowed(&auth.for_lists(), caller, verb, &without).await?;

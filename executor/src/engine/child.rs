@@ -22,50 +22,52 @@ pub(super) const STAGE: &str = "switchyard.dev/stage";
 pub(super) struct Child {
     pub(super) task: Task,
     pub(super) rollout_id: String,
-    /// The runs that the cluster's record may name, with an empty id for no record; `None` if it has not been read yet.
+    /// The runs that the cluster's record may name, with an empty id for no record; `None` if the record has not been read yet.
     pub(super) known_runs: Option<Vec<String>>,
-    /// The checkpoints that it begins with; empty unless it follows an earlier run.
+    /// The checkpoints that the run begins with; empty unless it goes on from an earlier run.
     pub(super) inherited: Vec<Bytes>,
 }
 
 impl Child {
     /// Fails if the cluster's record shows a run from outside the rollout.
     pub(super) fn check(&self, record: Option<&Deployment>) -> Result<(), Error> {
-        let run = record.map_or("", |it| &it.run);
-        let is_own = |it: &Deployment| it.labels.get(ROLLOUT) == Some(&self.rollout_id);
-        // An executor can be lost after it has locked the cluster and before it has stored the run.
-        let is_unstored = |it: &Deployment| it.state == DeploymentState::Unknown && is_own(it);
-        if self.known_runs.as_ref().is_none_or(|all| all.iter().any(|it| it == run)) || record.is_some_and(is_unstored)
-        {
+        let Some(known_runs) = &self.known_runs else { return Ok(()) };
+        let run = record.map_or("", |record| &record.run);
+        let is_of_rollout = record.is_some_and(|record| record.labels.get(ROLLOUT) == Some(&self.rollout_id));
+        // An executor can be lost after it has locked the cluster and before it has stored the run. The rollout then does not know
+        // its own run.
+        let is_unstored = is_of_rollout && record.is_some_and(|record| record.state == DeploymentState::Unknown);
+        if is_unstored || known_runs.iter().any(|known| known == run) {
             return Ok(());
         }
-        Err(Error::Superseded(match run {
-            "" => "the deployment was removed there during the rollout".into(),
-            _ if record.is_some_and(is_own) => {
-                "the rollout has been there under another name; list each API server once in the fleet".into()
-            }
-            run => format!(
-                "run {}, which is not part of the rollout, has worked on the deployment there",
-                capped(run, MAX_QUOTED)
-            ),
+        Err(Error::Superseded(if run.is_empty() {
+            "the deployment was removed there during the rollout".into()
+        } else if is_of_rollout {
+            "the rollout has been there under another name; list each API server once in the fleet".into()
+        } else {
+            let run = capped(run, MAX_QUOTED);
+            format!("run {run}, which is not part of the rollout, has worked on the deployment there")
         }))
     }
 }
 
-/// Returns what stands for a deployment on an API server. Runs that have either in common work on the same copy of a design.
-pub(super) fn places(deployment: &Deployment, server: &str) -> [[u8; 16]; 2] {
-    [["default", deployment.default_namespace(), server], ["objects", &deployment.namespace, server]]
-        .map(|it| store::digest(&it))
+/// Returns the two keys under which an open rollout reserves a deployment on an API server: digests of the default namespace, and of
+/// the namespace that has the objects. Two runs of a design that share either key would overwrite each other's objects.
+pub(super) fn keys(deployment: &Deployment, server: &str) -> [[u8; 16]; 2] {
+    [
+        store::digest(&["default", deployment.default_namespace(), server]),
+        store::digest(&["objects", &deployment.namespace, server]),
+    ]
 }
 
-/// Fails if an open rollout has the deployment on a cluster. `taken` are the places of such rollouts, with their ids.
+/// Fails if an open rollout has the deployment on a cluster. `taken` has the [`keys`] of such rollouts, with their ids.
 pub(super) fn check_free(
     taken: &HashMap<Vec<u8>, String>,
     run: &Deployment,
     cluster: &str,
     server: &str,
 ) -> Result<(), Error> {
-    let Some(id) = places(run, server).iter().find_map(|it| taken.get(&it[..])) else { return Ok(()) };
+    let Some(id) = keys(run, server).iter().find_map(|key| taken.get(&key[..])) else { return Ok(()) };
     Err(Error::InRollout {
         id: id.clone(),
         named: describe(&run.name, &run.instance, &run.design),

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tracing::Instrument;
 
-use super::history::{History, Role};
+use super::history::{History, Renewed, Role};
 use crate::{
     kubernetes::{
         client::fence::{self, Fence},
@@ -79,8 +79,8 @@ impl HeldClaim {
         let renewing = {
             let (history, stored, fence, lost) = (history.clone(), stored.clone(), fence.clone(), lost.clone());
             async move {
-                let _listed =
-                    history.claims.get((stored.run_id.clone(), stored.epoch), || (stored.clone(), fence.clone()));
+                let renewed = || Renewed { claim: stored.clone(), fence: fence.clone() };
+                let _listed = history.claims.get((stored.run_id.clone(), stored.epoch), renewed);
                 renew(&history, &stored, &fence).await;
                 fence.shut();
                 lost.cancel();
@@ -126,7 +126,7 @@ impl HeldClaim {
     async fn append(&self, batch: &Batch) -> Result<(), Lost> {
         let first = Instant::now();
         loop {
-            // What happens behind a shut fence is no result of the run.
+            // Behind a shut fence, writes to the clusters fail. Stored, these failures would count as results of the run.
             self.fence.left(fence::now()).ok_or_else(expired)?;
             let sent = Instant::now();
             match self.history.written(self.history.store.append(&self.stored, batch).await) {
@@ -190,7 +190,7 @@ async fn renew(history: &History, claim: &store::Claim, fence: &Fence) {
             }
             Ok(())
         };
-        // What remains is enough for another attempt, if the connection is dead.
+        // A request on a dead connection must leave enough of the claim's time for another attempt.
         match timeout((left * 2 / 3).max(AGAIN), renewal).await {
             Ok(Ok(())) => has_failed = false,
             Ok(Err(store::Error::Fenced)) => return,
@@ -205,12 +205,15 @@ async fn renew(history: &History, claim: &store::Claim, fence: &Fence) {
 
 async fn renew_all(history: &History) -> Result<(), store::Error> {
     let mut all = history.claims.all();
-    all.retain(|it| it.1.left(fence::now()).is_some());
-    for some in all.chunks(TOGETHER) {
-        let (sent, claims) = (fence::now(), some.iter().map(|it| it.0.clone()).collect::<Vec<_>>());
+    all.retain(|held| held.fence.left(fence::now()).is_some());
+    for chunk in all.chunks(TOGETHER) {
+        let sent = fence::now();
+        let claims: Vec<_> = chunk.iter().map(|held| held.claim.clone()).collect();
         let renewed = history.counted(history.store.renew_all(&claims, term()).await)?;
-        for (it, _) in some.iter().zip(renewed).filter(|(_, is_renewed)| *is_renewed) {
-            it.1.extend(sent + held_for(), fence::now());
+        for (held, is_renewed) in chunk.iter().zip(renewed) {
+            if is_renewed {
+                held.fence.extend(sent + held_for(), fence::now());
+            }
         }
     }
     Ok(())

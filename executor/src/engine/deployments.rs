@@ -1,16 +1,16 @@
-//! Calls about what clusters record of their deployments: who may make them, and their responses. Nothing is written.
+//! Calls about what clusters record of their deployments. Nothing is written.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use http::header::USER_AGENT;
 use switchyard_proto::v1;
-use switchyard_service::auth::{Identity, Verb};
+use switchyard_service::auth::Identity;
 use tokio::time::Instant;
 
 use super::{
-    callers::allowed,
     error::Error,
     permissions,
+    permits::ClusterPermit,
     preflight::{self, CHECK_TIMEOUT},
     state::Engine,
 };
@@ -42,30 +42,13 @@ const MOST_OBJECTS: usize = 3 * 1024 * 1024;
 pub(crate) type Loaded = Result<(String, Content), String>;
 
 impl Engine {
-    /// Returns the clusters of a request, if the caller may read them all, or else all that it may read.
-    pub(crate) async fn readable(&self, caller: Option<&Identity>, named: &[String]) -> Result<Vec<String>, Error> {
-        let mut clusters = if named.is_empty() { self.access.contexts() } else { named.to_vec() };
-        let mut seen = BTreeSet::new();
-        clusters.retain(|name| seen.insert(name.clone()));
-        let Some((auth, caller)) = self.callers.auth.as_ref().zip(caller) else { return Ok(clusters) };
-        let (mut without, auth) = (seen, &if named.is_empty() { auth.for_lists() } else { auth.clone() });
-        for verb in [Verb::Get, Verb::Compare] {
-            let with = allowed(auth, caller, verb, &without).await?;
-            without.retain(|name| !with.contains(name));
-        }
-        if !named.is_empty() {
-            auth.require(caller, &Vec::from_iter(without.iter().map(|name| permissions::on(Verb::Get, name)))).await?;
-        }
-        clusters.retain(|name| !without.contains(name));
-        Ok(clusters)
-    }
-
     pub(crate) async fn deployments(
         &self,
         caller: Option<&Identity>,
-        cluster: &str,
+        permit: &ClusterPermit,
         filter: &v1::DeploymentFilter,
     ) -> Vec<v1::ListDeploymentsResponse> {
+        let cluster = permit.context();
         let response = v1::ListDeploymentsResponse { cluster: cluster.into(), ..Default::default() };
         match self.records(caller, (cluster, &Source::Name), &filter.namespace).await {
             Err(error) => vec![v1::ListDeploymentsResponse { error, ..response }],
@@ -83,9 +66,10 @@ impl Engine {
     pub(crate) async fn status(
         &self,
         caller: Option<&Identity>,
-        name: &str,
+        permit: &ClusterPermit,
         filter: &v1::DeploymentFilter,
     ) -> Vec<v1::GetStatusResponse> {
+        let name = permit.context();
         let response = v1::GetStatusResponse { cluster: name.into(), ..Default::default() };
         let (cluster, mut records) = match self.records(caller, (name, &Source::Name), &filter.namespace).await {
             Ok(found) => found,
@@ -132,10 +116,8 @@ impl Engine {
         (name, source): (&String, &Source),
         v1::StoredRevision { design_id, namespace, number, .. }: &v1::StoredRevision,
     ) -> Result<Loaded, Error> {
-        if let Some((auth, caller)) = self.callers.auth.as_ref().zip(caller) {
-            auth.require(caller, &permissions::of_plan(v1::Operation::Deploy, false, [(name, source)].into_iter()))
-                .await?;
-        }
+        let needed = permissions::of_plan(v1::Operation::Deploy, false, [(name, source)].into_iter());
+        self.callers.require(caller, &needed).await?;
         let unusable = |why: String| Error::Unusable(vec![(name.clone(), why)]);
         let (cluster, records) = self.records(caller, (name, source), namespace).await.map_err(unusable)?;
         let mut all = records.all.iter().map(|it| &it.deployment);
@@ -164,9 +146,10 @@ impl Engine {
         (name, source): (&str, &Source),
         namespace: &str,
     ) -> Result<(Arc<Cluster>, Records), String> {
-        let (mut way, known) = preflight::way(self, (name, source), caller).await.map_err(|error| error.to_string())?;
-        way.config.headers.extend(user_agent::program().parse().ok().map(|agent| (USER_AGENT, agent)));
-        let mut connection = Connection::unproven(name, way, known).map_err(|error| error.to_string())?;
+        let (mut cluster_config, known) =
+            preflight::cluster_config(self, (name, source), caller).await.map_err(|error| error.to_string())?;
+        cluster_config.config.headers.extend(user_agent::program().parse().ok().map(|agent| (USER_AGENT, agent)));
+        let mut connection = Connection::unproven(name, cluster_config, known).map_err(|error| error.to_string())?;
         let list = async |connection: &Connection| {
             let cluster = Arc::new(Cluster::new(connection.for_reads(), self.rules.clone()));
             let own = self.namespace_to_search(&cluster, namespace);
@@ -184,7 +167,8 @@ impl Engine {
         };
         let began = Instant::now();
         match list(&connection).await {
-            // The check costs requests, so it only follows a failure: it explains that, or finds a way, such as HTTP/1.1.
+            // Checking the connection costs requests, so it is only done after a failure. The check either explains the failure or
+            // repairs the connection, for example by falling back to HTTP/1.1.
             Err(Unlisted::Failed(_)) if began.elapsed() < CHECK_TIMEOUT => {
                 connection.check(Instant::now() + CHECK_TIMEOUT).await.map_err(|error| capped(&error.to_string()))?;
                 list(&connection).await.map_err(String::from)
@@ -195,12 +179,12 @@ impl Engine {
 
     /// Returns the namespace that is searched if the credentials may not search all.
     fn namespace_to_search(&self, cluster: &Cluster, named: &str) -> String {
-        let way = cluster.way();
-        let of_context = || way.known_as.as_deref().and_then(|context| self.access.namespace_of(context));
-        Some(named.to_owned())
-            .filter(|it| !it.is_empty())
-            .or_else(of_context)
-            .unwrap_or_else(|| way.config.default_namespace.clone())
+        if !named.is_empty() {
+            return named.to_owned();
+        }
+        let cluster_config = cluster.cluster_config();
+        let of_context = cluster_config.known_as.as_deref().and_then(|context| self.access.namespace_of(context));
+        of_context.unwrap_or_else(|| cluster_config.config.default_namespace.clone())
     }
 }
 

@@ -84,6 +84,8 @@ pub(crate) enum Error {
     Rollout(String),
     #[error("the start of the run panicked")]
     Internal,
+    #[error("a call has no caller, although callers are authenticated")]
+    NoCaller,
 }
 
 impl From<locks::Error> for Error {
@@ -146,7 +148,7 @@ impl Error {
             Self::OtherRollout(id) => refusal(Reason::RequestIdReused, text).metadata("rollout_id", id),
             Self::UnknownRollout => extended_refusal(ExtendedReason::RolloutUnknown, text),
             Self::Rollout(_) => extended_refusal(ExtendedReason::RolloutRefused, text),
-            Self::Internal => status::internal(),
+            Self::Internal | Self::NoCaller => status::internal(),
         }
     }
 
@@ -158,9 +160,11 @@ impl Error {
             return metrics::run_refused(refusal.name().to_owned());
         }
         let mut why = refusal.message().to_string();
-        // The message only names them, and the response has the causes in its details.
+        // The message only names the clusters. Their causes are in the details of the response, which the log does not have.
         if let Self::Unusable(clusters) = self {
-            clusters.iter().take(NAMED).for_each(|(name, cause)| why += &format!("; cluster {name}: {cause}"));
+            for (name, cause) in clusters.iter().take(NAMED) {
+                why += &format!("; cluster {name}: {cause}");
+            }
         }
         record_refusal(refusal.code(), refusal.name(), &why, caller, span);
     }

@@ -3,15 +3,8 @@
 use std::sync::Arc;
 
 use switchyard_proto::{Kept, v1};
-use tokio::time::{Instant, sleep};
 
-use super::{
-    history::Role,
-    runs::Run,
-    state::Engine,
-    tail::Tail,
-    upkeep::{OUTAGE, POLL},
-};
+use super::{history::Role, runs::Run, state::Engine, stored_run::StoredRun, tail::Attempt};
 use crate::{run::journal::Reader, store};
 
 /// Reads the events of a run from a position to its end.
@@ -20,7 +13,7 @@ pub(crate) struct Feed {
     pub(crate) run_id: String,
     here: Option<Reader>,
     /// Set once the run is read from the store.
-    tail: Option<Arc<Tail>>,
+    stored: Option<Arc<StoredRun>>,
     after: u64,
     has_read: bool,
 }
@@ -45,36 +38,37 @@ pub(crate) enum End {
 
 impl Feed {
     /// Reads a run from its first event. `run` is the run if it is in this executor.
-    pub(crate) fn of(engine: Arc<Engine>, run_id: String, run: Option<&Run>) -> Self {
-        Self { engine, run_id, here: run.map(|run| run.journal.read_all()), tail: None, after: 0, has_read: false }
+    pub(super) fn of(engine: Arc<Engine>, run_id: String, run: Option<&Run>) -> Self {
+        Self { engine, run_id, here: run.map(|run| run.journal.read_all()), stored: None, after: 0, has_read: false }
     }
 
     /// Reads a run after the event with the sequence number `after`.
-    pub(crate) async fn after(engine: Arc<Engine>, run_id: String, after: u64) -> Result<Self, End> {
+    pub(super) async fn after(engine: Arc<Engine>, run_id: String, after: u64) -> Result<Self, End> {
         let run = engine.runs.find(&run_id);
         let here = run.as_ref().and_then(|run| run.journal.read(after));
-        let mut tail = None;
-        if here.is_none() {
-            let last = match (run.filter(|run| !run.journal.is_stored()), &engine.history) {
-                (Some(run), _) => return Err(End::UnknownSequence { after, last: run.journal.last_sequence() }),
-                (None, None) => return Err(End::UnknownRun),
-                (None, Some(history)) => {
-                    let tail = tail.insert(tail_of(&engine, &run_id));
-                    tail.last(history, after).await.map_err(End::Store)?.ok_or(End::UnknownRun)?
-                }
-            };
-            if after > last {
-                return Err(End::UnknownSequence { after, last });
-            }
+        if here.is_some() {
+            return Ok(Self { engine, run_id, here, stored: None, after, has_read: false });
         }
-        Ok(Self { engine, run_id, here, tail, after, has_read: false })
+        if let Some(run) = run
+            && !run.journal.is_stored()
+        {
+            return Err(End::UnknownSequence { after, last: run.journal.last_sequence() });
+        }
+        let history = engine.history.as_ref().ok_or(End::UnknownRun)?;
+        let stored = stored_run(&engine, &run_id);
+        let last = stored.last_sequence(history, after).await.map_err(End::Store)?.ok_or(End::UnknownRun)?;
+        if after > last {
+            return Err(End::UnknownSequence { after, last });
+        }
+        Ok(Self { engine, run_id, here: None, stored: Some(stored), after, has_read: false })
     }
 
     /// Returns the next events, at least one. A feed that starts at the end of a run returns its last event again.
     pub(crate) async fn next(&mut self) -> Result<Vec<Kept<v1::ExecuteResponse>>, End> {
         if let Some(reader) = &mut self.here {
             if let Some(events) = reader.next().await {
-                (self.after, self.has_read) = (reader.position(), true);
+                self.after = reader.position();
+                self.has_read = true;
                 return Ok(events);
             }
             let Some(why) = reader.lost() else {
@@ -87,35 +81,39 @@ impl Feed {
             }
             self.here = None;
         }
-        let history = self.engine.history.as_ref().ok_or(End::UnknownRun)?;
-        let tail = self.tail.get_or_insert_with(|| tail_of(&self.engine, &self.run_id));
-        let (draining, mut failing) = (self.engine.shutdown.token(), None);
-        loop {
-            draining.run_until_cancelled(tail.news(self.after)).await;
-            match tail.events(history, self.after).await {
-                Ok(None) => return Err(End::UnknownRun),
-                Ok(Some(found)) if !found.events.is_empty() => {
-                    (self.after, self.has_read) = (self.after + found.events.len() as u64, true);
-                    return Ok(found.events);
-                }
-                Ok(Some(found)) => match found.verdict {
-                    Some(_) if !self.has_read && self.after > 0 => {
-                        (self.after, self.has_read) = (self.after - 1, true);
-                        continue;
-                    }
-                    Some(v1::Verdict::Unspecified) => return Err(End::Broken),
-                    Some(_) => return Err(End::Complete),
-                    None => failing = None,
-                },
-                Err(store::Error::Unavailable(_))
-                    if !tail.is_away() && failing.get_or_insert_with(Instant::now).elapsed() < OUTAGE => {}
-                Err(error) => return Err(End::Store(error)),
-            }
-            draining.run_until_cancelled(sleep(POLL)).await.ok_or(End::Elsewhere)?;
+        let mut found = self.next_in_store().await?;
+        if found.events.is_empty() && !self.has_read && self.after > 0 {
+            self.after -= 1;
+            found = self.next_in_store().await?;
         }
+        self.has_read = true;
+        if found.events.is_empty() {
+            let has_verdict = found.verdict != Some(v1::Verdict::Unspecified);
+            return Err(if has_verdict { End::Complete } else { End::Broken });
+        }
+        self.after += found.events.len() as u64;
+        Ok(found.events)
+    }
+
+    /// Waits for events, or for the end of the run.
+    async fn next_in_store(&mut self) -> Result<store::Events, End> {
+        let history = self.engine.history.as_ref().ok_or(End::UnknownRun)?;
+        let run = self.stored.get_or_insert_with(|| stored_run(&self.engine, &self.run_id));
+        let waiting = run.next(history, self.after);
+        let found = match self.engine.shutdown.token().run_until_cancelled(waiting).await {
+            Some(found) => found.map_err(End::Store)?,
+            // This executor drains. The reader still gets what is stored, but waits for more in another executor.
+            None => match run.read(history, self.after).await {
+                Ok(Attempt::Found(found)) => found,
+                Ok(Attempt::UpToDate | Attempt::TooEarly) => return Err(End::Elsewhere),
+                Err(store::Error::Unavailable(_)) if !run.tail.has_failed() => return Err(End::Elsewhere),
+                Err(error) => return Err(End::Store(error)),
+            },
+        };
+        found.ok_or(End::UnknownRun)
     }
 }
 
-fn tail_of(engine: &Engine, run_id: &str) -> Arc<Tail> {
-    engine.tails.get(run_id.to_owned(), || Tail::new(run_id.to_owned()))
+fn stored_run(engine: &Engine, run_id: &str) -> Arc<StoredRun> {
+    engine.stored_runs.get(run_id.to_owned(), || StoredRun::new(run_id.to_owned()))
 }

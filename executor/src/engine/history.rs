@@ -24,22 +24,28 @@ use crate::{
 
 /// The store of an executor, and how it is used.
 pub(crate) struct History {
-    pub(crate) store: Store,
+    pub(super) store: Store,
     /// Id of this process among the owners of runs.
     pub(super) owner: String,
     pub(super) retention: Duration,
     pub(super) role: Role,
     pub(super) metrics: metrics::OfStore,
-    /// Places for loading a stored plan, whose size is not known before.
-    pub(crate) loads: Semaphore,
+    /// Limits the stored plans that are loaded at once, since their size is not known before.
+    pub(super) loads: Semaphore,
     /// Runs that began before this time come from a backup.
     pub(crate) restored_at: Option<SystemTime>,
     /// The claims that are being renewed, by run id and epoch.
-    pub(super) claims: InUse<(String, u32), (store::Claim, Arc<Fence>)>,
-    /// Held while they are renewed together.
+    pub(super) claims: InUse<(String, u32), Renewed>,
+    /// Held while the claims are renewed together.
     pub(super) renewing: Mutex<()>,
     /// Whether the last write that needs space has failed. Reads and renewals may succeed all the same.
     refuses_writes: AtomicBool,
+}
+
+/// A claim that is being renewed, and the fence that each renewal keeps open.
+pub(super) struct Renewed {
+    pub(super) claim: store::Claim,
+    pub(super) fence: Arc<Fence>,
 }
 
 /// What kind of program the executor is part of.
@@ -70,7 +76,7 @@ impl History {
     }
 
     /// Counts the result of a request to the store.
-    pub(crate) fn counted<T>(&self, result: Result<T, store::Error>) -> Result<T, store::Error> {
+    pub(super) fn counted<T>(&self, result: Result<T, store::Error>) -> Result<T, store::Error> {
         let is_up = !matches!(result, Err(store::Error::Unavailable(_) | store::Error::Config(_)));
         self.metrics.requested(is_up && !self.refuses_writes(), !matches!(result, Ok(_) | Err(store::Error::Fenced)));
         result
@@ -121,7 +127,7 @@ impl History {
     }
 
     /// Returns the clusters that a run started on, as far as its first event names them.
-    pub(crate) async fn clusters_of(&self, run_id: &str) -> Result<Vec<v1::ClusterInfo>, store::Error> {
+    pub(super) async fn clusters_of(&self, run_id: &str) -> Result<Vec<v1::ClusterInfo>, store::Error> {
         let events = self.counted(self.store.events(run_id, 0).await)?;
         Ok(events.map(|it| clusters_in(&it.events)).unwrap_or_default())
     }

@@ -373,7 +373,7 @@ impl Intake {
             depends_on,
             left_out: step.depends_on_left_out,
             runs_after,
-            chart: step.chart.filter(|_| header.include_dependencies),
+            chart: if header.include_dependencies { step.chart } else { None },
             work,
         });
         Ok(())
@@ -572,8 +572,11 @@ fn object(
         let namespace = declared.pointer("/configuration/metadata/namespace").and_then(serde_json::Value::as_str);
         v1::ObjectIdentity { api_version, kind, namespace: namespace.unwrap_or_default().to_owned(), name }
     };
-    // Plans of older planners do not have it.
-    let identity = identity.filter(|_| !declared.is_null()).unwrap_or_else(|| declared_identity(&declared));
+    let identity = match identity {
+        Some(identity) if !declared.is_null() => identity,
+        // The plans of older planners have no identity.
+        _ => declared_identity(&declared),
+    };
     let v1::ObjectIdentity { api_version, kind, namespace, name } = identity;
     if kind.is_empty() || api_version.is_empty() || name.is_empty() {
         return None;

@@ -106,23 +106,28 @@ pub(super) async fn check_not_superseded(
         superseded.push((cluster, why));
     }
     if plan.rolls_back() && superseded.len() < usable().count() {
-        superseded.drain(..).for_each(|(cluster, why)| locks.give_up(cluster, why));
+        for (cluster, why) in superseded.drain(..) {
+            locks.give_up(cluster, why);
+        }
     }
     let mut why = superseded.into_iter().next().map(|(_, why)| why);
     let without_lease: Vec<_> = usable().filter(|it| !it.is_leased()).map(|it| &it.name).collect();
     if why.is_none() && !plan.dry_run && !without_lease.is_empty() {
         why = history.superseded(&run.run, plan, &without_lease).await?;
     }
-    why.map_or(Ok(()), |why| Err(Error::Superseded(why)))
+    match why {
+        Some(why) => Err(Error::Superseded(why)),
+        None => Ok(()),
+    }
 }
 
 /// Starts to read what the first writes need: the schemas, and the kinds that do not come with the design. Nobody waits for it here:
-/// the answers are cached, and whoever needs one that is still under way waits for it.
+/// the responses are cached, and whoever needs one that is still under way waits for it.
 fn read_ahead(engine: &Engine, plan: &Plan, clusters: &Clusters<Arc<Cluster>>) {
     let deadline = Instant::now() + CHECK_TIMEOUT;
     let deploys = !plan.undeploys();
     for (ix, cluster) in clusters.iter_enumerated() {
-        // One kind of each version is enough, because the answer has all of them.
+        // One kind of each version is enough, because the response has all of them.
         let kinds: BTreeMap<_, _> =
             plan.served_kinds_on(ix).map(|(version, kind)| (version.to_owned(), kind.to_owned())).collect();
         let cluster = cluster.clone();

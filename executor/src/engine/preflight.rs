@@ -30,7 +30,7 @@ use crate::{
     kubernetes::{
         client::{
             self, Connection,
-            access::{Access, Reader, Source, Way},
+            access::{Access, ClusterConfig, Reader, Source},
             discovery::Discovery,
         },
         objects::{
@@ -46,7 +46,7 @@ use crate::{
 pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum number of clusters that are checked at the same time.
 const AT_ONCE: usize = 256;
-/// Maximum number of clusters that are checked before the plan is complete, so that plans that never are hold few connections.
+/// Maximum number of clusters that are checked before the plan is complete, so that a plan which never arrives holds few connections.
 const EARLY: usize = 16;
 /// Longest URL and version of a cluster in `RunStarted`, in bytes.
 pub(super) const MAX_INFO: usize = 255;
@@ -96,7 +96,9 @@ impl Ahead {
     /// Begins to list the CRDs of a design on those of these contexts whose checks have begun.
     pub(crate) fn list_definitions(&self, design_id: &str, contexts: &[String]) {
         if let Some(preflight) = self.lock().as_mut() {
-            contexts.iter().for_each(|context| preflight.list_definitions(design_id, context));
+            for context in contexts {
+                preflight.list_definitions(design_id, context);
+            }
         }
     }
 
@@ -159,7 +161,8 @@ impl Preflight {
         if self.caller.is_some() {
             return;
         }
-        if !std::mem::replace(&mut self.has_begun, true) {
+        if !self.has_begun {
+            self.has_begun = true;
             self.connect(plan);
         }
         if let Work::Direct(direct) = &plan.last.work
@@ -188,7 +191,7 @@ impl Preflight {
 
     fn connect(&mut self, plan: &Outlook<'_>) {
         let Outlook { start, header, .. } = plan;
-        // The plan may join a run that has checked them.
+        // A request with a known id joins its run, which has checked the clusters already.
         let is_known = !start.request_id.is_empty() && self.engine.runs.requested(&start.request_id).is_some();
         if is_known || header.clusters.len() > EARLY {
             return;
@@ -304,7 +307,7 @@ async fn sites(plan: &Plan, clusters: Clusters<Arc<Cluster>>) -> Result<Clusters
     let (mut sites, mut unusable) = (Clusters::with_capacity(clusters.len()), Vec::new());
     for (name, cluster) in plan.clusters.iter().zip(clusters) {
         let kubeconfig =
-            if calls_adapters { cluster.way().kubeconfig(Reader::Adapter).await } else { Ok(String::new()) };
+            if calls_adapters { cluster.cluster_config().kubeconfig(Reader::Adapter).await } else { Ok(String::new()) };
         match kubeconfig {
             Ok(for_adapters) => sites.push(Site { cluster, for_adapters }),
             Err(error) => unusable.push((name.clone(), error.to_string())),
@@ -319,15 +322,17 @@ pub(super) fn warnings(access: &Access, plan: &Plan, cluster: &Cluster) -> Vec<S
         let mut objects = plan.steps.iter().filter_map(|step| step.object());
         plan.options.default_namespace == "default" && objects.any(|object| object.head.metadata.namespace.is_none())
     };
-    let ignored = access.ignored_namespace(cluster.way()).filter(|_| uses_default()).map(|namespace| {
-        format!(
+    let mut warnings = cluster.cluster_config().warnings.clone();
+    if let Some(namespace) = access.ignored_namespace(cluster.cluster_config())
+        && uses_default()
+    {
+        warnings.push(format!(
             "its context has the namespace `{}`, but objects without a namespace go to `default`; set `default_namespace` to \
              change that",
             capped(namespace, 256)
-        )
-    });
-    let warnings = cluster.way().warnings.iter().chain(&ignored);
-    warnings.map(|warning| format!("cluster {}: {warning}", cluster.name)).collect()
+        ));
+    }
+    warnings.iter().map(|warning| format!("cluster {}: {warning}", cluster.name)).collect()
 }
 
 /// Returns a cluster as `RunStarted` names it.
@@ -350,19 +355,20 @@ pub(super) fn for_caller(engine: &Engine, error: client::access::Error) -> clien
     }
 }
 
-/// Returns how a caller reaches a cluster, and what is known of its kinds.
-pub(super) async fn way(
+/// Returns the settings with which a caller reaches a cluster, and what is known of its kinds.
+pub(super) async fn cluster_config(
     engine: &Engine,
     (name, source): (&str, &Source),
     caller: Option<&Identity>,
-) -> Result<(Way, Arc<Discovery>), client::Error> {
+) -> Result<(ClusterConfig, Arc<Discovery>), client::Error> {
     // A credential plugin has its own time limit.
-    let mut way = engine.access.way(name, source).await.map_err(|error| for_caller(engine, error))?;
+    let mut cluster_config =
+        engine.access.cluster_config(name, source).await.map_err(|error| for_caller(engine, error))?;
     if engine.callers.impersonates {
-        way.act_as(caller)?;
+        cluster_config.act_as(caller)?;
     }
-    let known = engine.known.of(Access::asker(name, source, &way, caller));
-    Ok((way, known))
+    let known = engine.known.of(Access::asker(name, source, &cluster_config, caller));
+    Ok((cluster_config, known))
 }
 
 pub(crate) async fn check(
@@ -372,10 +378,10 @@ pub(crate) async fn check(
     caller: Option<&Identity>,
     may_give_up: bool,
 ) -> Result<Connection, client::Error> {
-    let (mut way, known) = way(engine, (name, source), caller).await?;
-    way.config.headers.push((USER_AGENT, user_agent::of_run(run_id)));
+    let (mut cluster_config, known) = cluster_config(engine, (name, source), caller).await?;
+    cluster_config.config.headers.push((USER_AGENT, user_agent::of_run(run_id)));
     match may_give_up {
-        true => Connection::connect_or_give_up(name, way, known, Instant::now() + CHECK_TIMEOUT).await,
-        false => Connection::connect(name, way, known, Instant::now() + CHECK_TIMEOUT).await,
+        true => Connection::connect_or_give_up(name, cluster_config, known, Instant::now() + CHECK_TIMEOUT).await,
+        false => Connection::connect(name, cluster_config, known, Instant::now() + CHECK_TIMEOUT).await,
     }
 }

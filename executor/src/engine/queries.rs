@@ -1,15 +1,18 @@
-//! Calls on existing runs: who may make them, and their responses, from the store if there is one and else from memory.
+//! Calls on existing runs. Their responses come from the store if there is one, and else from memory.
 
 use std::sync::Arc;
 
 use switchyard_proto::v1::{self, CancelledBy};
-use switchyard_service::auth::{self, Identity, Permission, Verb};
+use switchyard_service::auth::{Identity, Verb};
+use tokio::sync::SemaphorePermit;
 
 use super::{
     callers::allowed,
     error::Error,
-    permissions::{self, Origin, UNNAMED},
-    runs::{MAX_REASON, Page, Run},
+    feed::{End, Feed},
+    permissions::{self, UNNAMED},
+    permits::{CancelPermit, ReadPermit, RepeatPermit},
+    runs::{Follower, MAX_REASON, Page, Run},
     state::Engine,
     takeover::history_to_read,
 };
@@ -18,86 +21,54 @@ use crate::{
     store::{self, Visible},
 };
 
-/// What a caller wants of a run.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Action {
-    Read,
-    Cancel,
-    /// To run its plan again.
-    Repeat,
+/// The plan of an earlier run.
+pub(crate) struct LoadedPlan<'a> {
+    pub(crate) plan: store::Plan,
+    /// The clusters that the run was on.
+    pub(crate) clusters: Vec<v1::ClusterInfo>,
+    /// Limits how many plans are in memory before they count against the budget.
+    _slot: SemaphorePermit<'a>,
 }
 
 impl Engine {
-    /// Checks that the caller may act on a run, and returns the permissions that allow it. Returns `None` if there is no such run
-    /// or the caller may not know of it.
-    pub(crate) async fn permit(
-        &self,
-        caller: Option<&Identity>,
-        action: Action,
-        run_id: &str,
-    ) -> Result<Option<Vec<Permission>>, Error> {
-        let Some((auth, caller)) = self.callers.auth.as_ref().zip(caller) else { return Ok(Some(Vec::new())) };
-        let Some(origin) = self.origin(run_id).await? else { return Ok(None) };
-        let needed = origin.needs(&caller.name, if action == Action::Cancel { Verb::Cancel } else { Verb::Get });
-        match auth.require(caller, &needed).await {
-            Ok(()) if action == Action::Repeat => {
-                auth.require(caller, &origin.needs(&caller.name, Verb::Rollback)).await?;
-                Ok(Some(needed))
-            }
-            Ok(()) => Ok(Some(needed)),
-            Err(denied @ auth::Error::Denied { .. }) => {
-                let to_see = origin.needs(&caller.name, Verb::Get);
-                let sees = action == Action::Cancel && auth.missing(caller, &to_see).await?.is_empty();
-                if sees { Err(denied.into()) } else { Ok(None) }
-            }
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    /// Returns which runs the caller may see; `None` for all.
-    async fn visible(&self, caller: Option<&Identity>) -> Result<Option<Visible>, Error> {
-        let Some((auth, caller)) = self.callers.auth.as_ref().zip(caller) else { return Ok(None) };
-        if auth.for_lists().missing(caller, &[permissions::on(Verb::Get, UNNAMED)]).await?.is_empty() {
-            return Ok(None);
-        }
-        let mut used = match &self.history {
-            Some(history) => history.counted(history.store.contexts().await)?,
-            None => self.runs.list().iter().flat_map(|run| run.origin.contexts.clone()).collect(),
+    /// Returns `None` if there is no such run.
+    pub(crate) async fn get(self: &Arc<Self>, permit: &ReadPermit) -> Result<Option<v1::GetRunResponse>, store::Error> {
+        let mut found = if let Some(run) = self.unstored(permit.run_id()) {
+            let info = run.info();
+            let summary = if info.finished.is_some() { run.journal.summary() } else { None };
+            Some(v1::GetRunResponse { run: Some(info), header: run.header(), summary })
+        } else if let Some(history) = history_to_read(self).await {
+            history.counted(history.store.get(permit.run_id()).await)?
+        } else {
+            None
         };
-        used.remove(UNNAMED);
-        let contexts = allowed(&auth.for_lists(), caller, Verb::Get, &used).await?;
-        Ok(Some(Visible { caller: caller.name.clone(), contexts }))
-    }
-
-    async fn origin(&self, run_id: &str) -> Result<Option<Origin>, Error> {
-        if let Some(run) = self.runs.find(run_id) {
-            return Ok(Some(run.origin.clone()));
+        if let Some(found) = &mut found {
+            found.run = found.run.take().map(short);
         }
-        let Some(history) = &self.history else { return Ok(None) };
-        let Some(info) = history.counted(history.store.find(run_id).await)? else { return Ok(None) };
-        Ok(Some(Origin { caller: info.caller, contexts: history.counted(history.store.contexts_of(run_id).await)? }))
+        Ok(found)
     }
 
     fn unstored(&self, run_id: &str) -> Option<Arc<Run>> {
         self.runs.find(run_id).filter(|run| !run.journal.is_stored())
     }
 
-    pub(crate) async fn get(self: &Arc<Self>, run_id: &str) -> Result<Option<v1::GetRunResponse>, store::Error> {
-        let mut found = match self.unstored(run_id) {
-            Some(run) => {
-                let info = run.info();
-                let summary = info.finished.and_then(|_| run.journal.summary());
-                Some(v1::GetRunResponse { run: Some(info), header: run.header(), summary })
-            }
-            None => match history_to_read(self).await {
-                Some(history) => history.counted(history.store.get(run_id).await)?,
-                None => None,
-            },
-        };
-        if let Some(found) = &mut found {
-            found.run = found.run.take().map(short);
-        }
-        Ok(found)
+    /// Returns the events of a run after the one with the sequence number `after`.
+    pub(crate) async fn watch(self: &Arc<Self>, permit: &ReadPermit, after: u64) -> Result<Feed, End> {
+        Feed::after(self.clone(), permit.run_id().to_owned(), after).await
+    }
+
+    /// Returns all events of a run that the caller has started or joined.
+    pub(crate) fn follow(self: &Arc<Self>, follower: &Follower) -> Feed {
+        Feed::of(self.clone(), follower.run_id().to_owned(), follower.run.as_deref())
+    }
+
+    /// Returns `None` if the store has no such run, or there is no store.
+    pub(crate) async fn load_plan(&self, permit: &RepeatPermit) -> Result<Option<LoadedPlan<'_>>, store::Error> {
+        let Some(history) = &self.history else { return Ok(None) };
+        let slot = history.loads.acquire().await.expect("nothing closes the semaphore");
+        let Some(plan) = history.counted(history.store.plan(permit.run_id()).await)? else { return Ok(None) };
+        let clusters = history.clusters_of(permit.run_id()).await?;
+        Ok(Some(LoadedPlan { plan, clusters, _slot: slot }))
     }
 
     pub(crate) async fn list(
@@ -106,7 +77,7 @@ impl Engine {
         page: &Page<'_>,
     ) -> Result<v1::ListRunsResponse, Error> {
         let before = &page.request.before_run_id;
-        if !before.is_empty() && self.permit(caller, Action::Read, before).await?.is_none() {
+        if !before.is_empty() && self.may_read(caller, before).await?.is_none() {
             return Ok(page.respond(&[]));
         }
         let visible = self.visible(caller).await?;
@@ -120,20 +91,45 @@ impl Engine {
         Ok(page.respond(&runs))
     }
 
+    /// Returns which runs the caller may see; `None` for all.
+    async fn visible(&self, caller: Option<&Identity>) -> Result<Option<Visible>, Error> {
+        let Some((auth, caller)) = self.callers.to_check(caller)? else { return Ok(None) };
+        if auth.for_lists().missing(caller, &[permissions::on(Verb::Get, UNNAMED)]).await?.is_empty() {
+            return Ok(None);
+        }
+        let mut used = match &self.history {
+            Some(history) => history.counted(history.store.contexts().await)?,
+            None => self.runs.list().iter().flat_map(|run| run.origin.contexts.clone()).collect(),
+        };
+        used.remove(UNNAMED);
+        let contexts = allowed(&auth.for_lists(), caller, Verb::Get, &used).await?;
+        Ok(Some(Visible { caller: caller.name.clone(), contexts }))
+    }
+
     /// Stops a run for its caller, in whichever executor it is. Returns `None` if there is no such run.
-    pub(crate) async fn cancel(&self, run_id: &str, reason: &str) -> Result<Option<v1::RunInfo>, store::Error> {
+    pub(crate) async fn cancel(
+        &self,
+        permit: &CancelPermit,
+        reason: &str,
+    ) -> Result<Option<v1::RunInfo>, store::Error> {
+        let run_id = permit.run_id();
         let here = self.runs.find(run_id);
         if let Some(run) = &here {
             run.cancel(CancelledBy::Caller, reason).await;
+            if !run.journal.is_stored() {
+                return Ok(Some(short(run.info())));
+            }
         }
-        let is_stored = here.as_ref().is_none_or(|run| run.journal.is_stored());
-        let Some(history) = self.history.as_ref().filter(|_| is_stored) else {
-            return Ok(here.map(|run| short(run.info())));
-        };
-        // Stored even if the run is here, since it may change hands before it has stopped.
+        let Some(history) = &self.history else { return Ok(None) };
+        // The cancel is stored even if the run is here, since the run may get another owner before it has stopped.
         let reason = switchyard_service::status::capped(reason, MAX_REASON);
         history.counted(history.store.cancel(run_id, &reason).await)?;
         Ok(history.counted(history.store.find(run_id).await)?.map(short))
+    }
+
+    /// Reports whether a cancel reaches the run without the store.
+    pub(crate) fn has_in_memory(&self, permit: &CancelPermit) -> bool {
+        self.runs.find(permit.run_id()).is_some()
     }
 }
 

@@ -36,7 +36,7 @@ use crate::{
             revisions::Revision,
         },
         responses::failure::{Failure, Reason, capped},
-        resume::Earlier,
+        resume::ResumeState,
     },
     run::driver::RunEnding,
 };
@@ -76,17 +76,17 @@ type Stored = Arc<Vec<Option<Result<Revision, Failure>>>>;
 
 /// Returns what a run says of its deployment when it begins.
 pub(super) fn deployment(Accepted { plan, start, .. }: &Accepted, run_id: &str, caller: &str) -> Deployment {
-    let has_no_namespace =
-        plan.steps.iter().filter_map(|it| it.object()).all(|it| it.head.metadata.namespace.is_none());
+    let mut in_plan = plan.steps.iter().filter_map(|step| step.object());
+    let names_no_namespace = !plan.steps.is_empty() && in_plan.all(|object| object.head.metadata.namespace.is_none());
+    // If no object names a namespace, only the list of objects can show that two runs with different default namespaces work on
+    // the same ones, as they do with cluster-scoped objects.
+    let objects = if names_no_namespace { Objects::pack(&objects::of_plan(plan, 0.into())) } else { None };
     Deployment {
         labels: start.labels.clone().into_iter().collect(),
         caller: caller.to_owned(),
         run: run_id.to_owned(),
         time: lease::record::now(),
-        // Then nothing else shows that runs with different default namespaces work on the same objects.
-        objects: (has_no_namespace && !plan.steps.is_empty())
-            .then(|| Objects::pack(&objects::of_plan(plan, 0.into())))
-            .flatten(),
+        objects,
         ..Deployment::of(plan)
     }
 }
@@ -94,16 +94,18 @@ pub(super) fn deployment(Accepted { plan, start, .. }: &Accepted, run_id: &str, 
 impl Recording {
     pub(super) fn new(Accepted { plan, parts, .. }: &Accepted, asks_clusters: bool) -> Self {
         let is_revision = plan.options.history_max > 0 && plan.deploys() && !plan.partial && !plan.dry_run;
-        let (parts, mut groups) = (parts.clone().filter(|_| is_revision), HashMap::<Vec<bool>, Arc<Draft>>::new());
+        if !is_revision {
+            return Self { asks_clusters, ..Self::default() };
+        }
         let steps_on =
             |at: ClusterIx| plan.steps.iter().map(|step| step.clusters().binary_search(&at).is_ok()).collect();
-        let drafts =
-            plan.clusters.keys().filter(|_| is_revision).map(|at| groups.entry(steps_on(at)).or_default().clone());
-        Self { deployment: Deployment::default(), parts, asks_clusters, drafts: drafts.collect(), restores: None }
+        let mut by_steps = HashMap::<Vec<bool>, Arc<Draft>>::new();
+        let drafts = plan.clusters.keys().map(|at| by_steps.entry(steps_on(at)).or_default().clone()).collect();
+        Self { parts: parts.clone(), asks_clusters, drafts, ..Self::default() }
     }
 
     /// Has a run that only rolls another one back restore the record too, and store no revision.
-    pub(super) fn follow(&mut self, earlier: &Earlier) {
+    pub(super) fn follow(&mut self, earlier: &ResumeState) {
         if earlier.reverts.is_some() {
             (self.restores, self.parts, self.drafts) = (Some(earlier.former_record.clone()), None, Clusters::new());
         }
@@ -113,13 +115,16 @@ impl Recording {
     pub(super) async fn store(&self, plan: &Plan, locks: &Locks) -> Stored {
         let deadline = Instant::now() + BESIDE;
         let on = async |(at, record): (usize, &Option<OnCluster>)| {
-            let record = record.as_ref().filter(|_| !plan.tests())?;
+            if plan.tests() {
+                return None;
+            }
+            let record = record.as_ref()?;
             let user = OptionFuture::from(self.asks_clusters.then(|| record.cluster.user()));
             tokio::join!(self.store_on(plan, at.into(), record, deadline), user).0
         };
         let mut all = Vec::new();
-        for it in locks.records.iter().enumerate() {
-            all.push(on(it));
+        for record in locks.records.iter().enumerate() {
+            all.push(on(record));
         }
         Arc::new(join_all(all).await)
     }
@@ -179,7 +184,9 @@ impl Recording {
                 ..Revision::default()
             };
             let written = revisions.write(namespace, digest, content).await.map(|()| revision);
-            if !result.insert(written).as_ref().is_err_and(|failure| failure.reason == Reason::Forbidden) {
+            let is_forbidden = written.as_ref().is_err_and(|failure| failure.reason == Reason::Forbidden);
+            result = Some(written);
+            if !is_forbidden {
                 break;
             }
         }
@@ -218,10 +225,10 @@ impl Recording {
         let (cluster, state, mut warnings) = (&record.cluster, ending.states[at], Vec::new());
         let has_effect = !matches!(state, State::Untouched | State::RolledBack);
         if has_effect && matches!(stored, Some(Err(_))) {
-            // The run may have created their namespace, or its own rights.
+            // The run may meanwhile have created the revisions' namespace, or given itself the permission to write Secrets there.
             stored = self.store_on(plan, at, record, deadline).await;
         }
-        if let Some(Err(Failure { message, .. })) = stored.as_ref().filter(|_| has_effect) {
+        if has_effect && let Some(Err(Failure { message, .. })) = &stored {
             warnings.push(capped(&format!(
                 "the plan was not stored as a revision on cluster {}, so a rollback cannot return to it from there: {message}; \
                  history_max 0 turns revisions off",
@@ -276,14 +283,20 @@ impl Recording {
         let Some(former) = &record.former else { return Ok(()) };
         let revisions = Revisions { cluster: &record.cluster, design: &self.deployment.design, deadline };
         let named: Vec<_> = record.others.iter().chain(after).flat_map(|it| &it.revisions).collect();
-        // A run without rights in the lock namespace leaves those there to the undeploy of one that has them.
+        // Credentials that are confined to some namespaces cannot delete revisions in the lock namespace. Those stay until
+        // somebody with more permissions undeploys.
         let is_in_reach = |it: &&Revision| record.cluster.scope.get().is_none_or(|scope| scope.contains(&it.namespace));
         let mut unnamed: Vec<_> = former.revisions.iter().filter(is_in_reach).collect();
         unnamed.retain(|it| !named.iter().any(|named| named.shares_secrets_with(it)));
-        // A Lease that was lost or is full does not name every copy, so only the search shows that no other has revisions.
-        if after.is_none() && record.others.is_empty() && left.is_nothing && !left.of_copies {
+        // Once the design is gone from the cluster, all its revision Secrets are deleted by their label, also those that no record
+        // names. That would destroy the revisions of a copy of the design in another namespace. The Lease alone cannot rule such a
+        // copy out, since it may have been lost or be full, so the search for left-overs must have found nothing either.
+        let is_design_gone = after.is_none() && record.others.is_empty() && left.is_nothing && !left.of_copies;
+        if is_design_gone {
             let mut namespaces: BTreeSet<_> = unnamed.iter().map(|it| &it.namespace).collect();
-            namespaces.extend(record.namespaces.first().filter(|_| former.is_removed));
+            if former.is_removed {
+                namespaces.extend(record.namespaces.first());
+            }
             if join_all(namespaces.into_iter().map(|it| revisions.delete_all(it))).await.iter().all(Result::is_ok) {
                 return Ok(());
             }

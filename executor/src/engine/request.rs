@@ -48,7 +48,8 @@ impl Engine {
         is_gone: impl Fn() -> bool + Send + 'static,
     ) -> Result<Follower, Error> {
         let (request, history) = (Request::of(&accepted, &preflight), preflight.history_for(&accepted.plan));
-        // A rollout checks the right to deploy, also for its dry runs, and the claim on its task does what a reservation would.
+        // The run of a rollout needs neither this check nor the reservation below. Its task has checked the permission to deploy,
+        // also for a dry run, and the claim on the task keeps other executors from starting the same run.
         let is_single = preflight.child.is_none();
         if is_single {
             self.callers
@@ -64,7 +65,8 @@ impl Engine {
         if let Some(run) = self.runs.requested(&request.key) {
             return request.joins(&run.info()).map(|()| Follower::of(run));
         }
-        if let Some(history) = history.as_ref().filter(|_| is_single)
+        if is_single
+            && let Some(history) = &history
             && let Some(run) = request.reserve(self, history).await.map_err(|error| request.refuse(error))?
         {
             return request.joins(&run).map(|()| Follower::elsewhere(run.run_id));

@@ -32,9 +32,10 @@ use crate::{
 pub(crate) struct Rollouts {
     engine: Arc<Engine>,
     history: Arc<History>,
-    /// Those that it works on, or that somebody reads.
+    /// The rollouts that this executor works on, or that somebody reads here.
     in_use: InUse<Key, Rollout>,
-    /// The queues from which it takes tasks. A command has those of the rollouts that it was told to go on with.
+    /// The queues from which tasks are claimed. Servers share one. Each rollout of a command has its own, so that a command works
+    /// only on the rollouts that its user has named.
     queues: Mutex<BTreeSet<i64>>,
     /// Notified when there may be a new task.
     wake: Arc<Notify>,
@@ -44,7 +45,10 @@ impl Rollouts {
     /// Begins to work on rollouts, until the executor drains. Returns `None` if it has no store.
     pub(crate) fn open(engine: &Arc<Engine>) -> Option<Arc<Self>> {
         let history = engine.history.clone()?;
-        let queues = Mutex::new(BTreeSet::from_iter((history.role == Role::Server).then_some(OF_SERVERS)));
+        let queues = Mutex::new(match history.role {
+            Role::Server => BTreeSet::from([OF_SERVERS]),
+            Role::Command => BTreeSet::new(),
+        });
         let rollouts =
             Arc::new(Self { engine: engine.clone(), history, in_use: InUse::default(), queues, wake: Arc::default() });
         engine.tasks.spawn(queue::serve(rollouts.clone()));
@@ -52,10 +56,13 @@ impl Rollouts {
     }
 
     fn get(&self, key: Key) -> Arc<Rollout> {
-        self.in_use.get(key.clone(), || Rollout::new(key, self.history.clone(), self.wake.clone()))
+        self.in_use.get(key.clone(), || {
+            let tail = self.engine.rollout_tails.get(key.number, Default::default);
+            Rollout::new(key, self.history.clone(), self.wake.clone(), tail)
+        })
     }
 
-    /// Has a command work on a rollout.
+    /// Has this executor look for the tasks of a rollout now.
     fn take_up(&self, rollout: &Rollout) {
         if self.history.role == Role::Command {
             self.queues.lock().expect("nothing panics while it holds the lock").insert(rollout.key.number);

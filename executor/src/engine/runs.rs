@@ -117,7 +117,20 @@ pub(crate) struct Run {
 }
 
 /// When and how a run has ended.
-type Ended = (SystemTime, Instant, v1::Verdict, v1::DeploymentState);
+#[derive(Clone, Copy)]
+struct Ended {
+    time: SystemTime,
+    /// The same time by a clock that cannot be set, for the retention.
+    instant: Instant,
+    verdict: v1::Verdict,
+    state: v1::DeploymentState,
+}
+
+impl Ended {
+    fn now(verdict: v1::Verdict, state: v1::DeploymentState) -> Self {
+        Self { time: SystemTime::now(), instant: Instant::now(), verdict, state }
+    }
+}
 
 impl Runs {
     /// Creates an empty set for at most `most` concurrent runs, whose events take their memory from `budget`.
@@ -149,7 +162,7 @@ impl Runs {
         let design = plan.design_key();
         let others: Vec<_> = going.filter(|run| !plan.dry_run && run.design_key == design).collect();
         let conflicts = plan.clusters.iter().zip(&servers).filter_map(|(cluster, server)| {
-            let other = others.iter().find(|run| run.servers.iter().any(|its| its.may_be(server)))?;
+            let other = others.iter().find(|run| run.servers.iter().any(|other| other.may_be(server)))?;
             let (cluster, run_id) = (cluster.clone(), other.id.clone());
             let named = describe(&plan.design.name, &plan.instance, design);
             Some(Conflict { design: design.into(), named, cluster, run_id, free_in: None })
@@ -211,7 +224,7 @@ impl Runs {
         Ok((run, controls))
     }
 
-    /// Drops a run that the store answers for.
+    /// Drops a run from memory. Later calls about it go to the store.
     pub(crate) fn forget(&self, run: &Run) {
         self.runs().remove(&run.number);
     }
@@ -249,11 +262,13 @@ fn evict(runs: &mut BTreeMap<u64, Arc<Run>>) {
     let (mut kept, mut bytes) = (0, 0);
     let mut gone = Vec::new();
     for run in runs.values().rev() {
-        let ended = *run.ended();
-        let Some((_, ended, ..)) = ended.filter(|_| !run.journal.is_stored()) else { continue };
+        let Some(ended) = *run.ended() else { continue };
+        if run.journal.is_stored() {
+            continue;
+        }
         kept += 1;
         bytes += run.journal.bytes();
-        if kept > KEPT_RUNS || bytes > KEPT_BYTES || ended.elapsed() > KEPT_FOR {
+        if kept > KEPT_RUNS || bytes > KEPT_BYTES || ended.instant.elapsed() > KEPT_FOR {
             gone.push(run.number);
         }
     }
@@ -265,21 +280,25 @@ fn evict(runs: &mut BTreeMap<u64, Arc<Run>>) {
 /// A caller who has started or joined a run. Dropping it means that the caller is gone: if it was the last one, the run is
 /// cancelled unless it may continue without a client.
 pub(crate) struct Follower {
-    pub(crate) run_id: String,
+    run_id: String,
     /// `None` if only the store has the run.
     pub(crate) run: Option<Arc<Run>>,
     has_left: bool,
 }
 
 impl Follower {
-    pub(crate) fn of(run: Arc<Run>) -> Self {
+    pub(super) fn of(run: Arc<Run>) -> Self {
         run.followers.fetch_add(1, Ordering::SeqCst);
         Self { run_id: run.id.clone(), run: Some(run), has_left: false }
     }
 
     /// Returns a follower of a run that has ended or is in another executor.
-    pub(crate) fn elsewhere(run_id: String) -> Self {
+    pub(super) fn elsewhere(run_id: String) -> Self {
         Self { run_id, run: None, has_left: false }
+    }
+
+    pub(crate) fn run_id(&self) -> &str {
+        &self.run_id
     }
 
     /// Reports whether the run continues without this caller.
@@ -325,7 +344,7 @@ impl Run {
     /// Marks the run as ended. `finished` is `None` if it panicked; it then has no verdict.
     pub(crate) fn end(&self, finished: Option<Finished>) {
         let (verdict, state) = finished.map(|finished| (finished.verdict, finished.state)).unwrap_or_default();
-        *self.ended() = Some((SystemTime::now(), Instant::now(), verdict, state));
+        *self.ended() = Some(Ended::now(verdict, state));
         *self.slot.lock().expect("nothing panics while it holds the lock") = None;
         self.journal.close();
     }
@@ -334,12 +353,12 @@ impl Run {
     pub(crate) fn info(&self) -> v1::RunInfo {
         let ended = *self.ended();
         // A client can have the summary a moment before the run is marked as ended.
-        let ended = ended
-            .or_else(|| self.journal.summary().map(|it| (SystemTime::now(), Instant::now(), it.verdict(), it.state())));
+        let ended =
+            ended.or_else(|| self.journal.summary().map(|summary| Ended::now(summary.verdict(), summary.state())));
         v1::RunInfo {
-            finished: ended.map(|(at, ..)| Timestamp::from(at)),
-            verdict: ended.map_or(v1::Verdict::Unspecified, |(_, _, verdict, _)| verdict).into(),
-            state: ended.map_or(v1::DeploymentState::Unspecified, |(.., state)| state).into(),
+            finished: ended.map(|ended| Timestamp::from(ended.time)),
+            verdict: ended.map_or(v1::Verdict::Unspecified, |ended| ended.verdict).into(),
+            state: ended.map_or(v1::DeploymentState::Unspecified, |ended| ended.state).into(),
             last_sequence: self.journal.last_sequence(),
             ..self.at_start.clone()
         }

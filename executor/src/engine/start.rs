@@ -1,9 +1,8 @@
 //! The phases between an accepted plan and the task of its run. [`Start::new_run`] and [`Start::resumed_run`] give their order.
 
-use std::{mem, sync::Arc, time::Duration};
+use std::{collections::HashMap, mem, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::future::OptionFuture;
 use switchyard_proto::v1;
 use switchyard_service::telemetry;
 use tokio::{
@@ -33,7 +32,7 @@ use crate::{
     kubernetes::{locks::Locks, objects::lease::Leave},
     policy::{
         deployment::Deployment,
-        resume::{Earlier, inherited},
+        resume::{ResumeState, inherited},
     },
     run::{self, driver::Control},
     store,
@@ -59,10 +58,10 @@ struct Start {
 /// A run that this executor has claimed from an earlier owner.
 pub(super) struct Resumed {
     pub(super) claim: Arc<HeldClaim>,
-    pub(super) earlier: Arc<Earlier>,
+    pub(super) earlier: Arc<ResumeState>,
     pub(super) stored: Stored,
     pub(super) trace_id: String,
-    /// Reason of a cancel that it had received when it was claimed.
+    /// Reason of a cancel that the run had received when it was claimed.
     pub(super) cancel: Option<String>,
 }
 
@@ -126,7 +125,7 @@ impl Start {
 
     async fn resumed_run(&mut self, resumed: Resumed) -> Result<(), Error> {
         let Resumed { claim, earlier, stored, trace_id, cancel } = resumed;
-        // It was admitted when it began, so it goes on without a slot too.
+        // The run was admitted when it began, so it goes on even if its caller has no free slot.
         self.slot = self.engine.callers.slot(self.preflight.caller.as_deref()).unwrap_or(None);
         let plan = self.accepted.plan.clone();
         self.preflight.may_give_up = plan.rolls_back() && plan.clusters.len() > 1;
@@ -161,39 +160,49 @@ impl Start {
     /// Like [`check`](Self::check), and fails if the run would change a deployment that an open rollout has.
     async fn check_with_rollouts(&mut self, history: Option<&History>) -> Result<Checked, Error> {
         let plan = self.accepted.plan.clone();
-        let history = history.filter(|_| !plan.dry_run && !plan.tests() && self.preflight.child.is_none());
-        let taken = OptionFuture::from(history.map(|it| Box::pin(it.store.rollout_places(plan.design_key()))));
-        let (checked, taken) = tokio::join!(self.check(), taken);
-        let (checked, taken) =
-            (checked?, history.zip(taken).map(|(history, taken)| history.counted(taken)).transpose()?);
-        if let Some(taken) = taken.filter(|it| !it.is_empty()) {
+        let may_disturb_rollout = !plan.dry_run && !plan.tests() && self.preflight.child.is_none();
+        let reserved = async {
+            match history {
+                Some(history) if may_disturb_rollout => {
+                    history.counted(Box::pin(history.store.reserved_by_rollouts(plan.design_key())).await)
+                }
+                _ => Ok(HashMap::new()),
+            }
+        };
+        let (checked, reserved) = tokio::join!(self.check(), reserved);
+        let checked = checked?;
+        let reserved = reserved?;
+        if !reserved.is_empty() {
             let run = Deployment::of(&plan);
-            checked
-                .sites
-                .iter()
-                .try_for_each(|Site { cluster, .. }| child::check_free(&taken, &run, &cluster.name, &cluster.server))?;
+            for Site { cluster, .. } in checked.sites.iter() {
+                child::check_free(&reserved, &run, &cluster.name, &cluster.server)?;
+            }
         }
         Ok(checked)
     }
 
-    /// Returns the checkpoints that the run of a rollout begins with, and what they say, unless a run from outside has been there.
-    async fn begin_child(&self, checked: &Checked) -> Result<(Vec<Bytes>, Earlier), Error> {
+    /// Returns the checkpoints that the run of a rollout begins with, and what they say. Fails if a run from outside the rollout has
+    /// worked on the cluster.
+    async fn begin_child(&self, checked: &Checked) -> Result<(Vec<Bytes>, ResumeState), Error> {
         let Some((child, Site { cluster, .. })) = self.preflight.child.as_ref().zip(checked.sites.first()) else {
             return Ok(Default::default());
         };
-        let record = match (&self.engine.locking, self.locks.records.first()) {
-            (Some(locking), None) => {
-                let read = locking.recorded(&self.recording.deployment, cluster).instrument(self.span.clone()).await;
-                Some(read.map_err(|why| Error::Unusable(vec![(cluster.name.clone(), why)]))?)
+        // Without Leases there is no record to check.
+        let mut record = None;
+        if let Some(locked) = self.locks.records.first() {
+            if let Some(on_cluster) = locked {
+                record = on_cluster.former.clone();
+                child.check(record.as_ref())?;
             }
-            (_, locked) => locked.and_then(|it| Some(it.as_ref()?.former.clone())),
-        };
-        record.iter().try_for_each(|it| child.check(it.as_ref()))?;
+        } else if let Some(locking) = &self.engine.locking {
+            // A dry run locks nothing, so it has not read the record yet.
+            let read = locking.recorded(&self.recording.deployment, cluster).instrument(self.span.clone()).await;
+            record = read.map_err(|why| Error::Unusable(vec![(cluster.name.clone(), why)]))?;
+            child.check(record.as_ref())?;
+        }
         if child.inherited.is_empty() {
-            return Ok((
-                vec![inherited::of_record(record.flatten().as_ref())],
-                Earlier { is_of_rollout: true, ..Earlier::default() },
-            ));
+            let earlier = ResumeState { is_of_rollout: true, ..ResumeState::default() };
+            return Ok((vec![inherited::of_record(record.as_ref())], earlier));
         }
         let earlier = run::resume::load(&self.accepted.plan, &[], &child.inherited);
         let unread = |why| Error::Rollout(format!("the run that has deployed there cannot be read: {why}"));
@@ -248,7 +257,7 @@ impl Start {
     /// Returns the run's direct path, unless an object is no longer as the caller observed it.
     async fn hold_to_expectations(&self, Checked { sites, secrets, .. }: &Checked) -> Result<Direct, Error> {
         let (engine, Accepted { plan, expected, .. }) = (&self.engine, &self.accepted);
-        let cx = Context::new(plan.clone(), sites.clone(), secrets.clone(), engine.everywhere.clone());
+        let cx = Context::new(plan.clone(), sites.clone(), secrets.clone(), engine.default_objects.clone());
         let mut direct = Direct::new(cx, self.locks.past.clone().into(), engine.budget.clone(), !expected.is_empty());
         if expected.is_empty() {
             return Ok(direct);
@@ -298,14 +307,15 @@ impl Start {
         let (request_id, contexts) = (run.request_key.clone(), run.origin.contexts.clone());
         let parent = self.preflight.child.as_ref().map(|it| (it.task, checkpoints));
         let new = store::NewRun { info: run.info(), request_id, contexts, header, plan, secrets, parent };
-        // Nothing is applied until the run is stored. After that, the revision would compete with the run for the processor.
+        // Nothing is applied until the run is stored, so the revision is compressed meanwhile. Later, that work would compete with
+        // the run for the processor.
         let (claim, ()) = tokio::join!(
             HeldClaim::of_new_run(&history, &new),
             self.recording.prepare(&self.accepted.plan, &self.locks)
         );
-        // A rollout finds its run by the request id, and waits for its end.
+        // The commit may have happened despite the error. Without a cancel, a takeover would carry out a run that its caller has
+        // seen refused. The run of a rollout needs no cancel: its task finds the run by the request id, and waits for its end.
         if claim.is_err() && new.parent.is_none() {
-            // The commit may have happened, and a run that was refused must not be carried out by a takeover.
             let run_id = run.id.clone();
             let cancelling = tokio::time::timeout(claims::term() * 4, async move {
                 while history.store.cancel(&run_id, "its start was refused").await.is_err() {
@@ -323,7 +333,7 @@ impl Start {
         run: Arc<Run>,
         controls: mpsc::Receiver<Control>,
         claim: Option<Arc<HeldClaim>>,
-        earlier: Arc<Earlier>,
+        earlier: Arc<ResumeState>,
     ) -> Task {
         let Accepted { plan, header, share, .. } = &mut self.accepted;
         let (plan, options, share) = (plan.clone(), header.options.take(), share.hand_over());

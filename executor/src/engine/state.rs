@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use switchyard_service::{budget::Budget, shutdown::Shutdown};
 use tokio_util::task::TaskTracker;
 
-use super::{callers::Callers, history::History, runs::Runs, tail::Tail};
+use super::{callers::Callers, history::History, runs::Runs, stored_run::StoredRun, tail::Tail};
 use crate::{
     clients::{
         adapter::{Adapters, allow::AddressPattern},
@@ -15,7 +15,7 @@ use crate::{
     kubernetes::{
         client::{access::Access, discovery::Known},
         locks::Locking,
-        objects::{contents::Everywhere, lease::LeftBehind},
+        objects::{contents::DefaultObjects, lease::LeftBehind},
     },
     policy::readiness::Rules,
     run::limit::Limits,
@@ -31,7 +31,7 @@ pub(crate) struct Config {
     /// Health rules of the installation.
     pub(crate) rules: Rules,
     /// Objects that controllers create in every namespace.
-    pub(crate) everywhere: Everywhere,
+    pub(crate) default_objects: DefaultObjects,
     /// Namespace of the Leases; `None` locks within this process only.
     pub(crate) lock_namespace: Option<String>,
     pub(crate) max_runs: usize,
@@ -52,17 +52,18 @@ pub(crate) struct Config {
 pub(crate) struct Engine {
     pub(crate) access: Access,
     pub(crate) helm: Arc<Helm>,
-    pub(crate) runs: Runs,
     pub(crate) max_in_flight: Option<usize>,
     pub(crate) budget: Budget,
     /// The runs, and the tasks that acquire and release their Leases.
     pub(crate) tasks: TaskTracker,
     pub(crate) shutdown: Shutdown,
-    pub(crate) history: Option<Arc<History>>,
     pub(crate) callers: Callers,
+    /// Private to the engine, like `history`, so that calls reach a run only with a permit.
+    pub(super) runs: Runs,
+    pub(super) history: Option<Arc<History>>,
     /// Kinds of the clusters, as discovered by earlier runs.
     pub(super) known: Known,
-    pub(super) everywhere: Arc<Everywhere>,
+    pub(super) default_objects: Arc<DefaultObjects>,
     pub(super) rules: Arc<Rules>,
     pub(super) adapters: Arc<Adapters>,
     pub(super) adapter_allow: Vec<AddressPattern>,
@@ -70,7 +71,9 @@ pub(crate) struct Engine {
     pub(super) limits: Limits,
     pub(super) grace: Duration,
     /// The stored runs that are being read, by id.
-    pub(super) tails: InUse<String, Tail>,
+    pub(super) stored_runs: InUse<String, StoredRun>,
+    /// The tails of the rollouts that are being read or worked on, by their number in the store.
+    pub(super) rollout_tails: InUse<i64, Tail>,
 }
 
 impl Engine {
@@ -87,15 +90,31 @@ impl Engine {
             history: config.history.map(Arc::new),
             callers: config.callers,
             known: Known::default(),
-            everywhere: Arc::new(config.everywhere),
+            default_objects: Arc::new(config.default_objects),
             rules: Arc::new(config.rules),
             adapters: Arc::new(config.adapters),
             adapter_allow: config.adapter_allow,
             locking: config.lock_namespace.map(locking),
             limits: Limits::default(),
             grace: config.grace,
-            tails: InUse::default(),
+            stored_runs: InUse::default(),
+            rollout_tails: InUse::default(),
             tasks,
         }
+    }
+
+    pub(crate) fn has_store(&self) -> bool {
+        self.history.is_some()
+    }
+
+    pub(crate) async fn close_store(&self) {
+        if let Some(history) = &self.history {
+            history.store.close().await;
+        }
+    }
+
+    /// Returns the maximum number of concurrent runs.
+    pub(crate) fn max_runs(&self) -> usize {
+        self.runs.most
     }
 }

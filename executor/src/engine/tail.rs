@@ -1,134 +1,185 @@
-//! A stored run for all who read it in this executor: they wait for one poll, and what one of them has read serves the others.
+//! Waits for the next events in the stored log of a run or a rollout.
+//!
+//! All readers of a log in this executor share its [`Tail`], which the one [poll](super::poll) keeps current. So a reader sends
+//! no request to the store while nothing happens.
 
-use std::collections::VecDeque;
+use std::time::Duration;
 
-use prost::Message as _;
-use switchyard_proto::{Kept, v1};
-use tokio::sync::{Mutex, watch};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 
-use super::history::History;
-use crate::store::{self, Events};
+use crate::store;
 
-/// Size of the events that are kept beside those of the last read, in bytes. A reader further behind asks the store.
-const KEPT_BYTES: usize = 1 << 20;
+/// Pause between two polls of the store, and before a reader repeats a request.
+pub(super) const POLL: Duration = Duration::from_millis(300);
+/// Time for which readers wait for a store that is away: enough for a restart or a failover.
+const OUTAGE: Duration = Duration::from_secs(30);
 
-pub(super) struct Tail {
-    pub(super) run_id: String,
-    head: watch::Sender<Head>,
-    /// Locked during a request, so that the other readers find its result.
-    read: Mutex<Read>,
-}
-
-/// How far the run is known to have got.
-#[derive(Clone, Default, PartialEq)]
-struct Head {
-    /// `None` until the store has shown the run.
-    last: Option<u64>,
-    is_over: bool,
-    /// Set while the store has been away for too long.
-    outage: Option<store::Error>,
-}
-
+/// How long a log is known to be. The log of a run counts events, and that of a rollout counts rows.
 #[derive(Default)]
-struct Read {
-    /// The latest last.
-    batches: VecDeque<Batch>,
-    /// The number of all events and the verdict, once a reader has reached the end.
-    end: Option<(u64, v1::Verdict)>,
+pub(super) struct Tail(watch::Sender<Known>);
+
+#[derive(Clone, Default, PartialEq)]
+struct Known {
+    /// `None` until the store has shown the log.
+    length: Option<u64>,
+    /// Whether the log has ended. It may then be longer than `length`, since polls see only logs that are open.
+    has_ended: bool,
+    /// Set while readers should not wait any longer, as after a long outage of the store.
+    failure: Option<store::Error>,
 }
 
-struct Batch {
-    after: u64,
-    events: Vec<Kept<v1::ExecuteResponse>>,
-    bytes: usize,
+/// What one attempt to read a log has found.
+pub(super) enum Attempt<T> {
+    Found(T),
+    /// The reader has all that the tail knows of.
+    UpToDate,
+    /// The tail has promised more than the store has returned.
+    TooEarly,
+}
+
+/// The time for which requests to the store have failed.
+#[derive(Default)]
+pub(super) struct Outage {
+    since: Option<Instant>,
 }
 
 impl Tail {
-    pub(super) fn new(run_id: String) -> Self {
-        Self { run_id, head: watch::Sender::default(), read: Mutex::default() }
+    pub(super) fn length(&self) -> Option<u64> {
+        self.0.borrow().length
     }
 
-    /// Takes the result of a poll: the run's last sequence number, or `None` if it is not in progress.
-    pub(super) fn polled(&self, polled: Result<Option<u64>, store::Error>) {
-        self.head.send_if_modified(|head| {
-            let new = match polled {
-                Ok(last) => Head { last: last.or(head.last), is_over: last.is_none(), outage: None },
-                Err(error) => Head { outage: Some(error), ..head.clone() },
-            };
-            std::mem::replace(head, new) != *head
+    pub(super) fn set_length(&self, length: u64) {
+        self.update(|_| Known { length: Some(length), has_ended: false, failure: None });
+    }
+
+    pub(super) fn set_ended(&self) {
+        self.update(|known| Known { length: known.length, has_ended: true, failure: None });
+    }
+
+    pub(super) fn set_failure(&self, error: store::Error) {
+        self.update(|known| Known { failure: Some(error), ..known.clone() });
+    }
+
+    /// Wakes the readers only if something has changed.
+    fn update(&self, new: impl FnOnce(&Known) -> Known) {
+        self.0.send_if_modified(|known| {
+            let new = new(known);
+            let has_changed = *known != new;
+            *known = new;
+            has_changed
         });
     }
 
-    /// Returns the run's last sequence number, or a known one that is `enough`; `None` if there is no such run.
-    pub(super) async fn last(&self, history: &History, enough: u64) -> Result<Option<u64>, store::Error> {
-        let finding = async {
-            let _alone = self.read.lock().await;
-            let known = self.head.borrow().last;
-            if known >= Some(enough) {
-                return Ok(known);
+    /// Reports whether a reader who has this much of the log has to ask the store: for more, for the end, or for the failure.
+    pub(super) fn has_news(&self, read: u64) -> bool {
+        let known = self.0.borrow();
+        known.length.is_none_or(|length| length > read) || known.has_ended || known.failure.is_some()
+    }
+
+    /// Repeats `attempt` until it finds something: whenever the tail changes, and throughout a short outage of the store.
+    pub(super) async fn follow<T, F>(&self, mut attempt: impl FnMut() -> F) -> Result<T, store::Error>
+    where
+        F: Future<Output = Result<Attempt<T>, store::Error>>,
+    {
+        // Subscribed before the first attempt, so that a change during an attempt is not missed.
+        let mut changes = self.0.subscribe();
+        let mut outage = Outage::default();
+        loop {
+            match attempt().await {
+                Ok(Attempt::Found(found)) => return Ok(found),
+                Ok(Attempt::UpToDate) => {
+                    outage.end();
+                    changes.changed().await.ok();
+                }
+                Ok(Attempt::TooEarly) => {
+                    outage.end();
+                    sleep(POLL).await;
+                }
+                Err(error) if !self.has_failed() && outage.may_pass(&error, Instant::now()) => sleep(POLL).await,
+                Err(error) => return Err(error),
             }
-            let Some(run) = history.counted(history.store.find(&self.run_id).await)? else { return Ok(None) };
-            self.head.send_modify(|head| (head.last, head.is_over) = (Some(run.last_sequence), run.finished.is_some()));
-            Ok(Some(run.last_sequence))
+        }
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.0.borrow().failure.is_some()
+    }
+
+    /// Ends a request as soon as the tail has a failure. Otherwise each reader in turn would wait for its own request to time out.
+    pub(super) async fn unless_failed<T>(
+        &self,
+        request: impl Future<Output = Result<T, store::Error>>,
+    ) -> Result<T, store::Error> {
+        let failure = async {
+            let mut changes = self.0.subscribe();
+            let known = changes.wait_for(|known| known.failure.is_some()).await.ok()?;
+            known.failure.clone()
         };
-        self.unless_away(finding).await
-    }
-
-    /// Waits until there may be events after this sequence number, or an end.
-    pub(super) async fn news(&self, after: u64) {
-        let is_new = |head: &Head| head.last.is_none_or(|last| last > after) || head.is_over || head.outage.is_some();
-        self.head.subscribe().wait_for(is_new).await.ok();
-    }
-
-    /// Returns the next events after this sequence number; `None` if there is no such run.
-    pub(super) async fn events(&self, history: &History, after: u64) -> Result<Option<Events>, store::Error> {
-        let reading = async {
-            let mut read = self.read.lock().await;
-            if let Some(known) = read.after(after) {
-                return Ok(Some(known));
-            }
-            let found = history.counted(history.store.events(&self.run_id, after).await)?;
-            Ok(found.inspect(|found| read.add(after, found)))
-        };
-        self.unless_away(reading).await
-    }
-
-    /// Otherwise each reader in turn would wait for its own request to time out.
-    async fn unless_away<T>(&self, request: impl Future<Output = Result<T, store::Error>>) -> Result<T, store::Error> {
-        let outage = async { self.head.subscribe().wait_for(|head| head.outage.is_some()).await.ok()?.outage.clone() };
         tokio::select! {
             biased;
-            Some(error) = outage => Err(error),
+            Some(error) = failure => Err(error),
             result = Box::pin(request) => result,
         }
     }
+}
 
-    pub(super) fn is_away(&self) -> bool {
-        self.head.borrow().outage.is_some()
+impl Outage {
+    /// Takes a request that has failed, and reports whether it is still worth waiting for the store.
+    pub(super) fn may_pass(&mut self, error: &store::Error, at: Instant) -> bool {
+        matches!(error, store::Error::Unavailable(_)) && self.since.get_or_insert(at).elapsed() < OUTAGE
+    }
+
+    pub(super) fn end(&mut self) {
+        self.since = None;
     }
 }
 
-impl Read {
-    fn after(&self, after: u64) -> Option<Events> {
-        if let Some((_, verdict)) = self.end.filter(|(last, _)| *last == after) {
-            return Some(Events { events: Vec::new(), verdict: Some(verdict) });
-        }
-        self.batches.iter().rev().find_map(|batch| {
-            let events = batch.events.get(usize::try_from(after.checked_sub(batch.after)?).ok()?..)?;
-            (!events.is_empty()).then(|| Events { events: events.to_vec(), verdict: None })
-        })
+#[cfg(test)]
+mod tests {
+    use std::{cell::Cell, future::ready};
+
+    use super::*;
+
+    fn away() -> store::Error {
+        store::Error::Unavailable("away".into())
     }
 
-    fn add(&mut self, after: u64, Events { events, verdict }: &Events) {
-        if events.is_empty() {
-            self.end = verdict.map(|verdict| (after, verdict));
-            return;
-        }
-        let mut kept: usize = self.batches.iter().map(|batch| batch.bytes).sum();
-        while kept > KEPT_BYTES {
-            kept -= self.batches.pop_front().map_or(kept, |batch| batch.bytes);
-        }
-        let bytes = events.iter().map(|event| event.encoded_len() + size_of_val(event)).sum();
-        self.batches.push_back(Batch { after, events: events.clone(), bytes });
+    #[tokio::test(start_paused = true)]
+    async fn reader_asks_again_only_when_the_tail_has_changed() {
+        let tail = Tail::default();
+        tail.set_length(1);
+        let attempts = Cell::new(0);
+        let reading = tail.follow(|| {
+            attempts.set(attempts.get() + 1);
+            ready(Ok(if tail.has_news(1) { Attempt::Found(()) } else { Attempt::UpToDate }))
+        });
+        let polling = async {
+            for length in [1, 1, 2] {
+                sleep(OUTAGE).await;
+                tail.set_length(length);
+            }
+        };
+
+        assert_eq!(tokio::join!(reading, polling).0, Ok(()));
+        assert_eq!(attempts.get(), 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn reader_waits_for_an_outage_until_it_or_the_poll_has_waited_long_enough() {
+        let tail = Tail::default();
+        let waited = async |error: store::Error| {
+            let began = Instant::now();
+            let result = tail.follow(|| ready(Err::<Attempt<()>, _>(error.clone()))).await;
+            assert_eq!(result, Err(error));
+            began.elapsed().as_secs()
+        };
+
+        assert_eq!(waited(away()).await, OUTAGE.as_secs());
+        assert_eq!(waited(store::Error::Unreadable("damaged".into())).await, 0);
+        tail.set_failure(away());
+        assert_eq!(waited(away()).await, 0);
     }
 }

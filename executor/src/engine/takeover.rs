@@ -25,7 +25,7 @@ use super::{
     state::Engine,
 };
 use crate::{
-    policy::{self, resume::Earlier},
+    policy::{self, resume::ResumeState},
     run::{journal::Journal, report::RunIds, resume},
     store::{self, Claimed, Owners, Progress},
     telemetry::attributes,
@@ -92,7 +92,7 @@ pub(super) async fn history_to_read(engine: &Arc<Engine>) -> Option<&Arc<History
 struct Found {
     accepted: Accepted,
     caller: Option<StoredCaller>,
-    earlier: Earlier,
+    earlier: ResumeState,
     stored: Stored,
 }
 
@@ -162,7 +162,8 @@ fn after_refusal(
 ) -> Result<(String, bool), Postponed> {
     let attempts = if rolls_back && matches!(error, Error::Unusable(_)) { ATTEMPTS_WITH_ROLLBACK } else { ATTEMPTS };
     match error {
-        // The other run may be another team's. Once it has ended, the Leases show that.
+        // The run that holds the lock may be another team's, on a copy of the design. Whether it has superseded this run is known
+        // only from the Leases, after its end.
         Error::Conflict(_) if has_caller => Err(Postponed::Waits(error.to_string())),
         Error::Superseded(_) | Error::AlreadyEnded(_) | Error::Conflict(_) => Ok((error.to_string(), false)),
         Error::Auth(denied @ auth::Error::Denied { .. }) => Ok((denied.refusal().message(), false)),

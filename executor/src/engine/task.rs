@@ -24,7 +24,7 @@ use crate::{
     actions::{Actions, Compare, Direct, DryRun, Execute, Site, chart::Charts},
     kubernetes::{locks::Locks, objects::lease::Leave},
     plan::{Mode, Plan, target::Clusters},
-    policy::resume::Earlier,
+    policy::resume::ResumeState,
     run::{
         driver::{self, RunEnding},
         journal::Lost,
@@ -53,7 +53,7 @@ pub(super) struct Task {
     /// The plan's share of the memory budget of all requests.
     pub(super) share: Share,
     /// What earlier owners of the run have recorded.
-    pub(super) earlier: Arc<Earlier>,
+    pub(super) earlier: Arc<ResumeState>,
     /// `None` if the run is not stored.
     pub(super) claim: Option<Arc<HeldClaim>>,
     pub(super) span: Span,
@@ -64,7 +64,9 @@ impl Task {
     pub(super) fn spawn(self, Checked { sites, not_allowed, .. }: Checked, mut direct: Direct) {
         let (engine, plan, recorder) = (&self.engine, self.plan.clone(), self.run.journal.recorder());
         if let Some(claim) = &self.claim {
-            sites.iter().for_each(|site| site.cluster.guard_with_claim(claim.fence.clone()));
+            for site in sites.iter() {
+                site.cluster.guard_with_claim(claim.fence.clone());
+            }
         }
         direct.resume(self.earlier.clone(), recorder);
         let charts = Charts::new(&direct, (engine.helm.clone(), &self.run.origin.caller), engine.locking.clone());
@@ -111,7 +113,8 @@ impl Task {
         let has_successors = claim.as_ref().is_some_and(|claim| claim.history.role == Role::Server);
         let handover = Handover::of(&plan, has_successors);
         let may_go_on = may_go_on(&plan, handover, engine.grace);
-        // Otherwise a failure of the store would look like a refusal to the caller, although objects were written.
+        // Nothing is written before the first event is stored. A caller who gets an error before any event takes it for a refusal,
+        // and would believe that no object has changed.
         let awaits_start = claim.is_some() && !has_begun && !plan.dry_run;
         locks.begun();
         // This task alone holds the claim, so that its renewal ends if the task panics.
@@ -196,17 +199,19 @@ impl Task {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Handover {
     AtOnce,
-    /// If it has not ended when time is up, since it may be in the middle of a rollback.
+    /// Only if the run has not ended when the grace period is over, since it may then be in the middle of a rollback.
     AtLastCall,
     Never,
 }
 
 impl Handover {
     fn of(plan: &Plan, has_successors: bool) -> Self {
-        match has_successors {
-            true if plan.options.continues_without_client => Self::AtOnce,
-            true if plan.rolls_back() => Self::AtLastCall,
-            _ => Self::Never,
+        if has_successors && plan.options.continues_without_client {
+            Self::AtOnce
+        } else if has_successors && plan.rolls_back() {
+            Self::AtLastCall
+        } else {
+            Self::Never
         }
     }
 }

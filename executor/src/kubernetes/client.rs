@@ -39,7 +39,9 @@ use switchyard_service::{
 use tokio::time::Instant;
 use tracing::{Span, field::Empty};
 
-use self::{access::Way, breaker::Breaker, discovery::Discovery, fence::Fence, plugin::Plugin, schemas::Schemas};
+use self::{
+    access::ClusterConfig, breaker::Breaker, discovery::Discovery, fence::Fence, plugin::Plugin, schemas::Schemas,
+};
 use crate::{
     mask::{OfCluster, OfDesign, Secrets, Unmasked},
     policy::responses::classify::{Answer, Obstacle, Unanswered},
@@ -73,7 +75,7 @@ pub(crate) struct Connection {
     client: transport::Client,
     /// Client for watches, created with the first watch.
     watching: OnceLock<transport::Client>,
-    way: Arc<Way>,
+    cluster_config: Arc<ClusterConfig>,
     /// Exec plugin that issues the credentials, if there is one.
     plugin: Option<Arc<Plugin>>,
     /// Secrets to redact in texts from this cluster.
@@ -176,18 +178,22 @@ impl Reply {
 
 impl Connection {
     /// Creates the connection without sending a request.
-    pub(crate) fn unproven(name: &str, way: Way, discovery: Arc<Discovery>) -> Result<Self, Error> {
+    pub(crate) fn unproven(
+        name: &str,
+        cluster_config: ClusterConfig,
+        discovery: Arc<Discovery>,
+    ) -> Result<Self, Error> {
         Ok(Self {
             name: name.to_owned(),
-            server: without_credentials(&way.config.cluster_url),
-            place: place(&way.config.cluster_url),
-            label: label(way.known_as.as_deref()),
+            server: without_credentials(&cluster_config.config.cluster_url),
+            place: place(&cluster_config.config.cluster_url),
+            label: label(cluster_config.known_as.as_deref()),
             version: String::new(),
-            client: Self::dial(&way, Version::Http2)?,
+            client: Self::dial(&cluster_config, Version::Http2)?,
             watching: OnceLock::new(),
-            plugin: way.plugin.clone(),
-            secrets: OfCluster { credentials: way.credentials.clone(), design: Arc::default() },
-            way: Arc::new(way),
+            plugin: cluster_config.plugin.clone(),
+            secrets: OfCluster { credentials: cluster_config.credentials.clone(), design: Arc::default() },
+            cluster_config: Arc::new(cluster_config),
             discovery,
             schemas: Schemas::default(),
             baseline: None,
@@ -197,20 +203,21 @@ impl Connection {
         })
     }
 
-    fn dial(way: &Way, version: Version) -> Result<transport::Client, Error> {
+    fn dial(cluster_config: &ClusterConfig, version: Version) -> Result<transport::Client, Error> {
         let breaker = Arc::new(Breaker::default());
-        transport::client(way, version, breaker).map_err(|error| Error::Credentials(access::unusable(&error)))
+        transport::client(cluster_config, version, breaker)
+            .map_err(|error| Error::Credentials(access::unusable(&error)))
     }
 
     /// Connects to the cluster and checks that its API server answers and accepts the credentials. Sends only reads.
     /// `discovery` caches the kinds of the cluster.
     pub(crate) async fn connect(
         name: &str,
-        way: Way,
+        cluster_config: ClusterConfig,
         discovery: Arc<Discovery>,
         deadline: Instant,
     ) -> Result<Self, Error> {
-        let mut cluster = Self::unproven(name, way, discovery)?;
+        let mut cluster = Self::unproven(name, cluster_config, discovery)?;
         cluster.check(deadline).await?;
         Ok(cluster)
     }
@@ -218,11 +225,11 @@ impl Connection {
     /// Like [`Self::connect`], but [gives up](Self::give_up) a cluster that fails the check.
     pub(crate) async fn connect_or_give_up(
         name: &str,
-        way: Way,
+        cluster_config: ClusterConfig,
         discovery: Arc<Discovery>,
         deadline: Instant,
     ) -> Result<Self, Error> {
-        let mut cluster = Self::unproven(name, way, discovery)?;
+        let mut cluster = Self::unproven(name, cluster_config, discovery)?;
         if let Err(error) = cluster.check(deadline).await {
             cluster.give_up(format!("cluster {name} cannot be used: {error}"));
         }
@@ -235,7 +242,7 @@ impl Connection {
         if matches!(&answers.0, Err(Error::Unanswered(why)) if is_worth_retrying(why)) {
             // Servers and proxies without HTTP/2 fail in many ways. If HTTP/2 was not the reason, the second attempt fails with
             // the real one.
-            self.client = Self::dial(&self.way, Version::Http1)?;
+            self.client = Self::dial(&self.cluster_config, Version::Http1)?;
             answers = self.prove(deadline).await;
         }
         let (version, discovered, baseline) = answers;
@@ -267,9 +274,9 @@ impl Connection {
             version: self.version.clone(),
             client: self.client.clone(),
             watching: OnceLock::new(),
-            way: self.way.clone(),
+            cluster_config: self.cluster_config.clone(),
             plugin: self.plugin.clone(),
-            secrets: OfCluster { credentials: self.way.credentials.clone(), design: Arc::default() },
+            secrets: OfCluster { credentials: self.cluster_config.credentials.clone(), design: Arc::default() },
             discovery: self.discovery.clone(),
             schemas: Schemas::default(),
             baseline: self.baseline,
@@ -302,7 +309,7 @@ impl Connection {
     /// Returns the client for watches, which has its own connection. After a 429 it sends a request again.
     pub(crate) fn watching(&self) -> kube::Client {
         let client = self.watching.get_or_init(|| {
-            let client = transport::client(&self.way, self.client.version(), Arc::default());
+            let client = transport::client(&self.cluster_config, self.client.version(), Arc::default());
             // The first client was built from the same configuration, so this fails only if a file has since been removed.
             client.unwrap_or_else(|_| self.client.clone())
         });
@@ -349,7 +356,7 @@ impl Connection {
         match reply.status {
             StatusCode::OK => Ok(reply),
             StatusCode::FORBIDDEN
-                if let Some(caller) = &self.way.caller
+                if let Some(caller) = &self.cluster_config.caller
                     && String::from_utf8_lossy(&reply.body).contains("cannot impersonate") =>
             {
                 Err(Error::MayNotImpersonate(caller.resources()))
@@ -666,8 +673,11 @@ mod tests {
         // Nothing listens on this port, so a request that is sent fails as not sent.
         let kubeconfig = r#"{"clusters": [{"name": "c", "cluster": {"server": "http://127.0.0.1:1"}}], "contexts": [
             {"name": "c", "context": {"cluster": "c", "user": "c"}}], "users": [{"name": "c"}], "current-context": "c"}"#;
-        let way = access::Access::default().way("c", &access::Source::Kubeconfig(kubeconfig.into())).await.unwrap();
-        let cluster = Connection::unproven("c", way, Arc::default()).unwrap();
+        let cluster_config = access::Access::default()
+            .cluster_config("c", &access::Source::Kubeconfig(kubeconfig.into()))
+            .await
+            .unwrap();
+        let cluster = Connection::unproven("c", cluster_config, Arc::default()).unwrap();
         let send = async |method: Method| {
             let request = Request::builder().method(method).uri("/api/v1/x").body(Body::empty()).unwrap();
             cluster.send(request, &Target::default(), Instant::now() + Duration::from_secs(10)).await.map(|_| ())

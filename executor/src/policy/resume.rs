@@ -47,9 +47,10 @@ pub(crate) enum Error {
     NotInPlan(&'static str),
 }
 
-/// The record of a run's earlier owners. The default is a new run.
+/// What a run goes on from: all that its earlier owners, or the run that it follows in a rollout, have recorded. The default is a
+/// new run.
 #[derive(Default)]
-pub(crate) struct Earlier {
+pub(crate) struct ResumeState {
     /// False for a new run.
     pub(crate) is_resumed: bool,
     /// Times of the first and of the last event.
@@ -207,7 +208,7 @@ impl<'a> Names<'a> {
     }
 }
 
-impl Earlier {
+impl ResumeState {
     /// Reads the committed events and checkpoints of a run.
     pub(crate) fn read(
         plan: &Plan,

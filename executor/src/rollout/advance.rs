@@ -5,10 +5,25 @@ use std::{collections::BTreeMap, time::SystemTime};
 use sha2::{Digest as _, Sha256};
 use switchyard_proto::v1::{self, OnStageFailure, RolloutClusterState as State, RolloutState, StageState};
 
-use super::state::{Cluster, Entry, Head, Machine, Phase};
+use super::state::{Cluster, Entry, Machine, Phase, Snapshot, only};
 
 /// Number of clusters that a message names.
 const NAMED: usize = 5;
+
+/// How far a rollout has got.
+#[derive(PartialEq, Eq)]
+struct Position {
+    phase: Phase,
+    stage: usize,
+    state_of_stage: StageState,
+}
+
+/// Whether a stage has clusters that work, or that wait for their turn.
+#[derive(PartialEq, Eq)]
+enum Progress {
+    Busy,
+    Finished,
+}
 
 impl Machine {
     /// Returns a new rollout, and the first entries of its log. The settings of `stages` name their clusters.
@@ -19,55 +34,78 @@ impl Machine {
         starts_paused: bool,
         now: SystemTime,
     ) -> (Self, Vec<Entry>) {
-        let mut machine =
-            Self::new(v1::RolloutInfo { started: Some(now.into()), ..info }, stages, unplanned, starts_paused);
-        let entries = machine.advance(Default::default(), now);
+        let info = v1::RolloutInfo { started: Some(now.into()), ..info };
+        let mut machine = Self::new(info, stages, unplanned, starts_paused);
+        let entries = machine.advance(&Snapshot::default(), now);
         (machine, entries)
     }
 
     /// Returns the entries for all that has changed since `before`, and all that follows from it.
-    pub(super) fn advance(&mut self, before: (Head, Vec<v1::RolloutStage>), now: SystemTime) -> Vec<Entry> {
-        let position = |it: &Self| (it.head.phase, it.head.current, it.stages[it.current()].state);
-        let mut reached = None;
-        while reached.replace(position(self)) != Some(position(self)) {
-            match self.head.phase() {
-                Phase::Checking => self.check(),
-                Phase::Stages => self.take_turn(),
-                Phase::Pruning => self.prune(),
-                Phase::GoingBack => self.roll_back(),
-                Phase::Ended => _ = self.head.info.finished.get_or_insert(now.into()),
+    pub(super) fn advance(&mut self, before: &Snapshot, now: SystemTime) -> Vec<Entry> {
+        // One result can end a stage and begin the next, so step until nothing moves.
+        loop {
+            let position = self.position();
+            self.step(now);
+            if self.position() == position {
+                break;
             }
         }
-        let state = match self.head.phase() {
-            Phase::Ended => self.head.info.state(),
-            _ if self.head.is_paused => RolloutState::Paused,
-            Phase::Checking => RolloutState::Checking,
-            Phase::Stages if self.stages[self.current()].state() == StageState::AwaitingApproval => {
-                RolloutState::AwaitingApproval
-            }
-            Phase::Stages => RolloutState::Running,
-            Phase::Pruning => RolloutState::Pruning,
-            Phase::GoingBack => RolloutState::RollingBack,
-        };
-        (self.head.info.state, self.head.info.busy) = (state.into(), self.is_busy());
+        self.head.info.state = self.state().into();
+        self.head.info.busy = self.is_busy();
         self.head.info.stage = self.settings(self.current()).name;
         self.entries(before, now.into())
     }
 
-    fn is_busy(&self) -> bool {
-        self.clusters.iter().any(|it| it.task().is_some())
+    fn position(&self) -> Position {
+        let stage = self.current();
+        Position { phase: self.head.phase(), stage, state_of_stage: self.stages[stage].state() }
     }
 
-    fn check(&mut self) {
+    fn step(&mut self, now: SystemTime) {
+        match self.head.phase() {
+            Phase::Checking => self.judge_dry_runs(),
+            Phase::Stages => self.step_in_stage(),
+            Phase::Pruning => self.prune(),
+            Phase::GoingBack => self.roll_back(),
+            Phase::Ended => {
+                self.head.info.finished.get_or_insert(now.into());
+            }
+        }
+    }
+
+    /// Returns the state that callers see.
+    fn state(&self) -> RolloutState {
+        let awaits_approval = self.stages[self.current()].state() == StageState::AwaitingApproval;
+        match self.head.phase() {
+            Phase::Ended => self.head.info.state(),
+            _ if self.head.is_paused => RolloutState::Paused,
+            Phase::Checking => RolloutState::Checking,
+            Phase::Stages if awaits_approval => RolloutState::AwaitingApproval,
+            Phase::Stages => RolloutState::Running,
+            Phase::Pruning => RolloutState::Pruning,
+            Phase::GoingBack => RolloutState::RollingBack,
+        }
+    }
+
+    fn is_busy(&self) -> bool {
+        self.clusters.iter().any(Cluster::has_task)
+    }
+
+    /// Refuses the rollout or begins its first stage, once every cluster has had its dry run.
+    fn judge_dry_runs(&mut self) {
         if self.is_busy() {
             return;
         }
-        if let Some((stage, why)) = self.all().find_map(|it| Some((it, self.excess(it, Cluster::counts_as_failed)?))) {
-            self.stages[stage].set_state(StageState::Failed);
-            return self.end(RolloutState::Refused, format!("in the dry run, {why}; nothing was changed"));
+        for stage in self.all_stages() {
+            if let Some(why) = self.too_many_failures(stage, Cluster::counts_as_failed) {
+                self.stages[stage].set_state(StageState::Failed);
+                self.end(RolloutState::Refused, format!("in the dry run, {why}; nothing was changed"));
+                return;
+            }
         }
         if self.head.info.dry_run {
-            return self.complete();
+            self.complete();
+            return;
         }
         self.head.set_phase(Phase::Stages);
         if self.head.starts_paused {
@@ -75,18 +113,20 @@ impl Machine {
         }
     }
 
-    /// Says that a stage has more failures than it allows, if it has.
-    pub(super) fn excess(&self, stage: usize, has_failed: impl Fn(&Cluster) -> bool) -> Option<String> {
-        let (failed, v1::PlannedStage { name, max_failures, .. }) =
-            (self.find(stage..stage + 1, has_failed), self.settings(stage));
+    /// Returns a sentence that names the failed clusters of a stage, if there are more of them than the stage allows.
+    pub(super) fn too_many_failures(&self, stage: usize, has_failed: impl Fn(&Cluster) -> bool) -> Option<String> {
+        let failed = self.find(only(stage), has_failed);
+        let v1::PlannedStage { name, max_failures, .. } = self.settings(stage);
+        if failed.len() <= max_failures as usize {
+            return None;
+        }
         let allowed = if max_failures == 0 { "no failure".into() } else { format!("only {max_failures}") };
-        (failed.len() > max_failures as usize)
-            .then(|| format!("{} failed, and stage {name} allows {allowed}", self.names(&failed)))
+        Some(format!("{} failed, and stage {name} allows {allowed}", self.names(&failed)))
     }
 
-    fn take_turn(&mut self) {
+    fn step_in_stage(&mut self) {
         let stage = self.current();
-        if let Some(why) = self.excess(stage, Cluster::counts_as_failed) {
+        if let Some(why) = self.too_many_failures(stage, Cluster::counts_as_failed) {
             self.stages[stage].set_state(StageState::Failed);
             match self.head.info.on_failure() {
                 OnStageFailure::RollBackAll => return self.go_back(0, why),
@@ -95,168 +135,222 @@ impl Machine {
             }
         }
         if self.head.is_paused {
-            return self.move_all(State::Soaking, State::Deployed);
+            self.move_all(State::Soaking, State::Deployed);
+            return;
         }
-        let of = |it: &Self, states: &[State]| it.find(stage..stage + 1, |it| states.contains(&it.state()));
-        for ix in of(self, &[State::Deployed]) {
+        for ix in self.in_states(only(stage), &[State::Deployed]) {
             self.verify(ix);
         }
-        let needs_approval = self.settings(stage).approval && self.stages[stage].approved.is_none();
-        let (waiting, is_checked) = (of(self, &[State::Waiting]), of(self, &[State::Checking]).is_empty());
-        let next = match self.stages[stage].state() {
-            StageState::Pending | StageState::Failed => {
-                // The first dry runs may be days old by now.
-                if needs_approval && stage > 0 {
-                    self.move_all(State::Waiting, State::Checking);
+        match self.stages[stage].state() {
+            StageState::Pending | StageState::Failed => self.begin_stage(stage),
+            StageState::Checking => self.ask_for_approval_or_run(stage),
+            StageState::Running => {
+                let is_waiting = |cluster: &Cluster| cluster.state() == State::Waiting;
+                if self.start_tasks(stage, is_waiting, State::Deploying) == Progress::Finished {
+                    self.stages[stage].set_state(StageState::Passed);
                 }
-                StageState::Checking
             }
-            StageState::Checking if !is_checked => return,
-            // These may come back to wait, and the approval has to cover them.
-            StageState::Checking if needs_approval && !of(self, &[State::Deploying, State::RollingBack]).is_empty() => {
-                return;
-            }
-            StageState::Checking if needs_approval && !waiting.is_empty() => {
-                let parts = waiting.iter().flat_map(|ix| [&self.clusters[*ix].shown.name, &self.clusters[*ix].digest]);
-                let digest =
-                    Sha256::digest(serde_json::json!([self.head.info.rollout_id, Vec::from_iter(parts)]).to_string());
-                self.stages[stage].digest = hex::encode(&digest[..16]);
-                StageState::AwaitingApproval
-            }
-            StageState::Checking => StageState::Running,
-            StageState::Running if self.start(stage, |it| it.state() == State::Waiting, State::Deploying) => {
-                StageState::Passed
-            }
-            StageState::Passed if stage + 1 < self.stages.len() => return self.head.current += 1,
+            StageState::Passed if stage + 1 < self.stages.len() => self.head.current += 1,
             StageState::Passed => {
-                self.mark_due(|it| it.state() == State::Passed && it.removals > 0);
-                return self.head.set_phase(Phase::Pruning);
+                self.mark_due(|cluster| cluster.state() == State::Passed && cluster.removals > 0);
+                self.head.set_phase(Phase::Pruning);
             }
-            _ => return,
-        };
-        self.stages[stage].set_state(next);
+            StageState::AwaitingApproval | StageState::Stopped | StageState::Unspecified => {}
+        }
     }
 
-    /// Takes a cluster that has the new version to the next check that it lacks.
+    fn needs_approval(&self, stage: usize) -> bool {
+        self.settings(stage).approval && self.stages[stage].approved.is_none()
+    }
+
+    fn begin_stage(&mut self, stage: usize) {
+        // The first dry runs may be days old by now, and a person must not approve an outdated diff.
+        if self.needs_approval(stage) && stage > 0 {
+            self.move_all(State::Waiting, State::Checking);
+        }
+        self.stages[stage].set_state(StageState::Checking);
+    }
+
+    fn ask_for_approval_or_run(&mut self, stage: usize) {
+        let has_cluster_in = |states: &[State]| !self.in_states(only(stage), states).is_empty();
+        if has_cluster_in(&[State::Checking]) {
+            return;
+        }
+        let needs_approval = self.needs_approval(stage);
+        // A cluster whose run is interrupted waits again, and the approval has to cover its diff too.
+        if needs_approval && has_cluster_in(&[State::Deploying, State::RollingBack]) {
+            return;
+        }
+        if needs_approval && has_cluster_in(&[State::Waiting]) {
+            self.stages[stage].digest = self.digest_of_diffs(stage);
+            self.stages[stage].set_state(StageState::AwaitingApproval);
+        } else {
+            self.stages[stage].set_state(StageState::Running);
+        }
+    }
+
+    /// Returns the digest that an approval of the stage has to name.
+    fn digest_of_diffs(&self, stage: usize) -> String {
+        let mut names_and_digests = Vec::new();
+        for ix in self.in_states(only(stage), &[State::Waiting]) {
+            names_and_digests.push(&self.clusters[ix].shown.name);
+            names_and_digests.push(&self.clusters[ix].digest);
+        }
+        let text = serde_json::json!([self.head.info.rollout_id, names_and_digests]).to_string();
+        hex::encode(&Sha256::digest(text)[..16])
+    }
+
+    /// Takes a cluster that has the new version to its soak or its tests, or lets it pass if it needs neither.
     pub(super) fn verify(&mut self, ix: usize) {
-        let (cluster, settings) = (&self.clusters[ix], self.settings(self.clusters[ix].stage as usize));
-        let [soaked, soak] =
-            [cluster.shown.soaked, settings.soak].map(|it| it.map_or((0, 0), |it| (it.seconds, it.nanos)));
-        let state = match (soaked < soak, settings.run_tests) {
-            (false, false) => State::Passed,
-            _ if self.head.is_paused || self.head.phase() != Phase::Stages => State::Deployed,
-            (true, _) => State::Soaking,
-            (false, true) => State::Testing,
+        let cluster = &self.clusters[ix];
+        let settings = self.settings(cluster.stage as usize);
+        let comparable = |duration: prost_types::Duration| (duration.seconds, duration.nanos);
+        let needs_soak =
+            comparable(cluster.shown.soaked.unwrap_or_default()) < comparable(settings.soak.unwrap_or_default());
+        let state = if !needs_soak && !settings.run_tests {
+            State::Passed
+        } else if self.head.is_paused || self.head.phase() != Phase::Stages {
+            State::Deployed
+        } else if needs_soak {
+            State::Soaking
+        } else {
+            State::Testing
         };
         if cluster.state() != state {
-            self.cluster(ix).enter(state);
+            self.cluster_mut(ix).enter(state);
         }
     }
 
-    /// Gives a task to as many of the `wanted` clusters as the stage allows. Reports whether the stage has no work left.
-    fn start(&mut self, stage: usize, wanted: impl Fn(&Cluster) -> bool, task: State) -> bool {
-        let active = self.find(stage..stage + 1, |it| it.task().is_some()).len();
-        let wanted = self.find(stage..stage + 1, |it| it.task().is_none() && wanted(it));
-        let at_once = Some(self.settings(stage).at_once as usize).filter(|it| *it > 0).unwrap_or(usize::MAX);
-        for ix in wanted.iter().take(at_once.saturating_sub(active)) {
-            self.cluster(*ix).is_due = false;
-            self.cluster(*ix).enter(task);
+    /// Lets as many of the `wanted` clusters enter a state with a task as the stage allows at once.
+    fn start_tasks(&mut self, stage: usize, wanted: impl Fn(&Cluster) -> bool, state: State) -> Progress {
+        let active = self.find(only(stage), Cluster::has_task).len();
+        let candidates = self.find(only(stage), |cluster| !cluster.has_task() && wanted(cluster));
+        let at_once = match self.settings(stage).at_once {
+            0 => usize::MAX,
+            limit => limit as usize,
+        };
+        for ix in candidates.iter().take(at_once.saturating_sub(active)) {
+            let cluster = self.cluster_mut(*ix);
+            cluster.is_due = false;
+            cluster.enter(state);
         }
-        active == 0 && wanted.is_empty()
+        if active == 0 && candidates.is_empty() { Progress::Finished } else { Progress::Busy }
     }
 
+    /// Prunes one stage after the other.
     fn prune(&mut self) {
-        if !self.head.is_paused && self.all().all(|stage| self.start(stage, |it| it.is_due, State::Pruning)) {
-            self.complete();
+        if self.head.is_paused {
+            return;
         }
+        for stage in self.all_stages() {
+            if self.start_tasks(stage, |cluster| cluster.is_due, State::Pruning) == Progress::Busy {
+                return;
+            }
+        }
+        self.complete();
     }
 
     fn complete(&mut self) {
-        let failed = self.find(self.all(), |it| it.shown.failed);
-        let unpruned = self.find(self.all(), |it| it.state() == State::Passed && !it.shown.cause.is_empty());
+        let failed = self.find(self.all_stages(), |cluster| cluster.shown.failed);
+        let unpruned =
+            self.find(self.all_stages(), |cluster| cluster.state() == State::Passed && !cluster.shown.cause.is_empty());
         let flaws = self.sentences([(failed, "failed"), (unpruned, "could not be pruned")]);
-        self.end(if flaws.is_empty() { RolloutState::Succeeded } else { RolloutState::Partial }, flaws.join("; "));
+        let state = if flaws.is_empty() { RolloutState::Succeeded } else { RolloutState::Partial };
+        self.end(state, flaws.join("; "));
     }
 
     /// Stops the rollout, and has the stages from `first` on rolled back.
     pub(super) fn go_back(&mut self, first: usize, because: String) {
         self.move_all(State::Soaking, State::Deployed);
-        self.mark_due(|it| {
-            it.stage as usize >= first && (!it.deployed_by.is_empty() || it.state() == State::Deploying)
+        self.mark_due(|cluster| {
+            let may_have_changes = !cluster.deployed_by.is_empty() || cluster.state() == State::Deploying;
+            cluster.stage as usize >= first && may_have_changes
         });
-        let head = &mut self.head;
-        (head.back_to, head.is_paused, head.info.message, head.because) =
-            (first as u32, false, because.clone(), because);
-        head.set_phase(Phase::GoingBack);
+        self.head.back_to = first as u32;
+        self.head.is_paused = false;
+        self.head.info.message = because.clone();
+        self.head.because = because;
+        self.head.set_phase(Phase::GoingBack);
     }
 
+    /// Rolls back one stage after the other, the last one first.
     fn roll_back(&mut self) {
-        let is_due = |it: &Cluster| it.is_due && !it.deployed_by.is_empty();
-        if self.head.is_paused || !self.all().rev().all(|stage| self.start(stage, is_due, State::RollingBack)) {
+        if self.head.is_paused {
             return;
         }
-        let of = |states: &[State]| self.find(self.all(), |it| states.contains(&it.state()));
-        let rest = self.sentences([
-            (of(&[State::NotRolledBack]), "could not be fully rolled back"),
-            (of(&[State::Superseded]), "had a run from outside, which stays"),
-            (of(&[State::Passed, State::Deployed]), "kept the new version"),
+        let is_due = |cluster: &Cluster| cluster.is_due && !cluster.deployed_by.is_empty();
+        for stage in self.all_stages().rev() {
+            if self.start_tasks(stage, is_due, State::RollingBack) == Progress::Busy {
+                return;
+            }
+        }
+        let clusters_in = |states: &[State]| self.in_states(self.all_stages(), states);
+        let remains = self.sentences([
+            (clusters_in(&[State::NotRolledBack]), "could not be fully rolled back"),
+            (clusters_in(&[State::Superseded]), "had a run from outside, which stays"),
+            (clusters_in(&[State::Passed, State::Deployed]), "kept the new version"),
         ]);
-        let message = [std::slice::from_ref(&self.head.because), &rest[..]].concat().join("; ");
-        match self.head.is_aborted {
-            true => self.end(RolloutState::Aborted, message),
-            // The former states are erased at the end, so only a person may give up on a cluster.
-            false if !self.stuck().is_empty() => self.pause(message),
-            false => self.end(if rest.is_empty() { RolloutState::RolledBack } else { RolloutState::Failed }, message),
+        let message = [std::slice::from_ref(&self.head.because), &remains[..]].concat().join("; ");
+        if self.head.is_aborted {
+            self.end(RolloutState::Aborted, message);
+        } else if !self.stuck().is_empty() {
+            // The end of a rollout erases the former states of its objects, so only a person may give up on a cluster.
+            self.pause(message);
+        } else if remains.is_empty() {
+            self.end(RolloutState::RolledBack, message);
+        } else {
+            self.end(RolloutState::Failed, message);
         }
     }
 
     /// Returns the clusters that should have gone back, and have not.
     pub(super) fn stuck(&self) -> Vec<usize> {
-        self.find(self.head.back_to as usize..self.stages.len(), |it| {
-            it.state() == State::NotRolledBack && !it.shown.skipped
-        })
+        let stages = self.head.back_to as usize..self.stages.len();
+        self.find(stages, |cluster| cluster.state() == State::NotRolledBack && !cluster.shown.skipped)
     }
 
     pub(super) fn pause(&mut self, why: String) {
-        (self.head.is_paused, self.head.info.message) = (true, why);
+        self.head.is_paused = true;
+        self.head.info.message = why;
     }
 
     fn end(&mut self, state: RolloutState, message: String) {
-        for ix in self.find(self.all(), |it| it.state() == State::Waiting) {
-            self.cluster(ix).enter(State::Untouched);
+        for ix in self.in_states(self.all_stages(), &[State::Waiting]) {
+            self.cluster_mut(ix).enter(State::Untouched);
         }
-        (self.head.info.state, self.head.info.message) = (state.into(), message);
+        self.head.info.set_state(state);
+        self.head.info.message = message;
         self.head.set_phase(Phase::Ended);
     }
 
     /// Changes the state of clusters of the current stage.
     pub(super) fn move_all(&mut self, from: State, to: State) {
-        for ix in self.find(self.current()..self.current() + 1, |it| it.state() == from) {
-            self.cluster(ix).enter(to);
+        for ix in self.in_states(only(self.current()), &[from]) {
+            self.cluster_mut(ix).enter(to);
         }
     }
 
+    /// Marks exactly these clusters for the prune or the rollback.
     fn mark_due(&mut self, is_due: impl Fn(&Cluster) -> bool) {
-        for ix in self.find(self.all(), |it| it.is_due != is_due(it)) {
-            self.cluster(ix).is_due ^= true;
+        for ix in self.find(self.all_stages(), |cluster| cluster.is_due != is_due(cluster)) {
+            let cluster = self.cluster_mut(ix);
+            cluster.is_due = !cluster.is_due;
         }
     }
 
+    /// Returns a sentence for each group that has clusters: their names, and what is said of them.
     fn sentences<const N: usize>(&self, groups: [(Vec<usize>, &str); N]) -> Vec<String> {
-        groups
-            .iter()
-            .filter(|(all, _)| !all.is_empty())
-            .map(|(all, what)| format!("{} {what}", self.names(all)))
-            .collect()
+        let with_clusters = groups.iter().filter(|(clusters, _)| !clusters.is_empty());
+        with_clusters.map(|(clusters, what)| format!("{} {what}", self.names(clusters))).collect()
     }
 
     pub(super) fn names(&self, clusters: &[usize]) -> String {
-        let named =
-            clusters.iter().take(NAMED).map(|ix| &*self.clusters[*ix].shown.name).collect::<Vec<_>>().join(", ");
+        let first: Vec<_> = clusters.iter().take(NAMED).map(|ix| self.clusters[*ix].shown.name.as_str()).collect();
+        let named = first.join(", ");
         match clusters.len() {
             1 => format!("cluster {named}"),
             ..=NAMED => format!("clusters {named}"),
-            all => format!("clusters {named} and {} more", all - NAMED),
+            count => format!("clusters {named} and {} more", count - NAMED),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use switchyard_proto::v1::{FailedClusters, RolloutClusterState as State, StageState};
 
-use super::state::{Cluster, Entry, Machine, Phase};
+use super::state::{Cluster, Entry, Machine, Phase, only};
 
 #[derive(Clone, Debug)]
 pub(crate) enum Order {
@@ -17,25 +17,25 @@ pub(crate) enum Order {
 impl Machine {
     /// Carries an order out, or says why it cannot and changes nothing. `by` is empty without authentication.
     pub(crate) fn order(&mut self, order: &Order, by: &str, now: SystemTime) -> Result<Vec<Entry>, String> {
-        let before = (self.head.clone(), self.stages.clone());
-        let said = |verb: &str, reason: &str| {
-            let after = |mark: &str, text: &str| if text.is_empty() { String::new() } else { format!("{mark}{text}") };
-            format!("the rollout was {verb}{}{}", after(" by ", by), after(": ", reason))
-        };
+        if self.has_ended() {
+            return Err("the rollout has ended; start a new one".into());
+        }
+        let before = self.snapshot();
         match order {
-            _ if self.has_ended() => return Err("the rollout has ended; start a new one".into()),
             Order::Approve { digest } => self.approve(digest, by, now)?,
             Order::Pause { .. } if self.head.is_paused => {}
-            Order::Pause { reason } => self.pause(said("paused", reason)),
+            Order::Pause { reason } => self.pause(described("paused", by, reason)),
             Order::Resume(failed) => self.resume(*failed)?,
-            Order::Abort { reason, keeps } => self.abort(said("aborted", reason), *keeps),
+            Order::Abort { reason, keeps } => self.abort(described("aborted", by, reason), *keeps),
         }
-        Ok(self.advance(before, now))
+        Ok(self.advance(&before, now))
     }
 
     fn approve(&mut self, digest: &str, by: &str, now: SystemTime) -> Result<(), String> {
-        let (current, settings) = (self.current(), self.settings(self.current()));
-        let (stage, name) = (&mut self.stages[current], &settings.name);
+        let current = self.current();
+        let settings = self.settings(current);
+        let name = &settings.name;
+        let stage = &mut self.stages[current];
         if stage.state() != StageState::AwaitingApproval {
             return Err("no stage of the rollout waits for an approval at the moment".into());
         }
@@ -45,7 +45,9 @@ impl Machine {
         if stage.digest != digest {
             return Err(format!("the diff of stage {name} has another digest; look at it again, and approve that"));
         }
-        (stage.approved, stage.approved_by) = (Some(now.into()), by.to_owned());
+        stage.approved = Some(now.into());
+        stage.approved_by = by.to_owned();
+        // The approval may have taken days, so new dry runs have to show that the diffs still hold.
         stage.set_state(StageState::Checking);
         self.move_all(State::Waiting, State::Checking);
         if !self.head.is_paused {
@@ -55,40 +57,52 @@ impl Machine {
     }
 
     fn resume(&mut self, failed: FailedClusters) -> Result<(), String> {
-        match (self.head.phase(), failed) {
-            // A command that takes up a rollout without an executor resumes it too.
-            (_, FailedClusters::Unspecified) if !self.head.is_paused => return Ok(()),
-            _ if !self.head.is_paused => {
-                return Err("the rollout is not paused; pause it to retry or skip clusters".into());
+        if !self.head.is_paused {
+            // A command also resumes a rollout that is not paused, to go on after the command that ran it was killed.
+            if failed == FailedClusters::Unspecified {
+                return Ok(());
             }
-            (Phase::Stages, _) => self.resume_stage(failed)?,
-            (Phase::GoingBack, FailedClusters::Skip) => {
-                self.stuck().into_iter().for_each(|ix| self.cluster(ix).shown.skipped = true)
-            }
-            (Phase::GoingBack, _) => self.stuck().into_iter().for_each(|ix| self.cluster(ix).is_due = true),
-            (_, FailedClusters::Unspecified) => {}
-            _ => {
-                return Err(
-                    "no stage is in progress, so no cluster can be retried or skipped; resume without that".into()
-                );
+            return Err("the rollout is not paused; pause it to retry or skip clusters".into());
+        }
+        match self.head.phase() {
+            Phase::Stages => self.resume_stage(failed)?,
+            Phase::GoingBack => self.resume_rollback(failed),
+            Phase::Checking | Phase::Pruning | Phase::Ended => {
+                if failed != FailedClusters::Unspecified {
+                    let why = "no stage is in progress, so no cluster can be retried or skipped; resume without that";
+                    return Err(why.into());
+                }
             }
         }
-        (self.head.is_paused, self.head.info.message) = (false, self.head.because.clone());
+        self.head.is_paused = false;
+        self.head.info.message = self.head.because.clone();
         Ok(())
+    }
+
+    fn resume_rollback(&mut self, failed: FailedClusters) {
+        for ix in self.stuck() {
+            let cluster = self.cluster_mut(ix);
+            match failed {
+                FailedClusters::Skip => cluster.shown.skipped = true,
+                FailedClusters::Retry | FailedClusters::Unspecified => cluster.is_due = true,
+            }
+        }
     }
 
     fn resume_stage(&mut self, failed: FailedClusters) -> Result<(), String> {
         let stage = self.current();
         if failed == FailedClusters::Skip {
-            self.find(stage..stage + 1, |it| it.shown.failed)
-                .into_iter()
-                .for_each(|ix| self.cluster(ix).shown.skipped = true);
+            for ix in self.find(only(stage), |cluster| cluster.shown.failed) {
+                self.cluster_mut(ix).shown.skipped = true;
+            }
             return Ok(());
         }
         let retries = failed == FailedClusters::Retry;
-        let is_retried =
-            |it: &Cluster| retries && it.counts_as_failed() && it.tasks > 0 && it.state() != State::Superseded;
-        if let Some(why) = self.excess(stage, |it| it.counts_as_failed() && !is_retried(it)) {
+        let is_retried = |cluster: &Cluster| {
+            let has_plan = cluster.tasks > 0;
+            retries && cluster.counts_as_failed() && has_plan && cluster.state() != State::Superseded
+        };
+        if let Some(why) = self.too_many_failures(stage, |cluster| cluster.counts_as_failed() && !is_retried(cluster)) {
             let advice = if retries {
                 "a cluster with no plan, or with a run from outside, cannot be retried, so"
             } else {
@@ -97,31 +111,56 @@ impl Machine {
             return Err(format!("{why}; {advice} skip the failed clusters, or abort the rollout"));
         }
         for ix in self.find(stage..self.stages.len(), is_retried) {
-            let cluster = self.cluster(ix);
-            (cluster.shown.failed, cluster.shown.cause, cluster.digest, cluster.losses) = Default::default();
-            match cluster.state() {
-                State::RollingBack => {}
-                State::NotRolledBack => cluster.enter(State::RollingBack),
-                _ => cluster.enter(State::Checking),
-            }
-            if cluster.stage as usize == stage && self.stages[stage].state() != StageState::Pending {
-                self.stages[stage].set_state(StageState::Checking);
-            }
+            self.retry(ix);
         }
         Ok(())
     }
 
+    fn retry(&mut self, ix: usize) {
+        let stage = self.current();
+        let cluster = self.cluster_mut(ix);
+        cluster.shown.failed = false;
+        cluster.shown.cause.clear();
+        cluster.digest.clear();
+        cluster.losses = 0;
+        // The changes of the failed attempt have to be gone before the next one begins with its dry run.
+        if cluster.state() == State::NotRolledBack {
+            cluster.enter(State::RollingBack);
+        } else if cluster.state() != State::RollingBack {
+            cluster.enter(State::Checking);
+        }
+        if cluster.stage as usize == stage && self.stages[stage].state() != StageState::Pending {
+            self.stages[stage].set_state(StageState::Checking);
+        }
+    }
+
     fn abort(&mut self, mut because: String, keeps: bool) {
-        // Going back would need what has been deleted.
-        let has_pruned = self.stages.iter().all(|it| it.state() == StageState::Passed);
+        // A rollback would need the objects that the prune has deleted.
+        let has_pruned = self.stages.iter().all(|stage| stage.state() == StageState::Passed);
         if has_pruned {
             because += "; pruning had begun, so nothing is rolled back, and left-overs may remain";
         }
         let stage = &mut self.stages[self.head.current as usize];
-        if !matches!(stage.state(), StageState::Pending | StageState::Passed | StageState::Failed) {
-            stage.set_state(StageState::Stopped);
+        match stage.state() {
+            StageState::Pending | StageState::Passed | StageState::Failed | StageState::Stopped => {}
+            StageState::Checking | StageState::AwaitingApproval | StageState::Running | StageState::Unspecified => {
+                stage.set_state(StageState::Stopped);
+            }
         }
         self.head.is_aborted = true;
-        self.go_back(if keeps || has_pruned { self.stages.len() } else { 0 }, because);
+        let first_to_roll_back = if keeps || has_pruned { self.stages.len() } else { 0 };
+        self.go_back(first_to_roll_back, because);
     }
+}
+
+/// Returns a message such as `the rollout was paused by ann: the database is slow`.
+fn described(verb: &str, by: &str, reason: &str) -> String {
+    let mut message = format!("the rollout was {verb}");
+    if !by.is_empty() {
+        message += &format!(" by {by}");
+    }
+    if !reason.is_empty() {
+        message += &format!(": {reason}");
+    }
+    message
 }

@@ -4,12 +4,9 @@ use std::{collections::BTreeSet, time::Duration};
 
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
-use switchyard_proto::v1::{
-    self, CancelledBy, Change, DeploymentState, Readiness, RolloutClusterState as State, Verdict,
-    execute_response::Event,
-};
+use switchyard_proto::v1::{self, CancelledBy, Change, DeploymentState, Readiness, Verdict, execute_response::Event};
 
-use super::soak::Counters;
+use super::{purpose::Purpose, soak::Counters};
 
 /// Longest cause of a failure, in bytes. The run has the whole text.
 pub(crate) const MAX_CAUSE: usize = 512;
@@ -54,115 +51,175 @@ pub(crate) struct Preview {
     pub(super) digest: String,
     pub(super) removals: u32,
     /// The run that the cluster's record names.
-    pub(crate) found_run: String,
+    pub(crate) recorded_run: String,
     pub(super) refusal: Option<String>,
+}
+
+/// The two sets of results that a run has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pass {
+    Forward,
+    Rollback,
 }
 
 impl Outcome {
     /// Judges a run that has ended.
-    pub(crate) fn of(task: State, events: &[Event]) -> Self {
+    pub(crate) fn of(purpose: Purpose, events: &[Event]) -> Self {
         let Some(Event::Summary(summary)) = events.last() else {
             return Self::Failed("its run has ended with an internal error".into(), Left::Changed);
         };
-        let left = match summary.state() {
-            DeploymentState::Untouched | DeploymentState::Unspecified => Left::Untouched,
-            DeploymentState::RolledBack => Left::RolledBack,
-            _ => Left::Changed,
-        };
-        let is_interrupted = match summary.cancelled_by() {
-            CancelledBy::Shutdown | CancelledBy::ExecutorLost => true,
-            CancelledBy::Caller => summary.cancel_reason == STOPPED,
-            _ => false,
-        };
-        let or_summary = |cause: Option<String>| {
-            let stopped =
-                Some(&summary.cancel_reason).filter(|it| !it.is_empty()).map(|it| format!("its run was stopped: {it}"));
-            cause.or(stopped).or(summary.warnings.first().cloned()).unwrap_or_else(|| "its run did not succeed".into())
-        };
-        let has_succeeded = summary.verdict() == Verdict::Succeeded;
-        match task {
-            State::RollingBack if left != Left::Changed => match cause(events, true) {
+        let left = Left::of(summary.state());
+        if purpose == Purpose::RollBack && left != Left::Changed {
+            return match first_cause(events, Pass::Rollback) {
                 Some(why) => Self::Failed(format!("after the rollback: {why}"), Left::RolledBack),
                 None => Self::Done,
-            },
-            _ if is_interrupted && !has_succeeded => Self::Interrupted(left),
-            State::RollingBack => Self::Failed(remains(events), left),
-            State::Checking => {
-                Self::Checked(preview(events, refuses(summary, events).then(|| or_summary(cause(events, false)))))
+            };
+        }
+        let has_succeeded = summary.verdict() == Verdict::Succeeded;
+        if !has_succeeded && is_interrupted(summary) {
+            return Self::Interrupted(left);
+        }
+        match purpose {
+            Purpose::RollBack => Self::Failed(remains(events), left),
+            Purpose::DryRun => {
+                let refusal = refuses(summary, events).then(|| why_failed(summary, events));
+                Self::Checked(preview(events, refusal))
             }
-            State::Testing if has_succeeded && results(events, false).next().is_none() => {
+            Purpose::Test if has_succeeded && results(events, Pass::Forward).next().is_none() => {
                 Self::Failed("the cluster has no record of the test hooks, so none has run".into(), left)
             }
-            _ if has_succeeded => Self::Done,
-            _ => Self::Failed(or_summary(cause(events, false)), left),
+            Purpose::Deploy | Purpose::Soak | Purpose::Test | Purpose::Prune => {
+                if has_succeeded {
+                    Self::Done
+                } else {
+                    Self::Failed(why_failed(summary, events), left)
+                }
+            }
         }
     }
 }
 
-/// Returns the results of a run, or those of its rollback, and in either case those of recorded hooks.
-fn results(events: &[Event], of_rollback: bool) -> impl Iterator<Item = &v1::TargetResult> {
+impl Left {
+    fn of(state: DeploymentState) -> Self {
+        match state {
+            DeploymentState::Untouched | DeploymentState::Unspecified => Self::Untouched,
+            DeploymentState::RolledBack => Self::RolledBack,
+            DeploymentState::Deployed
+            | DeploymentState::Undeployed
+            | DeploymentState::PartlyChanged
+            | DeploymentState::Unknown => Self::Changed,
+        }
+    }
+}
+
+/// Reports whether a run was stopped for a reason that says nothing about its cluster.
+fn is_interrupted(summary: &v1::RunSummary) -> bool {
+    match summary.cancelled_by() {
+        CancelledBy::Shutdown | CancelledBy::ExecutorLost => true,
+        CancelledBy::Caller => summary.cancel_reason == STOPPED,
+        CancelledBy::Unspecified
+        | CancelledBy::Disconnect
+        | CancelledBy::Deadline
+        | CancelledBy::LockLost
+        | CancelledBy::Failure => false,
+    }
+}
+
+/// Returns the results of one pass, and with either pass those of recorded hooks.
+fn results(events: &[Event], pass: Pass) -> impl Iterator<Item = &v1::TargetResult> {
     events.iter().flat_map(move |event| match event {
-        Event::TargetResult(result) if !of_rollback => std::slice::from_ref(result),
-        Event::StepResult(step) if of_rollback => &step.rolled_back[..],
+        Event::TargetResult(result) if pass == Pass::Forward => std::slice::from_ref(result),
+        Event::StepResult(step) if pass == Pass::Rollback => &step.rolled_back[..],
         Event::RecordedHook(result) => std::slice::from_ref(result),
         _ => &[],
     })
 }
 
 fn left_overs(events: &[Event]) -> impl Iterator<Item = &v1::LeftOver> {
-    events.iter().filter_map(|event| if let Event::LeftOver(it) = event { Some(it) } else { None })
+    events.iter().filter_map(|event| match event {
+        Event::LeftOver(left_over) => Some(left_over),
+        _ => None,
+    })
 }
 
-/// Reports whether a dry run has found a reason not to deploy. That it cannot judge an object, such as one whose webhook the plan
-/// itself installs, is none.
+/// Reports whether a dry run has found a reason not to deploy. An object that the dry run cannot judge, such as one whose webhook
+/// the plan itself installs, is no such reason.
 fn refuses(summary: &v1::RunSummary, events: &[Event]) -> bool {
-    let has = |outcome| results(events, false).any(|it| it.outcome() == outcome);
-    let is_only_unsure =
-        has(v1::Outcome::Indeterminate) && !has(v1::Outcome::Failed) && left_overs(events).all(|it| it.error.is_none());
-    summary.verdict() == Verdict::Cancelled || (summary.verdict() != Verdict::Succeeded && !is_only_unsure)
+    let has = |outcome| results(events, Pass::Forward).any(|result| result.outcome() == outcome);
+    let has_failure = has(v1::Outcome::Failed) || left_overs(events).any(|left_over| left_over.error.is_some());
+    match summary.verdict() {
+        Verdict::Succeeded => false,
+        Verdict::Cancelled => true,
+        Verdict::Partial | Verdict::Failed | Verdict::Unspecified => has_failure || !has(v1::Outcome::Indeterminate),
+    }
+}
+
+fn why_failed(summary: &v1::RunSummary, events: &[Event]) -> String {
+    if let Some(cause) = first_cause(events, Pass::Forward) {
+        return cause;
+    }
+    if !summary.cancel_reason.is_empty() {
+        return format!("its run was stopped: {}", summary.cancel_reason);
+    }
+    summary.warnings.first().cloned().unwrap_or_else(|| "its run did not succeed".into())
 }
 
 /// Returns what has gone wrong first.
-fn cause(events: &[Event], of_rollback: bool) -> Option<String> {
-    let of_result = |it: &v1::TargetResult| match (&it.error, &it.object) {
-        (Some(error), _) => (of_rollback || it.outcome() != v1::Outcome::Cancelled).then(|| error.message.clone()),
-        (None, Some(object)) if !matches!(it.readiness(), Readiness::Unspecified | Readiness::Ready) => {
-            Some(format!("{} {}: {}", object.kind, object.name, it.warnings.last().map_or("not ready", String::as_str)))
+fn first_cause(events: &[Event], pass: Pass) -> Option<String> {
+    let of_left_overs = || left_overs(events).find_map(|left_over| Some(left_over.error.clone()?.message));
+    results(events, pass).find_map(|result| cause_in(result, pass)).or_else(of_left_overs)
+}
+
+fn cause_in(result: &v1::TargetResult, pass: Pass) -> Option<String> {
+    if let Some(error) = &result.error {
+        // A cancelled step is only the consequence of another failure.
+        let is_consequence = pass == Pass::Forward && result.outcome() == v1::Outcome::Cancelled;
+        return if is_consequence { None } else { Some(error.message.clone()) };
+    }
+    let object = result.object.as_ref()?;
+    match result.readiness() {
+        Readiness::Unspecified | Readiness::Ready => None,
+        Readiness::Progressing | Readiness::Stalled | Readiness::Unknown => {
+            let why = result.warnings.last().map_or("not ready", String::as_str);
+            Some(format!("{} {}: {why}", object.kind, object.name))
         }
-        _ => None,
-    };
-    results(events, of_rollback)
-        .find_map(of_result)
-        .or_else(|| left_overs(events).find_map(|it| Some(it.error.clone()?.message)))
+    }
 }
 
 /// Says how far a rollback has got. Often only one object stays, such as a CRD that its chart wants kept.
 fn remains(events: &[Event]) -> String {
-    let why = cause(events, true).unwrap_or_else(|| "its last run names the changes that may remain".into());
-    let objects: Vec<_> = results(events, true).filter(|it| it.hook.is_none()).collect();
-    let (reverted, all) = (objects.iter().filter(|it| it.error.is_none()).count(), objects.len());
-    format!(
-        "the rollback has reverted {reverted} of {all} objects; {}",
-        why.trim_start_matches("not rolled back, because ")
-    )
+    let cause = first_cause(events, Pass::Rollback);
+    let why = cause.as_deref().unwrap_or("its last run names the changes that may remain");
+    let why = why.trim_start_matches("not rolled back, because ");
+    let objects: Vec<_> = results(events, Pass::Rollback).filter(|result| result.hook.is_none()).collect();
+    let reverted = objects.iter().filter(|result| result.error.is_none()).count();
+    format!("the rollback has reverted {reverted} of {} objects; {why}", objects.len())
 }
 
 fn preview(events: &[Event], refusal: Option<String>) -> Preview {
-    let (mut shown, mut observed) = (BTreeSet::new(), BTreeSet::new());
-    for it in results(events, false) {
-        let fields: Vec<_> = it.diff.iter().map(|it| [&it.path, &it.before, &it.after, &it.unified_diff]).collect();
-        let (hook, error) = (it.hook.as_ref().map(|it| &it.event), it.error.as_ref().map(|it| &it.reason));
-        shown.insert(json!([it.step_id, it.change, it.recreated, fields, it.diff_left_out, hook, error]).to_string());
-        observed.insert(json!([it.step_id, it.observed]).to_string());
+    // What a person sees of the dry run, and the states of the objects that it has read.
+    let mut shown = BTreeSet::new();
+    let mut observed = BTreeSet::new();
+    for result in results(events, Pass::Forward) {
+        let v1::TargetResult { step_id, change, recreated, diff, diff_left_out, .. } = result;
+        let fields: Vec<_> =
+            diff.iter().map(|field| [&field.path, &field.before, &field.after, &field.unified_diff]).collect();
+        let hook = result.hook.as_ref().map(|hook| &hook.event);
+        let error = result.error.as_ref().map(|error| &error.reason);
+        shown.insert(json!([step_id, change, recreated, fields, diff_left_out, hook, error]).to_string());
+        observed.insert(json!([step_id, result.observed]).to_string());
     }
-    for it in left_overs(events) {
-        let v1::ObjectRef { kind, namespace, name, uid, .. } = it.object.clone().unwrap_or_default();
-        shown.insert(json!([kind, namespace, name, it.change]).to_string());
+    let mut removals = 0;
+    for left_over in left_overs(events) {
+        let v1::ObjectRef { kind, namespace, name, uid, .. } = left_over.object.clone().unwrap_or_default();
+        shown.insert(json!([kind, namespace, name, left_over.change]).to_string());
         observed.insert(uid);
+        if matches!(left_over.change(), Change::Removed | Change::Absent) {
+            removals += 1;
+        }
     }
-    let digest = |of: serde_json::Value| hex::encode(&Sha256::digest(of.to_string())[..16]);
-    let diff_id = digest(json!(shown));
-    let removals =
-        left_overs(events).filter(|it| matches!(it.change(), Change::Removed | Change::Absent)).count() as u32;
-    Preview { digest: digest(json!([diff_id, observed])), diff_id, removals, found_run: String::new(), refusal }
+    let digest_of = |value: serde_json::Value| hex::encode(&Sha256::digest(value.to_string())[..16]);
+    let diff_id = digest_of(json!(shown));
+    let digest = digest_of(json!([diff_id, observed]));
+    Preview { digest, diff_id, removals, recorded_run: String::new(), refusal }
 }

@@ -7,18 +7,21 @@ use switchyard_service::status::capped;
 
 use super::{
     outcome::{Left, MAX_CAUSE, Outcome, Preview},
-    state::{Entry, Machine, Phase},
+    purpose::Purpose,
+    state::{Cluster, Entry, Machine, Phase, Task},
 };
 
 /// Number of runs that a cluster lists.
 const MOST_RUNS: usize = 20;
-/// Number of runs on one cluster that may lose their executor and be repeated. Without a limit, a plan could end all executors in turn.
+/// Number of runs on one cluster that may lose their executor and be repeated. Without a limit, a plan that crashes its executor
+/// would crash all executors in turn.
 const MOST_LOSSES: u32 = 5;
 
-/// What a task says of its work. It can be repeated, and has no effect once the task has ended.
+/// What a task says of its work. A report can be repeated, and has no effect once the task has ended.
 #[derive(Clone, Debug)]
 pub(crate) struct Report {
     pub(crate) cluster: usize,
+    /// Number of the task.
     pub(crate) task: u32,
     /// Empty if the task has no run.
     pub(crate) run_id: String,
@@ -28,117 +31,144 @@ pub(crate) struct Report {
 impl Machine {
     pub(crate) fn report(&mut self, report: &Report, now: SystemTime) -> Vec<Entry> {
         let Report { cluster: ix, task, run_id, mut outcome } = report.clone();
-        if self.clusters.get(ix).is_none_or(|it| it.task() != Some(task)) {
+        let Some(Task { purpose, .. }) = self.clusters.get(ix).and_then(|cluster| cluster.task_with_number(task))
+        else {
             return Vec::new();
-        }
-        let before = (self.head.clone(), self.stages.clone());
-        let cluster = self.cluster(ix);
-        let (task, runs) = (cluster.state(), &mut cluster.shown.runs);
-        if !run_id.is_empty() && runs.last().is_none_or(|it| it.run_id != run_id) {
-            runs.push(v1::RolloutRun { run_id: run_id.clone(), purpose: task.into() });
-            // Dry runs go first: the cluster's record may name any of the others.
-            if runs.len() > MOST_RUNS {
-                runs.remove(runs[..MOST_RUNS].iter().position(|it| it.purpose() == State::Checking).unwrap_or(0));
-            }
+        };
+        let before = self.snapshot();
+        let cluster = self.cluster_mut(ix);
+        if !run_id.is_empty() {
+            list_run(cluster, &run_id);
         }
         if let Outcome::Interrupted(left) = outcome {
-            cluster.losses += u32::from(!run_id.is_empty());
+            if !run_id.is_empty() {
+                cluster.losses += 1;
+            }
             if cluster.losses > MOST_LOSSES {
                 outcome = Outcome::Failed(format!("its runs have lost their executor {} times", cluster.losses), left);
             }
         }
         let has_changes =
             matches!(outcome, Outcome::Done | Outcome::Failed(_, Left::Changed) | Outcome::Interrupted(Left::Changed));
-        if task == State::Deploying && has_changes {
-            (cluster.deployed_by, cluster.shown.soaked, cluster.counters) = (run_id.clone(), None, None);
+        if purpose == Purpose::Deploy && has_changes {
+            cluster.deployed_by = run_id.clone();
+            cluster.shown.soaked = None;
+            cluster.counters = None;
         }
-        self.take(ix, task, run_id, outcome);
+        self.take(ix, purpose, run_id, outcome);
         // A watcher has to see that a cluster has passed before it sees the next one start.
         let mut entries = self.cluster_entries(now.into());
-        entries.extend(self.advance(before, now));
+        entries.extend(self.advance(&before, now));
         entries
     }
 
-    fn take(&mut self, ix: usize, task: State, run_id: String, outcome: Outcome) {
-        let (phase, name) = (self.head.phase(), self.names(&[ix]));
-        let cluster = self.cluster(ix);
-        match (task, outcome) {
-            (_, Outcome::Started) => {}
-            (_, Outcome::Checked(preview)) => self.checked(ix, run_id, preview),
-            (_, Outcome::Watched { soaked, counters, warning }) => {
-                (cluster.shown.soaked, cluster.counters) = (soaked.try_into().ok(), Some(counters));
+    fn take(&mut self, ix: usize, purpose: Purpose, run_id: String, outcome: Outcome) {
+        match outcome {
+            Outcome::Started => {}
+            Outcome::Checked(preview) => self.checked(ix, run_id, preview),
+            Outcome::Watched { soaked, counters, warning } => {
+                let cluster = self.cluster_mut(ix);
+                cluster.shown.soaked = soaked.try_into().ok();
                 cluster.shown.warning = capped(&warning, MAX_CAUSE);
+                cluster.counters = Some(counters);
                 self.verify(ix);
             }
-            (State::Deploying, Outcome::Done) => self.verify(ix),
-            (State::RollingBack, Outcome::Done) => self.restored(ix, Left::RolledBack),
-            (_, Outcome::Done) => cluster.enter(State::Passed),
-            (_, Outcome::Superseded(why)) => {
+            Outcome::Done => self.done(ix, purpose),
+            Outcome::Superseded(why) => {
+                let cluster = self.cluster_mut(ix);
                 cluster.deployed_by.clear();
                 cluster.enter(State::Superseded);
                 self.blame(ix, &why);
             }
-            (_, Outcome::Outdated) => {
-                // Whatever the next dry run shows has to count as new.
-                cluster.digest = "outdated".into();
-                cluster.enter(State::Checking);
-                self.withdraw_approval(ix);
-                if phase == Phase::Stages && !self.settings(self.current()).approval {
-                    self.pause(format!("an object on {name} has changed since its dry run"));
-                }
-            }
-            // A missing right says nothing about the version, and going back would lack it too.
-            (_, Outcome::Denied(why))
-                if task != State::RollingBack && matches!(phase, Phase::Stages | Phase::Pruning) =>
-            {
-                self.pause(capped(&format!("{name} cannot go on: {why}"), MAX_CAUSE));
-                match task {
-                    // It is being retried, and has no dry run to go by.
-                    State::Checking if self.clusters[ix].digest.is_empty() => {
-                        self.failed(ix, task, &why, Left::Untouched)
-                    }
-                    State::Checking => self.cluster(ix).enter(State::Waiting),
-                    _ => self.interrupted(ix, task, Left::Untouched),
-                }
-            }
-            (_, Outcome::Denied(why)) if task == State::RollingBack => self.failed(ix, task, &why, Left::Changed),
-            (_, Outcome::Denied(why)) => self.failed(ix, task, &why, Left::Untouched),
-            (_, Outcome::Failed(why, left)) => self.failed(ix, task, &why, left),
-            (_, Outcome::Interrupted(left)) => self.interrupted(ix, task, left),
+            Outcome::Outdated => self.outdated(ix),
+            Outcome::Denied(why) => self.denied(ix, purpose, &why),
+            Outcome::Failed(why, left) => self.failed(ix, purpose, &why, left),
+            Outcome::Interrupted(left) => self.interrupted(ix, purpose, left),
         }
     }
 
-    fn checked(
-        &mut self,
-        ix: usize,
-        run_id: String,
-        Preview { diff_id, digest, removals, found_run, refusal }: Preview,
-    ) {
-        let was_shown =
-            !self.stages[self.clusters[ix].stage as usize].digest.is_empty() && !self.clusters[ix].digest.is_empty();
-        let cluster = self.cluster(ix);
-        if cluster.first_check.is_empty() {
-            (cluster.first_check, cluster.found_run) = (run_id.clone(), found_run);
+    fn done(&mut self, ix: usize, purpose: Purpose) {
+        match purpose {
+            // Neither a dry run nor a soak ends like this: they have outcomes of their own.
+            Purpose::DryRun | Purpose::Soak => self.interrupted(ix, purpose, Left::Untouched),
+            Purpose::Deploy => self.verify(ix),
+            Purpose::Test | Purpose::Prune => self.cluster_mut(ix).enter(State::Passed),
+            Purpose::RollBack => self.restored(ix, Left::RolledBack),
+        }
+    }
+
+    /// Handles a deployment that was refused because an object has changed since the dry run.
+    fn outdated(&mut self, ix: usize) {
+        let cluster = self.cluster_mut(ix);
+        // No dry run has this digest, so whatever the next one shows counts as new.
+        cluster.digest = "outdated".into();
+        cluster.enter(State::Checking);
+        self.withdraw_approval(ix);
+        if self.head.phase() == Phase::Stages && !self.settings(self.current()).approval {
+            self.pause(format!("an object on {} has changed since its dry run", self.names(&[ix])));
+        }
+    }
+
+    /// Handles a task for which the rollout's author lacks a permission.
+    fn denied(&mut self, ix: usize, purpose: Purpose, why: &str) {
+        if purpose == Purpose::RollBack {
+            return self.failed(ix, purpose, why, Left::Changed);
+        }
+        match self.head.phase() {
+            Phase::Checking | Phase::GoingBack | Phase::Ended => self.failed(ix, purpose, why, Left::Untouched),
+            // A missing permission says nothing about the version, and a rollback would lack the permission too.
+            Phase::Stages | Phase::Pruning => {
+                self.pause(capped(&format!("{} cannot go on: {why}", self.names(&[ix])), MAX_CAUSE));
+                if purpose != Purpose::DryRun {
+                    self.interrupted(ix, purpose, Left::Untouched);
+                } else if self.clusters[ix].digest.is_empty() {
+                    // The cluster is being retried, and would otherwise be deployed without any dry run.
+                    self.failed(ix, purpose, why, Left::Untouched);
+                } else {
+                    self.cluster_mut(ix).enter(State::Waiting);
+                }
+            }
+        }
+    }
+
+    /// Handles the result of a dry run.
+    fn checked(&mut self, ix: usize, run_id: String, preview: Preview) {
+        let Preview { diff_id, digest, removals, recorded_run, refusal } = preview;
+        let stage = &self.stages[self.clusters[ix].stage as usize];
+        let was_shown = !stage.digest.is_empty() && !self.clusters[ix].digest.is_empty();
+        let cluster = self.cluster_mut(ix);
+        if cluster.first_dry_run.is_empty() {
+            cluster.first_dry_run = run_id.clone();
+            cluster.run_before_rollout = recorded_run;
         }
         let differs = cluster.digest != digest;
-        (cluster.last_check, cluster.shown.diff_id, cluster.digest, cluster.removals) =
-            (run_id, diff_id, digest, removals);
+        cluster.last_dry_run = run_id;
+        cluster.digest = digest;
+        cluster.removals = removals;
+        cluster.shown.diff_id = diff_id;
         cluster.shown.cause = capped(refusal.as_deref().unwrap_or_default(), MAX_CAUSE);
-        // A change by hand is often a conflict. The person who has just approved gets to see that before it fails the stage.
+        // A change by hand often makes the dry run report a conflict. The person who has just approved gets to see the new diff
+        // before the conflict fails the stage.
         cluster.shown.failed = refusal.is_some() && !(differs && was_shown);
-        cluster.enter(if cluster.shown.failed { State::Untouched } else { State::Waiting });
-        if differs && !cluster.shown.failed {
+        if cluster.shown.failed {
+            cluster.enter(State::Untouched);
+            return;
+        }
+        cluster.enter(State::Waiting);
+        if differs {
             self.withdraw_approval(ix);
         }
     }
 
     fn withdraw_approval(&mut self, ix: usize) {
-        let (position, name) = (self.clusters[ix].stage as usize, self.names(&[ix]));
+        let position = self.clusters[ix].stage as usize;
         if self.head.phase() != Phase::Stages || !self.settings(position).approval {
             return;
         }
+        let name = self.names(&[ix]);
         let stage = &mut self.stages[position];
-        if stage.approved.take().is_some() && !self.head.is_paused {
+        let was_approved = stage.approved.take().is_some();
+        if was_approved && !self.head.is_paused {
             self.head.info.message =
                 format!("the approval is void, because {name} has changed since its diff was shown");
         }
@@ -148,55 +178,89 @@ impl Machine {
         }
     }
 
-    fn failed(&mut self, ix: usize, task: State, why: &str, left: Left) {
-        if task == State::Pruning {
-            self.cluster(ix).shown.cause = capped(&format!("it was not pruned: {why}"), MAX_CAUSE);
-            return self.cluster(ix).enter(State::Passed);
-        }
-        self.blame(ix, why);
-        let cluster = self.cluster(ix);
-        match task {
-            State::RollingBack if left == Left::RolledBack => self.restored(ix, left),
-            State::RollingBack => cluster.enter(State::NotRolledBack),
-            _ if !cluster.deployed_by.is_empty() => cluster.enter(State::RollingBack),
-            _ => self.restored(ix, left),
+    fn failed(&mut self, ix: usize, purpose: Purpose, why: &str, left: Left) {
+        match purpose {
+            // The cluster has the new version and has passed its checks. Only left-overs remain.
+            Purpose::Prune => {
+                let cluster = self.cluster_mut(ix);
+                cluster.shown.cause = capped(&format!("it was not pruned: {why}"), MAX_CAUSE);
+                cluster.enter(State::Passed);
+            }
+            Purpose::RollBack => {
+                self.blame(ix, why);
+                match left {
+                    Left::RolledBack => self.restored(ix, left),
+                    Left::Untouched | Left::Changed => self.cluster_mut(ix).enter(State::NotRolledBack),
+                }
+            }
+            Purpose::DryRun | Purpose::Deploy | Purpose::Soak | Purpose::Test => {
+                self.blame(ix, why);
+                if self.clusters[ix].deployed_by.is_empty() {
+                    self.restored(ix, left);
+                } else {
+                    self.cluster_mut(ix).enter(State::RollingBack);
+                }
+            }
         }
     }
 
     /// Handles a task that has ended without a verdict on the cluster.
-    fn interrupted(&mut self, ix: usize, task: State, left: Left) {
+    fn interrupted(&mut self, ix: usize, purpose: Purpose, left: Left) {
         let goes_back = self.head.phase() == Phase::GoingBack;
-        let cluster = self.cluster(ix);
-        match (task, left) {
-            (State::Deploying, Left::Changed) | (State::RollingBack, _) => cluster.enter(State::RollingBack),
-            (State::Deploying, Left::RolledBack) => self.restored(ix, left),
-            (State::Checking, _) if !goes_back => cluster.enter(State::Checking),
-            (State::Checking | State::Deploying, _) => cluster.enter(State::Waiting),
-            (State::Pruning, _) => {
+        let cluster = self.cluster_mut(ix);
+        match purpose {
+            Purpose::DryRun if goes_back => cluster.enter(State::Waiting),
+            Purpose::DryRun => cluster.enter(State::Checking),
+            Purpose::Deploy => match left {
+                Left::Untouched => cluster.enter(State::Waiting),
+                Left::RolledBack => self.restored(ix, left),
+                Left::Changed => cluster.enter(State::RollingBack),
+            },
+            Purpose::Soak | Purpose::Test => cluster.enter(State::Deployed),
+            Purpose::Prune => {
                 cluster.is_due = !goes_back;
                 cluster.enter(State::Passed);
             }
-            _ => cluster.enter(State::Deployed),
+            Purpose::RollBack => cluster.enter(State::RollingBack),
         }
     }
 
-    /// Notes that a cluster has nothing of the rollout. One that has not failed begins again, unless the rollout goes back.
+    /// Notes that a cluster has no changes of the rollout. A cluster that has not failed begins again, unless the rollout goes back.
     fn restored(&mut self, ix: usize, left: Left) {
         let goes_on = self.head.phase() == Phase::Stages;
-        let cluster = self.cluster(ix);
+        let cluster = self.cluster_mut(ix);
         cluster.deployed_by.clear();
+        if goes_on && !cluster.shown.failed {
+            cluster.enter(State::Checking);
+            return;
+        }
         cluster.enter(match left {
-            _ if goes_on && !cluster.shown.failed => State::Checking,
             Left::RolledBack => State::RolledBack,
             Left::Untouched | Left::Changed => State::Untouched,
         });
     }
 
+    /// Marks a cluster as failed. Its first cause stays before the new one, since the first says why there is a rollback.
     fn blame(&mut self, ix: usize, why: &str) {
-        let shown = &mut self.cluster(ix).shown;
-        // The first cause stays, since it says why there is a rollback.
-        let first = shown.cause.split("; then: ").next().filter(|it| shown.failed && !it.is_empty());
+        let shown = &mut self.cluster_mut(ix).shown;
         let why = capped(why, MAX_CAUSE);
-        (shown.cause, shown.failed) = (first.map(|first| format!("{first}; then: {why}")).unwrap_or(why), true);
+        let first_cause = shown.cause.split("; then: ").next().unwrap_or_default();
+        shown.cause = if shown.failed && !first_cause.is_empty() { format!("{first_cause}; then: {why}") } else { why };
+        shown.failed = true;
+    }
+}
+
+/// Adds the run of the current task to those that the cluster lists, unless it is there.
+fn list_run(cluster: &mut Cluster, run_id: &str) {
+    let purpose = cluster.shown.state;
+    let runs = &mut cluster.shown.runs;
+    if runs.last().is_some_and(|last| last.run_id == run_id) {
+        return;
+    }
+    runs.push(v1::RolloutRun { run_id: run_id.to_owned(), purpose });
+    if runs.len() > MOST_RUNS {
+        // The cluster's record may name any run but a dry run, and a run that is not listed would look like one from outside.
+        let oldest_dry_run = runs[..MOST_RUNS].iter().position(|run| run.purpose() == State::Checking);
+        runs.remove(oldest_dry_run.unwrap_or(0));
     }
 }

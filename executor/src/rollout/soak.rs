@@ -64,82 +64,126 @@ pub(crate) struct Soak {
     /// Pause between checks.
     pub(crate) interval: Duration,
     /// Time for which the cluster's health may be in doubt.
-    patience: Duration,
+    timeout: Duration,
     /// Time of the last check, if that has shown the cluster healthy.
     healthy_at: Option<Instant>,
     in_doubt_since: Option<Instant>,
 }
 
+/// What one check says of a cluster.
+enum Judgement {
+    Healthy,
+    /// Why its health is not known. That becomes a failure only if it lasts.
+    InDoubt(String),
+    Failed(String),
+}
+
+impl Counters {
+    fn of(Seen { objects, pods, .. }: &Seen) -> Self {
+        let of_objects = |number: fn(&Object) -> u64| {
+            let numbers = objects.iter().map(|object| (object.uid.clone(), number(object)));
+            numbers.filter(|(_, number)| *number > 0).collect()
+        };
+        Self {
+            restarts: pods.iter().map(|pod| (pod.uid.clone(), pod.restarts)).collect(),
+            foreign_fields: of_objects(|object| object.foreign_fields),
+            generations: of_objects(|object| object.generation),
+        }
+    }
+}
+
+/// Reports whether a number is higher than the one that is known for this uid.
+fn has_grown(number: u64, known: &BTreeMap<String, u64>, uid: &str) -> bool {
+    number > known.get(uid).copied().unwrap_or(0)
+}
+
 impl Soak {
-    pub(crate) fn new(length: Duration, patience: Duration, soaked: Duration, counters: Option<Counters>) -> Self {
+    pub(crate) fn new(length: Duration, timeout: Duration, soaked: Duration, counters: Option<Counters>) -> Self {
         let interval = (length / 40).clamp(Duration::from_millis(500), Duration::from_secs(10));
-        Self { soaked, counters, warning: String::new(), interval, patience, healthy_at: None, in_doubt_since: None }
+        Self { soaked, counters, warning: String::new(), interval, timeout, healthy_at: None, in_doubt_since: None }
     }
 
     /// Takes a check, or why it could not be made. The error is why the cluster has failed.
     pub(crate) fn take(&mut self, seen: Result<&Seen, &String>, now: Instant) -> Result<(), String> {
-        let (last, doubt) =
-            (self.healthy_at.take(), seen.map_or_else(|why| Ok(Some(why.clone())), |it| self.judge(it))?);
-        match doubt {
-            Some(why) if now - *self.in_doubt_since.get_or_insert(now) >= self.patience => {
-                return Err(format!(
-                    "it was not seen healthy for {}: {why}",
-                    humantime::format_duration(self.patience)
-                ));
+        let previous_check = self.healthy_at.take();
+        let judgement = match seen {
+            Ok(seen) => self.judge(seen),
+            Err(why) => Judgement::InDoubt(why.clone()),
+        };
+        match judgement {
+            Judgement::Failed(why) => return Err(why),
+            Judgement::InDoubt(why) => {
+                let since = *self.in_doubt_since.get_or_insert(now);
+                if now - since >= self.timeout {
+                    let timeout = humantime::format_duration(self.timeout);
+                    return Err(format!("it was not seen healthy for {timeout}: {why}"));
+                }
             }
-            Some(_) => {}
-            None => {
-                // After a longer gap, the process was stopped or has waited for its store.
-                self.soaked +=
-                    last.map(|it| now - it).filter(|gap| *gap <= self.interval + CHECK_LIMIT).unwrap_or_default();
-                (self.healthy_at, self.in_doubt_since) = (Some(now), None);
+            Judgement::Healthy => {
+                let gap = previous_check.map_or(Duration::ZERO, |previous| now - previous);
+                // Nobody has watched the cluster during a longer gap: the process was stopped, or has waited for its store.
+                if gap <= self.interval + CHECK_LIMIT {
+                    self.soaked += gap;
+                }
+                self.healthy_at = Some(now);
+                self.in_doubt_since = None;
             }
         }
         Ok(())
     }
 
-    /// Returns why the health is in doubt, if it is.
-    fn judge(&mut self, Seen { objects, pods, warning }: &Seen) -> Result<Option<String>, String> {
+    fn judge(&mut self, seen: &Seen) -> Judgement {
+        let Seen { objects, pods, warning } = seen;
         if !warning.is_empty() {
             self.warning.clone_from(warning);
         }
-        let doubt =
-            objects.iter().find(|it| it.health != Health::Healthy).map(|it| format!("{}: {}", it.label, it.cause));
-        // The pods of an object that cannot be read are missing, and their old restarts would count later.
-        if self.counters.is_none() && objects.iter().any(|it| it.health == Health::Unknown) {
-            return Ok(doubt);
+        // The pods of an object that cannot be read are missing. If the counters began now, the old restarts of these pods would
+        // later count as new ones.
+        let is_too_early = self.counters.is_none() && objects.iter().any(|object| object.health == Health::Unknown);
+        if !is_too_early {
+            self.counters.get_or_insert_with(|| Counters::of(seen));
+            if let Some(harm) = self.new_restart(pods).or_else(|| self.harm_to(objects)) {
+                return Judgement::Failed(harm);
+            }
         }
-        let of_objects = |number: fn(&Object) -> u64| {
-            objects.iter().map(|it| (it.uid.clone(), number(it))).filter(|(_, number)| *number > 0).collect()
-        };
-        let known = self.counters.get_or_insert_with(|| Counters {
-            restarts: pods.iter().map(|it| (it.uid.clone(), it.restarts)).collect(),
-            foreign_fields: of_objects(|it| it.foreign_fields),
-            generations: of_objects(|it| it.generation),
-        });
-        let exceeds =
-            |number: u64, all: &BTreeMap<String, u64>, uid: &String| number > all.get(uid).copied().unwrap_or(0);
-        for pod in pods.iter().filter(|it| exceeds(it.restarts, &known.restarts, &it.uid)) {
+        match objects.iter().find(|object| object.health != Health::Healthy) {
+            Some(object) => Judgement::InDoubt(format!("{}: {}", object.label, object.cause)),
+            None if objects.is_empty() => Judgement::InDoubt("none of its objects can be read".into()),
+            None => Judgement::Healthy,
+        }
+    }
+
+    /// Names a pod of the deployment that has restarted since the soak began.
+    fn new_restart(&mut self, pods: &[Pod]) -> Option<String> {
+        let known = self.counters.as_ref()?;
+        for pod in pods.iter().filter(|pod| has_grown(pod.restarts, &known.restarts, &pod.uid)) {
             let restart = format!("a container of pod {} has restarted", pod.name);
-            let Some(why) = &pod.owner_error else { return Err(restart) };
+            let Some(why) = &pod.owner_error else { return Some(restart) };
             self.warning = format!("{restart}, which was not counted because its owner cannot be read: {why}");
         }
+        None
+    }
+
+    /// Names an object that has become unhealthy, or whose pods somebody else has changed.
+    fn harm_to(&mut self, objects: &[Object]) -> Option<String> {
+        let known = self.counters.as_mut()?;
         for Object { label, uid, generation, health, readiness, cause, foreign_fields } in objects {
-            if exceeds(*foreign_fields, &known.foreign_fields, uid) {
-                return Err(format!(
-                    "somebody else has changed the pods of {label}, so they no longer run this version"
-                ));
+            if has_grown(*foreign_fields, &known.foreign_fields, uid) {
+                let harm = format!("somebody else has changed the pods of {label}, so they no longer run this version");
+                return Some(harm);
             }
-            let is_newer = exceeds(*generation, &known.generations, uid);
+            let is_newer = has_grown(*generation, &known.generations, uid);
             match health {
-                Health::Healthy if is_newer => _ = known.generations.insert(uid.clone(), *generation),
+                Health::Healthy if is_newer => {
+                    known.generations.insert(uid.clone(), *generation);
+                }
                 // New pods need time to start after an autoscaler has added them.
                 Health::Unhealthy if is_newer && *readiness == Readiness::Progressing => {}
-                Health::Unhealthy => return Err(format!("{label} is not healthy: {cause}")),
-                _ => {}
+                Health::Unhealthy => return Some(format!("{label} is not healthy: {cause}")),
+                Health::Healthy | Health::Unknown | Health::Unspecified => {}
             }
         }
-        Ok(doubt.or_else(|| objects.is_empty().then(|| "none of its objects can be read".into())))
+        None
     }
 }
 

@@ -6,14 +6,14 @@ use prost::{Enumeration, Message, Oneof};
 use prost_types::Timestamp;
 use switchyard_proto::v1::{self, RolloutClusterState as State, StageState, watch_rollout_response::Event};
 
-use super::soak::Counters;
+use super::{purpose::Purpose, soak::Counters};
 
 /// The new state of one part of a rollout.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Entry {
     #[prost(message, required, tag = "1")]
     pub(crate) time: Timestamp,
-    /// Among the stages, or among the clusters.
+    /// Position of the part among the stages, or among the clusters.
     #[prost(uint32, tag = "2")]
     pub(crate) position: u32,
     #[prost(oneof = "Part", tags = "3, 4, 5")]
@@ -30,6 +30,7 @@ pub(crate) enum Part {
     Cluster(Cluster),
 }
 
+/// The state of the rollout as a whole.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Head {
     #[prost(message, required, tag = "1")]
@@ -48,7 +49,7 @@ pub(crate) struct Head {
     /// The first stage that is rolled back.
     #[prost(uint32, tag = "7")]
     pub(super) back_to: u32,
-    /// Why it goes back.
+    /// Why the rollout goes back.
     #[prost(string, tag = "8")]
     pub(crate) because: String,
 }
@@ -64,37 +65,50 @@ pub(crate) enum Phase {
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Cluster {
+    /// What callers see of the cluster.
     #[prost(message, required, tag = "1")]
     pub(crate) shown: v1::RolloutCluster,
     #[prost(uint32, tag = "2")]
     pub(crate) stage: u32,
-    /// Number of its tasks so far; 0 if it has no plan.
+    /// Number of tasks that the cluster has had, the current one included; 0 if the cluster has no plan.
     #[prost(uint32, tag = "3")]
     pub(crate) tasks: u32,
-    /// Its first dry run that has reached it, and the run that its record has named then.
+    /// Id of the first dry run that could read the cluster. It has saved the deployment's record, which a rollback restores.
     #[prost(string, tag = "4")]
-    pub(crate) first_check: String,
+    pub(crate) first_dry_run: String,
+    /// Id of the run that this record named: the last one before the rollout. If the record later names a run that is neither
+    /// this one nor one of the rollout, somebody else has deployed, and the rollout must not overwrite that.
     #[prost(string, tag = "5")]
-    pub(crate) found_run: String,
-    /// Its last dry run with a result, the digest of all that an approval is bound to, and the number of left-overs that it deletes.
+    pub(crate) run_before_rollout: String,
+    /// Id of the last dry run that has a result.
     #[prost(string, tag = "6")]
-    pub(crate) last_check: String,
+    pub(crate) last_dry_run: String,
+    /// Digest of that dry run's diff and of the objects that it has read. An approval holds only while this stays the same.
     #[prost(string, tag = "7")]
     pub(super) digest: String,
+    /// Number of left-overs that the dry run would delete. The prune may not delete more.
     #[prost(uint32, tag = "8")]
     pub(crate) removals: u32,
-    /// The run whose changes it has; empty if there is nothing to roll back.
+    /// Id of the run whose changes the cluster has; empty if there is nothing to roll back.
     #[prost(string, tag = "9")]
     pub(crate) deployed_by: String,
-    /// Absent until its soak has begun.
+    /// Absent until the cluster's soak has begun.
     #[prost(message, optional, tag = "10")]
     pub(crate) counters: Option<Counters>,
-    /// Whether it is still to be pruned or rolled back in the current phase.
+    /// Whether the cluster is still to be pruned or rolled back in the current phase.
     #[prost(bool, tag = "11")]
     pub(super) is_due: bool,
-    /// Number of its runs that have lost their executor and were not continued.
+    /// Number of the cluster's runs that have lost their executor and were not continued.
     #[prost(uint32, tag = "12")]
     pub(super) losses: u32,
+}
+
+/// The work that a cluster has now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Task {
+    /// Counts the tasks of the cluster, so that a late report is not taken for that of a later task.
+    pub(crate) number: u32,
+    pub(crate) purpose: Purpose,
 }
 
 impl Cluster {
@@ -102,16 +116,25 @@ impl Cluster {
         self.shown.state()
     }
 
-    /// Returns the number of its task, if it has one.
-    pub(crate) fn task(&self) -> Option<u32> {
-        use State::{Checking, Deploying, Pruning, RollingBack, Soaking, Testing};
-        matches!(self.state(), Checking | Deploying | Soaking | Testing | Pruning | RollingBack).then_some(self.tasks)
+    pub(crate) fn task(&self) -> Option<Task> {
+        Some(Task { number: self.tasks, purpose: Purpose::of(self.state())? })
     }
 
-    /// Ends its task, and begins a new one if the state has one.
+    /// Returns the current task if it has this number.
+    pub(crate) fn task_with_number(&self, number: u32) -> Option<Task> {
+        self.task().filter(|task| task.number == number)
+    }
+
+    pub(super) fn has_task(&self) -> bool {
+        self.task().is_some()
+    }
+
+    /// Ends the current task, and begins a new one if the state has one.
     pub(super) fn enter(&mut self, state: State) {
         self.shown.set_state(state);
-        self.tasks += u32::from(self.task().is_some());
+        if self.has_task() {
+            self.tasks += 1;
+        }
     }
 
     pub(super) fn counts_as_failed(&self) -> bool {
@@ -137,8 +160,16 @@ pub(crate) struct Machine {
     pub(crate) stages: Vec<v1::RolloutStage>,
     /// In the order of their stages.
     pub(crate) clusters: Vec<Cluster>,
-    /// The clusters that the current input has touched, as they were before it.
+    /// The clusters that the current order or report has touched, as they were before. Comparing all clusters for each report would
+    /// take quadratic time.
     touched: BTreeMap<usize, Cluster>,
+}
+
+/// The head and the stages before an order or a report, to find out which of them belong into the log.
+#[derive(Default)]
+pub(super) struct Snapshot {
+    head: Head,
+    stages: Vec<v1::RolloutStage>,
 }
 
 impl Machine {
@@ -154,8 +185,8 @@ impl Machine {
             stage.set_state(StageState::Pending);
             let settings = stage.settings.get_or_insert_default();
             for name in std::mem::take(&mut settings.clusters) {
-                let (failed, cause) =
-                    (unplanned.contains_key(&name), unplanned.get(&name).cloned().unwrap_or_default());
+                let failed = unplanned.contains_key(&name);
+                let cause = unplanned.get(&name).cloned().unwrap_or_default();
                 let shown =
                     v1::RolloutCluster { name, stage: settings.name.clone(), failed, cause, ..Default::default() };
                 let mut cluster = Cluster { shown, stage: position, ..Cluster::default() };
@@ -183,34 +214,47 @@ impl Machine {
         }
     }
 
-    /// Returns an entry for each part that has changed since the rollout had this head and these stages.
-    pub(super) fn entries(&mut self, (head, stages): (Head, Vec<v1::RolloutStage>), time: Timestamp) -> Vec<Entry> {
-        let entry = |position: usize, part| Entry { time, position: position as u32, part: Some(part) };
-        let clusters = self.cluster_entries(time);
-        let changed = self.stages.iter().enumerate().filter(|(ix, it)| stages.get(*ix) != Some(it));
-        let head = (self.head != head).then(|| entry(0, Part::Head(self.head.clone())));
-        changed.map(|(ix, it)| entry(ix, Part::Stage(it.clone()))).chain(clusters).chain(head).collect()
+    pub(super) fn snapshot(&self) -> Snapshot {
+        Snapshot { head: self.head.clone(), stages: self.stages.clone() }
+    }
+
+    /// Returns an entry for each part that has changed since the snapshot.
+    pub(super) fn entries(&mut self, before: &Snapshot, time: Timestamp) -> Vec<Entry> {
+        let mut entries = Vec::new();
+        for (ix, stage) in self.stages.iter().enumerate() {
+            if before.stages.get(ix) != Some(stage) {
+                entries.push(Entry { time, position: ix as u32, part: Some(Part::Stage(stage.clone())) });
+            }
+        }
+        entries.extend(self.cluster_entries(time));
+        if self.head != before.head {
+            entries.push(Entry { time, position: 0, part: Some(Part::Head(self.head.clone())) });
+        }
+        entries
     }
 
     /// Returns an entry for each cluster that has changed since the last call.
     pub(super) fn cluster_entries(&mut self, time: Timestamp) -> Vec<Entry> {
-        let changed =
-            std::mem::take(&mut self.touched).into_iter().filter(|(ix, before)| self.clusters[*ix] != *before);
-        changed
-            .map(|(ix, _)| Entry { time, position: ix as u32, part: Some(Part::Cluster(self.clusters[ix].clone())) })
-            .collect()
+        let mut entries = Vec::new();
+        for (ix, before) in std::mem::take(&mut self.touched) {
+            let cluster = &self.clusters[ix];
+            if *cluster != before {
+                entries.push(Entry { time, position: ix as u32, part: Some(Part::Cluster(cluster.clone())) });
+            }
+        }
+        entries
     }
 
-    /// Every change of a cluster goes through this, so that it gets into the log.
-    pub(super) fn cluster(&mut self, ix: usize) -> &mut Cluster {
+    /// Every change of a cluster goes through this, so that the change gets into the log.
+    pub(super) fn cluster_mut(&mut self, ix: usize) -> &mut Cluster {
         self.touched.entry(ix).or_insert_with(|| self.clusters[ix].clone());
         &mut self.clusters[ix]
     }
 
     /// Returns the positions of the clusters of some stages.
     pub(crate) fn members(&self, stages: Range<usize>) -> Range<usize> {
-        let first = |stage: usize| self.clusters.partition_point(|it| (it.stage as usize) < stage);
-        first(stages.start)..first(stages.end)
+        let first_of = |stage: usize| self.clusters.partition_point(|cluster| (cluster.stage as usize) < stage);
+        first_of(stages.start)..first_of(stages.end)
     }
 
     /// Returns the positions of those clusters of some stages that are `wanted`.
@@ -218,10 +262,16 @@ impl Machine {
         self.members(stages).filter(|ix| wanted(&self.clusters[*ix])).collect()
     }
 
-    pub(super) fn all(&self) -> Range<usize> {
+    /// Returns the positions of those clusters of some stages that are in one of these states.
+    pub(super) fn in_states(&self, stages: Range<usize>, states: &[State]) -> Vec<usize> {
+        self.find(stages, |cluster| states.contains(&cluster.state()))
+    }
+
+    pub(super) fn all_stages(&self) -> Range<usize> {
         0..self.stages.len()
     }
 
+    /// Returns the position of the last stage whose turn has come.
     pub(crate) fn current(&self) -> usize {
         self.head.current as usize
     }
@@ -234,23 +284,30 @@ impl Machine {
         self.head.phase() == Phase::Ended
     }
 
-    /// Reports whether the run of a task in this state has to be cancelled.
-    pub(crate) fn cancels(&self, task: State) -> bool {
-        self.head.phase() == Phase::GoingBack && task != State::RollingBack
+    /// Reports whether a run for this purpose has to be cancelled.
+    pub(crate) fn cancels(&self, purpose: Purpose) -> bool {
+        self.head.phase() == Phase::GoingBack && purpose != Purpose::RollBack
     }
 
-    /// Reports whether the run of a task may still start. A task can wait long for a place, and much can happen meanwhile.
-    pub(crate) fn may_start(&self, task: State) -> bool {
-        !self.cancels(task)
-            && match task {
-                State::Deploying => !self.head.is_paused && self.stages[self.current()].state() == StageState::Running,
-                State::Pruning => !self.head.is_paused,
-                _ => true,
-            }
+    /// Reports whether the run of a task may still start. The rollout can pause or fail while a task waits for an executor.
+    pub(crate) fn may_start(&self, purpose: Purpose) -> bool {
+        if self.cancels(purpose) {
+            return false;
+        }
+        match purpose {
+            Purpose::Deploy => !self.head.is_paused && self.stages[self.current()].state() == StageState::Running,
+            Purpose::Prune => !self.head.is_paused,
+            Purpose::DryRun | Purpose::Soak | Purpose::Test | Purpose::RollBack => true,
+        }
     }
 
     /// Reports whether a person has agreed to the diffs of a stage, so that its runs are held to them.
     pub(crate) fn is_reviewed(&self, stage: usize) -> bool {
         self.settings(stage).approval || (stage == 0 && self.head.starts_paused)
     }
+}
+
+/// Returns the range of stages that has only this one.
+pub(crate) fn only(stage: usize) -> Range<usize> {
+    stage..stage + 1
 }

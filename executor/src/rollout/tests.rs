@@ -13,7 +13,7 @@ use prost::Message as _;
 use switchyard_proto::v1::{self, FailedClusters, RolloutClusterState as State, RolloutState, StageState};
 
 use super::{
-    Entry, Machine, Order, Report,
+    Entry, Machine, Order, Purpose, Report,
     outcome::{Left, Outcome, Preview},
     state::Cluster,
 };
@@ -135,7 +135,7 @@ impl World {
         }
         let is_true = match info.state() {
             RolloutState::Succeeded => (0..self.truths.len()).all(|ix| self.has_passed(ix)),
-            RolloutState::Partial => machine.all().all(|stage| self.has_stage_passed(stage)),
+            RolloutState::Partial => machine.all_stages().all(|stage| self.has_stage_passed(stage)),
             RolloutState::Refused | RolloutState::RolledBack => self.truths.iter().all(|it| !it.has_changes),
             _ => true,
         };
@@ -177,7 +177,7 @@ impl World {
                 );
             }
             State::Pruning => {
-                self.check(machine.all().all(|it| self.has_stage_passed(it)), "pruning comes last");
+                self.check(machine.all_stages().all(|it| self.has_stage_passed(it)), "pruning comes last");
                 self.has_pruned = true;
             }
             State::RollingBack => {
@@ -191,7 +191,7 @@ impl World {
 
     /// Lets one task start its run, or end.
     fn work(&mut self) {
-        let busy = self.machine.find(self.machine.all(), |it| it.task().is_some());
+        let busy = self.machine.find(self.machine.all_stages(), |it| it.task().is_some());
         let ix = busy[self.below(busy.len())];
         let (state, task) = (self.machine.clusters[ix].state(), self.machine.clusters[ix].tasks);
         let is_reviewed = self.machine.is_reviewed(self.machine.clusters[ix].stage as usize);
@@ -200,7 +200,7 @@ impl World {
         let truth = &mut self.truths[ix];
         let outcome = if truth.running != Some(task) {
             match trouble {
-                _ if !self.machine.may_start(state) => Outcome::Interrupted(Left::Untouched),
+                _ if !self.machine.may_start(Purpose::of(state).unwrap()) => Outcome::Interrupted(Left::Untouched),
                 Some(0) => Outcome::Denied("denied".into()),
                 Some(1) => Outcome::Superseded("foreign".into()),
                 _ if state == State::Deploying && is_reviewed && truth.checked != Some(truth.edits) => {

@@ -27,7 +27,7 @@ use crate::{
     },
     policy::{
         responses::failure::{Failure, Reason},
-        resume::{At, Earlier, Error},
+        resume::{At, Error, ResumeState},
     },
 };
 
@@ -35,8 +35,12 @@ use crate::{
 pub(super) type Lanes = Targets<(usize, Duration)>;
 
 /// Reads the committed events and checkpoints of a run, and finds out what its earlier owners may have done beyond them.
-pub(crate) fn load(plan: &Plan, events: &[Kept<v1::ExecuteResponse>], checkpoints: &[Bytes]) -> Result<Earlier, Error> {
-    let mut earlier = Earlier::read(plan, events, checkpoints)?;
+pub(crate) fn load(
+    plan: &Plan,
+    events: &[Kept<v1::ExecuteResponse>],
+    checkpoints: &[Bytes],
+) -> Result<ResumeState, Error> {
+    let mut earlier = ResumeState::read(plan, events, checkpoints)?;
     let (mut schedule, now) =
         (schedule(plan, &earlier, &unused_lanes(plan), &[], &OwnRights::default()), Instant::now().into_std());
     for position in 0..=earlier.units.len() {
@@ -65,7 +69,7 @@ pub(crate) fn load(plan: &Plan, events: &[Kept<v1::ExecuteResponse>], checkpoint
 
 /// Finds the units that may have been written without a result. `schedule` is where the first owner has left it. Only that
 /// rules a write out: the first owner may have got further than a successor that then failed or was stopped.
-fn find_doubts(plan: &Plan, schedule: &Schedule, earlier: &mut Earlier) {
+fn find_doubts(plan: &Plan, schedule: &Schedule, earlier: &mut ResumeState) {
     let has_failed = plan.stops_on_failure() && schedule.failed().is_some();
     // The steps that had begun before a stop are recorded before it.
     let is_stopped = has_failed || earlier.stopped.as_ref().is_some_and(|(it, _)| it.by_first_owner);
@@ -113,7 +117,7 @@ pub(super) fn replay(account: &mut Account, lanes: &Lanes, in_flight: &[At], own
 }
 
 /// Keeps the timeouts of `waits`, which began at these times of the run, from starting again.
-pub(super) fn keep_deadlines(schedule: &mut Schedule, earlier: &Earlier, waits: &HashMap<At, Duration>) {
+pub(super) fn keep_deadlines(schedule: &mut Schedule, earlier: &ResumeState, waits: &HashMap<At, Duration>) {
     let age = earlier.age(SystemTime::now());
     waits.iter().for_each(|(at, began)| schedule.began_earlier(*at, age.saturating_sub(*began)));
 }
@@ -121,7 +125,7 @@ pub(super) fn keep_deadlines(schedule: &mut Schedule, earlier: &Earlier, waits: 
 /// Ends a run without contacting its clusters. `found` is `None` if it cannot be read. If the run `gives_up`, it has failed
 /// whatever was done.
 pub(crate) fn conclude(
-    found: Option<(Arc<Plan>, Arc<Earlier>)>,
+    found: Option<(Arc<Plan>, Arc<ResumeState>)>,
     ids: RunIds,
     journal: Arc<Journal>,
     reason: &str,
@@ -154,7 +158,7 @@ pub(crate) fn conclude(
     account.run_ended(verdict, false, Vec::new())
 }
 
-fn schedule(plan: &Plan, earlier: &Earlier, lanes: &Lanes, in_flight: &[At], own: &OwnRights) -> Schedule {
+fn schedule(plan: &Plan, earlier: &ResumeState, lanes: &Lanes, in_flight: &[At], own: &OwnRights) -> Schedule {
     let schedule = Schedule::new(plan.mode(), &plan.nodes(own), lanes).stopping_on_failure(plan.stops_on_failure());
     if earlier.is_resumed { schedule.resuming(earlier.units.iter().map(|unit| unit.at), in_flight) } else { schedule }
 }

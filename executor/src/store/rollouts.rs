@@ -50,9 +50,9 @@ pub(crate) struct NewRollout {
     /// Empty if the caller sent none.
     pub(crate) request_id: String,
     pub(crate) parts: Vec<(String, Bytes)>,
-    /// The design, and the places where no other run may work on it.
+    /// The design, and the keys of its deployments, on which no other run may work.
     pub(crate) design: String,
-    pub(crate) places: BTreeSet<[u8; 16]>,
+    pub(crate) reserves: BTreeSet<[u8; 16]>,
     pub(crate) first: Change,
 }
 
@@ -69,7 +69,7 @@ pub(crate) struct Change {
 }
 
 impl Store {
-    /// Stores a rollout. Returns `None` if another one has its request id or one of its places.
+    /// Stores a rollout. Returns `None` if another one has its request id or one of its deployments.
     pub(crate) async fn create_rollout(&self, new: &NewRollout) -> Result<Option<Key>, Error> {
         let (id, request, design) =
             (new.first.info.rollout_id.clone(), request(&new.request_id), digest(&[&new.design]));
@@ -77,14 +77,14 @@ impl Store {
         let sql = "INSERT INTO rollouts (id, request, version, info) VALUES ($1, $2, 0, $3) ON CONFLICT DO NOTHING RETURNING number";
         let values = [Text(&id), if new.request_id.is_empty() { Null } else { Blob(&request) }, Blob(&[0])];
         let Some((number,)) = session.row(sql, &values).await? else { return session.roll_back().await.map(|()| None) };
-        for places in Vec::from_iter(&new.places).chunks(ROWS) {
+        for keys in Vec::from_iter(&new.reserves).chunks(ROWS) {
             let mut values = Values(vec![Blob(&design)]);
-            let rows: Vec<_> = places.iter().map(|it| format!("($1, {}, {number})", values.add(Blob(*it)))).collect();
+            let rows: Vec<_> = keys.iter().map(|key| format!("($1, {}, {number})", values.add(Blob(*key)))).collect();
             let sql = format!(
                 "INSERT INTO rollout_deployments (design, place, rollout) VALUES {} ON CONFLICT DO NOTHING",
                 rows.join(", ")
             );
-            if session.execute(&sql, &values.0).await? < places.len() as u64 {
+            if session.execute(&sql, &values.0).await? < keys.len() as u64 {
                 return session.roll_back().await.map(|()| None);
             }
         }
@@ -229,8 +229,8 @@ impl Store {
         Ok(each.collect())
     }
 
-    /// Returns the places where open rollouts have a design, each with the rollout's id.
-    pub(crate) async fn rollout_places(&self, design: &str) -> Result<HashMap<Vec<u8>, String>, Error> {
+    /// Returns the keys of the deployments of a design that open rollouts have, each with the rollout's id.
+    pub(crate) async fn reserved_by_rollouts(&self, design: &str) -> Result<HashMap<Vec<u8>, String>, Error> {
         let sql = "SELECT place, id FROM rollout_deployments JOIN rollouts ON number = rollout WHERE design = $1";
         Ok(self
             .database

@@ -16,6 +16,28 @@ use super::{
 pub(crate) const OF_SERVERS: i64 = 0;
 const KEY: &str = "rollout, position, task";
 
+/// How an executor performs a task. Each kind has a limit of its own, so that long soaks cannot keep runs waiting.
+///
+/// The numbers are stored, in the column `is_soak`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Kind {
+    Run = 0,
+    Soak = 1,
+}
+
+impl Kind {
+    const ALL: [Self; 2] = [Self::Run, Self::Soak];
+
+    fn stored(self) -> i64 {
+        self as i64
+    }
+
+    /// Returns `None` for a kind of a later release.
+    fn of_stored(number: i64) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.stored() == number)
+    }
+}
+
 /// The work that one cluster of a rollout has now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Task {
@@ -23,7 +45,7 @@ pub(crate) struct Task {
     pub(crate) cluster: u32,
     /// Counts the tasks of the cluster.
     pub(crate) number: u32,
-    pub(crate) is_soak: bool,
+    pub(crate) kind: Kind,
 }
 
 /// A task that begins.
@@ -31,12 +53,19 @@ pub(crate) struct Task {
 pub(crate) struct NewTask {
     pub(crate) cluster: u32,
     pub(crate) number: u32,
-    pub(crate) is_soak: bool,
-    /// Whether it comes before those that have waited longer.
+    pub(crate) kind: Kind,
+    /// Whether the task comes before those that have waited longer.
     pub(crate) is_urgent: bool,
 }
 
+/// The columns of [`KEY`], and the kind.
+type Row = (i64, i64, i64, i64);
+
 impl Task {
+    fn of_row((rollout, cluster, number, kind): Row) -> Option<Self> {
+        Some(Self { rollout, cluster: cluster as u32, number: number as u32, kind: Kind::of_stored(kind)? })
+    }
+
     /// Adds a new run to the rollout. Fails as fenced unless `owner` still has the task: another executor may have found that it has
     /// no run, and reported the cluster as untouched.
     pub(super) async fn add_run(self, session: &mut Session<'_>, run: i64, owner: &str) -> Result<(), Error> {
@@ -54,58 +83,71 @@ pub(super) fn replace(rollout: i64, queue: i64, ended: &[u32], begun: &[NewTask]
         let clusters = ended.iter().map(u32::to_string).collect::<Vec<_>>().join(", ");
         statements.push(format!("DELETE FROM rollout_tasks WHERE rollout = {rollout} AND position IN ({clusters})"));
     }
-    if !begun.is_empty() {
-        let row = |it: &NewTask| {
-            format!("({}, {}, {}, {})", it.cluster, it.number, u8::from(it.is_soak), u8::from(!it.is_urgent))
-        };
-        statements.push(format!(
-            "INSERT INTO rollout_tasks ({KEY}, queue, is_soak, turn) \
-             SELECT {rollout}, column1, column2, {queue}, column3, column4 * {{now}} FROM (VALUES {}) AS begun",
-            begun.iter().map(row).collect::<Vec<_>>().join(", ")
-        ));
+    for is_urgent in [true, false] {
+        let tasks = begun.iter().filter(|task| task.is_urgent == is_urgent);
+        let rows: Vec<_> =
+            tasks.map(|task| format!("({}, {}, {})", task.cluster, task.number, task.kind.stored())).collect();
+        // Tasks are claimed in the order of `turn`, the time since which they wait.
+        let turn = if is_urgent { "0" } else { "{now}" };
+        if !rows.is_empty() {
+            statements.push(format!(
+                "INSERT INTO rollout_tasks ({KEY}, queue, is_soak, turn) \
+                 SELECT {rollout}, column1, column2, {queue}, column3, {turn} FROM (VALUES {}) AS begun",
+                rows.join(", ")
+            ));
+        }
     }
     statements.join("; ")
 }
 
+/// Returns the end of a query for the tasks of a kind that can be claimed. `$2` is their queue.
+fn claimable(kind: Kind) -> String {
+    format!("FROM rollout_tasks WHERE queue = $2 AND is_soak = {} AND expires <= {{now}}", kind.stored())
+}
+
 impl Store {
-    /// Returns the tasks of `owner`, after claiming further ones until it has `most`: of those with a run, and of soaks. Only reads if
-    /// there is none to claim.
+    /// Returns the tasks of `owner`, after claiming further ones up to the `limit` of each kind. Only reads if there is none to claim.
     pub(crate) async fn claim_tasks(
         &self,
         owner: &str,
         queue: i64,
-        most: [usize; 2],
+        limit: impl Fn(Kind) -> usize,
         term: Duration,
     ) -> Result<Vec<Task>, Error> {
-        let due = |is_soak: usize| {
-            format!("FROM rollout_tasks WHERE queue = $2 AND is_soak = {is_soak} AND expires <= {{now}}")
-        };
-        let task = |(rollout, cluster, number, is_soak): (i64, i64, i64, i64)| Task {
-            rollout,
-            cluster: cluster as u32,
-            number: number as u32,
-            is_soak: is_soak != 0,
-        };
-        // A row without a rollout says that a task of its sort is due.
-        let any = [0, 1]
-            .map(|is_soak| format!(" UNION ALL SELECT 0, 0, 0, {is_soak} WHERE EXISTS (SELECT 1 {})", due(is_soak)));
-        let sql = format!("SELECT {KEY}, is_soak FROM rollout_tasks WHERE owner = $1 AND queue = $2{}", any.concat());
-        let rows = self.database.session(Work::Poll).await?.rows(&sql, &[Text(owner), Int(queue)]).await?;
-        let (mut own, sorts): (Vec<_>, Vec<_>) = rows.into_iter().map(task).partition(|it| it.rollout != 0);
-        for Task { is_soak, .. } in sorts {
-            let room = most[usize::from(is_soak)].saturating_sub(own.iter().filter(|it| it.is_soak == is_soak).count());
-            if room > 0 {
-                let sql = format!(
-                    "WITH due AS MATERIALIZED (SELECT {KEY} {} ORDER BY turn, position LIMIT $3 {{skip_locked}}) \
-                     UPDATE rollout_tasks SET owner = $1, turn = 0, expires = {{now}} + $4 WHERE ({KEY}) IN (SELECT * FROM due) \
-                     RETURNING {KEY}, is_soak",
-                    due(is_soak.into())
-                );
-                let values = [Text(owner), Int(queue), Int(integer(room)), Int(millis(term))];
-                own.extend(self.database.writer().await?.rows(&sql, &values).await?.into_iter().map(task));
+        let (mut own, claimable_kinds) = self.look_at_queue(owner, queue).await?;
+        for kind in claimable_kinds {
+            let held = own.iter().filter(|task| task.kind == kind).count();
+            let room = limit(kind).saturating_sub(held);
+            if room == 0 {
+                continue;
             }
+            let sql = format!(
+                "WITH due AS MATERIALIZED (SELECT {KEY} {} ORDER BY turn, position LIMIT $3 {{skip_locked}}) \
+                 UPDATE rollout_tasks SET owner = $1, turn = 0, expires = {{now}} + $4 WHERE ({KEY}) IN (SELECT * FROM due) \
+                 RETURNING {KEY}, is_soak",
+                claimable(kind)
+            );
+            let values = [Text(owner), Int(queue), Int(integer(room)), Int(millis(term))];
+            let claimed = self.database.writer().await?.rows::<Row>(&sql, &values).await?;
+            own.extend(claimed.into_iter().filter_map(Task::of_row));
         }
         Ok(own)
+    }
+
+    /// Returns the tasks of `owner`, and the kinds of which a task can be claimed.
+    async fn look_at_queue(&self, owner: &str, queue: i64) -> Result<(Vec<Task>, Vec<Kind>), Error> {
+        // Every executor asks this several times a second, so one statement answers both questions. It adds a row for each kind
+        // that can be claimed, with a number that no rollout has.
+        const NO_ROLLOUT: i64 = 0;
+        let mut sql = format!("SELECT {KEY}, is_soak FROM rollout_tasks WHERE owner = $1 AND queue = $2");
+        for kind in Kind::ALL {
+            let row = format!("{NO_ROLLOUT}, 0, 0, {}", kind.stored());
+            sql += &format!(" UNION ALL SELECT {row} WHERE EXISTS (SELECT 1 {})", claimable(kind));
+        }
+        let rows = self.database.session(Work::Poll).await?.rows::<Row>(&sql, &[Text(owner), Int(queue)]).await?;
+        let tasks = rows.into_iter().filter_map(Task::of_row);
+        let (own, added): (Vec<_>, Vec<_>) = tasks.partition(|task| task.rollout != NO_ROLLOUT);
+        Ok((own, added.into_iter().map(|row| row.kind).collect()))
     }
 
     /// Lets the claims of `owner` expire `term` from now.

@@ -232,7 +232,7 @@ impl ByAdapter<'_> {
             resource: &place.resource,
             judge: self.cx.judge(at, Some(task.order.step)),
             manifest: &object.manifest,
-            everywhere: &self.cx.everywhere,
+            default_objects: &self.cx.default_objects,
             attempt: task.order.attempt,
             lost_before: false,
             first_seen: &first_seen,

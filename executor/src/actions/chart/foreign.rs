@@ -70,7 +70,7 @@ impl Charts {
             looks.push(contents::of_definitions(cluster, &names, &own, deadline).await);
         }
         for namespace in objects.filter(|object| object.is_namespace()) {
-            looks.push(contents::of_namespace(cluster, &namespace.name, &own, &self.everywhere, deadline).await);
+            looks.push(contents::of_namespace(cluster, &namespace.name, &own, &self.default_objects, deadline).await);
         }
         for look in looks {
             let foreign = look.map_err(|why| {

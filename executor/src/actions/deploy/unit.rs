@@ -20,11 +20,11 @@ const DELETED: &str = "the former object was deleted in order to recreate it; de
 #[derive(Default)]
 pub(super) struct Unit {
     is_touched: AtomicBool,
-    earlier: Mutex<Option<Earlier>>,
+    earlier: Mutex<Option<ResumeState>>,
 }
 
 /// A write before the last one.
-enum Earlier {
+enum ResumeState {
     Changed(Change),
     /// A DELETE was sent for the object with this uid, to recreate it.
     Deleted {
@@ -45,41 +45,43 @@ impl Unit {
 
     /// Records a change by an attempt that then failed. The first one counts.
     pub(super) fn changed(&self, change: Change) {
-        self.earlier().get_or_insert(Earlier::Changed(change));
+        self.earlier().get_or_insert(ResumeState::Changed(change));
     }
 
     pub(super) fn deleted(&self, uid: String, is_gone: bool) {
-        *self.earlier() = Some(Earlier::Deleted { uid, is_gone });
+        *self.earlier() = Some(ResumeState::Deleted { uid, is_gone });
     }
 
     /// Returns what the step is known to have changed before its last write.
     pub(super) fn change(&self) -> Option<Change> {
         match self.earlier().as_ref()? {
-            Earlier::Changed(change) => Some(*change),
-            Earlier::Deleted { is_gone, .. } => is_gone.then_some(Change::Removed),
+            ResumeState::Changed(change) => Some(*change),
+            ResumeState::Deleted { is_gone, .. } => is_gone.then_some(Change::Removed),
         }
     }
 
     pub(super) fn has_deleted(&self) -> bool {
-        matches!(*self.earlier(), Some(Earlier::Deleted { .. }))
+        matches!(*self.earlier(), Some(ResumeState::Deleted { .. }))
     }
 
     /// Corrects a result by what the step has done before, and reports whether the object was recreated.
     pub(super) fn include_earlier(&self, Outcome { result, warnings }: &mut Outcome<Applied>) -> bool {
         match (&*self.earlier(), result) {
-            (Some(Earlier::Changed(change)), Ok(applied)) => applied.change = *change,
-            (Some(Earlier::Deleted { uid, .. }), Ok(applied)) if applied.uid != *uid => {
+            (Some(ResumeState::Changed(change)), Ok(applied)) => applied.change = *change,
+            (Some(ResumeState::Deleted { uid, .. }), Ok(applied)) if applied.uid != *uid => {
                 applied.change = Change::Configured;
                 warnings.push(RECREATED.into());
                 return true;
             }
-            (Some(Earlier::Deleted { is_gone: true, .. }), Err(Verdict::Refused(_))) => warnings.push(DELETED.into()),
+            (Some(ResumeState::Deleted { is_gone: true, .. }), Err(Verdict::Refused(_))) => {
+                warnings.push(DELETED.into())
+            }
             _ => {}
         }
         false
     }
 
-    fn earlier(&self) -> MutexGuard<'_, Option<Earlier>> {
+    fn earlier(&self) -> MutexGuard<'_, Option<ResumeState>> {
         self.earlier.lock().expect("nothing panics while it holds the lock")
     }
 }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use tokio::time::{Duration, Instant, sleep};
 
-use super::There;
+use super::HookRunner;
 use crate::{
     actions::hook_state::Stored,
     kubernetes::{
@@ -34,7 +34,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const TRIES: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(300);
 
-impl<'a> There<'a> {
+impl<'a> HookRunner<'a> {
     /// Returns the namespace of the record. Only a full deployment knows where its objects are, so others follow the Lease.
     pub(super) fn home(self) -> &'a str {
         let planned = || self.direct.hooks.home.get_or_init(|| self.plan.home_of_hooks().map(String::from)).as_deref();

@@ -15,7 +15,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, field::Empty};
 
-use super::{There, run::Run};
+use super::{HookRunner, run::Run};
 use crate::{
     actions::{Attempt, ObjectId, direct::Direct, hook_state::Stored},
     kubernetes::locks::Past,
@@ -71,7 +71,7 @@ impl Direct {
     }
 }
 
-impl There<'_> {
+impl HookRunner<'_> {
     fn event_at(self, moment: &Moment) -> Option<Event> {
         let plan = self.plan;
         // Without both options, an undeploy without steps deletes nothing.
@@ -220,7 +220,7 @@ impl There<'_> {
             (_, true) => "the run asks for it",
             _ => "the deployment is removed",
         };
-        let run = Run { there: self, hook, id, event, because, is_repeated: false, order: None, stop };
+        let run = Run { runner: self, hook, id, event, because, is_repeated: false, order: None, stop };
         let span = span(id, hook, self.cluster_name());
         let mut attempt = loop {
             let attempt = Box::pin(run.attempt()).instrument(span.clone()).await;

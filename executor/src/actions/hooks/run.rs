@@ -11,7 +11,7 @@ use switchyard_proto::{
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::{There, skipped};
+use super::{HookRunner, skipped};
 use crate::{
     actions::{
         Attempt, Done, ObjectId, Order, Ready,
@@ -49,7 +49,7 @@ use crate::{
 
 /// One hook at one event.
 pub(super) struct Run<'a> {
-    pub(super) there: There<'a>,
+    pub(super) runner: HookRunner<'a>,
     pub(super) hook: &'a Hook,
     /// Id of its step, in this plan or an earlier one.
     pub(super) id: &'a str,
@@ -75,12 +75,12 @@ impl Run<'_> {
     }
 
     fn cluster(&self) -> &Cluster {
-        self.there.direct.cx.cluster(self.there.at)
+        self.runner.direct.cx.cluster(self.runner.at)
     }
 
     /// The inner error is why the hook does not run after all. `log` gets what was sent and changed.
     async fn carry_out(&self, log: &mut Attempt) -> Result<Result<Done, &'static str>, Verdict> {
-        let (There { direct, plan, at, .. }, cluster) = (self.there, self.cluster());
+        let (HookRunner { direct, plan, at, .. }, cluster) = (self.runner, self.cluster());
         let (cx, object) = (&direct.cx, &self.hook.object);
         let run = format!("{} {} {}", direct.run_id, self.event.name(), self.id);
         if let Some((_, earlier)) = cx.earlier.hooks_done.iter().find(|(on, done)| *on == at && done.run == run) {
@@ -90,14 +90,14 @@ impl Run<'_> {
         let manifest = self.manifest(&run, stands_in && !object.head.runs_to_an_end());
         let name = manifest["metadata"]["name"].as_str().unwrap_or_default();
         let subject = Subject { name, ..cx.subject(object, cluster) };
-        let place = match cluster.locate(&subject, self.there.deadline()).await {
+        let place = match cluster.locate(&subject, self.runner.deadline()).await {
             Ok(place) => place,
             // The run may still create the kind.
             Err(Unseen::NotServed) if plan.dry_run => return Ok(Ok(Done::new(v1::Change::Created, None))),
             Err(Unseen::NotServed) => return Err(self.refine(classify::kind_unknown(&subject, None, None), &subject)),
             Err(Unseen::Unreadable(verdict)) => return Err(verdict),
         };
-        let read = object::read(cluster, &place.subject, &place.resource, "application/json", self.there.deadline());
+        let read = object::read(cluster, &place.subject, &place.resource, "application/json", self.runner.deadline());
         let live: Option<Value> = match read.await {
             Ok(Found::There(live)) => Some(live),
             Ok(Found::NotThere) => None,
@@ -145,7 +145,7 @@ impl Run<'_> {
             }
             Treatment::Replace => {
                 log.sent += 1;
-                self.there.delete(&place, &metadata.uid, &object.manifest, deadline).await?;
+                self.runner.delete(&place, &metadata.uid, &object.manifest, deadline).await?;
                 log.changed = Some(v1::Change::Removed);
                 self.write(&patch, log).await?
             }
@@ -164,7 +164,7 @@ impl Run<'_> {
             serde_json::from_slice(&without_records(&self.hook.object.manifest)).unwrap_or_default();
         let metadata = &mut manifest["metadata"];
         if metadata["labels"].is_object() {
-            metadata["labels"][DESIGN_LABEL] = self.there.plan.design.id.as_str().into();
+            metadata["labels"][DESIGN_LABEL] = self.runner.plan.design.id.as_str().into();
         }
         let Some(annotations) = metadata["annotations"].as_object_mut() else { return manifest };
         annotations.insert(RUN.into(), run.into());
@@ -172,7 +172,7 @@ impl Run<'_> {
         if let Some(Value::String(prefix)) = annotations.remove(hooks::GENERATE_NAME) {
             // The name follows from the run, so that another attempt creates no second object.
             let suffix = hex::encode(Sha256::digest(run));
-            if !self.there.plan.dry_run {
+            if !self.runner.plan.dry_run {
                 metadata["name"] = format!("{}{}", &prefix[..prefix.floor_char_boundary(55)], &suffix[..8]).into();
             }
             metadata["generateName"] = prefix.into();
@@ -182,13 +182,13 @@ impl Run<'_> {
 
     fn refine(&self, verdict: Verdict, subject: &Subject<'_>) -> Verdict {
         match self.order {
-            Some(order) => self.there.direct.cx.refine(verdict, subject, &self.hook.object, order),
+            Some(order) => self.runner.direct.cx.refine(verdict, subject, &self.hook.object, order),
             None => verdict,
         }
     }
 
     async fn refusal(&self, subject: &Subject<'_>, present: &Metadata) -> Verdict {
-        let (reason, whose) = match owner(present, &self.there.plan.design.id) {
+        let (reason, whose) = match owner(present, &self.runner.plan.design.id) {
             Owner::Design(other) => (
                 Reason::OwnedByDesign,
                 format!("belongs to {}", self.cluster().describe(other, subject.namespace).await),
@@ -205,8 +205,8 @@ impl Run<'_> {
 
     /// Has the API server validate the object. Any other refusal may be due to what the run has not created yet.
     async fn rehearse(&self, patch: &Patch<'_>, is_new: bool) -> Result<Done, Verdict> {
-        if !self.there.plan.compares && self.hook.object.kind_by.is_none() {
-            match apply::validate_as_new(self.cluster(), patch, self.there.deadline()).await {
+        if !self.runner.plan.compares && self.hook.object.kind_by.is_none() {
+            match apply::validate_as_new(self.cluster(), patch, self.runner.deadline()).await {
                 // The run leaves those out.
                 Err(verdict) if verdict.failure().message.contains("unknown field") => {}
                 Err(verdict) if verdict.failure().reason == Reason::Invalid => return Err(verdict),
@@ -219,7 +219,7 @@ impl Run<'_> {
     }
 
     async fn write(&self, patch: &Patch<'_>, log: &mut Attempt) -> Result<Applied, Verdict> {
-        let (There { direct, plan, at, .. }, deadline) = (self.there, self.there.deadline());
+        let (HookRunner { direct, plan, at, .. }, deadline) = (self.runner, self.runner.deadline());
         log.sent += 1;
         let mut outcome = apply::apply(self.cluster(), patch, deadline).await;
         // Helm creates hooks without strict validation, and nobody can correct a hook that was recorded for the undeploy.
@@ -256,7 +256,7 @@ impl Run<'_> {
         deadline: Instant,
         log: &mut Attempt,
     ) -> Result<Done, Verdict> {
-        let (There { direct, at, state, .. }, object) = (self.there, &self.hook.object);
+        let (HookRunner { direct, at, state, .. }, object) = (self.runner, &self.hook.object);
         let temporary = || state.temporary.lock().expect("nothing panics while it holds the lock");
         log.changed = Some(applied.change.into());
         self.order.iter().for_each(|order| order.progress.written());
@@ -292,7 +292,7 @@ impl Run<'_> {
     }
 
     async fn until_completed(&self, place: &Place<'_>, applied: &Applied, deadline: Instant) -> Result<(), Verdict> {
-        let (There { direct, plan, state, .. }, cluster) = (self.there, self.cluster());
+        let (HookRunner { direct, plan, state, .. }, cluster) = (self.runner, self.cluster());
         let secrets = || {
             let recorded = state.stored.get().and_then(|it| it.record()).into_iter().flat_map(|it| &it.hooks);
             let recorded = recorded.filter_map(|it| serde_json::from_str(&it.manifest).ok());
@@ -344,7 +344,7 @@ impl Run<'_> {
     }
 }
 
-impl There<'_> {
+impl HookRunner<'_> {
     /// Deletes the object with this uid, and waits until it is gone.
     pub(super) async fn delete(
         self,
@@ -359,7 +359,7 @@ impl There<'_> {
             resource: &place.resource,
             judge: cx.judge(self.at, None),
             manifest,
-            everywhere: &cx.everywhere,
+            default_objects: &cx.default_objects,
             attempt: 1,
             lost_before: false,
             first_seen: &OnceLock::new(),

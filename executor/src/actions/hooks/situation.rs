@@ -3,7 +3,7 @@
 use futures::{FutureExt as _, StreamExt as _, stream};
 use switchyard_proto::v1;
 
-use super::There;
+use super::HookRunner;
 use crate::{
     actions::{Order, compare::compare, hook_state::Stored, task::Task},
     kubernetes::{
@@ -24,7 +24,7 @@ use crate::{
 /// Number of concurrent requests.
 const AT_ONCE: usize = 16;
 
-impl There<'_> {
+impl HookRunner<'_> {
     pub(super) async fn decide(self, order: &Order) -> Result<Decision, Verdict> {
         let Self { plan, direct, at, .. } = self;
         // An unchanged deployment needs both the record and the lists.
@@ -32,7 +32,8 @@ impl There<'_> {
         let (stored, _) = tokio::join!(self.stored(), async { if plan.deploys() { lists.await } else { None } });
         let stored = stored?;
         let mut record = stored.record().cloned();
-        // An undeploy that could not delete the record has deleted the Lease.
+        // The Secret that records the hooks can outlive its deployment, if an undeploy could not delete it. That undeploy has still
+        // deleted the Lease. So without a Lease the objects are read, or a new install would run the hooks of an upgrade.
         let is_certain =
             record.as_ref().is_some_and(|it| it.installed) && direct.inventory.past(at) != Some(&Past::Nothing);
         let is_there = is_certain || plan.tests() || self.is_there().await?;

@@ -16,7 +16,7 @@ use super::{
     refuse,
     service::{Answers, caller},
 };
-use crate::engine::Engine;
+use crate::engine::{Engine, permits::ClusterPermit};
 
 /// Maximum number of clusters of a request.
 const MOST_CLUSTERS: usize = 10_000;
@@ -32,7 +32,8 @@ pub(crate) struct Deployments {
 }
 
 /// Returns the messages about one cluster.
-type Read<T> = for<'a> fn(&'a Engine, Option<&'a Identity>, &'a str, &'a v1::DeploymentFilter) -> BoxFuture<'a, Vec<T>>;
+type Read<T> =
+    for<'a> fn(&'a Engine, Option<&'a Identity>, &'a ClusterPermit, &'a v1::DeploymentFilter) -> BoxFuture<'a, Vec<T>>;
 
 impl Deployments {
     pub(crate) fn server(engine: Arc<Engine>, max_message_bytes: usize) -> DeploymentServiceServer<Self> {
@@ -48,9 +49,9 @@ impl Deployments {
         read: Read<T>,
     ) -> Result<Response<Answers<T>>, Status> {
         check(&filter)?;
-        let clusters = self.engine.readable(caller.as_deref(), &filter.clusters).await?;
+        let clusters = self.engine.may_read_clusters(caller.as_deref(), &filter.clusters).await?;
         let (call, span) = (Arc::new((self.clone(), caller, filter)), Span::current());
-        let of_cluster = move |cluster: String| {
+        let of_cluster = move |cluster: ClusterPermit| {
             let call = call.clone();
             let reading = async move {
                 let (Self { engine, places }, caller, filter) = &*call;

@@ -19,8 +19,7 @@ use tonic::{Status, Streaming};
 use crate::{
     api::grpc::refuse,
     engine::{
-        Action, Engine,
-        history::History,
+        Engine,
         intake::{self, Accepted, Intake, Outlook},
     },
     in_use::InUse,
@@ -91,7 +90,7 @@ impl Incoming {
     ) -> Result<(Accepted, Vec<v1::ClusterInfo>), Status> {
         let place = self.enter(caller)?;
         let mut intake = Intake::new(self.engine.budget.share(self.max_plan_bytes));
-        if self.engine.history.is_some() {
+        if self.engine.has_store() {
             intake = intake.keeping();
         }
         let end = Instant::now() + self.timeout;
@@ -104,10 +103,10 @@ impl Incoming {
             if let Some(Part::Stored(stored @ v1::StoredPlan { revision: Some(revision), .. })) = &message.part {
                 return Ok((Box::pin(self.load_revision(caller, (stored, revision), intake)).await?, Vec::new()));
             }
-            if let (Some(Part::Stored(stored)), Some(history)) = (&message.part, &self.engine.history) {
-                let permitted = self.engine.permit(caller, Action::Repeat, &stored.run_id).await?;
-                permitted.ok_or_else(|| refuse::unknown_run(&stored.run_id))?;
-                return load(history, stored, intake).await;
+            if let Some(Part::Stored(stored)) = &message.part
+                && self.engine.has_store()
+            {
+                return self.load_run(caller, stored, intake).await;
             }
             match intake.take(message.part) {
                 Ok(None) => {
@@ -135,6 +134,27 @@ impl Incoming {
             request.take(message.part).map_err(|error| refuse::intake(&error))?;
         }
         request.finish().map_err(|error| refuse::intake(&error))
+    }
+
+    /// Completes a request with the plan of an earlier run.
+    async fn load_run(
+        &self,
+        caller: Option<&Identity>,
+        stored: &v1::StoredPlan,
+        mut intake: Intake,
+    ) -> Result<(Accepted, Vec<v1::ClusterInfo>), Status> {
+        let unknown = || refuse::unknown_run(&stored.run_id);
+        let permit = self.engine.may_repeat(caller, &stored.run_id).await?.ok_or_else(unknown)?;
+        let loaded = self.engine.load_plan(&permit).await?.ok_or_else(unknown)?;
+        let accepted = intake
+            .take_stored(stored, &loaded.plan.head, &loaded.plan.steps)
+            .map_err(|error| refuse::intake(&error))?;
+        let recorded = loaded.clusters.iter().filter(|cluster| !cluster.server.is_empty()).count();
+        if accepted.plan.clusters.len() > recorded {
+            let what = "the API servers of that run are not recorded; plan its design again".to_owned();
+            return Err(refuse::intake(&intake::Error::Invalid { field: "stored.run_id".into(), what }));
+        }
+        Ok((accepted, loaded.clusters))
     }
 
     /// Completes a request with a revision that a cluster keeps.
@@ -191,22 +211,4 @@ impl Incoming {
             return Err(refuse::intake(&intake::Error::Incomplete(late)));
         }
     }
-}
-
-/// Completes a request with the plan of an earlier run.
-async fn load(
-    history: &History,
-    stored: &v1::StoredPlan,
-    mut intake: Intake,
-) -> Result<(Accepted, Vec<v1::ClusterInfo>), Status> {
-    let _place = history.loads.acquire().await;
-    let plan = history.counted(history.store.plan(&stored.run_id).await)?;
-    let plan = plan.ok_or_else(|| refuse::unknown_run(&stored.run_id))?;
-    let clusters = history.clusters_of(&stored.run_id).await?;
-    let accepted = intake.take_stored(stored, &plan.head, &plan.steps).map_err(|error| refuse::intake(&error))?;
-    if accepted.plan.clusters.len() > clusters.iter().filter(|cluster| !cluster.server.is_empty()).count() {
-        let what = "the API servers of that run are not recorded; plan its design again".to_owned();
-        return Err(refuse::intake(&intake::Error::Invalid { field: "stored.run_id".into(), what }));
-    }
-    Ok((accepted, clusters))
 }

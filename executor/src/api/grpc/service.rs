@@ -26,7 +26,7 @@ use crate::{
         refuse,
         session::{Session, hand_on},
     },
-    engine::{Action, Engine, feed::Feed, preflight::Ahead, runs::Page},
+    engine::{Engine, preflight::Ahead, runs::Page},
     run::journal::{BATCH, fit::MAX_LISTED},
 };
 
@@ -88,18 +88,19 @@ impl Executor {
         (incoming, max_message_bytes): (Arc<Incoming>, usize),
         streams: TaskTracker,
     ) -> ExecutorServiceServer<Self> {
+        let with_store: &[&str] = if engine.has_store() { &WITH_STORE } else { &[] };
         let capabilities = v1::ExecutorServiceGetCapabilitiesResponse {
             version: env!("CARGO_PKG_VERSION").into(),
             features: FEATURES
                 .into_iter()
-                .chain(engine.history.iter().flat_map(|_| WITH_STORE))
+                .chain(with_store.iter().copied())
                 .chain(engine.callers.auth.is_some().then_some("callers"))
                 .chain(engine.callers.impersonates.then_some("impersonate"))
                 .map(String::from)
                 .collect(),
             max_message_bytes: max_message_bytes as u64,
             max_plan_bytes: incoming.max_plan_bytes as u64,
-            max_runs: engine.runs.most as u32,
+            max_runs: engine.max_runs() as u32,
             max_in_flight: engine.max_in_flight.unwrap_or_default() as u32,
             has_helm: false,
             takes_kubeconfigs: engine.access.takes_kubeconfigs(),
@@ -108,11 +109,6 @@ impl Executor {
         ExecutorServiceServer::new(Self { engine, ahead, incoming, streams, capabilities })
             .accept_compressed(CompressionEncoding::Gzip)
             .max_decoding_message_size(max_message_bytes)
-    }
-
-    /// Checks that the caller may act on a run, and returns the permissions that allow it.
-    async fn permit(&self, caller: Option<&Identity>, action: Action, run_id: &str) -> Result<Vec<Permission>, Status> {
-        self.engine.permit(caller, action, run_id).await?.ok_or_else(|| refuse::unknown_run(run_id))
     }
 
     /// Starts the session of an Execute or Compare call.
@@ -161,8 +157,8 @@ impl ExecutorService for Executor {
         let (engine, caller) = (self.engine.clone(), caller(&self.engine, &request)?);
         let credential = request.extensions().get::<Credential>().cloned();
         let v1::WatchRunRequest { run_id, after_sequence } = request.into_inner();
-        let permissions = self.permit(caller.as_deref(), Action::Read, &run_id).await?;
-        let feed = Feed::after(self.engine.clone(), run_id.clone(), after_sequence).await;
+        let permit = engine.may_read(caller.as_deref(), &run_id).await?.ok_or_else(|| refuse::unknown_run(&run_id))?;
+        let feed = engine.watch(&permit, after_sequence).await;
         let feed =
             feed.map_err(|end| refuse::ended(&run_id, end).err().unwrap_or_else(|| refuse::unknown_run(&run_id)))?;
         let (answers, batches) = mpsc::channel(ANSWERS);
@@ -173,7 +169,7 @@ impl ExecutorService for Executor {
                     Some(Err(status)) => _ = answers.send(Err(status)).await,
                     None => tracing::warn!(run_id, "the client stopped reading; closing its WatchRun stream"),
                 },
-                status = revoked(&engine, caller.as_deref().zip(credential), &permissions) => {
+                status = revoked(&engine, caller.as_deref().zip(credential), &permit.permissions) => {
                     answers.send(Err(status)).await.ok();
                 }
                 () = answers.closed() => {}
@@ -193,8 +189,9 @@ impl ExecutorService for Executor {
     async fn get_run(&self, request: Request<v1::GetRunRequest>) -> Result<Response<v1::GetRunResponse>, Status> {
         let caller = caller(&self.engine, &request)?;
         let v1::GetRunRequest { run_id } = request.into_inner();
-        self.permit(caller.as_deref(), Action::Read, &run_id).await?;
-        self.engine.get(&run_id).await?.map(Response::new).ok_or_else(|| refuse::unknown_run(&run_id))
+        let unknown = || refuse::unknown_run(&run_id);
+        let permit = self.engine.may_read(caller.as_deref(), &run_id).await?.ok_or_else(unknown)?;
+        self.engine.get(&permit).await?.map(Response::new).ok_or_else(unknown)
     }
 
     async fn get_capabilities(
@@ -219,9 +216,10 @@ impl ExecutorService for Executor {
     ) -> Result<Response<v1::CancelRunResponse>, Status> {
         let caller = caller(&self.engine, &request)?;
         let v1::CancelRunRequest { run_id, reason } = request.into_inner();
-        self.permit(caller.as_deref(), Action::Cancel, &run_id).await?;
+        let unknown = || refuse::unknown_run(&run_id);
+        let permit = self.engine.may_cancel(caller.as_deref(), &run_id).await?.ok_or_else(unknown)?;
         let reason = if reason.is_empty() { "cancelled by CancelRun".into() } else { reason };
-        let run = self.engine.cancel(&run_id, &reason).await?.ok_or_else(|| refuse::unknown_run(&run_id))?;
+        let run = self.engine.cancel(&permit, &reason).await?.ok_or_else(unknown)?;
         Ok(Response::new(v1::CancelRunResponse { run: Some(run) }))
     }
 }

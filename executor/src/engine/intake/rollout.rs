@@ -60,9 +60,19 @@ pub(crate) struct Request {
 impl Request {
     /// `max_bytes` limits each plan as it arrives, and what is kept of all.
     pub(crate) fn new(budget: Budget, max_bytes: usize) -> Self {
-        let (start, strategy, is_paused, variants, planned, unplanned, access, intake) = Default::default();
-        let share = budget.share(max_bytes);
-        Self { start, strategy, is_paused, variants, planned, unplanned, access, intake, budget, max_bytes, share }
+        Self {
+            start: v1::Start::default(),
+            strategy: v1::Strategy::default(),
+            is_paused: false,
+            variants: Vec::new(),
+            planned: BTreeMap::new(),
+            unplanned: BTreeMap::new(),
+            access: HashMap::new(),
+            intake: None,
+            share: budget.share(max_bytes),
+            budget,
+            max_bytes,
+        }
     }
 
     pub(crate) fn take(&mut self, part: Option<Part>) -> Result<(), Error> {
@@ -76,7 +86,10 @@ impl Request {
             Some(Part::Start(_)) if self.start != v1::Start::default() => {
                 return invalid("start", "start was sent twice");
             }
-            Some(Part::Start(it)) => self.start = start::check(&it).map(|()| it)?,
+            Some(Part::Start(start)) => {
+                start::check(&start)?;
+                self.start = start;
+            }
             Some(Part::Strategy(_)) if !self.strategy.stages.is_empty() => {
                 return invalid("strategy", "the strategy was sent twice");
             }
@@ -198,8 +211,8 @@ fn variant(Accepted { plan, parts, header, .. }: &Accepted, at: ClusterIx) -> Re
             format!("the plan has nothing for cluster `{}`; leave that cluster out", source.cluster),
         );
     }
-    let (plan_id, traceparent, clusters) = Default::default();
-    let header = v1::PlanHeader { plan_id, traceparent, clusters, ..header.clone() };
+    let header =
+        v1::PlanHeader { plan_id: String::new(), traceparent: String::new(), clusters: Vec::new(), ..header.clone() };
     let has_tests = plan.options.hooks != v1::Hooks::Never
         && plan.hooks().any(|(_, hook)| hook.object.is_on(at) && hook.spec.events.contains(&hooks::Event::Test));
     let template = Template { header, steps: stored::Steps { steps }.encode_to_vec().into() };

@@ -263,10 +263,16 @@ pub(crate) fn of_rollout(
     let steps = split(&shared, Some(&header.clusters))?;
     header.step_count = steps.len() as u32;
     let mut intake = Intake::new(share).keeping();
-    access.map(|it| intake.take(Some(Part::Cluster(it)))).transpose()?;
-    intake.keeper.iter_mut().for_each(|it| it.head.shares_steps = true);
+    if let Some(access) = access {
+        intake.take(Some(Part::Cluster(access)))?;
+    }
+    if let Some(keeper) = &mut intake.keeper {
+        keeper.head.shares_steps = true;
+    }
     let mut accepted = intake.take_with_new_id(Head::default(), header, &steps)?;
-    accepted.parts.iter_mut().for_each(|it| it.steps = shared.clone());
+    if let Some(parts) = &mut accepted.parts {
+        parts.steps = shared.clone();
+    }
     Ok(accepted)
 }
 

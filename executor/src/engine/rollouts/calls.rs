@@ -1,6 +1,6 @@
 //! Calls about stored rollouts: who may make them, and what they do.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use switchyard_proto::v1;
 use switchyard_service::{
@@ -16,13 +16,17 @@ use super::{
 use crate::{
     engine::{callers, error::Error, history::Role, permissions},
     kubernetes::client::access::Source,
-    rollout::Order,
-    store::{self, rollouts::By},
+    rollout::{Order, state::only},
+    store::{
+        self,
+        rollouts::{By, Key},
+    },
     telemetry::attributes,
 };
 
-/// Maximum number of rollouts on a page, and the number that are looked at for one.
+/// Maximum number of rollouts on a page.
 const PAGE: usize = 100;
+/// Maximum number of rollouts that are decrypted and checked for one page.
 const SEARCHED: usize = 500;
 
 impl Rollouts {
@@ -41,7 +45,8 @@ impl Rollouts {
         let needed = rollout.setup().await?.origin().needs(callers::name(caller), Verb::Get);
         match self.engine.callers.require(caller, &needed).await {
             Err(Error::Auth(auth::Error::Denied { .. })) => Err(Error::UnknownRollout),
-            checked => checked.map(|()| (rollout, needed)),
+            Err(error) => Err(error),
+            Ok(()) => Ok((rollout, needed)),
         }
     }
 
@@ -52,7 +57,7 @@ impl Rollouts {
         request: &v1::ListRolloutsRequest,
         before: i64,
     ) -> Result<v1::ListRolloutsResponse, Error> {
-        let size = Some(request.page_size as usize).filter(|it| (1..PAGE).contains(it)).unwrap_or(PAGE);
+        let size = if request.page_size == 0 { PAGE } else { PAGE.min(request.page_size as usize) };
         let found = self.history.counted(self.history.store.list_rollouts(request, before, SEARCHED + 1).await)?;
         let mut page = v1::ListRolloutsResponse::default();
         for (position, (key, info)) in found.into_iter().enumerate() {
@@ -60,29 +65,34 @@ impl Rollouts {
                 page.next_page_token = (key.number + 1).to_string();
                 break;
             }
-            let mut is_wanted =
-                request.name.is_empty() || info.design.as_ref().is_some_and(|it| it.name == request.name);
-            if let Some((auth, caller)) = self.engine.callers.auth.as_ref().zip(caller).filter(|_| is_wanted) {
-                let origin = match self.get(key).setup().await {
-                    Err(store::Error::Unreadable(_)) => permissions::Origin::default(),
-                    setup => setup?.origin(),
-                };
-                is_wanted = auth.for_lists().missing(caller, &origin.needs(&caller.name, Verb::Get)).await?.is_empty();
+            let has_name =
+                request.name.is_empty() || info.design.as_ref().is_some_and(|design| design.name == request.name);
+            if has_name && self.is_visible(caller, key).await? {
+                page.rollouts.push(info);
             }
-            page.rollouts.extend(is_wanted.then_some(info));
         }
         Ok(page)
+    }
+
+    async fn is_visible(&self, caller: Option<&Identity>, key: Key) -> Result<bool, Error> {
+        let Some((auth, caller)) = self.engine.callers.to_check(caller)? else { return Ok(true) };
+        let origin = match self.get(key).setup().await {
+            // Without its setup, only a caller who may read all clusters sees the rollout.
+            Err(store::Error::Unreadable(_)) => permissions::Origin::default(),
+            setup => setup?.origin(),
+        };
+        Ok(auth.for_lists().missing(caller, &origin.needs(&caller.name, Verb::Get)).await?.is_empty())
     }
 
     /// Fails if the rollout's runs would not work here as where it was started.
     async fn can_continue(&self, id: &str, setup: &Setup) -> Result<(), Error> {
         let refuse = |how: &str| Err(Error::Rollout(format!("rollout {id} was started {how}")));
         // A command authenticates nobody, and a server has other contexts.
-        match (setup.is_of_command, self.history.role == Role::Command) {
-            (false, false) => return Ok(()),
-            (false, true) => return refuse("by a server; go on with --executor"),
-            (true, false) => return refuse("by the command; go on with it, without --executor"),
-            (true, true) => {}
+        match self.history.role {
+            Role::Server if setup.is_of_command => return refuse("by the command; go on with it, without --executor"),
+            Role::Server => return Ok(()),
+            Role::Command if setup.is_of_command => {}
+            Role::Command => return refuse("by a server; go on with --executor"),
         }
         let given = setup::flags(&self.engine);
         let missing: Vec<_> = setup.flags.iter().filter(|it| !given.contains(it)).cloned().collect();
@@ -107,35 +117,40 @@ impl Rollouts {
     ) -> Result<v1::RolloutInfo, Error> {
         let (rollout, by) = (self.find(id).await?, callers::name(caller));
         let setup = rollout.setup().await?;
-        let (stage, members, dry_run) = {
-            let machine = &rollout.current().await?.machine;
-            (machine.current(), machine.members(machine.current()..machine.current() + 1), machine.head.info.dry_run)
-        };
-        let needed: BTreeSet<_> = match order {
-            Order::Approve { .. } => {
-                setup.targets[members].iter().map(|it| permissions::on(Verb::Approve, &it.context)).collect()
-            }
-            Order::Resume(_) => setup.targets.iter().map(|it| it.needs(dry_run)).collect(),
-            Order::Pause { .. } | Order::Abort { .. } => setup.origin().needs(by, Verb::Cancel).into_iter().collect(),
-        };
-        if let Err(denied) = self.engine.callers.require(caller, &Vec::from_iter(needed)).await {
-            return self.read(caller, id).await.and(Err(denied));
+        let log = rollout.current().await?;
+        let stage = log.machine.current();
+        let needed = setup.needed_for(&order, by, log.machine.members(only(stage)), log.machine.head.info.dry_run);
+        drop(log);
+        if let Err(denied) = self.engine.callers.require(caller, &needed).await {
+            // A denial would tell a caller who may not read the rollout that it exists.
+            self.read(caller, id).await?;
+            return Err(denied);
         }
-        if !matches!(order, Order::Pause { .. } | Order::Abort { keeps: true, .. }) {
+        let starts_runs = match order {
+            Order::Approve { .. } | Order::Resume(_) => true,
+            Order::Pause { .. } => false,
+            Order::Abort { keeps, .. } => !keeps,
+        };
+        if starts_runs {
             self.can_continue(id, setup).await?;
         }
         let mut refusal = None;
         let committing = rollout.commit(|machine, now| {
-            let result = match order {
-                Order::Approve { .. } if machine.current() != stage => {
-                    Err("the rollout has reached another stage; look at it again".into())
-                }
-                _ => machine.order(&order, by, now),
+            // The permission to approve was checked for the clusters of that stage only.
+            let result = if matches!(order, Order::Approve { .. }) && machine.current() != stage {
+                Err("the rollout has reached another stage; look at it again".into())
+            } else {
+                machine.order(&order, by, now)
             };
-            result.map_err(|why| refusal = Some(why)).unwrap_or_default()
+            result.unwrap_or_else(|why| {
+                refusal = Some(why);
+                Vec::new()
+            })
         });
         let info = committing.await?;
-        refusal.map_or(Ok(()), |why| Err(Error::Rollout(why)))?;
+        if let Some(why) = refusal {
+            return Err(Error::Rollout(why));
+        }
         tracing::info!(
             { attributes::ROLLOUT_ID } = id,
             { CALLER } = attributes::non_empty(by),

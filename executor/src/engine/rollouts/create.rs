@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, time::SystemTime};
 
+use bytes::Bytes;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use switchyard_proto::v1;
@@ -34,54 +35,50 @@ impl Rollouts {
     /// Starts a rollout, or returns the one that was started with the same request id.
     pub(crate) async fn create(&self, caller: Option<&Identity>, request: &Request) -> Result<v1::RolloutInfo, Error> {
         let Self { engine, history, .. } = self;
-        if let Some(stage) = request.strategy.stages.iter().find(|it| it.separate_approver && caller.is_none()) {
+        if caller.is_none()
+            && let Some(stage) = request.strategy.stages.iter().find(|stage| stage.separate_approver)
+        {
             return Err(Error::Rollout(format!(
                 "stage {} demands a separate approver, but only an executor with --auth-cluster knows who calls; use one",
                 stage.name
             )));
         }
-        let (targets, info) = (self.targets(caller, request).await?, info(caller, request));
-        let (stages, traceparents) = request.strategy.stages.iter().map(|it| traced(&info.rollout_id, it)).unzip();
+        let targets = self.targets(caller, request).await?;
+        let info = info(caller, request);
+        let (stages, traceparents) =
+            request.strategy.stages.iter().map(|stage| traced(&info.rollout_id, stage)).unzip();
         let (machine, entries) = Machine::begin(info, stages, &request.unplanned, request.is_paused, SystemTime::now());
-        let (info, is_of_command) = (&machine.head.info, history.role == Role::Command);
+        let info = &machine.head.info;
 
-        let plans =
-            (0..).zip(&request.variants).map(|(ix, it)| (setup::plan_part(ix), it.template.encode_to_vec().into()));
-        let mut parts: Vec<(String, bytes::Bytes)> = plans.collect();
-        let mut digest = Sha256::new_with_prefix(request.strategy.encode_length_delimited_to_vec());
-        parts.iter().for_each(|(_, plan)| digest.update(plan));
-        targets.iter().for_each(|it| digest.update(it.encode_length_delimited_to_vec()));
+        let plans: Vec<Bytes> =
+            request.variants.iter().map(|variant| variant.template.encode_to_vec().into()).collect();
         let setup = Setup {
+            digest: digest(&request.strategy, &plans, &targets),
             targets,
             traceparents,
-            is_of_command,
-            digest: digest.finalize().to_vec(),
+            is_of_command: history.role == Role::Command,
             author: info.caller.clone(),
             flags: setup::flags(engine),
         };
-        let stored = caller
-            .map(|it| StoredCaller { identity: it.clone(), impersonated: engine.callers.impersonates }.before(&[]));
-        parts
-            .extend([(SETUP.into(), setup.encode_to_vec().into()), (setup::CALLER.into(), stored.unwrap_or_default())]);
-        for (ix, target) in setup.targets.iter().enumerate() {
-            parts
-                .extend(request.access.get(&target.name).map(|it| (setup::access_part(ix), it.encode_to_vec().into())));
-        }
+        let impersonated = engine.callers.impersonates;
+        let stored_caller = caller.map(|identity| StoredCaller { identity: identity.clone(), impersonated });
 
-        let written: Vec<_> = setup.targets.iter().filter(|it| !it.server.is_empty() && !info.dry_run).collect();
+        let is_written = |target: &&Target| !target.server.is_empty() && !info.dry_run;
+        let written: Vec<_> = setup.targets.iter().filter(is_written).collect();
         let deployment = |target: &Target| &request.variants[target.variant as usize].deployment;
         let new = NewRollout {
             request_id: request_key(&info.caller, &request.start.request_id),
-            parts,
+            parts: parts(request, plans, &setup, stored_caller),
             design: request.variants[0].deployment.design.clone(),
-            places: written.iter().flat_map(|it| child::places(deployment(it), &it.server)).collect(),
-            first: log::change(&Machine::default(), &machine, &entries, is_of_command),
+            reserves: written.iter().flat_map(|target| child::keys(deployment(target), &target.server)).collect(),
+            first: log::change(&Machine::default(), &machine, &entries, setup.is_of_command),
         };
         if let Some(key) = history.written(history.store.create_rollout(&new).await)? {
             log::announce(history, &key.id, &Machine::default(), &entries);
             self.take_up(&self.get(key));
             return Ok(info.clone());
         }
+        // The store has refused the rollout, because either its request id or one of its deployments is taken.
         if let Some(key) = history.counted(history.store.find_rollout(By::Request(&new.request_id)).await)? {
             let earlier = self.get(key);
             if earlier.setup().await?.digest != setup.digest {
@@ -90,12 +87,14 @@ impl Rollouts {
             self.take_up(&earlier);
             return Ok(earlier.current().await?.machine.head.info.clone());
         }
-        let taken = history.counted(history.store.rollout_places(&new.design).await)?;
-        written.iter().try_for_each(|it| child::check_free(&taken, deployment(it), &it.name, &it.server))?;
+        let taken = history.counted(history.store.reserved_by_rollouts(&new.design).await)?;
+        for target in written {
+            child::check_free(&taken, deployment(target), &target.name, &target.server)?;
+        }
         Err(Error::Superseded("another rollout of this deployment has just ended; try again".into()))
     }
 
-    /// Returns the clusters of all stages, if the caller may deploy to them and this executor knows the way.
+    /// Returns the clusters of all stages, if the caller may deploy to them and this executor has access to them.
     async fn targets(&self, caller: Option<&Identity>, request: &Request) -> Result<Vec<Target>, Error> {
         let (mut targets, mut sources, mut unusable) = (Vec::new(), Vec::new(), Vec::new());
         for name in request.strategy.stages.iter().flat_map(|it| &it.clusters) {
@@ -127,6 +126,31 @@ impl Rollouts {
     }
 }
 
+/// Returns what tells a repeated request from another one with the same request id.
+fn digest(strategy: &v1::Strategy, plans: &[Bytes], targets: &[Target]) -> Vec<u8> {
+    let mut digest = Sha256::new_with_prefix(strategy.encode_length_delimited_to_vec());
+    for plan in plans {
+        digest.update(plan);
+    }
+    for target in targets {
+        digest.update(target.encode_length_delimited_to_vec());
+    }
+    digest.finalize().to_vec()
+}
+
+/// Returns what the store keeps of a rollout beside its log, each part with its name.
+fn parts(request: &Request, plans: Vec<Bytes>, setup: &Setup, caller: Option<StoredCaller>) -> Vec<(String, Bytes)> {
+    let mut parts: Vec<_> = (0..).map(setup::plan_part).zip(plans).collect();
+    parts.push((SETUP.into(), setup.encode_to_vec().into()));
+    parts.push((setup::CALLER.into(), caller.map(|caller| caller.before(&[])).unwrap_or_default()));
+    for (ix, target) in setup.targets.iter().enumerate() {
+        if let Some(access) = request.access.get(&target.name) {
+            parts.push((setup::access_part(ix), access.encode_to_vec().into()));
+        }
+    }
+    parts
+}
+
 fn info(caller: Option<&Identity>, Request { strategy, variants, start, .. }: &Request) -> v1::RolloutInfo {
     let (header, version) = (&variants[0].template.header, variants[0].deployment.version.clone());
     v1::RolloutInfo {
@@ -155,8 +179,6 @@ fn traced(rollout_id: &str, stage: &v1::PlannedStage) -> (v1::RolloutStage, Stri
     );
     link(&Span::current(), &span);
     let trace_id = telemetry::trace_id_of(&span).unwrap_or_default();
-    (
-        v1::RolloutStage { settings: Some(stage.clone()), trace_id, ..Default::default() },
-        telemetry::traceparent_of(&span).unwrap_or_default(),
-    )
+    let traceparent = telemetry::traceparent_of(&span).unwrap_or_default();
+    (v1::RolloutStage { settings: Some(stage.clone()), trace_id, ..Default::default() }, traceparent)
 }

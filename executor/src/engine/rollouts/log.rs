@@ -8,21 +8,29 @@ use std::{
 
 use bytes::Bytes;
 use prost::Message;
-use switchyard_proto::v1::{self, RolloutClusterState as State, RolloutState};
+use switchyard_proto::v1::{self, RolloutState};
 use tokio::{
-    sync::{Mutex, MutexGuard, Notify, OnceCell, watch},
+    sync::{Mutex, MutexGuard, Notify, OnceCell},
     time::Instant,
 };
 
 use super::setup::{self, Setup};
 use crate::{
-    engine::{callers::StoredCaller, history::History, intake::rollout::Template},
+    engine::{
+        callers::StoredCaller,
+        history::History,
+        intake::rollout::Template,
+        tail::{Attempt, Tail},
+    },
     in_use::InUse,
-    rollout::{Entry, Machine, state::Part},
+    rollout::{
+        Entry, Machine, Order, Purpose,
+        state::{Cluster, Part, Task},
+    },
     store::{
         self,
         rollouts::{Change, Key, SETUP},
-        tasks::NewTask,
+        tasks::{Kind, NewTask},
     },
     telemetry::attributes,
 };
@@ -37,11 +45,11 @@ pub(crate) struct Rollout {
     history: Arc<History>,
     wake: Arc<Notify>,
     log: Mutex<Log>,
-    /// Number of rows that its log is known to have in the store; negative if the store has been away for long.
-    pub(super) version: watch::Sender<i64>,
+    /// Has the number of rows of the log in the store.
+    tail: Arc<Tail>,
     setup: OnceCell<Setup>,
     caller: OnceCell<Option<StoredCaller>>,
-    /// By variant, while a task uses one.
+    /// The plans that tasks use at the moment, by variant.
     pub(super) templates: InUse<u32, OnceCell<Template>>,
 }
 
@@ -49,7 +57,8 @@ pub(crate) struct Rollout {
 #[derive(Default)]
 pub(super) struct Log {
     pub(super) machine: Machine,
-    /// Makes the decisions. It is absent from a decision until its commit, so that a failed one leaves nothing behind.
+    /// A copy of `machine` on which the next decision is made, kept because copying takes long for a large fleet. It is taken out
+    /// until the decision is committed, so that a failed commit leaves nothing behind.
     draft: Option<Machine>,
     events: Vec<v1::WatchRolloutResponse>,
     rows: i64,
@@ -68,7 +77,10 @@ impl Log {
     fn add(&mut self, entries: &[Entry]) {
         self.rows += 1;
         for entry in entries {
-            self.draft.iter_mut().chain([&mut self.machine]).for_each(|it| it.apply(entry));
+            self.machine.apply(entry);
+            if let Some(draft) = &mut self.draft {
+                draft.apply(entry);
+            }
             self.events.push(entry.event(self.events.len() as u64 + 1));
         }
     }
@@ -81,15 +93,21 @@ impl Log {
 
 /// Returns what the store has to do for the entries that lead from one state to the next.
 pub(super) fn change(before: &Machine, after: &Machine, entries: &[Entry], is_of_command: bool) -> Change {
-    let (mut ended, mut begun) = (Vec::new(), Vec::new());
-    let clusters = entries.iter().filter(|it| matches!(it.part, Some(Part::Cluster(_)))).map(|it| it.position);
-    for cluster in BTreeSet::from_iter(clusters) {
-        let now = &after.clusters[cluster as usize];
-        let task = before.clusters.get(cluster as usize).and_then(|it| it.task());
-        if task != now.task() {
-            let (is_soak, is_urgent) = (now.state() == State::Soaking, now.state() == State::RollingBack);
-            ended.extend(task.map(|_| cluster));
-            begun.extend(now.task().map(|number| NewTask { cluster, number, is_soak, is_urgent }));
+    let of_clusters = entries.iter().filter(|entry| matches!(entry.part, Some(Part::Cluster(_))));
+    let changed: BTreeSet<_> = of_clusters.map(|entry| entry.position).collect();
+    let mut ended = Vec::new();
+    let mut begun = Vec::new();
+    for cluster in changed {
+        let former = before.clusters.get(cluster as usize).and_then(Cluster::task);
+        let current = after.clusters[cluster as usize].task();
+        if former == current {
+            continue;
+        }
+        if former.is_some() {
+            ended.push(cluster);
+        }
+        if let Some(task) = current {
+            begun.push(queued(cluster, task));
         }
     }
     Change {
@@ -101,41 +119,67 @@ pub(super) fn change(before: &Machine, after: &Machine, entries: &[Entry], is_of
     }
 }
 
+fn queued(cluster: u32, Task { number, purpose }: Task) -> NewTask {
+    let kind = match purpose {
+        Purpose::Soak => Kind::Soak,
+        Purpose::DryRun | Purpose::Deploy | Purpose::Test | Purpose::Prune | Purpose::RollBack => Kind::Run,
+    };
+    NewTask { cluster, number, kind, is_urgent: purpose == Purpose::RollBack }
+}
+
 /// Logs and counts the states that committed entries have entered.
 pub(super) fn announce(history: &History, id: &str, before: &Machine, entries: &[Entry]) {
+    // One commit can have several entries for a cluster, and each is compared with the one before.
     let mut latest = HashMap::new();
     for Entry { position, part, .. } in entries {
         match part {
-            Some(Part::Cluster(now)) => {
-                let before =
-                    latest.insert(position, now).or(before.clusters.get(*position as usize)).map(|it| &it.shown);
-                if before.is_none_or(|it| it.state != now.shown.state) {
-                    history.metrics.cluster_entered(now.state());
-                }
-                if now.shown.failed && before.is_none_or(|it| !it.failed || it.cause != now.shown.cause) {
-                    let (cluster, why) = (&now.shown.name, &now.shown.cause);
-                    tracing::warn!(
-                        { attributes::ROLLOUT_ID } = id,
-                        cluster,
-                        why,
-                        "a cluster of the rollout has failed"
-                    );
-                }
+            Some(Part::Cluster(cluster)) => {
+                let former = latest.insert(position, cluster).or(before.clusters.get(*position as usize));
+                announce_cluster(history, id, former.map(|former| &former.shown), &cluster.shown);
             }
-            Some(Part::Head(now)) if now.info.state != before.head.info.state => {
-                let (state, stage, why) = (now.info.state().as_str_name(), &now.info.stage, &now.info.message);
-                history.metrics.rollout_entered(now.info.state());
-                tracing::info!({ attributes::ROLLOUT_ID } = id, state, stage, why, "the rollout has a new state");
+            Some(Part::Head(head)) if head.info.state != before.head.info.state => {
+                let info = &head.info;
+                history.metrics.rollout_entered(info.state());
+                tracing::info!(
+                    { attributes::ROLLOUT_ID } = id,
+                    state = info.state().as_str_name(),
+                    stage = info.stage,
+                    why = info.message,
+                    "the rollout has a new state"
+                );
             }
-            _ => {}
+            Some(Part::Head(_) | Part::Stage(_)) | None => {}
         }
     }
 }
 
+fn announce_cluster(history: &History, id: &str, former: Option<&v1::RolloutCluster>, cluster: &v1::RolloutCluster) {
+    if former.is_none_or(|former| former.state != cluster.state) {
+        history.metrics.cluster_entered(cluster.state());
+    }
+    let is_known = former.is_some_and(|former| former.failed && former.cause == cluster.cause);
+    if cluster.failed && !is_known {
+        tracing::warn!(
+            { attributes::ROLLOUT_ID } = id,
+            cluster = cluster.name,
+            why = cluster.cause,
+            "a cluster of the rollout has failed"
+        );
+    }
+}
+
 impl Rollout {
-    pub(super) fn new(key: Key, history: Arc<History>, wake: Arc<Notify>) -> Self {
-        let (log, version, setup, caller, templates) = Default::default();
-        Self { key, history, wake, log, version, setup, caller, templates }
+    pub(super) fn new(key: Key, history: Arc<History>, wake: Arc<Notify>, tail: Arc<Tail>) -> Self {
+        Self {
+            key,
+            history,
+            wake,
+            log: Mutex::default(),
+            tail,
+            setup: OnceCell::new(),
+            caller: OnceCell::new(),
+            templates: InUse::default(),
+        }
     }
 
     /// Returns the log with all that was committed before this call.
@@ -146,7 +190,9 @@ impl Rollout {
 
     /// Returns the log as far as the last poll has seen it.
     pub(super) async fn recent(&self) -> Result<MutexGuard<'_, Log>, store::Error> {
-        self.read_if(|log| log.rows == 0 || log.rows != *self.version.borrow()).await
+        // A store that was restored from a backup has fewer rows than this executor, so any difference needs a read.
+        let differs = |log: &Log| self.tail.length() != Some(log.rows.unsigned_abs());
+        self.read_if(|log| log.rows == 0 || differs(log) || self.tail.has_failed()).await
     }
 
     async fn read_if(&self, is_behind: impl FnOnce(&Log) -> bool) -> Result<MutexGuard<'_, Log>, store::Error> {
@@ -161,13 +207,18 @@ impl Rollout {
     }
 
     fn add_rows(&self, log: &mut Log, rows: Vec<Bytes>) -> Result<(), store::Error> {
-        rows.into_iter().try_for_each(|row| {
-            let row = Row::decode(row).ok().filter(|row| row.entries.iter().all(|it| it.part.is_some()));
-            row.map(|it| log.add(&it.entries)).ok_or_else(|| self.history.store.lost_of_rollout(&self.key, "log"))
-        })
+        let damaged = || self.history.store.lost_of_rollout(&self.key, "log");
+        for bytes in rows {
+            let row = Row::decode(bytes).map_err(|_| damaged())?;
+            if row.entries.iter().any(|entry| entry.part.is_none()) {
+                return Err(damaged());
+            }
+            log.add(&row.entries);
+        }
+        Ok(())
     }
 
-    /// Ends a request that was `sent` at this time.
+    /// Takes the result of a request that has read the log to its end, and was `sent` at this time.
     fn settle(&self, log: &mut Log, sent: Instant, result: Result<(), store::Error>) -> Result<(), store::Error> {
         if result == Err(store::Error::Fenced) {
             *log = Log::default();
@@ -178,12 +229,8 @@ impl Rollout {
         }
         result?;
         log.read_at = Some(sent);
-        self.polled(log.rows);
+        self.tail.set_length(log.rows.unsigned_abs());
         Ok(())
-    }
-
-    pub(super) fn polled(&self, version: i64) {
-        self.version.send_if_modified(|known| std::mem::replace(known, version) != version);
     }
 
     /// Commits what `decide` makes of the rollout's latest state, and returns the rollout after that.
@@ -202,7 +249,9 @@ impl Rollout {
             Ok(change)
         });
         let result = self.history.counted(committing.await);
-        if let Some((draft, entries)) = decided.filter(|_| result.is_ok()) {
+        if result.is_ok()
+            && let Some((draft, entries)) = decided
+        {
             if !entries.is_empty() {
                 announce(&self.history, &self.key.id, &log.machine, &entries);
                 log.add(&entries);
@@ -210,26 +259,18 @@ impl Rollout {
             }
             log.draft = Some(draft);
         }
-        self.settle(&mut log, sent, result).map(|()| log.machine.head.info.clone())
+        self.settle(&mut log, sent, result)?;
+        Ok(log.machine.head.info.clone())
     }
 
     /// Waits for the events after a sequence number. Returns none once the rollout has ended.
     pub(crate) async fn events(&self, after: u64) -> Result<Vec<v1::WatchRolloutResponse>, store::Error> {
-        let mut version = self.version.subscribe();
-        loop {
-            match self.recent().await {
-                Ok(log) if log.events.len() as u64 > after || log.machine.has_ended() => {
-                    return Ok(log.events.iter().skip(after as usize).take(BATCH).cloned().collect());
-                }
-                Ok(_) => {}
-                Err(store::Error::Unavailable(_)) if *version.borrow() >= 0 => {
-                    tokio::time::sleep(crate::engine::upkeep::POLL).await;
-                    continue;
-                }
-                Err(error) => return Err(error),
-            }
-            version.changed().await.ok();
-        }
+        let attempt = || async move {
+            let log = self.recent().await?;
+            let events: Vec<_> = log.events.iter().skip(after as usize).take(BATCH).cloned().collect();
+            Ok(if events.is_empty() && !log.machine.has_ended() { Attempt::UpToDate } else { Attempt::Found(events) })
+        };
+        self.tail.follow(attempt).await
     }
 
     pub(crate) async fn last_sequence(&self) -> Result<u64, store::Error> {
@@ -238,15 +279,16 @@ impl Rollout {
 
     /// Returns the state of the rollout, with all its clusters.
     pub(crate) async fn state(&self) -> Result<v1::GetRolloutResponse, store::Error> {
-        let unattended = self.history.counted(self.history.store.is_unattended(self.key.number).await)?;
+        let has_no_claim = self.history.counted(self.history.store.is_unattended(self.key.number).await)?;
         let log = self.current().await?;
+        let quiet_for = log.changed_at().and_then(|time| time.elapsed().ok());
         Ok(v1::GetRolloutResponse {
             rollout: Some(log.machine.head.info.clone()),
             stages: log.machine.stages.clone(),
             clusters: log.machine.clusters.iter().map(|it| it.shown.clone()).collect(),
             clusters_left_out: 0,
             last_sequence: log.events.len() as u64,
-            unattended: unattended && log.changed_at().and_then(|it| it.elapsed().ok()) > Some(CLAIMED_WITHIN),
+            unattended: has_no_claim && quiet_for > Some(CLAIMED_WITHIN),
         })
     }
 
@@ -257,11 +299,9 @@ impl Rollout {
         };
         if self.history.restored_at.is_some() && is_restored(&*self.current().await?) {
             let reason =
-                "the store was restored from a backup (--restored-at), so it may have got further than it shows".into();
-            self.commit(|machine, now| {
-                machine.order(&crate::rollout::Order::Pause { reason }, "", now).unwrap_or_default()
-            })
-            .await?;
+                "the store was restored from a backup (--restored-at), so it may have got further than it shows";
+            let pause = Order::Pause { reason: reason.into() };
+            self.commit(|machine, now| machine.order(&pause, "", now).unwrap_or_default()).await?;
         }
         Ok(())
     }
@@ -270,12 +310,12 @@ impl Rollout {
         self.setup.get_or_try_init(|| self.part(SETUP)).await
     }
 
-    /// Returns whose rights its runs have.
+    /// Returns the caller whose permissions the runs of the rollout need.
     pub(super) async fn caller(&self) -> Result<Option<&StoredCaller>, store::Error> {
         let read = || async {
             let stored = self.history.counted(self.history.store.rollout_part(&self.key, setup::CALLER).await)?;
             StoredCaller::split(&stored)
-                .map(|it| it.0)
+                .map(|(caller, _)| caller)
                 .map_err(|_| self.history.store.lost_of_rollout(&self.key, setup::CALLER))
         };
         self.caller.get_or_try_init(read).await.map(Option::as_ref)

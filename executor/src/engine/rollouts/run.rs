@@ -3,7 +3,7 @@
 use std::{collections::HashMap, convert::Infallible, time::Duration};
 
 use bytes::Bytes;
-use switchyard_proto::v1::{RolloutClusterState as State, execute_response::Event};
+use switchyard_proto::v1::execute_response::Event;
 use tokio::time::sleep;
 use tracing::Instrument as _;
 
@@ -13,12 +13,16 @@ use crate::{
         error::Error,
         feed::{End, Feed},
         permissions::request_key,
+        permits::CancelPermit,
         preflight::Preflight,
         runs::Follower,
     },
     plan::{self, Expected, Plan},
     policy::resume::inherited,
-    rollout::outcome::{Left, Outcome, STOPPED},
+    rollout::{
+        Purpose,
+        outcome::{Left, Outcome, STOPPED},
+    },
     store,
 };
 
@@ -31,7 +35,7 @@ const LOOK: Duration = Duration::from_millis(200);
 pub(super) async fn carry_out(work: &Work<'_>) -> Result<(String, Outcome), Error> {
     let Work { engine, history, .. } = work;
     let key = request_key(&work.head.info.caller, &work.request_id());
-    // An earlier attempt of this executor may still be starting it.
+    // An earlier attempt of this executor may still be starting the run.
     drop(engine.runs.lock_request(&key).await);
     let trace = work.root_span();
     link(&work.span, &trace);
@@ -40,29 +44,29 @@ pub(super) async fn carry_out(work: &Work<'_>) -> Result<(String, Outcome), Erro
         None if work.may_start => Box::pin(start(work)).instrument(trace.clone()).await?,
         None => return Ok((String::new(), Outcome::Interrupted(Left::Untouched))),
     };
-    let run_id = &follower.run_id;
+    let run_id = follower.run_id();
     let events = tokio::select! {
-        events = read(Feed::of((*engine).clone(), run_id.clone(), follower.run.as_deref())) => events?,
-        never = attend(work, run_id) => match never {},
+        events = read(engine.follow(&follower)) => events?,
+        never = attend(work, CancelPermit::of(&follower)) => match never {},
     };
-    let mut outcome = Outcome::of(work.cluster.state(), &events);
+    let mut outcome = Outcome::of(work.purpose, &events);
     if let Outcome::Checked(preview) = &mut outcome {
         let record = inherited::record_in(&history.counted(history.store.checkpoints(run_id).await)?);
-        preview.found_run = record.map(|it| it.run).unwrap_or_default();
+        preview.recorded_run = record.map(|it| it.run).unwrap_or_default();
     }
-    Ok((run_id.clone(), outcome))
+    Ok((run_id.to_owned(), outcome))
 }
 
 async fn start(work: &Work<'_>) -> Result<Follower, Error> {
     let (engine, caller) = (work.engine, work.caller().await?);
-    // Waiting for a place is no refusal, and should neither be counted as one nor lock the cluster.
+    // If there is no room for another run, the task waits. Trying to start would count a refusal, and lock the cluster for nothing.
     drop(engine.callers.slot(caller.as_deref())?);
     if engine.runs.room() == 0 {
         return Err(Error::TooManyRuns(engine.runs.most));
     }
     let mut accepted = work.plan().await?;
-    if work.cluster.state() == State::Deploying && work.is_reviewed {
-        accepted.expected = expected(&accepted.plan, ended(work, &work.cluster.last_check).await?);
+    if work.purpose == Purpose::Deploy && work.is_reviewed {
+        accepted.expected = expected(&accepted.plan, ended(work, &work.cluster.last_dry_run).await?);
     }
     let mut preflight = Preflight::new(engine.clone(), uuid::Uuid::new_v4().to_string(), caller);
     preflight.hold_to(vec![work.target.info()]);
@@ -72,26 +76,32 @@ async fn start(work: &Work<'_>) -> Result<Follower, Error> {
 
 /// Returns the states in which a dry run has found the plan's objects.
 fn expected(plan: &Plan, dry_run: Vec<Event>) -> Expected {
-    let direct = plan.steps.iter_enumerated().filter(|(_, it)| matches!(it.work, plan::Work::Direct(_)));
-    let steps: HashMap<_, _> = direct.map(|(ix, it)| (&it.id, ix)).collect();
-    let each = dry_run.into_iter().filter_map(|event| match event {
-        Event::TargetResult(it) if !it.observed.is_empty() => Some(((*steps.get(&it.step_id)?, 0.into()), it.observed)),
-        _ => None,
-    });
-    each.collect()
+    let direct = plan.steps.iter_enumerated().filter(|(_, step)| matches!(step.work, plan::Work::Direct(_)));
+    let positions: HashMap<_, _> = direct.map(|(ix, step)| (&step.id, ix)).collect();
+    let only_cluster = 0.into();
+    let mut expected = Expected::default();
+    for event in dry_run {
+        if let Event::TargetResult(result) = event
+            && !result.observed.is_empty()
+            && let Some(step) = positions.get(&result.step_id)
+        {
+            expected.insert((*step, only_cluster), result.observed);
+        }
+    }
+    expected
 }
 
-/// Returns the checkpoints of a run that goes on from the one that has deployed.
+/// Returns the checkpoints with which a prune or a rollback goes on from the run that has deployed.
 async fn inheritance(work: &Work<'_>) -> Result<Vec<Bytes>, Error> {
     let Work { history, cluster, head, .. } = work;
-    let reverts = match cluster.state() {
-        State::Pruning => None,
-        State::RollingBack if cluster.shown.failed => Some(cluster.shown.cause.clone()),
-        State::RollingBack if head.because.is_empty() => Some("the rollout deploys it again".into()),
-        State::RollingBack => Some(head.because.clone()),
-        _ => return Ok(Vec::new()),
+    let reverts = match work.purpose {
+        Purpose::Prune => None,
+        Purpose::RollBack if cluster.shown.failed => Some(cluster.shown.cause.clone()),
+        Purpose::RollBack if head.because.is_empty() => Some("the rollout deploys it again".into()),
+        Purpose::RollBack => Some(head.because.clone()),
+        Purpose::DryRun | Purpose::Deploy | Purpose::Soak | Purpose::Test => return Ok(Vec::new()),
     };
-    let before = inherited::record_in(&history.counted(history.store.checkpoints(&cluster.first_check).await)?);
+    let before = inherited::record_in(&history.counted(history.store.checkpoints(&cluster.first_dry_run).await)?);
     let checkpoints = history.counted(history.store.checkpoints(&cluster.deployed_by).await)?;
     let rest = inherited::after(ended(work, &cluster.deployed_by).await?, checkpoints, reverts);
     Ok([vec![inherited::of_record(before.as_ref())], rest].concat())
@@ -118,16 +128,18 @@ async fn read(mut feed: Feed) -> Result<Vec<Event>, Error> {
 }
 
 /// Lists a run that takes a while, and cancels it if the rollout no longer wants it. What fails is tried again at the next look.
-async fn attend(work: &Work<'_>, run_id: &str) -> Infallible {
-    let (began, task) = (tokio::time::Instant::now(), work.cluster.state());
-    let (mut is_listed, mut is_cancelled) = (task == State::Checking, false);
+async fn attend(work: &Work<'_>, permit: CancelPermit) -> Infallible {
+    let began = tokio::time::Instant::now();
+    // Dry runs are listed only at their end, since a large fleet would have a commit for each.
+    let mut needs_listing = work.purpose != Purpose::DryRun;
+    let mut is_cancelled = false;
     loop {
         sleep(LOOK).await;
-        if !is_cancelled && work.rollout.recent().await.is_ok_and(|log| log.machine.cancels(task)) {
-            is_cancelled = work.engine.cancel(run_id, STOPPED).await.is_ok();
+        if !is_cancelled && work.rollout.recent().await.is_ok_and(|log| log.machine.cancels(work.purpose)) {
+            is_cancelled = work.engine.cancel(&permit, STOPPED).await.is_ok();
         }
-        if !is_listed && began.elapsed() > LISTED_AFTER {
-            is_listed = work.report(run_id, Outcome::Started).await.is_ok();
+        if needs_listing && began.elapsed() > LISTED_AFTER {
+            needs_listing = work.report(permit.run_id(), Outcome::Started).await.is_err();
         }
     }
 }

@@ -1,5 +1,7 @@
 //! What is fixed when a rollout starts. The messages are a stored format, so fields may only be added.
 
+use std::{collections::BTreeSet, ops::Range};
+
 use prost::Message;
 use switchyard_proto::v1::{self, cluster_access};
 use switchyard_service::{
@@ -15,6 +17,7 @@ use crate::{
         state::Engine,
     },
     kubernetes::client::{access::Source, without_credentials},
+    rollout::Order,
 };
 
 /// Names of the stored parts that are erased at the end.
@@ -36,15 +39,15 @@ pub(super) struct Setup {
     /// The trace of each stage.
     #[prost(string, repeated, tag = "2")]
     pub(super) traceparents: Vec<String>,
-    /// Whether a command has started it, whose contexts no server has.
+    /// Whether a command has started the rollout. No server has the contexts of that command.
     #[prost(bool, tag = "3")]
     pub(super) is_of_command: bool,
-    /// Digest of its request, which a repeated one must have too.
+    /// Digest of the request. A request with the same id must have the same digest.
     #[prost(bytes = "vec", tag = "4")]
     pub(super) digest: Vec<u8>,
     #[prost(string, tag = "5")]
     pub(super) author: String,
-    /// The [`flags`] of the executor that has started it.
+    /// The [`flags`] of the executor that has started the rollout.
     #[prost(string, repeated, tag = "6")]
     pub(super) flags: Vec<String>,
 }
@@ -53,10 +56,10 @@ pub(super) struct Setup {
 pub(super) struct Target {
     #[prost(string, tag = "1")]
     pub(super) name: String,
-    /// Empty if it came with a kubeconfig.
+    /// The executor's context for the cluster; empty if the request came with a kubeconfig.
     #[prost(string, tag = "2")]
     pub(super) context: String,
-    /// URL of its API server; empty if it has no plan.
+    /// URL of the API server; empty if the cluster has no plan.
     #[prost(string, tag = "3")]
     pub(super) server: String,
     #[prost(uint32, tag = "4")]
@@ -68,8 +71,23 @@ pub(super) struct Target {
 
 impl Setup {
     pub(super) fn origin(&self) -> Origin {
-        let contexts = self.targets.iter().filter(|_| !self.author.is_empty()).map(|it| it.context.clone());
-        Origin { caller: self.author.clone(), contexts: contexts.collect() }
+        if self.author.is_empty() {
+            return Origin::default();
+        }
+        let contexts = self.targets.iter().map(|target| target.context.clone()).collect();
+        Origin { caller: self.author.clone(), contexts }
+    }
+
+    /// Returns the permissions that the caller `by` needs for an order. `current` are the clusters of the current stage.
+    pub(super) fn needed_for(&self, order: &Order, by: &str, current: Range<usize>, dry_run: bool) -> Vec<Permission> {
+        let needed: BTreeSet<_> = match order {
+            Order::Approve { .. } => {
+                self.targets[current].iter().map(|target| permissions::on(Verb::Approve, &target.context)).collect()
+            }
+            Order::Resume(_) => self.targets.iter().map(|target| target.needs(dry_run)).collect(),
+            Order::Pause { .. } | Order::Abort { .. } => self.origin().needs(by, Verb::Cancel).into_iter().collect(),
+        };
+        needed.into_iter().collect()
     }
 }
 
@@ -89,23 +107,32 @@ impl Target {
     pub(super) async fn locate(&self, engine: &Engine, source: &Source) -> Result<String, Error> {
         let url = engine.access.url(&self.name, source).await;
         let unusable = |why: String| Error::Unusable(vec![(self.name.clone(), why)]);
-        match without_credentials(&url.map_err(|error| unusable(for_caller(engine, error).to_string()))?) {
-            server if self.server.is_empty() || self.server == server => Ok(server),
-            server => {
-                Err(unusable(format!("its API server is {server}, but the rollout was started for {}", self.server)))
-            }
+        let server = without_credentials(&url.map_err(|error| unusable(for_caller(engine, error).to_string()))?);
+        if !self.server.is_empty() && self.server != server {
+            return Err(unusable(format!(
+                "its API server is {server}, but the rollout was started for {}",
+                self.server
+            )));
         }
+        Ok(server)
     }
 }
 
 /// Returns the flags that a later command has to repeat. Without them, it would read other Leases, take objects for ready that are
 /// not, or be refused the adapters.
 pub(super) fn flags(engine: &Engine) -> Vec<String> {
-    let lock =
-        engine.locking.as_ref().map_or("--run-lock process".into(), |it| format!("--lock-namespace {}", it.namespace));
-    let others =
-        [("--health-rules", !engine.rules.are_default()), ("--adapter-allow", !engine.adapter_allow.is_empty())];
-    others.into_iter().filter(|it| it.1).map(|it| it.0.to_owned()).chain([lock]).collect()
+    let mut flags = Vec::new();
+    if !engine.rules.are_default() {
+        flags.push("--health-rules".to_owned());
+    }
+    if !engine.adapter_allow.is_empty() {
+        flags.push("--adapter-allow".to_owned());
+    }
+    flags.push(match &engine.locking {
+        Some(locking) => format!("--lock-namespace {}", locking.namespace),
+        None => "--run-lock process".to_owned(),
+    });
+    flags
 }
 
 pub(super) fn source(access: Option<&v1::ClusterAccess>) -> Source {

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use switchyard_service::auth::Identity;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::Instrument as _;
 
@@ -9,7 +10,10 @@ use super::task::Work;
 use crate::{
     actions::status::Status,
     engine::{error::Error, intake::Accepted, preflight},
-    kubernetes::objects::{Cluster, lease::list::Recorded},
+    kubernetes::{
+        client::{self, access::Source},
+        objects::{Cluster, lease::list::Recorded},
+    },
     mask::OfDesign,
     policy::deployment::{
         Deployment,
@@ -24,58 +28,49 @@ use crate::{
 /// Number of times that the progress of a soak is committed. An executor that is lost loses at most one of these parts.
 const PARTS: u32 = 10;
 
+/// What a soak needs of the cluster's plan. The plan itself is not kept, since a thousand clusters may soak at once.
+struct Watched<'a> {
+    work: &'a Work<'a>,
+    caller: Option<Arc<Identity>>,
+    recorded: Recorded,
+    source: Source,
+    secrets: Arc<OfDesign>,
+    /// Time for which the cluster's health may be in doubt.
+    timeout: Duration,
+    /// Kept from one check to the next, unless the check has failed.
+    cluster: Option<Cluster>,
+}
+
+/// What a check has seen, or why the cluster cannot be read now.
+type Check = Result<Seen, String>;
+
 pub(super) async fn watch(work: &Work<'_>) -> Result<Outcome, Error> {
-    let (engine, caller) = (work.engine, work.caller().await?);
-    // The plan is not kept, since a thousand clusters may soak at once.
-    let (recorded, source, secrets, patience) = {
-        let Accepted { plan, mut access, .. } = work.plan().await?;
-        let deployment =
-            Deployment { objects: Objects::pack(&objects::of_plan(&plan, 0.into())), ..Deployment::of(&plan) };
-        let recorded = Recorded { deployment, kinds: plan.kinds_on(0.into()).collect(), in_progress: false };
-        (recorded, access.raw.remove(0), Arc::new(OfDesign::new(plan.secrets())), plan.time_on_cluster())
-    };
-    work.target.locate(engine, &source).await?;
-    let [length, soaked] = [work.settings.soak, work.cluster.shown.soaked]
-        .map(|it| Duration::try_from(it.unwrap_or_default()).unwrap_or_default());
-    let mut soak = Soak::new(length, patience, soaked, work.cluster.counters.clone());
+    let mut watched = Watched::new(work).await?;
+    let duration = |duration: Option<prost_types::Duration>| Duration::try_from(duration.unwrap_or_default());
+    let length = duration(work.settings.soak).unwrap_or_default();
+    let soaked = duration(work.cluster.shown.soaked).unwrap_or_default();
+    let mut soak = Soak::new(length, watched.timeout, soaked, work.cluster.counters.clone());
+    let mut reported = None;
     // A soak that goes on after a pause or in another executor keeps its warning.
     if soak.counters.is_some() {
         soak.warning.clone_from(&work.cluster.shown.warning);
+        reported = Some(soaked);
     }
-    let (mut reported, mut connected) = (soak.counters.as_ref().map(|_| soaked), None);
     loop {
-        let checking = async {
-            let cluster = match connected.take() {
-                Some(cluster) => cluster,
-                None => match preflight::check(
-                    engine,
-                    (&work.target.name, &source),
-                    &work.rollout.key.id,
-                    caller.as_deref(),
-                    false,
-                )
-                .await
-                {
-                    Ok(connection) => Cluster::new(connection.redacting(secrets.clone()), engine.rules.clone()),
-                    Err(error) => return Ok(Err(error.to_string())),
-                },
-            };
-            let seen = timeout(CHECK_LIMIT * 2, check(work, &cluster, &recorded)).await;
-            let seen = seen.unwrap_or_else(|_| Ok(Err("its API server does not respond".into())))?;
-            connected = seen.is_ok().then_some(cluster);
-            Ok::<_, Error>(seen)
-        };
-        let seen = Box::pin(checking).instrument(unsampled()).await?;
-        if let Err(why) = soak.take(seen.as_ref(), Instant::now().into_std()) {
-            return Ok(Outcome::Failed(format!("in the soak, {}", secrets.secrets().mask(&why)), Left::Changed));
+        let check = Box::pin(watched.check()).instrument(unsampled()).await?;
+        let mask = |text: &str| watched.secrets.secrets().mask(text);
+        if let Err(why) = soak.take(check.as_ref(), Instant::now().into_std()) {
+            return Ok(Outcome::Failed(format!("in the soak, {}", mask(&why)), Left::Changed));
         }
-        if let Some(counters) = soak.counters.clone().filter(|_| seen.is_ok()) {
-            let warning = secrets.secrets().mask(&soak.warning).to_string();
-            let outcome = Outcome::Watched { soaked: soak.soaked.min(length), counters, warning };
+        if check.is_ok()
+            && let Some(counters) = soak.counters.clone()
+        {
+            let outcome = Outcome::Watched { soaked: soak.soaked.min(length), counters, warning: mask(&soak.warning) };
             if soak.soaked >= length {
                 return Ok(outcome);
             }
-            if reported.is_none_or(|it| soak.soaked >= it + length / PARTS) && work.report("", outcome).await.is_ok() {
+            let is_report_due = reported.is_none_or(|reported| soak.soaked >= reported + length / PARTS);
+            if is_report_due && work.report("", outcome).await.is_ok() {
                 reported = Some(soak.soaked);
             }
         }
@@ -83,18 +78,70 @@ pub(super) async fn watch(work: &Work<'_>) -> Result<Outcome, Error> {
     }
 }
 
-/// The inner error says why the cluster cannot be read now.
-async fn check(work: &Work<'_>, cluster: &Cluster, recorded: &Recorded) -> Result<Result<Seen, String>, Error> {
-    let (budget, fallback) = (&work.engine.budget, &recorded.deployment.namespaces);
-    let seen = Status { cluster, budget, fallback, deadline: Instant::now() + CHECK_LIMIT }.for_soak(recorded).await;
-    // After the objects, so that what they have shown is known to be of this version.
-    if let Some(locking) = &work.engine.locking {
-        match locking.recorded(&recorded.deployment, cluster).await {
-            Ok(record) => work.child(Vec::new()).check(record.as_ref())?,
-            Err(why) => return Ok(Err(why)),
+impl<'a> Watched<'a> {
+    async fn new(work: &'a Work<'a>) -> Result<Self, Error> {
+        let caller = work.caller().await?;
+        let watched = Self::of_plan(work, caller, work.plan().await?);
+        work.target.locate(work.engine, &watched.source).await?;
+        Ok(watched)
+    }
+
+    fn of_plan(work: &'a Work<'a>, caller: Option<Arc<Identity>>, Accepted { plan, mut access, .. }: Accepted) -> Self {
+        let only_cluster = 0.into();
+        let objects = Objects::pack(&objects::of_plan(&plan, only_cluster));
+        let deployment = Deployment { objects, ..Deployment::of(&plan) };
+        Self {
+            work,
+            caller,
+            recorded: Recorded { deployment, kinds: plan.kinds_on(only_cluster).collect(), in_progress: false },
+            source: access.raw.remove(0),
+            secrets: Arc::new(OfDesign::new(plan.secrets())),
+            timeout: plan.time_on_cluster(),
+            cluster: None,
         }
     }
-    Ok(seen)
+
+    async fn check(&mut self) -> Result<Check, Error> {
+        let cluster = match self.cluster.take() {
+            Some(cluster) => cluster,
+            None => match self.connect().await {
+                Ok(cluster) => cluster,
+                Err(error) => return Ok(Err(error.to_string())),
+            },
+        };
+        let Ok(check) = timeout(CHECK_LIMIT * 2, self.read(&cluster)).await else {
+            return Ok(Err("its API server does not respond".into()));
+        };
+        let check = check?;
+        if check.is_ok() {
+            self.cluster = Some(cluster);
+        }
+        Ok(check)
+    }
+
+    async fn connect(&self) -> Result<Cluster, client::Error> {
+        let Work { engine, target, rollout, .. } = self.work;
+        let connection =
+            preflight::check(engine, (&target.name, &self.source), &rollout.key.id, self.caller.as_deref(), false)
+                .await?;
+        Ok(Cluster::new(connection.redacting(self.secrets.clone()), engine.rules.clone()))
+    }
+
+    async fn read(&self, cluster: &Cluster) -> Result<Check, Error> {
+        let engine = self.work.engine;
+        let deployment = &self.recorded.deployment;
+        let deadline = Instant::now() + CHECK_LIMIT;
+        let status = Status { cluster, budget: &engine.budget, fallback: &deployment.namespaces, deadline };
+        let seen = status.for_soak(&self.recorded).await;
+        // The record is read after the objects. If it still names a run of the rollout, the objects were of this version.
+        if let Some(locking) = &engine.locking {
+            match locking.recorded(deployment, cluster).await {
+                Ok(record) => self.work.child(Vec::new()).check(record.as_ref())?,
+                Err(why) => return Ok(Err(why)),
+            }
+        }
+        Ok(seen)
+    }
 }
 
 /// Returns a span whose children are not recorded. The requests of a long soak would fill the trace of its stage.

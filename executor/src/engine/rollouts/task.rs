@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use switchyard_proto::v1::{self, RolloutClusterState as State};
+use switchyard_proto::v1;
 use switchyard_service::{
     attributes as common,
     auth::{self, Identity},
@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     engine::{
+        callers::StoredCaller,
         child::{self, Child},
         error::Error,
         history::History,
@@ -27,7 +28,7 @@ use crate::{
     },
     kubernetes::locks::TIMES,
     rollout::{
-        Report,
+        Purpose, Report,
         outcome::{Left, Outcome},
         state::{Cluster, Head},
     },
@@ -44,30 +45,33 @@ pub(super) struct Work<'a> {
     pub(super) history: &'a History,
     pub(super) rollout: &'a Rollout,
     pub(super) task: Task,
+    pub(super) purpose: Purpose,
     pub(super) target: &'a Target,
     pub(super) head: Head,
     pub(super) cluster: Cluster,
     pub(super) settings: v1::PlannedStage,
     pub(super) is_reviewed: bool,
     pub(super) may_start: bool,
-    /// In the trace of the stage.
+    /// The task's span, in the trace of its stage.
     pub(super) span: Span,
     template: Arc<OnceCell<Template>>,
-    /// Of its first attempt in this executor.
+    /// Time of the task's first attempt in this executor.
     began: Instant,
 }
 
 /// Links two spans of different traces to each other.
 pub(super) fn link(one: &Span, other: &Span) {
     for (to, from) in [(one, other), (other, one)] {
-        telemetry::place_of(to).inspect(|place| place.link(from));
+        if let Some(place) = telemetry::place_of(to) {
+            place.link(from);
+        }
     }
 }
 
 impl<'a> Work<'a> {
     /// Returns `None` if the task has ended.
     pub(super) async fn load(
-        all: &'a Rollouts,
+        rollouts: &'a Rollouts,
         rollout: &'a Rollout,
         task: Task,
         began: Instant,
@@ -75,23 +79,23 @@ impl<'a> Work<'a> {
         rollout.pause_if_restored().await?;
         let (setup, ix) = (rollout.setup().await?, task.cluster as usize);
         let machine = &rollout.current().await?.machine;
-        let Some(cluster) = machine.clusters.get(ix).filter(|it| it.task() == Some(task.number)).cloned() else {
-            return Ok(None);
-        };
+        let Some(cluster) = machine.clusters.get(ix) else { return Ok(None) };
+        let Some(purpose) = cluster.task_with_number(task.number).map(|task| task.purpose) else { return Ok(None) };
         let (stage, target) = (cluster.stage as usize, &setup.targets[ix]);
         let mut work = Self {
-            engine: &all.engine,
-            history: &all.history,
+            engine: &rollouts.engine,
+            history: &rollouts.history,
             head: machine.head.clone(),
             settings: machine.settings(stage),
             is_reviewed: machine.is_reviewed(stage),
-            may_start: machine.may_start(cluster.state()),
+            may_start: machine.may_start(purpose),
             span: Span::none(),
             template: rollout.templates.get(target.variant, OnceCell::new),
             rollout,
             task,
+            purpose,
             target,
-            cluster,
+            cluster: cluster.clone(),
             began,
         };
         work.span = work.root_span();
@@ -100,13 +104,13 @@ impl<'a> Work<'a> {
     }
 
     pub(super) fn root_span(&self) -> Span {
-        let verb = match self.cluster.state() {
-            State::Checking => "dry run on",
-            State::Deploying => "deploy to",
-            State::Soaking => "soak",
-            State::Testing => "test",
-            State::Pruning => "prune",
-            _ => "roll back",
+        let verb = match self.purpose {
+            Purpose::DryRun => "dry run on",
+            Purpose::Deploy => "deploy to",
+            Purpose::Soak => "soak",
+            Purpose::Test => "test",
+            Purpose::Prune => "prune",
+            Purpose::RollBack => "roll back",
         };
         tracing::info_span!(
             parent: None,
@@ -130,24 +134,33 @@ impl<'a> Work<'a> {
     pub(super) async fn caller(&self) -> Result<Option<Arc<Identity>>, Error> {
         let stored = self.rollout.caller().await?;
         self.engine.callers.may_continue(stored)?;
-        let caller = stored.map(|it| Arc::new(it.identity.clone()));
-        self.engine
-            .callers
-            .require(caller.as_deref(), &[self.target.needs(self.head.info.dry_run)])
-            .await
-            .map(|()| caller)
+        // A rollout has no author if it began in an executor that authenticated nobody.
+        let Some(StoredCaller { identity, .. }) = stored else { return Ok(None) };
+        self.engine.callers.require(Some(identity), &[self.target.needs(self.head.info.dry_run)]).await?;
+        Ok(Some(Arc::new(identity.clone())))
     }
 
-    /// No caller can send this id, because of the `#`.
+    /// Returns the request id of the task's run. No caller can send this id and join the run, because of the `#`.
     pub(super) fn request_id(&self) -> String {
         format!("{}#{}#{}#{}", self.rollout.key.id, self.settings.name, self.task.cluster, self.task.number)
     }
 
     pub(super) fn child(&self, inherited: Vec<Bytes>) -> Child {
-        let Cluster { shown, first_check, found_run, deployed_by, .. } = &self.cluster;
-        let own = shown.runs.iter().map(|it| &it.run_id).chain(Some(deployed_by).filter(|it| !it.is_empty()));
-        let known_runs = (!first_check.is_empty()).then(|| own.chain([found_run]).cloned().collect());
-        Child { task: self.task, rollout_id: self.rollout.key.id.clone(), known_runs, inherited }
+        Child { task: self.task, rollout_id: self.rollout.key.id.clone(), known_runs: self.known_runs(), inherited }
+    }
+
+    /// Returns the runs that the cluster's record may name; `None` before the first dry run has read the record.
+    fn known_runs(&self) -> Option<Vec<String>> {
+        let Cluster { shown, first_dry_run, run_before_rollout, deployed_by, .. } = &self.cluster;
+        if first_dry_run.is_empty() {
+            return None;
+        }
+        let mut known: Vec<_> = shown.runs.iter().map(|run| run.run_id.clone()).collect();
+        if !deployed_by.is_empty() {
+            known.push(deployed_by.clone());
+        }
+        known.push(run_before_rollout.clone());
+        Some(known)
     }
 
     /// Returns the cluster's plan, with the options for this task.
@@ -159,7 +172,7 @@ impl<'a> Work<'a> {
             false => None,
         };
         // Without steps, a test runs the hooks that the deployment has recorded.
-        let steps = if self.cluster.state() == State::Testing { Bytes::new() } else { steps.clone() };
+        let steps = if self.purpose == Purpose::Test { Bytes::new() } else { steps.clone() };
         let accepted =
             intake::stored::of_rollout(self.engine.budget.share(usize::MAX), self.header(header), steps, access);
         let mut accepted = accepted.map_err(|error| match error {
@@ -176,53 +189,62 @@ impl<'a> Work<'a> {
     }
 
     fn header(&self, planned: &v1::PlanHeader) -> v1::PlanHeader {
-        let task = self.cluster.state();
         let mut header = v1::PlanHeader {
             clusters: vec![self.target.name.clone()],
-            dry_run: task == State::Checking,
+            dry_run: self.purpose == Purpose::DryRun,
             ..planned.clone()
         };
-        if task == State::Testing {
-            (header.operation, header.partial) = (v1::Operation::Test.into(), false);
+        if self.purpose == Purpose::Test {
+            header.set_operation(v1::Operation::Test);
+            header.partial = false;
         }
         let options = header.options.get_or_insert_default();
-        (options.require_ready, options.wait_until_ready, options.roll_back_on_cancel) = (true, true, true);
+        options.require_ready = true;
+        options.wait_until_ready = true;
+        options.roll_back_on_cancel = true;
         options.set_on_disconnect(v1::OnDisconnect::Continue);
-        options.set_on_failure(if matches!(task, State::Pruning | State::Testing) {
-            v1::OnFailure::Stop
-        } else {
-            v1::OnFailure::RollBack
+        options.set_on_failure(match self.purpose {
+            Purpose::Prune | Purpose::Test => v1::OnFailure::Stop,
+            Purpose::DryRun | Purpose::Deploy | Purpose::Soak | Purpose::RollBack => v1::OnFailure::RollBack,
         });
-        // The revision that a rollback returns to has to outlive the new one.
-        options.history_max += u32::from(options.history_max == 1);
-        match task {
-            State::Checking => {}
-            State::Pruning => options.prune_at_most = self.cluster.removals,
-            _ if options.prune() == v1::Prune::Delete => options.set_prune(v1::Prune::Report),
-            _ => {}
+        // With room for one revision, the new one would push out the one that a rollback returns to.
+        if options.history_max == 1 {
+            options.history_max = 2;
+        }
+        match self.purpose {
+            Purpose::DryRun => {}
+            Purpose::Prune => options.prune_at_most = self.cluster.removals,
+            // A rollback cannot bring deleted objects back, so nothing is pruned before every stage has passed.
+            Purpose::Deploy | Purpose::Soak | Purpose::Test | Purpose::RollBack => {
+                if options.prune() == v1::Prune::Delete {
+                    options.set_prune(v1::Prune::Report);
+                }
+            }
         }
         header
     }
 
     /// Returns what it means for the cluster that its work could not begin, or the error if that is worth another attempt.
     pub(super) fn judge(&self, error: Error) -> Result<Outcome, Error> {
-        let (waited, rolls_back) = (self.began.elapsed(), self.cluster.state() == State::RollingBack);
-        let failed = |why: String| Outcome::Failed(why, if rolls_back { Left::Changed } else { Left::Untouched });
+        let waited = self.began.elapsed();
+        let rolls_back = self.purpose == Purpose::RollBack;
+        let left = if rolls_back { Left::Changed } else { Left::Untouched };
+        let failed = |why: String| Outcome::Failed(why, left);
         Ok(match error {
             Error::Changed(_) => Outcome::Outdated,
             Error::Superseded(why) => Outcome::Superseded(why),
             Error::Auth(denied @ auth::Error::Denied { .. }) => Outcome::Denied(denied.refusal().message()),
             Error::OtherRights(why) => Outcome::Denied(why.into()),
-            // By then the lock of a lost executor has expired.
+            // After two terms the Lease of a lost executor would have expired, so a live run holds this one.
             Error::Conflict(_) if waited > TIMES.term * 2 => failed(error.to_string()),
-            Error::Unusable(all) if !rolls_back || waited > UNREACHABLE => {
-                failed(all.into_iter().map(|(_, why)| why).collect())
+            Error::Unusable(clusters) if !rolls_back || waited > UNREACHABLE => {
+                failed(clusters.into_iter().map(|(_, why)| why).collect())
             }
             Error::AdaptersNotAllowed(_) | Error::ExpectationUnchecked(_) | Error::Rollout(_) | Error::Internal => {
                 failed(error.to_string())
             }
-            // A deployment may have written something, so it waits until its run can be read.
-            Error::Store(store::Error::Unreadable(why)) if self.cluster.state() != State::Deploying => failed(why),
+            // The run of a deployment may have written objects, so its cluster must not be reported as untouched.
+            Error::Store(store::Error::Unreadable(why)) if self.purpose != Purpose::Deploy => failed(why),
             _ => return Err(error),
         })
     }

@@ -58,8 +58,9 @@ impl<'a> Page<'a> {
         }
         let kept = fitting(&response.runs, MAX_EVENT);
         response.runs.truncate(kept);
-        if let Some(last) = kept.checked_sub(1).filter(|_| kept < wanted.len()) {
-            response.next_page_token = taken[last].0.to_string();
+        if kept > 0 && kept < wanted.len() {
+            let (number_of_last, _) = taken[kept - 1];
+            response.next_page_token = number_of_last.to_string();
         }
         response
     }
@@ -84,5 +85,5 @@ fn fits(run: &Run, request: &v1::ListRunsRequest) -> bool {
         && (cluster.is_empty() || info.clusters.contains(cluster))
         && labels.iter().all(|(key, value)| info.labels.get(key) == Some(value))
         && going_on.is_none_or(|going_on| going_on == ended.is_none())
-        && (verdict == v1::Verdict::Unspecified || ended.is_some_and(|(_, _, its, _)| its == verdict))
+        && (verdict == v1::Verdict::Unspecified || ended.is_some_and(|ended| ended.verdict == verdict))
 }

@@ -71,8 +71,8 @@ pub(crate) struct Access {
     plugins: Mutex<BTreeMap<String, Arc<Plugin>>>,
 }
 
-/// Access to one cluster.
-pub(crate) struct Way {
+/// The address of one cluster, and the credentials for it.
+pub(crate) struct ClusterConfig {
     pub(crate) config: Config,
     /// Exec plugin that issues the credentials, if they are not in the configuration.
     pub(crate) plugin: Option<Arc<Plugin>>,
@@ -92,7 +92,7 @@ pub(crate) struct Way {
     pub(crate) warnings: Vec<String>,
 }
 
-impl Way {
+impl ClusterConfig {
     fn new(config: Config, plugin: Option<Arc<Plugin>>, entries: Kubeconfig) -> Self {
         let AuthInfo { password, token, client_key_data, .. } = &config.auth_info;
         let credentials = [password, token, client_key_data].into_iter().flatten();
@@ -143,8 +143,9 @@ impl Access {
 
     /// Returns the namespace of a context if its user would expect objects there instead of in `default`. A program that embeds
     /// the executor chooses the namespace itself.
-    pub(crate) fn ignored_namespace<'a>(&self, way: &'a Way) -> Option<&'a str> {
-        namespace(way.entries.contexts.first()?).filter(|name| *name != "default" && self.user == plugin::User::Remote)
+    pub(crate) fn ignored_namespace<'a>(&self, cluster_config: &'a ClusterConfig) -> Option<&'a str> {
+        namespace(cluster_config.entries.contexts.first()?)
+            .filter(|name| *name != "default" && self.user == plugin::User::Remote)
     }
 
     fn refresh(&self) {
@@ -154,7 +155,7 @@ impl Access {
     }
 
     /// Returns the access to the cluster that has this name in the plan.
-    pub(crate) async fn way(&self, name: &str, source: &Source) -> Result<Way, Error> {
+    pub(crate) async fn cluster_config(&self, name: &str, source: &Source) -> Result<ClusterConfig, Error> {
         let known_as = match source {
             Source::Kubeconfig(_) => None,
             Source::Context(context) => Some(context.clone()),
@@ -163,45 +164,56 @@ impl Access {
         if known_as.is_some() {
             self.refresh();
         }
-        Ok(Way { known_as, ..self.way_of(name, source).await? })
+        Ok(ClusterConfig { known_as, ..self.way_of(name, source).await? })
     }
 
     /// Returns the URL of a cluster's API server. It neither logs in nor sends a request.
     pub(crate) async fn url(&self, name: &str, source: &Source) -> Result<http::Uri, Error> {
         let context = if let Source::Context(context) = source { context } else { name };
         let own = self.own.as_ref().filter(|_| !matches!(source, Source::Kubeconfig(_)) && self.has_context(context));
-        let Some(own) = own else { return Ok(self.way(name, source).await?.config.cluster_url) };
+        let Some(own) = own else { return Ok(self.cluster_config(name, source).await?.config.cluster_url) };
         self.refresh();
         let (mut entries, _) = minify(&own.last(), Some(context))?;
         entries.auth_infos.iter_mut().for_each(|it| it.auth_info = Some(AuthInfo::default()));
         Ok(load(entries, Some(context)).await?.cluster_url)
     }
 
-    async fn way_of(&self, name: &str, source: &Source) -> Result<Way, Error> {
+    async fn way_of(&self, name: &str, source: &Source) -> Result<ClusterConfig, Error> {
         match source {
             Source::Kubeconfig(_) if self.deny_request_kubeconfigs => Err(Error::Denied),
             Source::Kubeconfig(text) => {
                 let (entries, warnings) = minify(&parse(text)?, None)?;
-                Ok(Way { reach: self.reach, warnings, ..Way::new(load(entries.clone(), None).await?, None, entries) })
+                Ok(ClusterConfig {
+                    reach: self.reach,
+                    warnings,
+                    ..ClusterConfig::new(load(entries.clone(), None).await?, None, entries)
+                })
             }
             Source::Context(context) => self.own(context, || format!("context `{context}` was requested")).await,
-            Source::Name if name == "in-cluster" && !self.has_context(name) => {
-                Ok(Way::new(Config::incluster().map_err(|error| not_in_cluster(&error))?, None, in_cluster()?))
-            }
+            Source::Name if name == "in-cluster" && !self.has_context(name) => Ok(ClusterConfig::new(
+                Config::incluster().map_err(|error| not_in_cluster(&error))?,
+                None,
+                in_cluster()?,
+            )),
             Source::Name => self.own(name, || format!("no access to `{name}` was sent")).await,
         }
     }
 
     /// Returns a digest that identifies the access to a cluster, and who uses it.
-    pub(crate) fn asker(name: &str, source: &Source, way: &Way, caller: Option<&Identity>) -> Asker {
+    pub(crate) fn asker(
+        name: &str,
+        source: &Source,
+        cluster_config: &ClusterConfig,
+        caller: Option<&Identity>,
+    ) -> Asker {
         let (how, what) = match source {
             Source::Kubeconfig(text) => ("kubeconfig", text.as_str()),
             Source::Context(context) => ("context", context.as_str()),
             Source::Name => ("name", name),
         };
-        let who = serde_json::json!([caller.map(|caller| &caller.name), way.caller]).to_string();
+        let who = serde_json::json!([caller.map(|caller| &caller.name), cluster_config.caller]).to_string();
         // A context may lead elsewhere once its file has changed.
-        let parts = [how, what, &who, &way.config.cluster_url.to_string()].map(Sha256::digest);
+        let parts = [how, what, &who, &cluster_config.config.cluster_url.to_string()].map(Sha256::digest);
         parts.iter().fold(Sha256::new(), |digest, part| digest.chain_update(part)).finalize().into()
     }
 
@@ -255,14 +267,15 @@ impl Access {
         !self.deny_request_kubeconfigs
     }
 
-    async fn own(&self, context: &str, asked: impl FnOnce() -> String) -> Result<Way, Error> {
+    async fn own(&self, context: &str, asked: impl FnOnce() -> String) -> Result<ClusterConfig, Error> {
         match &self.own.as_ref().map(Own::last) {
             Some(own) if self.has_context(context) => {
                 let (entries, warnings) = minify(own, Some(context))?;
-                let way = self.with_plugin(entries, context).await?;
-                let proxy_url = way.entries.clusters.iter().find_map(|it| it.cluster.as_ref()?.proxy_url.as_deref());
-                let proxy = Proxy::of(&way.config.cluster_url, proxy_url).map_err(Error::Unusable)?;
-                Ok(Way { proxy, warnings, ..way })
+                let cluster_config = self.with_plugin(entries, context).await?;
+                let proxy_url =
+                    cluster_config.entries.clusters.iter().find_map(|it| it.cluster.as_ref()?.proxy_url.as_deref());
+                let proxy = Proxy::of(&cluster_config.config.cluster_url, proxy_url).map_err(Error::Unusable)?;
+                Ok(ClusterConfig { proxy, warnings, ..cluster_config })
             }
             own if self.user != plugin::User::Remote => {
                 let names: Vec<_> = own.iter().flat_map(|own| &own.contexts).map(|it| it.name.as_str()).collect();
@@ -286,7 +299,7 @@ impl Access {
     }
 
     /// Returns the access of a context of the executor's own kubeconfig, with credentials from its exec plugin if it has one.
-    async fn with_plugin(&self, mut own: Kubeconfig, context: &str) -> Result<Way, Error> {
+    async fn with_plugin(&self, mut own: Kubeconfig, context: &str) -> Result<ClusterConfig, Error> {
         let of_user = select(&own, Some(context))?.user.auth_info.clone().unwrap_or_default();
         // Neither kube nor a recipient of the kubeconfig may run the plugin.
         for user in own.auth_infos.iter_mut().filter_map(|named| named.auth_info.as_mut()) {
@@ -301,7 +314,7 @@ impl Access {
         }
         let has_own = of_user.token.is_some() || of_user.token_file.is_some() || of_user.username.is_some();
         let Some(exec) = of_user.exec.filter(|_| !has_own) else {
-            return Ok(Way::new(load(own, Some(context)).await?, None, entries));
+            return Ok(ClusterConfig::new(load(own, Some(context)).await?, None, entries));
         };
         let info = select(&own, Some(context))?.cluster.cluster.as_ref().map(ExecAuthCluster::try_from).transpose();
         let info = info.map_err(|error| unusable_kubeconfig(&error))?;
@@ -313,7 +326,7 @@ impl Access {
         let mut config = load(own, Some(context)).await?;
         // The plugin adds the current token to each request.
         config.auth_info.token = None;
-        Ok(Way::new(config, Some(plugin), entries))
+        Ok(ClusterConfig::new(config, Some(plugin), entries))
     }
 
     /// Returns the plugin that the context already has, with its credential, unless the kubeconfig now describes another.

@@ -4,20 +4,24 @@ use k8s_openapi::api::core::v1::Namespace;
 use switchyard_service::cluster::{throttle, tls};
 use tokio::time::{Instant, timeout_at};
 
-use super::{Connection, access::Way};
+use super::{Connection, access::ClusterConfig};
 
 impl Connection {
     /// Returns the access that the cluster was checked with.
-    pub(crate) fn way(&self) -> &Way {
-        &self.way
+    pub(crate) fn cluster_config(&self) -> &ClusterConfig {
+        &self.cluster_config
     }
 
     /// Reports whether `other`, which has the same URL, is the same API server. A gateway such as Teleport selects the cluster
     /// by the client certificate or the TLS server name. If those differ, the UID of `kube-system` decides; without it they count
     /// as two clusters.
     pub(crate) async fn is_same_as(&self, other: &Self, deadline: Instant) -> bool {
-        let route =
-            |it: &Self| (it.way.config.tls_server_name.clone(), tls::client_certificate(&it.way.config.auth_info));
+        let route = |it: &Self| {
+            (
+                it.cluster_config.config.tls_server_name.clone(),
+                tls::client_certificate(&it.cluster_config.config.auth_info),
+            )
+        };
         if route(self) == route(other) {
             return true;
         }

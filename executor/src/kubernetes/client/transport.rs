@@ -21,7 +21,7 @@ use switchyard_service::cluster::{Version, connector, proxy::Connector, token};
 use tower::{BoxError, Service, ServiceBuilder, ServiceExt, layer::layer_fn, util::BoxCloneSyncService};
 
 use super::{
-    access::Way,
+    access::ClusterConfig,
     breaker::{Breaker, Open},
     obstacle,
     plugin::{self, WithToken},
@@ -75,7 +75,7 @@ impl Client {
 
 /// Creates a client for the cluster in `config`. It connects on the first request.
 pub(crate) fn client(
-    Way { config, plugin, reach, proxy, caller, .. }: &Way,
+    ClusterConfig { config, plugin, reach, proxy, caller, .. }: &ClusterConfig,
     version: Version,
     breaker: Arc<Breaker>,
 ) -> Result<Client, kube::Error> {

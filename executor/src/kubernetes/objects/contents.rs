@@ -3,11 +3,11 @@
 //!
 //! If they cannot be determined, the result is an error, and the caller must not delete the definition or namespace.
 
-mod everywhere;
+mod default_objects;
 mod weigh;
 
-pub(crate) use self::everywhere::Everywhere;
-pub use self::everywhere::Place;
+pub(crate) use self::default_objects::DefaultObjects;
+pub use self::default_objects::Place;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use tokio::time::{Duration, Instant, sleep_until};
@@ -146,10 +146,10 @@ pub(crate) async fn of_namespace(
     cluster: &Cluster,
     namespace: &str,
     own: &Own<'_>,
-    everywhere: &Everywhere,
+    default_objects: &DefaultObjects,
     deadline: Instant,
 ) -> Result<Foreign, String> {
-    settled(|| look_into_namespace(cluster, namespace, own, everywhere, deadline), deadline).await
+    settled(|| look_into_namespace(cluster, namespace, own, default_objects, deadline), deadline).await
 }
 
 /// Returns the objects of the kinds of these definitions, in all namespaces, that do not belong to the caller. Objects with an
@@ -196,7 +196,7 @@ async fn look_into_namespace(
     cluster: &Cluster,
     namespace: &str,
     own: &Own<'_>,
-    everywhere: &Everywhere,
+    default_objects: &DefaultObjects,
     deadline: Instant,
 ) -> Result<Foreign, String> {
     let (mut kinds, unknown) = listing::all_kinds(cluster, deadline).await;
@@ -205,7 +205,7 @@ async fn look_into_namespace(
     }
     kinds.retain(|kind| kind.resource.namespaced);
     let lists = stream::iter(kinds.clone()).map(|kind| async move {
-        let judge = |metadata| weigh::in_namespace(&kind, metadata, own, everywhere);
+        let judge = |metadata| weigh::in_namespace(&kind, metadata, own, default_objects);
         let listed = listing::list(cluster, &kind, namespace, deadline, judge, weigh::some_is_foreign).await;
         // The kind may have gone since discovery, and its objects with it.
         let crd = format!("{}.{}", kind.resource.plural, kind.group());

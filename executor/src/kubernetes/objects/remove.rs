@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use self::answer::{After, after};
 use super::{
     Change, Cluster, Storing,
-    contents::{self, Everywhere, Foreign, Own},
+    contents::{self, DefaultObjects, Foreign, Own},
     metadata::Records,
     object::{self, Found, METADATA_ONLY},
 };
@@ -54,7 +54,7 @@ pub(crate) struct Removal<'a> {
     /// The object in the design, as JSON. Its secrets are redacted.
     pub(crate) manifest: &'a [u8],
     /// Objects that controllers create in every namespace. They do not keep a namespace from being deleted.
-    pub(crate) everywhere: &'a Everywhere,
+    pub(crate) default_objects: &'a DefaultObjects,
     /// Number of the attempt, from 1.
     pub(crate) attempt: u32,
     /// Whether an earlier attempt may have deleted it.
@@ -317,7 +317,7 @@ async fn list_contents(cluster: &Cluster, what: &Removal<'_>, deadline: Instant)
     let own = Own { judge: &|object| what.judge.content(object, deletes_foreign), deletes_foreign, deletes_crd };
     let listing = async {
         match kind::is_namespace(subject.api_version, subject.kind) {
-            true => contents::of_namespace(cluster, subject.name, &own, what.everywhere, deadline).await,
+            true => contents::of_namespace(cluster, subject.name, &own, what.default_objects, deadline).await,
             false => contents::of_definitions(cluster, &[subject.name], &own, deadline).await,
         }
     };

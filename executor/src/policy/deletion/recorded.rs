@@ -13,7 +13,7 @@ use crate::{
         target::{ClusterIx, StepIx, Target},
     },
     policy::resume::{
-        Checkpoint, Earlier, Recorder,
+        Checkpoint, Recorder, ResumeState,
         checkpoint::{self, Fact},
     },
 };
@@ -23,7 +23,7 @@ const STAYS: [Stay; 5] = [Stay::Passed, Stay::Failed, Stay::Kept, Stay::Planned,
 
 impl State {
     /// Restores what earlier owners have found, removed and kept, and records from now on what this one does.
-    pub(crate) fn resume(&self, earlier: &Earlier, recorder: Recorder) {
+    pub(crate) fn resume(&self, earlier: &ResumeState, recorder: Recorder) {
         for (at, fact) in &earlier.facts {
             let state = &mut self.lock()[*at];
             state.gone.extend(fact.gone.iter().filter_map(Key::restored));

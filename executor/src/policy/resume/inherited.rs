@@ -27,7 +27,8 @@ pub(crate) fn after(events: Vec<Event>, mut checkpoints: Vec<Bytes>, reverts: Op
         Some(
             Checkpoint::OfRollout(_) | Checkpoint::Searched(_) | Checkpoint::Stopped(_) | Checkpoint::RollingBack(_),
         ) => false,
-        // What the search has held back in a run that does not prune must not keep a rollback from deleting.
+        // A rollout deploys without pruning, so that run has noted left-overs that stay and the objects that they need. A rollback
+        // drops these notes, or it could not delete such an object after creating it. It keeps only the facts about deleted objects.
         Some(Checkpoint::Fact(fact)) => reverts.is_none() || !fact.gone.is_empty(),
         Some(Checkpoint::Former(_) | Checkpoint::Changed(_)) => reverts.is_some(),
         _ => true,

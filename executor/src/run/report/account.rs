@@ -37,7 +37,7 @@ use crate::{
     },
     policy::{
         responses::failure::Reason,
-        resume::{Checkpoint, Earlier, Recorder, Results, checkpoint},
+        resume::{Checkpoint, Recorder, Results, ResumeState, checkpoint},
     },
     run::{
         journal::{
@@ -129,7 +129,7 @@ impl Open {
 pub(crate) struct Account {
     pub(crate) plan: Arc<Plan>,
     pub(crate) journal: Arc<Journal>,
-    pub(crate) earlier: Arc<Earlier>,
+    pub(crate) earlier: Arc<ResumeState>,
     pub(crate) recorder: Recorder,
     ids: RunIds,
     /// When this owner began, and how long the run had lasted by then.
@@ -152,7 +152,7 @@ pub(crate) struct Account {
 
 impl Account {
     /// Creates the account of a run that begins or continues now.
-    pub(crate) fn new(plan: Arc<Plan>, ids: RunIds, journal: Arc<Journal>, earlier: Arc<Earlier>) -> Self {
+    pub(crate) fn new(plan: Arc<Plan>, ids: RunIds, journal: Arc<Journal>, earlier: Arc<ResumeState>) -> Self {
         Self {
             recorder: journal.recorder(),
             began: (Instant::now(), earlier.age(SystemTime::now())),

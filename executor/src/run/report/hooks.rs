@@ -16,7 +16,7 @@ use crate::{
             classify::Verdict,
             failure::{Failure, Reason, capped},
         },
-        resume::Earlier,
+        resume::ResumeState,
     },
     run::{
         journal::Journal,
@@ -37,7 +37,7 @@ pub(crate) struct Hooks {
 }
 
 impl Hooks {
-    pub(super) fn new(plan: &Plan, earlier: &Earlier) -> Self {
+    pub(super) fn new(plan: &Plan, earlier: &ResumeState) -> Self {
         let mut hooks = Self::default();
         earlier.recorded_hooks.iter().for_each(|(at, result)| hooks.count(plan, *at, result));
         hooks

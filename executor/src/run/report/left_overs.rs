@@ -9,7 +9,7 @@ use crate::{
     actions::{Fate, LeftOver, Search},
     kubernetes::objects::lease::Inventory,
     plan::Plan,
-    policy::{deletion::Kept, deployment::Left, responses::failure::Failure, resume::Earlier},
+    policy::{deletion::Kept, deployment::Left, responses::failure::Failure, resume::ResumeState},
     run::{journal::Journal, state::Mark, verdict::Prune},
 };
 
@@ -40,7 +40,7 @@ pub(crate) struct LeftOvers {
 
 impl LeftOvers {
     /// Begins with those that earlier owners have reported.
-    pub(super) fn new(earlier: &Earlier) -> Self {
+    pub(super) fn new(earlier: &ResumeState) -> Self {
         let mut all = Self { reported: earlier.is_resumed.then(HashSet::new), ..Self::default() };
         for left_over in &earlier.left_overs {
             all.is_new(left_over);

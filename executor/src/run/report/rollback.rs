@@ -23,7 +23,7 @@ use crate::{
     },
     policy::{
         responses::failure::{Failure, Reason},
-        resume::Earlier,
+        resume::ResumeState,
     },
     run::{journal::fit::repeated, schedule::Ending},
 };
@@ -34,7 +34,7 @@ const SHUTTING_DOWN: &str = "the executor is shutting down";
 /// The results of a run's rollback so far.
 pub(crate) struct Rollback {
     plan: Arc<Plan>,
-    earlier: Arc<Earlier>,
+    earlier: Arc<ResumeState>,
     run_id: String,
     /// Why the run is rolled back; empty if it is not.
     pub(super) because: String,
@@ -45,7 +45,7 @@ pub(crate) struct Rollback {
 }
 
 impl Rollback {
-    pub(super) fn new(plan: Arc<Plan>, earlier: Arc<Earlier>, run_id: String) -> Self {
+    pub(super) fn new(plan: Arc<Plan>, earlier: Arc<ResumeState>, run_id: String) -> Self {
         Self { targets: earlier.reverted.clone(), plan, earlier, run_id, because: String::new(), first: HashMap::new() }
     }
 

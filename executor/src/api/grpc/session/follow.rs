@@ -10,7 +10,7 @@ use tonic::{Status, Streaming};
 use super::{Answers, why_closed};
 use crate::{
     api::grpc::refuse,
-    engine::{Engine, feed::Feed, intake, runs::Follower},
+    engine::{Engine, feed::Feed, intake, permits::CancelPermit, runs::Follower},
     telemetry::attributes,
 };
 
@@ -29,12 +29,13 @@ pub(super) async fn follow(
     deadline: Option<Instant>,
     engine: &Arc<Engine>,
 ) -> Result<(), Status> {
-    let (run_id, run) = (caller.run_id.clone(), caller.run.clone());
-    let feed = Feed::of(engine.clone(), run_id.clone(), run.as_deref());
+    let run_id = caller.run_id().to_owned();
+    let run = caller.run.clone();
+    let feed = engine.follow(&caller);
     let mut late = false;
     let mut due = deadline;
     let mut outgoing = std::pin::pin!(hand_on(feed, answers));
-    let mut incoming = std::pin::pin!(listen(engine, &run_id, requests, waiting));
+    let mut incoming = std::pin::pin!(listen(engine, CancelPermit::of(&caller), requests, waiting));
     loop {
         tokio::select! {
             end = &mut outgoing => {
@@ -104,7 +105,7 @@ pub(crate) async fn hand_on(mut feed: Feed, answers: &Answers) -> Option<Result<
 /// Passes cancels on to the run. Returns only if the client violates the protocol. If it stops sending, the run continues.
 async fn listen(
     engine: &Engine,
-    run_id: &str,
+    permit: CancelPermit,
     mut requests: Streaming<ExecuteRequest>,
     waiting: Option<Received>,
 ) -> Status {
@@ -118,7 +119,9 @@ async fn listen(
                 cancelled = true;
                 let reason = if cancel.reason.is_empty() { "cancelled by the client".into() } else { cancel.reason };
                 // The client must not believe that a run in another executor was stopped.
-                if let (Err(error), None) = (engine.cancel(run_id, &reason).await, engine.runs.find(run_id)) {
+                if let Err(error) = engine.cancel(&permit, &reason).await
+                    && !engine.has_in_memory(&permit)
+                {
                     return error.into();
                 }
             }
@@ -129,7 +132,7 @@ async fn listen(
                     what: format!(
                         "only cancel may follow {after}; a stream carries one plan. Run {} continues: use WatchRun to read it, \
                          CancelRun to stop it",
-                        run_id
+                        permit.run_id()
                     ),
                 });
             }

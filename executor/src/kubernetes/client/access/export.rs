@@ -3,9 +3,9 @@
 use base64::{Engine, prelude::BASE64_STANDARD};
 use kube::config::Kubeconfig;
 
-use super::{Error, Reader, Way};
+use super::{ClusterConfig, Error, Reader};
 
-impl Way {
+impl ClusterConfig {
     /// Returns a kubeconfig with only this cluster and its current credential. It is empty for an adapter if the credential
     /// acts as a caller, because an adapter could use it without doing so.
     pub(crate) async fn kubeconfig(&self, reader: Reader) -> Result<String, Error> {

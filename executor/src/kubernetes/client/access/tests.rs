@@ -19,7 +19,7 @@ fn kubeconfig(user: &str, cluster: &str) -> String {
 async fn refusal(text: &str) -> String {
     let access = Access::default();
     let source = Source::Kubeconfig(text.to_owned());
-    let text = access.way("east", &source).await.map(|_| ()).unwrap_err().to_string();
+    let text = access.cluster_config("east", &source).await.map(|_| ()).unwrap_err().to_string();
     assert!(!text.contains("canary-7f1"), "{text}");
     text
 }
@@ -27,7 +27,7 @@ async fn refusal(text: &str) -> String {
 #[tokio::test]
 async fn plain_data_is_accepted() {
     let source = Source::Kubeconfig(kubeconfig("", ""));
-    let config = Access::default().way("east", &source).await.unwrap().config;
+    let config = Access::default().cluster_config("east", &source).await.unwrap().config;
     assert_eq!(config.cluster_url.to_string(), "https://127.0.0.1:1/");
     assert!(!config.default_retry);
 }
@@ -60,7 +60,7 @@ async fn broken_kubeconfig_never_falls_back() {
 
 #[tokio::test]
 async fn name_without_access_is_refused_and_says_what_there_is() {
-    let error = Access::default().way("east", &Source::Name).await.map(|_| ()).unwrap_err().to_string();
+    let error = Access::default().cluster_config("east", &Source::Name).await.map(|_| ()).unwrap_err().to_string();
     assert!(error.contains("no access to `east` was sent"), "{error}");
 }
 
@@ -110,7 +110,7 @@ fn own(text: &str) -> (Access, tempfile::NamedTempFile) {
 }
 
 async fn handed(access: &Access, source: Source, reader: Reader) -> String {
-    access.way("c", &source).await.unwrap().kubeconfig(reader).await.unwrap()
+    access.cluster_config("c", &source).await.unwrap().kubeconfig(reader).await.unwrap()
 }
 
 #[tokio::test]
@@ -160,16 +160,16 @@ async fn changed_file_is_read_again_unless_it_is_broken_or_moves_the_cluster_of_
 async fn own_credentials_act_as_the_caller_and_never_reach_an_adapter() {
     let (access, _file) = own(&kubeconfig("", ""));
     let caller = Identity::new("a\", \"as\": \"b".into(), Vec::new());
-    let mut way = access.way("c", &Source::Name).await.unwrap();
-    assert!(matches!(way.act_as(None), Err(Error::Impersonation(impersonate::Error::NoCaller))));
-    way.act_as(Some(&caller)).unwrap();
-    let of_helm: Value = serde_json::from_str(&way.kubeconfig(Reader::Helm).await.unwrap()).unwrap();
+    let mut cluster_config = access.cluster_config("c", &Source::Name).await.unwrap();
+    assert!(matches!(cluster_config.act_as(None), Err(Error::Impersonation(impersonate::Error::NoCaller))));
+    cluster_config.act_as(Some(&caller)).unwrap();
+    let of_helm: Value = serde_json::from_str(&cluster_config.kubeconfig(Reader::Helm).await.unwrap()).unwrap();
     assert_eq!(of_helm["users"][0]["user"]["as"], caller.name.as_str());
-    assert_eq!(way.kubeconfig(Reader::Adapter).await.unwrap(), "");
+    assert_eq!(cluster_config.kubeconfig(Reader::Adapter).await.unwrap(), "");
 
-    let mut way = access.way("c", &Source::Kubeconfig(kubeconfig("", ""))).await.unwrap();
-    way.act_as(Some(&caller)).unwrap();
-    assert_eq!(way.caller, None);
+    let mut cluster_config = access.cluster_config("c", &Source::Kubeconfig(kubeconfig("", ""))).await.unwrap();
+    cluster_config.act_as(Some(&caller)).unwrap();
+    assert_eq!(cluster_config.caller, None);
 }
 
 #[tokio::test]
@@ -179,15 +179,15 @@ async fn callers_and_credentials_have_their_own_discovery() {
     let of_request = |token| Source::Kubeconfig(kubeconfig("", "").replace("canary-7f1", token));
     let mut askers = BTreeSet::new();
     for source in [Source::Name, of_request("one"), of_request("two")] {
-        let way = access.way("c", &source).await.unwrap();
-        askers.extend([None, Some(&a), Some(&a), Some(&b)].map(|it| Access::asker("c", &source, &way, it)));
+        let cluster_config = access.cluster_config("c", &source).await.unwrap();
+        askers.extend([None, Some(&a), Some(&a), Some(&b)].map(|it| Access::asker("c", &source, &cluster_config, it)));
     }
     assert_eq!(askers.len(), 9);
 }
 
 #[tokio::test]
 async fn empty_file_is_called_empty() {
-    let error = own("").0.way("c", &Source::Name).await.map(|_| ()).unwrap_err().to_string();
+    let error = own("").0.cluster_config("c", &Source::Name).await.map(|_| ()).unwrap_err().to_string();
     assert!(error.contains("a kubeconfig that is empty or has no contexts"), "{error}");
 }
 
@@ -195,5 +195,5 @@ async fn empty_file_is_called_empty() {
 async fn request_kubeconfigs_can_be_denied() {
     let access = Access { deny_request_kubeconfigs: true, ..Access::default() };
     let source = Source::Kubeconfig(kubeconfig("", ""));
-    assert!(matches!(access.way("east", &source).await, Err(Error::Denied)));
+    assert!(matches!(access.cluster_config("east", &source).await, Err(Error::Denied)));
 }

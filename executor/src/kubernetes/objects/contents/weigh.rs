@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use super::{Everywhere, Foreign, Own};
+use super::{DefaultObjects, Foreign, Own};
 use crate::{
     kubernetes::objects::listing::{Items, Kind},
     plan::kind::group,
@@ -66,11 +66,11 @@ pub(super) fn some_is_foreign(items: &[Item]) -> bool {
 }
 
 /// Judges one object of a namespace.
-pub(super) fn in_namespace(kind: &Kind, metadata: Metadata, own: &Own<'_>, everywhere: &Everywhere) -> Item {
+pub(super) fn in_namespace(kind: &Kind, metadata: Metadata, own: &Own<'_>, default_objects: &DefaultObjects) -> Item {
     let (plural, group) = (kind.resource.plural.as_str(), kind.group());
     // Events only describe other objects, and expire.
     let no_loss = (plural == "events" && matches!(group, "" | "events.k8s.io"))
-        || everywhere.includes(plural, group, &metadata.name)
+        || default_objects.includes(plural, group, &metadata.name)
         || is_for_leader_election(plural, group, &metadata);
     let if_foreign = || if no_loss { Standing::NoLoss } else { standing(holders(plural, group, &metadata), &metadata) };
     let standing = judged(kind, &metadata, own).unwrap_or_else(if_foreign);
@@ -254,9 +254,10 @@ mod tests {
         let kinds: Vec<_> = ["ConfigMap", "Secret", "Service", "ServiceAccount", "Endpoints", "Pod"]
             .map(|name| kind("v1", name, &name.to_lowercase()))
             .into();
-        let everywhere = ["configmaps/kube-root-ca.crt", "serviceaccounts/default"];
-        let everywhere = everywhere.map(|place| place.parse().unwrap()).into_iter().collect();
-        let items = objects.into_iter().map(|(kind, object)| in_namespace(kind, object, &OWN, &everywhere)).collect();
+        let default_objects = ["configmaps/kube-root-ca.crt", "serviceaccounts/default"];
+        let default_objects = default_objects.map(|place| place.parse().unwrap()).into_iter().collect();
+        let items =
+            objects.into_iter().map(|(kind, object)| in_namespace(kind, object, &OWN, &default_objects)).collect();
         namespace(&kinds, vec![Items { items, more: false }])
     }
 

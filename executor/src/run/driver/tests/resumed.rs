@@ -8,7 +8,7 @@ use proptest::{prelude::*, test_runner::RngSeed};
 use switchyard_proto::Kept as Encoded;
 
 use super::*;
-use crate::policy::resume::{Earlier, Error, Recorder, checkpoint::Sink};
+use crate::policy::resume::{Error, Recorder, ResumeState, checkpoint::Sink};
 
 /// An object, by component and cluster.
 type Object = (String, u16);
@@ -156,7 +156,7 @@ fn events(acts: &[Act]) -> impl Iterator<Item = &Entry> {
     acts.iter().filter_map(|act| if let Act::Event(event) = act { Some(event) } else { None })
 }
 
-fn earlier(plan: &Plan, acts: &[Act]) -> Earlier {
+fn earlier(plan: &Plan, acts: &[Act]) -> ResumeState {
     let encoded = |(event, sequence): (&Entry, u64)| {
         Encoded::from(&v1::ExecuteResponse { sequence, time: None, event: Some(event.clone()) })
     };
@@ -178,7 +178,7 @@ async fn own(case: &Case, owner: Owner, past: &[Act]) -> Vec<Act> {
     let (plan, journal) = (case.plan(), Journal::new(Budget::new(0).share(0)));
     events(past).for_each(|event| journal.append(event.clone()));
     let known = journal.last_sequence();
-    let earlier = if owner == Owner::First { Earlier::default() } else { earlier(&plan, past) };
+    let earlier = if owner == Owner::First { ResumeState::default() } else { earlier(&plan, past) };
     let log = Arc::new(Log { journal: journal.clone(), acts: Mutex::default() });
     let ids = RunIds { run_id: "run".into(), trace_id: String::new() };
     if owner == Owner::Concludes {

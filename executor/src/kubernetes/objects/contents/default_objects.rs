@@ -30,16 +30,16 @@ impl FromStr for Place {
 
 /// The set of these objects, as configured.
 #[derive(Debug, Default)]
-pub(crate) struct Everywhere(BTreeSet<Place>);
+pub(crate) struct DefaultObjects(BTreeSet<Place>);
 
-impl Everywhere {
+impl DefaultObjects {
     /// Reports whether the object is in the set.
     pub(super) fn includes(&self, resource: &str, group: &str, name: &str) -> bool {
         self.0.iter().any(|place| place.name == name && place.resource == resource && place.group == group)
     }
 }
 
-impl FromIterator<Place> for Everywhere {
+impl FromIterator<Place> for DefaultObjects {
     fn from_iter<T: IntoIterator<Item = Place>>(places: T) -> Self {
         Self(places.into_iter().collect())
     }
@@ -51,14 +51,14 @@ mod tests {
 
     #[test]
     fn a_place_has_a_resource_and_a_name() {
-        let everywhere: Everywhere = ["configmaps/kube-root-ca.crt", "widgets.a.example/w"]
+        let default_objects: DefaultObjects = ["configmaps/kube-root-ca.crt", "widgets.a.example/w"]
             .map(|text| text.parse().unwrap())
             .into_iter()
             .collect();
-        assert!(everywhere.includes("configmaps", "", "kube-root-ca.crt"));
-        assert!(!everywhere.includes("secrets", "", "kube-root-ca.crt"));
-        assert!(everywhere.includes("widgets", "a.example", "w"));
-        assert!(!everywhere.includes("widgets", "b.example", "w"));
+        assert!(default_objects.includes("configmaps", "", "kube-root-ca.crt"));
+        assert!(!default_objects.includes("secrets", "", "kube-root-ca.crt"));
+        assert!(default_objects.includes("widgets", "a.example", "w"));
+        assert!(!default_objects.includes("widgets", "b.example", "w"));
         for text in ["", "configmaps", "configmaps/", "/name", "a/b/c"] {
             assert!(text.parse::<Place>().is_err(), "{text}");
         }

@@ -1,0 +1,147 @@
+//! Proofs that a caller may do something with a run or a cluster.
+//!
+//! The engine reads, cancels and repeats a run only for a permit, and nothing outside this module can make one. So a new entry
+//! point cannot forget the check.
+
+use std::collections::BTreeSet;
+
+use switchyard_service::auth::{self, Identity, Permission, Verb};
+
+use super::{
+    callers::allowed,
+    error::Error,
+    permissions::{self, Origin},
+    runs::Follower,
+    state::Engine,
+};
+
+/// Allows reading a run.
+pub(crate) struct ReadPermit {
+    run_id: String,
+    /// The permissions behind the permit. A stream has to end when the caller loses one.
+    pub(crate) permissions: Vec<Permission>,
+}
+
+/// Allows cancelling a run.
+pub(crate) struct CancelPermit(String);
+
+/// Allows loading the plan of a run, secrets included, to run it again.
+pub(crate) struct RepeatPermit(String);
+
+/// Allows reading the deployments on one of the executor's contexts.
+pub(crate) struct ClusterPermit(String);
+
+impl ReadPermit {
+    pub(super) fn run_id(&self) -> &str {
+        &self.run_id
+    }
+}
+
+impl CancelPermit {
+    /// Whoever has started or joined a run may cancel it.
+    pub(crate) fn of(follower: &Follower) -> Self {
+        Self(follower.run_id().to_owned())
+    }
+
+    pub(crate) fn run_id(&self) -> &str {
+        &self.0
+    }
+}
+
+impl RepeatPermit {
+    pub(super) fn run_id(&self) -> &str {
+        &self.0
+    }
+}
+
+impl ClusterPermit {
+    pub(super) fn context(&self) -> &str {
+        &self.0
+    }
+}
+
+/// The methods for a run return `None` both if there is no such run and if the caller may not know of it.
+impl Engine {
+    pub(crate) async fn may_read(&self, caller: Option<&Identity>, run_id: &str) -> Result<Option<ReadPermit>, Error> {
+        let permit = |permissions| Some(ReadPermit { run_id: run_id.to_owned(), permissions });
+        let Some((auth, caller)) = self.callers.to_check(caller)? else { return Ok(permit(Vec::new())) };
+        let Some(origin) = self.origin(run_id).await? else { return Ok(None) };
+        let needed = origin.needs(&caller.name, Verb::Get);
+        match auth.require(caller, &needed).await {
+            Ok(()) => Ok(permit(needed)),
+            Err(auth::Error::Denied { .. }) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    pub(crate) async fn may_cancel(
+        &self,
+        caller: Option<&Identity>,
+        run_id: &str,
+    ) -> Result<Option<CancelPermit>, Error> {
+        let permit = Some(CancelPermit(run_id.to_owned()));
+        let Some((auth, caller)) = self.callers.to_check(caller)? else { return Ok(permit) };
+        let Some(origin) = self.origin(run_id).await? else { return Ok(None) };
+        match auth.require(caller, &origin.needs(&caller.name, Verb::Cancel)).await {
+            Ok(()) => Ok(permit),
+            Err(denied @ auth::Error::Denied { .. }) => {
+                // A denial would tell a caller who may not read the run that it exists.
+                let may_read = auth.missing(caller, &origin.needs(&caller.name, Verb::Get)).await?.is_empty();
+                if may_read { Err(denied.into()) } else { Ok(None) }
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    pub(crate) async fn may_repeat(
+        &self,
+        caller: Option<&Identity>,
+        run_id: &str,
+    ) -> Result<Option<RepeatPermit>, Error> {
+        let permit = Some(RepeatPermit(run_id.to_owned()));
+        let Some((auth, caller)) = self.callers.to_check(caller)? else { return Ok(permit) };
+        let Some(origin) = self.origin(run_id).await? else { return Ok(None) };
+        match auth.require(caller, &origin.needs(&caller.name, Verb::Get)).await {
+            Err(auth::Error::Denied { .. }) => return Ok(None),
+            checked => checked?,
+        }
+        auth.require(caller, &origin.needs(&caller.name, Verb::Rollback)).await?;
+        Ok(permit)
+    }
+
+    /// Returns a permit for each named cluster, or fails if one is denied. Without names, returns one for each cluster that the
+    /// caller may read.
+    pub(crate) async fn may_read_clusters(
+        &self,
+        caller: Option<&Identity>,
+        named: &[String],
+    ) -> Result<Vec<ClusterPermit>, Error> {
+        let mut clusters = if named.is_empty() { self.access.contexts() } else { named.to_vec() };
+        let mut distinct = BTreeSet::new();
+        clusters.retain(|name| distinct.insert(name.clone()));
+        if let Some((auth, caller)) = self.callers.to_check(caller)? {
+            let auth = if named.is_empty() { auth.for_lists() } else { auth.clone() };
+            let mut denied = distinct;
+            for verb in [Verb::Get, Verb::Compare] {
+                let granted = allowed(&auth, caller, verb, &denied).await?;
+                denied.retain(|name| !granted.contains(name));
+            }
+            if !named.is_empty() {
+                let missing: Vec<_> = denied.iter().map(|name| permissions::on(Verb::Get, name)).collect();
+                auth.require(caller, &missing).await?;
+            }
+            clusters.retain(|name| !denied.contains(name));
+        }
+        Ok(clusters.into_iter().map(ClusterPermit).collect())
+    }
+
+    async fn origin(&self, run_id: &str) -> Result<Option<Origin>, Error> {
+        if let Some(run) = self.runs.find(run_id) {
+            return Ok(Some(run.origin.clone()));
+        }
+        let Some(history) = &self.history else { return Ok(None) };
+        let Some(info) = history.counted(history.store.find(run_id).await)? else { return Ok(None) };
+        let contexts = history.counted(history.store.contexts_of(run_id).await)?;
+        Ok(Some(Origin { caller: info.caller, contexts }))
+    }
+}
