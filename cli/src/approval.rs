@@ -11,19 +11,30 @@ use switchyard_proto::v1::{Change, Expectation, Prune, Route, RunOptions};
 
 use crate::{
     error::Error,
-    events::{Events, object_label, target_name},
+    model::{
+        names::{object_label, target_name},
+        run::Run,
+    },
     render::Screen,
 };
 
-/// Where the answer is read.
+/// What standard input is used for.
+#[derive(Clone, Copy)]
+pub(crate) enum Stdin {
+    Free,
+    /// It carries manifests or values, as with `-f -`.
+    HasInput,
+}
+
+/// Where the user's answer is read.
 pub(crate) struct Terminal(File);
 
 impl Terminal {
     /// Returns the terminal, also if standard input carries the files.
-    pub(crate) fn open(is_stdin_taken: bool) -> Result<Self, Error> {
-        let file = match is_stdin_taken {
-            true => File::open("/dev/tty"),
-            false => io::stdin().as_fd().try_clone_to_owned().map(File::from),
+    pub(crate) fn open(stdin: Stdin) -> Result<Self, Error> {
+        let file = match stdin {
+            Stdin::HasInput => File::open("/dev/tty"),
+            Stdin::Free => io::stdin().as_fd().try_clone_to_owned().map(File::from),
         };
         let none =
             "there is no terminal to ask for approval; add --yes to go on without it, or --dry-run for the preview";
@@ -42,10 +53,10 @@ impl Terminal {
 }
 
 /// Returns the states that the preview is based on. The executor refuses the run if an object has left its state.
-pub(crate) fn expectations(preview: Events<'_>) -> Vec<Expectation> {
-    let direct = preview.steps().into_iter().filter(|step| step.route() == Route::Direct);
+pub(crate) fn expectations(preview: &Run<'_>) -> Vec<Expectation> {
+    let direct = preview.steps.iter().filter(|step| step.route() == Route::Direct);
     let direct: HashSet<_> = direct.map(|step| &step.step_id).collect();
-    let observed = preview.targets().filter(|it| !it.observed.is_empty() && direct.contains(&it.step_id));
+    let observed = preview.targets.iter().filter(|it| !it.observed.is_empty() && direct.contains(&it.step_id));
     let expectations = observed.map(|it| Expectation {
         step_id: it.step_id.clone(),
         cluster: target_name(it).to_owned(),
@@ -56,9 +67,9 @@ pub(crate) fn expectations(preview: Events<'_>) -> Vec<Expectation> {
 
 /// Returns cluster, name and uid of what a preview deletes. Expectations do not cover deletions, so the preview is repeated
 /// after the answer, and these are compared.
-pub(crate) fn deletions(preview: Events<'_>) -> BTreeSet<[String; 3]> {
-    let steps = preview.targets().map(|it| (it.change(), target_name(it), it.object.as_ref()));
-    let left_overs = preview.left_overs().map(|it| (it.change(), it.cluster.as_str(), it.object.as_ref()));
+pub(crate) fn deletions(preview: &Run<'_>) -> BTreeSet<[String; 3]> {
+    let steps = preview.targets.iter().map(|it| (it.change(), target_name(it), it.object.as_ref()));
+    let left_overs = preview.left_overs.iter().map(|it| (it.change(), it.cluster.as_str(), it.object.as_ref()));
     let removed = steps.chain(left_overs).filter(|(change, ..)| *change == Change::Removed);
     let named = removed.map(|(_, cluster, object)| {
         [cluster.to_owned(), object_label(object), object.map(|it| it.uid.clone()).unwrap_or_default()]
@@ -68,14 +79,15 @@ pub(crate) fn deletions(preview: Events<'_>) -> BTreeSet<[String; 3]> {
 
 /// Keeps the run from pruning more than the preview has shown. Returns whether that withholds a prune which the preview
 /// could not carry out.
-pub(crate) fn limit_prune(options: &mut RunOptions, preview: Events<'_>) -> bool {
+pub(crate) fn limit_prune(options: &mut RunOptions, preview: &Run<'_>) -> bool {
     if options.prune() != Prune::Delete {
         return false;
     }
-    let removed = preview.left_overs().filter(|it| matches!(it.change(), Change::Removed | Change::Absent)).count();
-    let failed = preview.left_overs().filter(|it| it.error.is_some()).count();
+    let removed =
+        preview.left_overs.iter().filter(|it| matches!(it.change(), Change::Removed | Change::Absent)).count();
+    let failed = preview.left_overs.iter().filter(|it| it.error.is_some()).count();
     // Without a prune, an undeploy by name runs no hook either.
-    if removed == 0 && preview.recorded_hooks().next().is_none() {
+    if removed == 0 && preview.recorded_hooks.is_empty() {
         options.set_prune(Prune::Report);
         return failed > 0;
     }

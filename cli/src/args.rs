@@ -736,14 +736,14 @@ impl Input {
         self.files.iter().chain(&self.chart.values).any(|path| path.as_os_str() == "-")
     }
 
-    /// Returns the request to deploy `files` with the default options.
-    pub(crate) fn request(&self, files: Vec<v1::File>, clusters: Vec<String>, namespace: String) -> PlanRequest {
+    /// Returns a request to deploy with the default options. It has no files yet.
+    pub(crate) fn request(&self, clusters: Vec<String>, namespace: String) -> PlanRequest {
         let list = |text: &str| text.split(',').map(str::to_owned).collect();
         let placements = self.placement.iter();
         let is_direct = self.registry.is_none() && self.planner.is_none();
         let with_default = |default_registrant| v1::Registry { default_registrant, ..v1::Registry::default() };
         PlanRequest {
-            design: Some(v1::Design { source: Some(v1::design::Source::Files(v1::Files { files })) }),
+            design: Some(v1::Design { source: Some(v1::design::Source::Files(v1::Files::default())) }),
             operation: v1::Operation::Deploy.into(),
             dry_run: false,
             clusters,
@@ -756,7 +756,9 @@ impl Input {
             except: self.except.clone(),
             with_dependencies: self.with_dependencies,
             with_dependents: self.with_dependents,
-            placements: placements.map(|(it, on)| v1::Placement { components: list(it), clusters: list(on) }).collect(),
+            placements: placements
+                .map(|(components, clusters)| v1::Placement { components: list(components), clusters: list(clusters) })
+                .collect(),
             instance: self.instance.clone().unwrap_or_default(),
             name: self.name.clone().unwrap_or_default(),
             strict: self.strict,

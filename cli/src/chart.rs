@@ -148,7 +148,10 @@ impl Chart {
         let was_three = mark.as_ref().is_some_and(|mark| mark.exists());
         let mut files = self.template(release, &flags(was_three)).await;
         if files.is_err() && self.is_helm_three().await? != was_three {
-            mark.map(|mark| if was_three { fs::remove_file(mark) } else { fs::write(mark, "") });
+            if let Some(mark) = mark {
+                // Without the file, the next command only guesses wrongly again.
+                if was_three { fs::remove_file(mark) } else { fs::write(mark, "") }.ok();
+            }
             files = self.template(release, &flags(!was_three)).await;
         }
         let mut files = files?;

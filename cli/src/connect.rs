@@ -64,9 +64,9 @@ pub(crate) async fn planner(input: &args::Input) -> Result<Planner, Error> {
 pub(crate) async fn registry(flags: &args::Models) -> Result<RegistryServiceClient<Transport>, Error> {
     let mut settings = switchyard_planner::embedded::Settings::default();
     settings.registry.clone_from(&flags.registry);
-    Ok(RegistryServiceClient::new(match flags.planner.as_ref().filter(|_| flags.registry.is_none()) {
-        Some(url) => dial(url, &flags.credentials).await?,
-        None => transport(switchyard_planner::embedded::routes(settings).map_err(not_started)?),
+    Ok(RegistryServiceClient::new(match &flags.planner {
+        Some(url) if flags.registry.is_none() => dial(url, &flags.credentials).await?,
+        _ => transport(switchyard_planner::embedded::routes(settings).map_err(not_started)?),
     }))
 }
 
@@ -180,13 +180,12 @@ impl Executor {
             return Ok(embedded.contexts());
         }
         let capabilities = self.client.clone().get_capabilities(ExecutorServiceGetCapabilitiesRequest {}).await;
-        let contexts =
-            Some(capabilities.map_err(Error::Refused)?.into_inner().contexts).filter(|it| it.len() < MOST_LISTED);
-        contexts.ok_or_else(|| {
-            Error::Usage(
-                "the server of --executor has more contexts than it lists; name the clusters with --context".into(),
-            )
-        })
+        let contexts = capabilities.map_err(Error::Refused)?.into_inner().contexts;
+        if contexts.len() >= MOST_LISTED {
+            let why = "the server of --executor has more contexts than it lists; name the clusters with --context";
+            return Err(Error::Usage(why.into()));
+        }
+        Ok(contexts)
     }
 
     /// Returns the contexts that are named, or else the current one.
@@ -216,7 +215,7 @@ impl Executor {
             return Ok((contexts, namespace.clone()));
         }
         let of = |context: &String| {
-            let in_pod = || fs::read_to_string(NAMESPACE_OF_POD).ok().filter(|_| context == IN_CLUSTER);
+            let in_pod = || if context == IN_CLUSTER { fs::read_to_string(NAMESPACE_OF_POD).ok() } else { None };
             let named = self.embedded.as_ref().and_then(|it| it.namespace_of(context).or_else(in_pod));
             named.map_or_else(|| "default".to_owned(), |name| name.trim().to_owned())
         };
@@ -301,7 +300,9 @@ async fn dial(address: &str, credentials: &args::Credentials) -> Result<Transpor
         tokio::task::spawn_blocking(move || file.header()).await.map_err(|error| Error::System(error.into()))??;
     }
     let mut connected = endpoint(target, credentials)?.connect().await;
-    if let Some(fallback) = fallback.filter(|_| connected.is_err()) {
+    if connected.is_err()
+        && let Some(fallback) = fallback
+    {
         connected = endpoint(fallback, credentials)?.connect().await.or(connected);
     }
     let channel = connected.map_err(|error| Error::Unreachable { url: url.to_string(), cause: chain(&error) })?;
@@ -352,7 +353,10 @@ fn targets_for_token(url: &http::Uri) -> Result<(http::Uri, Option<http::Uri>), 
              tunnel to localhost such as `kubectl port-forward`"
         ))
     };
-    Ok((at("127.0.0.1").filter(|_| host.eq_ignore_ascii_case("localhost")).ok_or_else(refused)?, at("[::1]")))
+    if !host.eq_ignore_ascii_case("localhost") {
+        return Err(refused());
+    }
+    Ok((at("127.0.0.1").ok_or_else(refused)?, at("[::1]")))
 }
 
 fn is_loopback_ip(host: &str) -> bool {
@@ -366,7 +370,10 @@ fn url(address: &str, has_tls_flags: bool) -> Result<http::Uri, Error> {
         Error::Usage(format!("`{shown}` is not an address such as localhost:7002 or https://executor.example:7002"))
     };
     let url: http::Uri = address.parse().map_err(|_| invalid())?;
-    let host = url.host().filter(|_| !address.contains('@')).ok_or_else(invalid)?;
+    if address.contains('@') {
+        return Err(invalid());
+    }
+    let host = url.host().ok_or_else(invalid)?;
     let is_loopback = host == "localhost" || is_loopback_ip(host);
     match url.scheme_str() {
         None if is_loopback && !has_tls_flags => format!("http://{address}").parse().map_err(|_| invalid()),

@@ -7,10 +7,6 @@ use switchyard_proto::v1::{GetRunRequest, GetRunResponse, ListRunsRequest, RunIn
 
 use crate::{args::Filters, connect::Executor, error::Error};
 
-/// Label of a run of `rollback`. Its value is the id of the run whose plan was deployed, or begins with [`REVISION`].
-pub(crate) const ROLLBACK_TO: &str = "switchyard.dev/rollback-to";
-pub(crate) const REVISION: &str = "revision";
-
 /// Number of runs that are named if a prefix matches several.
 const NAMED: usize = 4;
 

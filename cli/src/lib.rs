@@ -2,24 +2,24 @@
 
 mod approval;
 mod args;
-mod changes;
 mod chart;
 mod commands;
 mod connect;
-mod deployments;
+mod deployment;
 mod error;
-mod events;
 mod history;
 mod input;
+mod interrupt;
 mod kustomize;
-mod lines;
+mod model;
 mod plan;
 mod program;
+mod reconnect;
+mod records;
 mod rollout;
 mod run;
 mod store;
 mod token;
-mod wording;
 
 pub mod picture;
 pub mod render;
@@ -29,7 +29,6 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
 use switchyard_service::telemetry;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -46,7 +45,7 @@ pub fn main() -> ExitCode {
     let ended = tokio::runtime::Runtime::new().map_err(Error::System).and_then(|runtime| {
         let ended = runtime.block_on(async {
             let stop = CancellationToken::new();
-            let interrupts = interrupts(&stop, &screen).map_err(Error::System)?;
+            let interrupts = interrupt::listen(&stop, &screen).map_err(Error::System)?;
             let work = async {
                 let ended = commands::run(command, &screen, &stop).await;
                 telemetry::describe_command(&span_name(&matches), span_error(&ended).as_deref());
@@ -77,28 +76,14 @@ pub fn main() -> ExitCode {
 /// Returns the subcommand and the name of its deployment, such as `deploy shop`.
 fn span_name(matches: &clap::ArgMatches) -> String {
     let Some((verb, flags)) = matches.subcommand() else { return String::new() };
-    flags.try_get_one::<String>("name").ok().flatten().map_or_else(|| verb.to_owned(), |name| format!("{verb} {name}"))
+    match flags.try_get_one::<String>("name") {
+        Ok(Some(name)) => format!("{verb} {name}"),
+        Ok(None) | Err(_) => verb.to_owned(),
+    }
 }
 
 /// Returns why a command has ended before it could start a run. The span of a run has its own error.
 fn span_error(ended: &Result<Exit, Error>) -> Option<String> {
     let error = ended.as_ref().err()?;
     (!matches!(error, Error::Declined) && error.exit() != Exit::Interrupted).then(|| error.to_string())
-}
-
-/// Cancels `stop` at the first signal, and ends at the second.
-fn interrupts(stop: &CancellationToken, screen: &Screen) -> std::io::Result<impl Future<Output = ()>> {
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-    Ok(async move {
-        let mut next = async || {
-            tokio::select! {
-                _ = interrupt.recv() => {}
-                _ = terminate.recv() => {}
-            }
-        };
-        next().await;
-        screen.note("interrupted: stopping; interrupt again to exit at once");
-        stop.cancel();
-        next().await;
-    })
 }

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use switchyard_proto::v1::{Component, PlanStep};
+use switchyard_proto::v1::PlanStep;
+
+use crate::model::names::Label;
 
 const LEGEND: &str = "An arrow leads to the later step. Solid: it depends on the other. Dashed: it only runs after it.";
 
@@ -29,37 +31,6 @@ pub fn dot(steps: &[PlanStep]) -> String {
         text += &format!("  n{from} -> n{to}{};\n", if is_declared { "" } else { " [style=dashed]" });
     }
     text + "}\n"
-}
-
-/// What tells a component from the others: many of them share a name.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Label {
-    pub(crate) kind: String,
-    pub(crate) namespace: String,
-    pub(crate) name: String,
-}
-
-impl Label {
-    pub(crate) fn new(kind: &str, namespace: &str, name: &str) -> Self {
-        Self { kind: kind.into(), namespace: namespace.into(), name: name.into() }
-    }
-
-    pub(crate) fn of_step(step: &PlanStep) -> Self {
-        match &step.object {
-            Some(object) => Self::new(&object.kind, &object.namespace, &object.name),
-            None => Self::of_component(&step.id, step.component.as_ref()),
-        }
-    }
-
-    pub(crate) fn of_component(id: &str, component: Option<&Component>) -> Self {
-        let name = component.map(|it| it.name.as_str()).filter(|name| !name.is_empty());
-        Self::new(component.map_or("", |it| &it.kind), "", name.unwrap_or(id))
-    }
-
-    /// Returns `namespace/name`, or the name alone.
-    pub(crate) fn path(&self) -> String {
-        if self.namespace.is_empty() { self.name.clone() } else { format!("{}/{}", self.namespace, self.name) }
-    }
 }
 
 /// The order of two steps, by their positions in the plan. `from` is the earlier one.

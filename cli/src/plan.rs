@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::{StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
 use switchyard_proto::v1::{
-    EncodedPart, PlanHeader, PlanPartKind, PlanRequest, PlanStep, Problem, StoredPlan, plan_response::Part,
+    self, EncodedPart, PlanHeader, PlanPartKind, PlanRequest, PlanStep, Problem, StoredPlan, plan_response::Part,
     plan_step::Route,
 };
 use tonic::Status;
@@ -15,7 +15,7 @@ use crate::connect::Planner;
 /// A plan, for the executor and for people.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
-    /// As the planner sent them, so that fields of a newer planner reach the executor.
+    /// The parts as the planner sent them, so that fields of a newer planner reach the executor.
     pub(crate) parts: Arc<Vec<EncodedPart>>,
     /// Stands for the parts if the executor has them.
     pub(crate) stored: Option<StoredPlan>,
@@ -35,6 +35,16 @@ impl Plan {
 pub(crate) enum Refusal {
     Problems(Vec<Problem>),
     Status(Status),
+}
+
+/// Returns a copy of a request with other files.
+pub(crate) fn with_files(request: &PlanRequest, files: Vec<v1::File>) -> PlanRequest {
+    let design = v1::Design { source: Some(v1::design::Source::Files(v1::Files { files })) };
+    PlanRequest { design: Some(design), ..request.clone() }
+}
+
+pub(crate) fn default_namespace(request: &PlanRequest) -> &str {
+    request.options.as_ref().map_or("", |options| &options.default_namespace)
 }
 
 pub(crate) async fn plan(planner: &Planner, request: PlanRequest) -> Result<Plan, Refusal> {

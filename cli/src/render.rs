@@ -1,4 +1,6 @@
-//! Turns plans, events and errors into text. The text has ANSI styles, which [`Screen`] removes where they do not belong.
+//! Turns plans, runs, rollouts and errors into text or Markdown.
+//!
+//! The text has ANSI styles, which [`Screen`] removes where they do not belong.
 //! Whatever comes from a design, a cluster or a server passes through `text::escape`.
 
 mod changes;
@@ -14,29 +16,26 @@ mod summary;
 mod tables;
 mod text;
 
-use switchyard_proto::v1::{ExecuteResponse, PlanStep};
-
-use self::markdown::markdown;
 pub use self::{
     changes::changes, findings::refusal, live::Live, rollout::LiveRollout, screen::Screen, summary::summary,
     tables::plan,
 };
 pub(crate) use self::{
-    changes::question,
+    changes::{changes_of, question},
     deployments::{deployments, history, status},
     findings::{caution, error, problem, quotation, remark, valid, warning},
     models::models,
-    tables::{runs, time},
+    tables::runs,
 };
-use crate::{args::Format, events::Events};
+use self::{markdown::markdown, summary::summary_of};
+use crate::{args::Format, model::run::Run};
 
 /// Prints what a run has done, or what a dry run or a comparison has found. As JSON, its events have said it all.
-pub(crate) fn conclude(screen: &Screen, format: Format, steps: &[PlanStep], events: &[ExecuteResponse]) {
-    let is_preview = Events(events).started().is_some_and(|it| it.dry_run || it.comparison);
+pub(crate) fn conclude(screen: &Screen, format: Format, run: &Run<'_>) {
     match format {
         Format::Json => {}
-        Format::Markdown => screen.result(&markdown(steps, events)),
-        Format::Text if is_preview => screen.result(&changes(steps, events)),
-        Format::Text => screen.result(&summary(steps, events)),
+        Format::Markdown => screen.result(&markdown(run)),
+        Format::Text if run.changes_nothing() => screen.result(&changes_of(run)),
+        Format::Text => screen.result(&summary_of(run)),
     }
 }

@@ -5,7 +5,6 @@ mod failures;
 mod graph;
 mod notes;
 pub(crate) mod rollout;
-mod run;
 mod timeline;
 
 use std::time::{Duration, SystemTime};
@@ -13,9 +12,12 @@ use std::time::{Duration, SystemTime};
 use askama::Template;
 use switchyard_proto::v1::{CancelledBy, Change, ExecuteResponse, Operation, PlanStep, Verdict};
 
-use self::run::{Run, State, Tone};
 use crate::{
-    events::{Events, clusters_by_state, state_name},
+    model::{
+        names::{Label, design_name},
+        run::Run,
+        states::{State, Tone, clusters_by_state, state_name},
+    },
     picture::visible,
 };
 
@@ -28,22 +30,25 @@ pub fn html(
     preview: &[ExecuteResponse],
     events: &[ExecuteResponse],
 ) -> Result<String, askama::Error> {
-    let (run, preview) = (Run::read(steps, events), Run::read(&[], preview));
+    page(&Run::read(steps, events), &Run::read(&[], preview))
+}
+
+pub(crate) fn page(run: &Run, preview: &Run) -> Result<String, askama::Error> {
     let page = Page {
         nonce: uuid::Uuid::new_v4().simple().to_string(),
-        title: title(&run),
-        verdict: verdict(&run),
+        title: title(run),
+        verdict: verdict(run),
         state: run.summary.filter(|it| it.verdict() != Verdict::Succeeded).and_then(|it| state_name(it.state())),
-        facts: facts(&run),
-        notices: notices(&run),
-        counts: counts(&run),
-        failures: failures::of(&run),
-        graph: graph::of(&run, steps),
-        timeline: timeline::of(&run),
-        changes: changes::of(&run, &preview),
-        tables: notes::of(&run),
-        components: notes::components(&run, Events(events).is_of_design()),
-        run: &run,
+        facts: facts(run),
+        notices: notices(run),
+        counts: counts(run),
+        failures: failures::of(run),
+        graph: graph::of(run),
+        timeline: timeline::of(run),
+        changes: changes::of(run, preview),
+        tables: notes::of(run),
+        components: notes::components(run),
+        run,
     };
     Ok(visible(&page.render()?, &['\n', '\t']))
 }
@@ -69,6 +74,38 @@ struct Page<'a> {
     run: &'a Run<'a>,
 }
 
+/// What the templates need of the model.
+impl Tone {
+    /// Returns the CSS class.
+    fn class(self) -> &'static str {
+        match self {
+            Self::Good => "good",
+            Self::Bad => "bad",
+            Self::Warn => "warn",
+            Self::Info => "info",
+            Self::Idle => "idle",
+        }
+    }
+
+    /// Returns a sign for where there is no room for the text, so that colour is not the only hint.
+    fn sign(self) -> char {
+        match self {
+            Self::Good => '✓',
+            Self::Bad => '✕',
+            Self::Warn => '!',
+            Self::Info => '↶',
+            Self::Idle => '–',
+        }
+    }
+}
+
+impl Run<'_> {
+    /// Takes a reference because templates pass their arguments that way.
+    fn label(&self, component: &usize) -> &Label {
+        &self.components[*component].label
+    }
+}
+
 fn title(run: &Run) -> String {
     let started = &run.started;
     let what = match (started.operation(), started.dry_run) {
@@ -80,7 +117,7 @@ fn title(run: &Run) -> String {
         (Operation::Test, _) => "Test",
         (Operation::Unspecified, _) => "Run",
     };
-    let design = started.design.as_ref().map_or("", |it| if it.name.is_empty() { &it.id } else { &it.name });
+    let design = design_name(started.design.as_ref());
     format!("{what} {design}").trim_end().into()
 }
 
@@ -94,7 +131,7 @@ fn verdict(run: &Run) -> State {
         Verdict::Cancelled => State::new("cancelled", Tone::Warn),
         _ if run.started.comparison && differs() => State::DIFFERS,
         Verdict::Succeeded if run.started.comparison => State::new("no differences", Tone::Good),
-        Verdict::Succeeded => State::new("succeeded", Tone::Good),
+        Verdict::Succeeded => State::SUCCEEDED,
         Verdict::Partial if state_name(summary.state()).is_none() => State::new("partial", Tone::Warn),
         Verdict::Partial | Verdict::Failed => State::new("failed", Tone::Bad),
         Verdict::Unspecified => State::new("unknown verdict", Tone::Warn),

@@ -1,18 +1,15 @@
 //! Finds a rollout, and reads its events, also across lost connections.
 
-pub(crate) mod view;
-
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use switchyard_proto::v1::{self, ListRolloutsRequest, RolloutInfo};
-use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
-use self::view::View;
 use crate::{
     connect::Executor,
     error::Error,
+    model::rollout::View,
+    reconnect::{Outage, is_lost, is_passing},
     render::Screen,
-    run::{PAUSE, RECONNECT, is_lost, is_passing},
 };
 
 pub(crate) fn list(
@@ -35,10 +32,16 @@ pub(crate) async fn resolve(executor: &Executor, text: &str) -> Result<String, E
     if uuid::Uuid::try_parse(text).is_ok() {
         return Ok(text.to_owned());
     }
+    let not_found =
+        || Error::NotFound(format!("no rollout has the name or id {text}; `switchyard rollout list` shows them"));
+    // An empty filter would match every rollout.
+    if text.is_empty() {
+        return Err(not_found());
+    }
     let named = ListRolloutsRequest { name: text.into(), ..Default::default() };
     let prefixed = ListRolloutsRequest { rollout_id_prefix: text.into(), ..Default::default() };
     let searches = [(ListRolloutsRequest { open: true, ..named.clone() }, 2), (named, 1), (prefixed, 2)];
-    for (request, most) in searches.into_iter().filter(|_| !text.is_empty()) {
+    for (request, most) in searches {
         match &list(executor, request).take(most).try_collect::<Vec<_>>().await?[..] {
             [] => {}
             [one] => return Ok(one.rollout_id.clone()),
@@ -49,7 +52,7 @@ pub(crate) async fn resolve(executor: &Executor, text: &str) -> Result<String, E
             }
         }
     }
-    Err(Error::NotFound(format!("no rollout has the name or id {text}; `switchyard rollout list` shows them")))
+    Err(not_found())
 }
 
 /// Returns a rollout as it is now.
@@ -73,7 +76,8 @@ pub(crate) async fn follow(
     screen: &Screen,
     mut each: impl FnMut(&v1::WatchRolloutResponse),
 ) -> Result<(), Error> {
-    let (id, mut lost_since) = (view.info.rollout_id.clone(), None);
+    let id = view.info.rollout_id.clone();
+    let mut outage = Outage::default();
     loop {
         let reading = async {
             let mut client = executor.rollouts.clone();
@@ -81,7 +85,7 @@ pub(crate) async fn follow(
                 client.get_rollout(v1::GetRolloutRequest { rollout_id: id.clone() }).await?.into_inner().last_sequence;
             let request = v1::WatchRolloutRequest { rollout_id: id.clone(), after_sequence: view.sequence };
             let mut events = client.watch_rollout(request).await?.into_inner();
-            lost_since = None;
+            outage.end();
             while view.sequence < so_far || !is_done(view) {
                 let event = events.message().await?.ok_or_else(|| Status::unavailable("the stream ended early"))?;
                 each(&event);
@@ -92,17 +96,16 @@ pub(crate) async fn follow(
         let Err(status) = reading.await else { return Ok(()) };
         // A rollout can outlast a token, and the file may have a new one by now.
         let may_pass =
-            is_lost(&status) || is_passing(&status) || (status.code() == Code::Unauthenticated && lost_since.is_none());
-        if !may_pass || lost_since.is_some_and(|since: Instant| since.elapsed() > RECONNECT) {
+            is_lost(&status) || is_passing(&status) || (status.code() == Code::Unauthenticated && !outage.has_begun());
+        if !may_pass || outage.is_too_long() {
             return Err(Error::Lost {
                 status,
                 advice: format!("`switchyard rollout status {id}` shows how far the rollout has got"),
             });
         }
-        if lost_since.is_none() {
+        if !outage.has_begun() {
             screen.say(&format!("the rollout cannot be read: {}; trying again", status.message()));
-            lost_since = Some(Instant::now());
         }
-        sleep(PAUSE).await;
+        outage.wait().await;
     }
 }

@@ -8,27 +8,31 @@ use switchyard_proto::v1::{
     execute_request::Part, execute_response::Event,
 };
 use switchyard_service::status::ExtendedReason;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
-use tonic_types::StatusExt as _;
 
 use crate::{
     connect::Executor,
     error::{Error, reason},
+    reconnect::{Outage, is_lost, is_passing},
     render::{self, Screen},
 };
 
-/// How long a lost connection is tried again: long enough for another executor to take the run over.
-pub(crate) const RECONNECT: Duration = Duration::from_secs(120);
 /// A stream that was open for this long has worked, even if the run was silent.
 const STEADY: Duration = Duration::from_secs(10);
-pub(crate) const PAUSE: Duration = Duration::from_millis(500);
 const CANCELLED: &str = "interrupted on the command line";
+
+/// The method of the executor that gets a plan.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Method {
+    Execute,
+    Compare,
+}
 
 /// What Execute or Compare is sent.
 pub(crate) struct Call {
-    pub(crate) compares: bool,
+    pub(crate) method: Method,
     pub(crate) parts: Arc<Vec<EncodedPart>>,
     pub(crate) stored: Option<v1::StoredPlan>,
     pub(crate) labels: HashMap<String, String>,
@@ -49,7 +53,7 @@ struct Follower<'a> {
     call: Option<(Box<Call>, String)>,
     run_id: Option<String>,
     sequence: u64,
-    /// When the executor began to answer the current call.
+    /// When the executor began to respond to the current call.
     opened: Option<Instant>,
 }
 
@@ -67,54 +71,44 @@ pub(crate) async fn follow(
         Source::Watch { run_id } => (None, Some(run_id)),
     };
     let mut follower = Follower { executor, stop, call, run_id, sequence: 0, opened: None };
-    let mut lost_since = None;
+    let mut outage = Outage::default();
     loop {
         let before = follower.sequence;
         let Err(status) = follower.read(&mut each).await else { return Ok(()) };
-        if follower.call.is_none() && stop.is_cancelled() {
+        let only_watches = follower.call.is_none();
+        if only_watches && stop.is_cancelled() {
             return Err(Error::Detached);
         }
-        let is_first = follower.sequence == 0 && lost_since.is_none();
+        let is_first_call = follower.sequence == 0 && !outage.has_begun();
         // Waiting for the auth cluster is only worth it for a run that may have started.
-        let waits = is_passing(&status) && !(is_first && reason(&status) == Some(ExtendedReason::AuthUnavailable));
-        // The watch of another caller's run ends with its token, and the file may have a new one by now.
-        let has_expired =
-            status.code() == Code::Unauthenticated && follower.call.is_none() && follower.opened.is_some();
-        let is_lost = is_lost(&status) || (executor.is_server() && (waits || has_expired));
-        // A refusal of the first call proves that nothing has started; one of a repeated call does not.
-        if !is_lost && is_first {
+        let may_pass =
+            is_passing(&status) && !(is_first_call && reason(&status) == Some(ExtendedReason::AuthUnavailable));
+        // The watch of another caller's run ends with its token, and the file may have a new token by now.
+        let has_expired = status.code() == Code::Unauthenticated && only_watches && follower.opened.is_some();
+        let is_lost = is_lost(&status) || (executor.is_server() && (may_pass || has_expired));
+        // A refusal of the first call proves that nothing has started. A refusal of a repeated call does not.
+        if !is_lost && is_first_call {
             return Err(if stop.is_cancelled() { Error::Interrupted } else { Error::Refused(status) });
         }
         let was_steady = follower.opened.take().is_some_and(|opened| opened.elapsed() > STEADY);
-        lost_since = lost_since.filter(|_| follower.sequence == before && !was_steady);
-        if !is_lost || !executor.is_server() || lost_since.is_some_and(|since: Instant| since.elapsed() > RECONNECT) {
-            let may_go_on = is_lost || status.code() == Code::Unauthenticated;
-            let advice = match follower.run_id.filter(|_| may_go_on && executor.is_server()) {
-                Some(id) => format!("`switchyard watch {id}` shows how the run ends"),
-                None => "`switchyard diff` shows what the clusters have; running the command again is safe".into(),
+        if follower.sequence > before || was_steady {
+            outage.end();
+        }
+        if !is_lost || !executor.is_server() || outage.is_too_long() {
+            let may_go_on = executor.is_server() && (is_lost || status.code() == Code::Unauthenticated);
+            let advice = match follower.run_id {
+                Some(id) if may_go_on => format!("`switchyard watch {id}` shows how the run ends"),
+                _ => "`switchyard diff` shows what the clusters have; running the command again is safe".into(),
             };
             return Err(Error::Lost { status, advice });
         }
-        if lost_since.is_none() {
-            match is_passing(&status) || has_expired {
-                true => screen.note(&render::remark(&format!("{}; connecting again", status.message()))),
-                false => screen.note("the connection to the executor was lost; connecting again"),
-            }
-            lost_since = Some(Instant::now());
+        if !outage.has_begun() {
+            let has_reason = is_passing(&status) || has_expired;
+            let why = if has_reason { status.message() } else { "the connection to the executor was lost" };
+            screen.note(&render::remark(&format!("{why}; connecting again")));
         }
-        sleep(PAUSE).await;
+        outage.wait().await;
     }
-}
-
-/// Tells a failure of the connection from a response of the executor, which always has a reason.
-pub(crate) fn is_lost(status: &Status) -> bool {
-    let codes = [Code::Unavailable, Code::Unknown, Code::Internal, Code::Cancelled, Code::DataLoss];
-    codes.contains(&status.code()) && status.get_details_error_info().is_none()
-}
-
-/// Reports whether the executor is shutting down, or without its store or auth cluster, so that a later call may succeed.
-pub(crate) fn is_passing(status: &Status) -> bool {
-    status.code() == Code::Unavailable && status.get_details_error_info().is_some()
 }
 
 impl Follower<'_> {
@@ -163,6 +157,7 @@ impl Follower<'_> {
         };
         let start = Part::Start(v1::Start { request_id: request_id.clone(), labels: call.labels.clone() });
         let parts = call.parts.clone();
+        // Expectations have to come after the header, which is the first part, and before the trailer.
         let mut plan = (0..parts.len()).map(move |ix| Part::Encoded(parts[ix].clone()));
         let expectations = call.expectations.clone().into_iter().map(Part::Expect);
         let all = [start].into_iter().chain(plan.next()).chain(expectations).chain(plan);
@@ -173,7 +168,10 @@ impl Follower<'_> {
             Part::Cancel(v1::Cancel { reason: CANCELLED.into() })
         });
         let requests = stream::iter(all).chain(cancel).map(|part| ExecuteRequest { part: Some(part) }).boxed();
-        let events = if call.compares { client.compare(requests).await } else { client.execute(requests).await };
+        let events = match call.method {
+            Method::Execute => client.execute(requests).await,
+            Method::Compare => client.compare(requests).await,
+        };
         Ok(events?.into_inner().boxed())
     }
 }

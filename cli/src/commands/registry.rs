@@ -34,7 +34,11 @@ pub(super) async fn list(flags: &args::Models, screen: &Screen) -> Result<Exit, 
         Some(model) if entries.is_empty() => {
             return Err(Error::NotFound(format!("the registry has no model {model}, and no default registrant")));
         }
-        _ if flags.output.is_json() => entries.iter().for_each(|entry| screen.result(&json::object(entry))),
+        _ if flags.output.is_json() => {
+            for entry in &entries {
+                screen.result(&json::object(entry));
+            }
+        }
         model => screen.result(&render::models(&entries, model.is_some())),
     }
     Ok(Exit::Done)
@@ -77,7 +81,11 @@ pub(super) async fn import(flags: &args::Import, screen: &Screen) -> Result<Exit
         Some(path) => import.write(path).map_err(|error| {
             Error::Usage(format!("cannot write {}: {error}; name another file with --output", path.display()))
         })?,
-        None => import.text().lines().for_each(|line| screen.result(&json::safe(line))),
+        None => {
+            for line in import.text().lines() {
+                screen.result(&json::safe(line));
+            }
+        }
     }
     Ok(Exit::Done)
 }
@@ -85,15 +93,15 @@ pub(super) async fn import(flags: &args::Import, screen: &Screen) -> Result<Exit
 /// Returns the apiVersion and name of each kind that can be applied. An aggregated API that is down is left out, with a warning.
 async fn served(executor: &Executor, context: &str, screen: &Screen) -> Result<Vec<(String, String)>, String> {
     let client = executor.cluster(context).await?;
-    let mut lists = vec![answer(client.list_core_api_resources("v1")).await?];
-    let versions = answer(client.list_api_groups())
+    let mut lists = vec![response(client.list_core_api_resources("v1")).await?];
+    let versions = response(client.list_api_groups())
         .await?
         .groups
         .into_iter()
         .flat_map(|it| it.versions)
         .map(|it| it.group_version);
-    let requests =
-        stream::iter(versions).map(async |version| (answer(client.list_api_group_resources(&version)).await, version));
+    let requests = stream::iter(versions)
+        .map(async |version| (response(client.list_api_group_resources(&version)).await, version));
     for (list, version) in requests.buffered(AT_ONCE).collect::<Vec<_>>().await {
         match list {
             Ok(list) => lists.push(list),
@@ -109,7 +117,7 @@ async fn served(executor: &Executor, context: &str, screen: &Screen) -> Result<V
     Ok(kinds.collect())
 }
 
-async fn answer<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, String> {
+async fn response<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, String> {
     timeout(LIMIT, request).await.map_err(|_| format!("no response within {LIMIT:?}"))?.map_err(|error| match error {
         kube::Error::Api(status) => format!("the API server responds with HTTP {}", status.code),
         other => chain(&other),

@@ -4,23 +4,26 @@ use switchyard_proto::v1::{self, DeploymentFilter, GetRunResponse, Verdict};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    deployments::not_found,
-    interruptible,
+    records::not_found,
     runs::ReportFile,
-    session::{Mode, Origin, Session},
+    session::{Mode, Session},
 };
 use crate::{
+    approval::Stdin,
     args,
     connect::Executor,
-    deployments,
+    deployment::origin::Origin,
     error::{Error, Exit},
     history,
+    interrupt::interruptible,
+    model::names::{REVISION, ROLLBACK_TO},
+    records,
     render::{self, Screen},
     store::Need,
 };
 
 pub(super) async fn run(flags: &args::Rollback, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
-    let mode = Mode::of(&flags.approval, false)?;
+    let mode = Mode::of(&flags.approval, Stdin::Free)?;
     let report = flags.report.as_deref().map(ReportFile::prepare).transpose()?;
     let need = match (&flags.name, &mode) {
         (None, _) => Need::History,
@@ -34,7 +37,7 @@ pub(super) async fn run(flags: &args::Rollback, screen: &Screen, stop: &Cancella
             None => interruptible(stop, of_run(&executor, flags, screen)).await?,
         };
         let mut labels = flags.labels.clone();
-        labels.push((history::ROLLBACK_TO.into(), to));
+        labels.push((ROLLBACK_TO.into(), to));
         let (format, shows_diff) = (flags.output.format, flags.approval.show_diff);
         Session { executor: &executor, labels, format, shows_diff, screen, stop }.conduct(origins, report, mode).await
     };
@@ -57,7 +60,7 @@ async fn of_run(
     if header.partial {
         caution("deployed only some components; the others stay as they are");
     }
-    Ok((vec![Origin::Run(flags.stored(run.run_id.clone()), header)], run.run_id))
+    Ok((vec![Origin::Stored(flags.stored(run.run_id.clone()), header)], run.run_id))
 }
 
 /// Returns a plan for each group of clusters that go back to the same objects, and the revision in words.
@@ -77,7 +80,7 @@ async fn of_revisions(
         namespace: flags.namespace.clone().unwrap_or_default(),
         ..DeploymentFilter::default()
     };
-    let listed = deployments::list(executor, filter.clone()).await?;
+    let listed = records::list(executor, filter.clone()).await?;
     let (mut groups, mut numbers) = (Vec::<(&v1::Deployment, &v1::Revision, Vec<String>)>::new(), Vec::new());
     for cluster in &filter.clusters {
         let deployment = only_one(&listed, cluster, &filter)?;
@@ -110,14 +113,10 @@ async fn of_revisions(
             ..Default::default()
         };
         let revision = Some(v1::StoredRevision { design_id, namespace, number: revision.number, clusters });
-        Origin::Run(v1::StoredPlan { revision, ..stored }, header)
+        Origin::Stored(v1::StoredPlan { revision, ..stored }, header)
     };
     numbers.dedup();
-    let to = if let [number] = numbers[..] {
-        format!("{} {number}", history::REVISION)
-    } else {
-        format!("{}s", history::REVISION)
-    };
+    let to = if let [number] = numbers[..] { format!("{REVISION} {number}") } else { format!("{REVISION}s") };
     Ok((groups.into_iter().map(origin).collect(), to))
 }
 

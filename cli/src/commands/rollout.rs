@@ -8,42 +8,32 @@ use switchyard_proto::v1::{self, FailedClusters, RolloutClusterState as State, R
 use tokio_util::sync::CancellationToken;
 
 pub(super) use self::deploy::Staged;
-use self::follow::Follower;
-use super::{
-    interruptible,
-    runs::{ReportFile, page_name},
-};
+use self::follow::{Approvals, Follower};
+use super::runs::{ReportFile, page_name};
 use crate::{
-    approval::Terminal,
+    approval::{Stdin, Terminal},
     args::{Format, Reading, Rollout, Steering},
     connect::Executor,
     error::{Error, Exit},
+    interrupt::interruptible,
+    model::rollout::View,
     render::{self, Screen, json},
-    rollout::{self, view::View},
+    rollout,
     store::Need,
 };
 
 pub(super) async fn run(command: Rollout, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
-    let (executor, name, format) = match &command {
-        Rollout::List { history, .. } => {
-            (interruptible(stop, Executor::history(history, screen)).await?, "", Format::Text)
-        }
-        Rollout::Report { history, rollout, .. } => {
-            (interruptible(stop, Executor::history(history, screen)).await?, &**rollout, Format::Text)
-        }
+    let (name, format) = match &command {
+        Rollout::List { .. } => ("", Format::Text),
+        Rollout::Report { rollout, .. } => (rollout.as_str(), Format::Text),
         Rollout::Status(flags) | Rollout::Watch { flags, .. } | Rollout::Pause { flags, .. } => {
-            let Reading { rollout, history, output } = flags;
-            (interruptible(stop, Executor::history(history, screen)).await?, &**rollout, output.format)
+            (flags.rollout.as_str(), flags.output.format)
         }
         Rollout::Approve { flags, .. } | Rollout::Resume { flags, .. } | Rollout::Abort { flags, .. } => {
-            let Steering { rollout, executor, credentials, output } = flags;
-            (
-                interruptible(stop, Executor::start(executor, credentials, Need::History, screen)).await?,
-                &**rollout,
-                output.format,
-            )
+            (flags.rollout.as_str(), flags.output.format)
         }
     };
+    let executor = interruptible(stop, executor_for(&command, screen)).await?;
     let ended = async {
         if let Rollout::List { name, active, max, output, .. } = &command {
             let request =
@@ -58,6 +48,21 @@ pub(super) async fn run(command: Rollout, screen: &Screen, stop: &CancellationTo
     executor.finish(ended).await
 }
 
+/// Only the subcommands that let the rollout go on need a kubeconfig.
+async fn executor_for(command: &Rollout, screen: &Screen) -> Result<Executor, Error> {
+    match command {
+        Rollout::List { history, .. }
+        | Rollout::Report { history, .. }
+        | Rollout::Status(Reading { history, .. })
+        | Rollout::Watch { flags: Reading { history, .. }, .. }
+        | Rollout::Pause { flags: Reading { history, .. }, .. } => Executor::history(history, screen).await,
+        Rollout::Approve { flags, .. } | Rollout::Resume { flags, .. } | Rollout::Abort { flags, .. } => {
+            let Steering { executor, credentials, .. } = flags;
+            Executor::start(executor, credentials, Need::History, screen).await
+        }
+    }
+}
+
 async fn list(
     executor: &Executor,
     request: v1::ListRolloutsRequest,
@@ -66,10 +71,15 @@ async fn list(
     screen: &Screen,
 ) -> Result<Exit, Error> {
     let all: Vec<_> = rollout::list(executor, request).take(max.saturating_add(1)).try_collect().await?;
-    match (is_json, &all[..all.len().min(max)]) {
-        (true, shown) => shown.iter().for_each(|it| screen.result(&json::line("rollout", it))),
-        (false, []) => screen.note("no rollouts"),
-        (false, shown) => screen.result(&render::rollout::list(shown)),
+    let shown = &all[..all.len().min(max)];
+    if is_json {
+        for info in shown {
+            screen.result(&json::line("rollout", info));
+        }
+    } else if shown.is_empty() {
+        screen.note("no rollouts");
+    } else {
+        screen.result(&render::rollout::list(shown));
     }
     if all.len() > max {
         screen.note("there are older rollouts; --max shows more");
@@ -77,52 +87,69 @@ async fn list(
     Ok(Exit::Done)
 }
 
-async fn act(command: &Rollout, mut it: Follower<'_>) -> Result<Exit, Error> {
+async fn act(command: &Rollout, mut follower: Follower<'_>) -> Result<Exit, Error> {
     let exit = match command {
         Rollout::Status(_) | Rollout::List { .. } => Exit::Done,
         Rollout::Report { output, .. } => {
-            let path = output.clone().unwrap_or_else(|| page_name("rollout", &it.id()).into());
-            it.report(ReportFile::prepare(&path)?).await?;
-            it.screen.result(&render::remark(&path.display().to_string()));
+            let path = output.clone().unwrap_or_else(|| page_name("rollout", &follower.id()).into());
+            follower.report(ReportFile::prepare(&path)?).await?;
+            follower.screen.result(&render::remark(&path.display().to_string()));
             return Ok(Exit::Done);
         }
         Rollout::Watch { until_end, .. } => {
-            if it.view.is_unattended {
-                it.screen.say("no executor works on the rollout at the moment; if its command was killed, resume it");
-            }
-            it.view = View::before_events(&it.id());
-            let watched = it
-                .stop
-                .run_until_cancelled(it.watch(if *until_end { View::has_ended } else { View::is_at_rest }))
-                .await;
-            watched.transpose()?.map_or(Exit::Interrupted, |()| it.view.exit())
+            watch(&mut follower, if *until_end { View::has_ended } else { View::is_at_rest }).await?
         }
         Rollout::Pause { reason, .. } => {
-            it.pause(reason.clone().unwrap_or_default()).await?;
-            it.watch(|_| true).await.map(|()| Exit::Done)?
+            follower.pause(reason.clone().unwrap_or_default()).await?;
+            follower.refresh().await?;
+            Exit::Done
         }
-        Rollout::Approve { digest, yes, .. } => {
-            let asks = digest.is_none() && !yes;
-            let none =
-                "there is no terminal to ask; give the --digest that `switchyard rollout status` shows, or --yes";
-            if asks && it.view.awaited().is_some() {
-                it.ask_for_approval(Terminal::open(false).map_err(|_| Error::Usage(none.into()))?).await?;
+        Rollout::Approve { digest: None, yes: false, .. } => {
+            if follower.view.awaited().is_some() {
+                let advice =
+                    "there is no terminal to ask; give the --digest that `switchyard rollout status` shows, or --yes";
+                let terminal = Terminal::open(Stdin::Free).map_err(|_| Error::Usage(advice.into()))?;
+                follower.ask_for_approval(terminal).await?;
             }
-            it.approve(digest.clone()).await?;
-            it.conduct(asks.then_some(false)).await?
+            follower.approve(None).await?;
+            follower.conduct(Approvals::Ask(Stdin::Free)).await?
+        }
+        Rollout::Approve { digest, .. } => {
+            follower.approve(digest.clone()).await?;
+            follower.conduct(Approvals::LeftToOthers).await?
         }
         Rollout::Resume { retry, skip, .. } => {
-            let failed = [(*retry, FailedClusters::Retry), (*skip, FailedClusters::Skip)].into_iter().find(|it| it.0);
-            it.resume(failed.unwrap_or_default().1).await?;
-            it.conduct(Some(false)).await?
+            let failed = if *retry {
+                FailedClusters::Retry
+            } else if *skip {
+                FailedClusters::Skip
+            } else {
+                FailedClusters::Unspecified
+            };
+            follower.resume(failed).await?;
+            follower.conduct(Approvals::Ask(Stdin::Free)).await?
         }
         Rollout::Abort { keep, reason, .. } => {
-            it.abort(reason.clone().unwrap_or_default(), *keep).await?;
-            let exit = it.conduct(None).await?;
-            let is_back = it.view.clusters.iter().all(|it| it.state() != State::NotRolledBack);
-            if it.view.info.state() == RolloutState::Aborted && (is_back || *keep) { Exit::Done } else { exit }
+            follower.abort(reason.clone().unwrap_or_default(), *keep).await?;
+            let exit = follower.conduct(Approvals::LeftToOthers).await?;
+            let view = &follower.view;
+            let is_back = view.clusters.iter().all(|cluster| cluster.state() != State::NotRolledBack);
+            if view.info.state() == RolloutState::Aborted && (is_back || *keep) { Exit::Done } else { exit }
         }
     };
-    it.conclude().await;
+    follower.conclude().await;
     Ok(exit)
+}
+
+/// Shows the events of the rollout from the first one on. An interrupt only stops watching.
+async fn watch(follower: &mut Follower<'_>, is_done: fn(&View) -> bool) -> Result<Exit, Error> {
+    if follower.view.is_unattended {
+        follower.screen.say("no executor works on the rollout at the moment; if its command was killed, resume it");
+    }
+    follower.view = View::before_events(&follower.id());
+    let Some(watched) = follower.stop.run_until_cancelled(follower.watch(is_done)).await else {
+        return Ok(Exit::Interrupted);
+    };
+    watched?;
+    Ok(follower.view.exit())
 }

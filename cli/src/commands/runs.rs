@@ -7,18 +7,17 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use switchyard_proto::v1::{CancelRunRequest, ExecuteResponse, PlanStep};
+use switchyard_proto::v1::{CancelRunRequest, ExecuteResponse};
 use tempfile::NamedTempFile;
 use tokio_util::sync::CancellationToken;
 
-use super::interruptible;
 use crate::{
     args::{Filters, Output, RunOutput},
-    changes::Changes,
     connect::Executor,
     error::{Error, Exit},
-    events::Events,
     history,
+    interrupt::interruptible,
+    model::{changes::Changes, run::Run, wording},
     render::{self, Live, Screen, json},
     report,
     run::{self, Source},
@@ -34,7 +33,7 @@ impl ReportFile {
     /// Fails before the run if the file cannot be written.
     pub(super) fn prepare(path: &Path) -> Result<Self, Error> {
         let unusable = |why: &dyn std::fmt::Display| Error::Usage(format!("--report {}: {why}", path.display()));
-        // Renaming would replace a device, and a slip would replace a design.
+        // The page is renamed into place, which would also replace a device such as /dev/null, or a design that was named by mistake.
         if path.exists() && !(path.is_file() && path.extension().is_some_and(|it| it == "html" || it == "htm")) {
             return Err(unusable(&"it exists, and is not an .html file"));
         }
@@ -56,13 +55,8 @@ impl ReportFile {
         [Ok(self)].into_iter().chain(further).collect()
     }
 
-    pub(super) fn write(
-        self,
-        steps: &[PlanStep],
-        preview: &[ExecuteResponse],
-        events: &[ExecuteResponse],
-    ) -> Result<(), Error> {
-        self.write_page(report::html(steps, preview, events))
+    pub(super) fn write(self, run: &Run<'_>, preview: &Run<'_>) -> Result<(), Error> {
+        self.write_page(report::page(run, preview))
     }
 
     pub(super) fn write_page(self, page: Result<String, askama::Error>) -> Result<(), Error> {
@@ -81,12 +75,16 @@ pub(super) async fn list(
     screen: &Screen,
 ) -> Result<Exit, Error> {
     let (runs, has_more) = history::list(executor, filters).await?;
-    match (output.is_json(), runs.is_empty()) {
-        (true, _) => runs.iter().for_each(|run| screen.result(&json::line("run", run))),
-        (false, true) => screen.note("no runs"),
-        (false, false) => screen.result(&render::runs(&runs)),
+    if output.is_json() {
+        for run in &runs {
+            screen.result(&json::line("run", run));
+        }
+    } else if runs.is_empty() {
+        screen.note("no runs");
+    } else {
+        screen.result(&render::runs(&runs));
     }
-    if let Some(last) = runs.last().filter(|_| has_more) {
+    if has_more && let Some(last) = runs.last() {
         screen.note(&render::remark(&format!("there are older runs; --max shows more, or --before {}", last.run_id)));
     }
     Ok(Exit::Done)
@@ -106,7 +104,8 @@ pub(super) async fn report(
     if run.finished.is_none() {
         screen.note("the run is in progress; waiting for its end");
     }
-    file.write(&[], &[], &events(executor, run.run_id, screen, stop).await?)?;
+    let events = events(executor, run.run_id, screen, stop).await?;
+    file.write(&Run::read(&[], &events), &Run::default())?;
     screen.result(&render::remark(&path.display().to_string()));
     Ok(Exit::Done)
 }
@@ -125,7 +124,9 @@ pub(super) async fn events(
 ) -> Result<Vec<ExecuteResponse>, Error> {
     let mut events = Vec::new();
     run::follow(executor, Source::Watch { run_id }, (screen, stop), |event| events.push(event)).await?;
-    events.iter_mut().filter_map(|it| it.event.as_mut()).for_each(crate::wording::reword);
+    for event in events.iter_mut().filter_map(|response| response.event.as_mut()) {
+        wording::reword(event);
+    }
     Ok(events)
 }
 
@@ -142,10 +143,12 @@ pub(super) async fn watch(
     let mut live = Live::new(&[], screen).format(output.format).diffs(true);
     run::follow(executor, Source::Watch { run_id }, (screen, stop), |event| live.show(event)).await?;
     let events = live.finish();
-    let compares = Events(&events).started().is_some_and(|it| it.comparison);
-    render::conclude(screen, output.format, &[], &events);
-    report.map(|report| report.write(&[], &[], &events)).transpose()?;
-    Ok(if compares { Changes::new(&[], Events(&events)).exit() } else { Events(&events).exit(false) })
+    let run = Run::read(&[], &events);
+    render::conclude(screen, output.format, &run);
+    if let Some(report) = report {
+        report.write(&run, &Run::default())?;
+    }
+    Ok(if run.started.comparison { Changes::of(&run).exit() } else { run.exit(false) })
 }
 
 pub(super) async fn cancel(

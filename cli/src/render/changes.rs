@@ -7,10 +7,11 @@ use super::{
     summary::warnings,
     text::{ALARM, BAD, FAINT, GOOD, PLAIN, STRONG, WARY, escape, paint, paragraph, some_of},
 };
-use crate::{
+use crate::model::{
     changes::{Action, Changes, Entry},
-    events::{Events, Labels, with_instance},
     lines::{self, Sign},
+    names::deployment_name,
+    run::Run,
 };
 
 /// Number of clusters that are named in a line.
@@ -18,22 +19,32 @@ pub(super) const CLUSTERS: usize = 8;
 
 /// Returns what a dry run or a comparison has found. What is equal on several clusters is shown once.
 pub fn changes(steps: &[PlanStep], events: &[ExecuteResponse]) -> String {
-    listed(&Changes::new(steps, Events(events)), steps, Events(events))
+    changes_of(&Run::read(steps, events))
+}
+
+pub(crate) fn changes_of(run: &Run<'_>) -> String {
+    listed(&Changes::of(run), run)
 }
 
 /// Returns what a dry run on one cluster has found, for all these clusters.
-pub(super) fn changes_on(clusters: &[String], events: &[ExecuteResponse]) -> String {
-    let mut changes = Changes::new(&[], Events(events));
-    // The heading names the clusters, and the counts are those of one.
-    changes.0.iter_mut().for_each(|it| it.clusters = vec![String::new()]);
-    let lines = listed(&changes, &[], Events(events));
-    format!("{}\n{lines}\n\n", paint(STRONG, &format!("On {}:", some_of(clusters, CLUSTERS))))
+pub(super) fn changes_on(clusters: &[String], dry_run: &Run<'_>) -> String {
+    let mut changes = Changes::of(dry_run);
+    // The heading names the clusters, and the counts are those of one cluster.
+    for entry in &mut changes.0 {
+        entry.clusters = vec![String::new()];
+    }
+    let heading = paint(STRONG, &format!("On {}:", some_of(clusters, CLUSTERS)));
+    format!("{heading}\n{}\n\n", listed(&changes, dry_run))
 }
 
-fn listed(changes: &Changes, steps: &[PlanStep], events: Events<'_>) -> String {
-    let mut lines = warnings(events, &Labels::new(steps).with(events));
-    changes.0.iter().filter(|entry| entry.action != Action::Unchanged).for_each(|it| entry(it, &mut lines));
-    lines.extend((!lines.is_empty()).then(String::new));
+fn listed(changes: &Changes, run: &Run<'_>) -> String {
+    let mut lines = warnings(run);
+    for changed in changes.0.iter().filter(|entry| entry.action != Action::Unchanged) {
+        entry(changed, &mut lines);
+    }
+    if !lines.is_empty() {
+        lines.push(String::new());
+    }
     lines.push(counts(changes));
     lines.join("\n")
 }
@@ -53,8 +64,7 @@ pub(super) fn counts(changes: &Changes) -> String {
 
 pub(crate) fn question(header: &PlanHeader) -> String {
     let (verb, to) = if header.operation() == Operation::Undeploy { ("Undeploy", "from") } else { ("Deploy", "to") };
-    let design = header.design.clone().unwrap_or_default();
-    let name = with_instance(if design.name.is_empty() { &design.id } else { &design.name }, &header.instance);
+    let name = deployment_name(header.design.as_ref(), &header.instance);
     paint(STRONG, &format!("{verb} {name} {to} {}?", some_of(&header.clusters, CLUSTERS)))
 }
 
@@ -77,10 +87,12 @@ pub(super) fn look(action: Action) -> (Style, &'static str, &'static str) {
 fn entry(entry: &Entry, lines: &mut Vec<String>) {
     let (style, start, _) = look(entry.action);
     let label = paint(if entry.action >= Action::Recreate { ALARM } else { STRONG }, &entry.label);
-    let clusters = Some(some_of(&entry.clusters, CLUSTERS))
-        .filter(|it| !it.is_empty())
-        .map(|it| format!("  {}", paint(FAINT, &it)));
-    lines.push(format!("{} {label}{}", paint(style, start), clusters.unwrap_or_default()));
+    let mut line = format!("{} {label}", paint(style, start));
+    let clusters = some_of(&entry.clusters, CLUSTERS);
+    if !clusters.is_empty() {
+        line += &format!("  {}", paint(FAINT, &clusters));
+    }
+    lines.push(line);
     if !entry.note.is_empty() {
         lines.push(paragraph("    ", &entry.note, ""));
     }
@@ -90,7 +102,9 @@ fn entry(entry: &Entry, lines: &mut Vec<String>) {
 /// Returns the lines for the fields of an object, and for the number of those that are left out.
 pub(super) fn fields(fields: &[FieldDiff], left_out: u32) -> Vec<String> {
     let mut lines = Vec::new();
-    fields.iter().for_each(|it| field(it, &mut lines));
+    for diff in fields {
+        field(diff, &mut lines);
+    }
     lines.extend((left_out > 0).then(|| format!("    {left_out} more changed fields are not shown")));
     lines
 }
@@ -105,15 +119,22 @@ fn field(field: &FieldDiff, shown: &mut Vec<String>) {
     let FieldDiff { path, before, after, item, .. } = field;
     let remarks = Some(item.clone()).filter(|it| !it.is_empty()).into_iter().chain(written_by(field));
     let remarks: String = remarks.map(|it| paint(FAINT, &format!("  ({it})"))).collect();
-    let values = match (before.as_str(), after.as_str()) {
-        _ if !lines::is_short(field) => String::new(),
-        _ if before == after => paint(WARY, &format!(" {}", lines::SECRET)),
-        ("", after) => paint(GOOD, &format!(" + {after}")),
-        (before, "") => paint(BAD, &format!(" - {before}")),
-        _ => format!(" {} → {}", paint(BAD, before), paint(GOOD, after)),
+    let values = if !lines::is_short(field) {
+        String::new()
+    } else if before == after {
+        paint(WARY, &format!(" {}", lines::SECRET))
+    } else if before.is_empty() {
+        paint(GOOD, &format!(" + {after}"))
+    } else if after.is_empty() {
+        paint(BAD, &format!(" - {before}"))
+    } else {
+        format!(" {} → {}", paint(BAD, before), paint(GOOD, after))
     };
     shown.push(format!("    {}:{values}{remarks}", escape(path)));
-    for (sign, text) in lines::of(field).into_iter().filter(|_| values.is_empty()) {
+    if lines::is_short(field) {
+        return;
+    }
+    for (sign, text) in lines::of(field) {
         let (style, start) = match sign {
             Sign::Removed => (BAD, "- "),
             Sign::Added => (GOOD, "+ "),

@@ -10,10 +10,13 @@ use switchyard_proto::v1::{
 
 use super::{
     findings::caution,
-    tables::{table, time},
+    tables::table,
     text::{BAD, FAINT, GOOD, PLAIN, STRONG, WARY, escape, paint, paragraph},
 };
-use crate::{deployments::name, events::object_label, wording::with_flags};
+use crate::model::{
+    names::{object_label, recorded_name, time},
+    wording::with_flags,
+};
 
 /// Returns a row for each deployment, and for each cluster that cannot be read.
 pub(crate) fn deployments(responses: &[ListDeploymentsResponse]) -> String {
@@ -23,7 +26,7 @@ pub(crate) fn deployments(responses: &[ListDeploymentsResponse]) -> String {
         };
         let revision = if found.revision == 0 { String::new() } else { found.revision.to_string() };
         let Deployment { namespace, version, caller, .. } = found.clone();
-        [it.cluster.clone(), namespace, name(found), version, revision, state(found), time(found.time), caller]
+        [it.cluster.clone(), namespace, recorded_name(found), version, revision, state(found), time(found.time), caller]
     });
     let head = ["cluster", "namespace", "name", "version", "revision", "state", "updated", "by"];
     let errors = responses.iter().filter(|it| !it.error.is_empty()).map(|it| unread(&it.cluster, &it.error));
@@ -149,8 +152,8 @@ fn change(ForeignChange { owner, fields, fields_left_out }: &ForeignChange) -> S
 
 fn title(deployment: &Deployment, cluster: &str) -> String {
     match deployment.namespace.as_str() {
-        "" => format!("{} on {cluster}", name(deployment)),
-        namespace => format!("{} in namespace {namespace} on {cluster}", name(deployment)),
+        "" => format!("{} on {cluster}", recorded_name(deployment)),
+        namespace => format!("{} in namespace {namespace} on {cluster}", recorded_name(deployment)),
     }
 }
 

@@ -7,7 +7,7 @@ use switchyard_proto::v1::{File, PlanHeader, Position, Problem, Warning};
 use tonic::Status;
 
 use super::text::{ALARM, GOOD, WARY, escape, is_unsafe, paint, paragraph};
-use crate::{error::Error, wording::with_flags};
+use crate::{error::Error, model::wording::with_flags};
 
 pub(crate) fn problem(problem: &Problem, files: &[File]) -> String {
     let hint = match &problem.message {
@@ -21,8 +21,10 @@ pub(crate) fn problem(problem: &Problem, files: &[File]) -> String {
 
 pub(crate) fn warning(warning: &Warning, files: &[File]) -> String {
     // The message ends with the position, for clients that show nothing else.
-    let bare = warning.message.rsplit_once(" (at ").filter(|_| !warning.at.is_empty());
-    let message = bare.map_or(warning.message.as_str(), |(bare, _)| bare);
+    let message = match warning.message.rsplit_once(" (at ") {
+        Some((without_position, _)) if !warning.at.is_empty() => without_position,
+        _ => &warning.message,
+    };
     finding(
         Level::WARNING,
         [&warning.code, message, &warning.field, ""],
@@ -62,7 +64,10 @@ pub(crate) fn error(error: &Error) -> String {
         }
         _ => paragraph(&start, &error.to_string(), ""),
     };
-    error.hint().into_iter().fold(text, |text, hint| format!("{text}\n{}", paragraph("help: ", hint, "")))
+    match error.hint() {
+        Some(hint) => format!("{text}\n{}", paragraph("help: ", hint, "")),
+        None => text,
+    }
 }
 
 /// Returns the message of a refusal, and below it each violation that the message does not have.
@@ -71,12 +76,15 @@ pub fn refusal(status: &Status) -> String {
 }
 
 fn violated(status: &Status) -> String {
-    let new =
-        crate::error::violations(status).into_iter().filter(|(_, description)| !status.message().contains(description));
-    new.fold(status.message().to_owned(), |text, (what, why)| match why.starts_with(&format!("cluster {what}: ")) {
-        true => format!("{text}\n{why}"),
-        false => format!("{text}\n{what}: {why}"),
-    })
+    let mut text = status.message().to_owned();
+    for (what, why) in crate::error::violations(status) {
+        if status.message().contains(&why) {
+            continue;
+        }
+        let names_subject = why.starts_with(&format!("cluster {what}: "));
+        text += &if names_subject { format!("\n{why}") } else { format!("\n{what}: {why}") };
+    }
+    text
 }
 
 fn finding(

@@ -15,8 +15,11 @@ use super::{
 };
 use crate::{
     args::Format,
-    events::{Labels, hook_event, is_skipped, object_label, target_name},
-    wording,
+    model::{
+        names::{Labels, object_label, target_name},
+        states::{hook_event, is_skipped},
+        wording,
+    },
 };
 
 /// Number of waiting steps that are listed below the progress bar.
@@ -97,7 +100,9 @@ impl<'a> Live<'a> {
             Event::StepStarted(started) => _ = self.running.insert(started.step_id.clone(), BTreeMap::new()),
             Event::StepProgress(progress) => self.progress(progress),
             Event::TargetResult(result) => {
-                self.running.get_mut(&result.step_id).map(|targets| targets.remove(target_name(result)));
+                if let Some(targets) = self.running.get_mut(&result.step_id) {
+                    targets.remove(target_name(result));
+                }
                 self.target(result, self.word(result));
                 if self.shows_diffs {
                     changes::fields(&result.diff, result.diff_left_out).iter().for_each(|line| self.print(line));
@@ -127,7 +132,7 @@ impl<'a> Live<'a> {
             self.screen
                 .note(&paint(FAINT, &format!("run {} on {}", started.run_id, super::text::some_of(&clusters, 4))));
         }
-        // Not earlier, since a login plugin may use the terminal until now.
+        // The progress bar begins no earlier, since a login plugin may use the terminal until the run has started.
         self.bar = self.screen.begin_progress(started.step_count.into());
     }
 
@@ -192,7 +197,9 @@ impl<'a> Live<'a> {
         if !result.rolled_back.is_empty() {
             return;
         }
-        self.bar.iter().for_each(|bar| bar.inc(1));
+        if let Some(bar) = &self.bar {
+            bar.inc(1);
+        }
         for chart in result.prerequisites.iter().filter(|it| it.change() != Change::Unchanged) {
             let label = format!("chart {}", chart.chart.as_ref().map_or("", |it| &it.url));
             self.line(word(chart.outcome(), chart.change(), None), &label, &paint(FAINT, &chart.cluster));

@@ -4,7 +4,7 @@
 
 use std::cmp::Reverse;
 
-use switchyard_proto::v1::{ExecuteResponse, Operation, PlanStep};
+use switchyard_proto::v1::Operation;
 
 use super::{
     changes::{CLUSTERS, counts, look, written_by},
@@ -12,20 +12,21 @@ use super::{
     summary,
     text::{escape, some_of},
 };
-use crate::{
+use crate::model::{
     changes::{Action, Changes, Entry},
-    events::{Events, Labels},
     lines::{self, Sign},
+    names::design_name,
+    run::Run,
 };
 
 /// Maximum size of the text, in bytes. A comment on GitHub has at most 65,536 characters.
 const MOST: usize = 60_000;
 
 /// Returns what a run has changed, or what a dry run or a comparison has found.
-pub(crate) fn markdown(steps: &[PlanStep], events: &[ExecuteResponse]) -> String {
-    let events = Events(events);
-    let (labels, started) = (Labels::new(steps).with(events), events.started().cloned().unwrap_or_default());
-    let (changes, is_done) = (Changes::new(steps, events), !started.dry_run && !started.comparison);
+pub(crate) fn markdown(run: &Run<'_>) -> String {
+    let started = &run.started;
+    let changes = Changes::of(run);
+    let is_done = !run.changes_nothing();
     let verb = match started.operation() {
         _ if started.comparison => "Diff of",
         _ if started.dry_run => "Dry run of",
@@ -33,16 +34,13 @@ pub(crate) fn markdown(steps: &[PlanStep], events: &[ExecuteResponse]) -> String
         Operation::Test => "Test of",
         Operation::Deploy | Operation::Unspecified => "Deploy of",
     };
-    let design = started.design.clone().unwrap_or_default();
     let clusters: Vec<_> = started.clusters.iter().map(|it| &it.name).collect();
-    let name = code(if design.name.is_empty() { &design.id } else { &design.name });
+    let name = code(design_name(started.design.as_ref()));
     let mut page = Page(format!("### {verb} {name} on {}\n", code(&some_of(&clusters, CLUSTERS))));
-    let (result, findings) = match is_done {
-        true => (
-            summary::verdict(events),
-            [summary::findings(events, &labels), components(steps, events, &labels)].concat(),
-        ),
-        false => (counts(&changes), summary::warnings(events, &labels)),
+    let (result, findings) = if is_done {
+        (summary::verdict(run), [summary::findings(run), components(run)].concat())
+    } else {
+        (counts(&changes), summary::warnings(run))
     };
     page.block("text", &[result].into_iter().chain(findings).map(|it| plain(&it)).collect::<Vec<_>>(), MOST / 4);
 
@@ -81,8 +79,12 @@ impl Page {
     /// Adds as many of the lines as fit into `most` bytes and the page, in a code block.
     fn block(&mut self, language: &str, lines: &[String], most: usize) {
         let mut room = most.min(MOST.saturating_sub(self.0.len()));
-        let fitting =
-            lines.iter().take_while(|line| room.checked_sub(line.len() + 1).map(|left| room = left).is_some()).count();
+        let mut fitting = 0;
+        for line in lines {
+            let Some(left) = room.checked_sub(line.len() + 1) else { break };
+            room = left;
+            fitting += 1;
+        }
         let text = lines[..fitting].join("\n");
         if fitting > 0 {
             let fence = "`".repeat(longest_run(&text).max(2) + 1);
@@ -146,7 +148,7 @@ mod tests {
     use switchyard_proto::v1::{self, execute_response::Event};
 
     use super::*;
-    use crate::events::tests::response;
+    use crate::model::run::tests::response;
 
     fn page(objects: usize, value: &str) -> String {
         let started = v1::RunStarted { dry_run: true, ..Default::default() };
@@ -158,7 +160,7 @@ mod tests {
             ..Default::default()
         };
         let events = [Event::RunStarted(started)].into_iter().chain((0..objects).map(result).map(Event::TargetResult));
-        markdown(&[], &events.map(response).collect::<Vec<_>>())
+        markdown(&Run::read(&[], &events.map(response).collect::<Vec<_>>()))
     }
 
     #[test]

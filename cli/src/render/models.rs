@@ -3,14 +3,14 @@
 use std::collections::{BTreeSet, HashMap};
 
 use switchyard_proto::v1::{
-    ListModelsResponse, ModelSource, Outcome, PlanStep, StepResult, plan_step::Route, target_result::Target,
+    ListModelsResponse, ModelSource, Outcome, StepResult, plan_step::Route, target_result::Target,
 };
 
 use super::{
     tables::table,
     text::{some_of, words},
 };
-use crate::events::{Events, Labels, target_name};
+use crate::model::{names::target_name, run::Run};
 
 /// Number of names in one cell.
 const IN_CELL: usize = 3;
@@ -70,12 +70,13 @@ fn deployer(entry: &ListModelsResponse) -> String {
 }
 
 /// Returns the lines of a table with model and targets of each component; none unless the run is that of a design.
-pub(super) fn components(steps: &[PlanStep], events: Events<'_>, labels: &Labels) -> Vec<String> {
-    if !events.is_of_design() {
+pub(super) fn components(run: &Run<'_>) -> Vec<String> {
+    if !run.is_of_design() {
         return Vec::new();
     }
-    let routes: HashMap<_, _> = steps.iter().filter_map(|it| Some((&it.id, it.route.as_ref()?))).collect();
-    let mut results = events.steps();
+    let labels = &run.labels;
+    let routes: HashMap<_, _> = run.plan.iter().filter_map(|it| Some((&it.id, it.route.as_ref()?))).collect();
+    let mut results = run.steps.clone();
     results.sort_by_key(|it| (it.outcome() == Outcome::Succeeded, labels.of(&it.step_id)));
     let rows = results.iter().take(ROWS).flat_map(|result| {
         let model = result.component.as_ref().map(|it| it.model.clone()).unwrap_or_default();

@@ -3,22 +3,28 @@
 use anstyle::{AnsiColor, Style};
 use indicatif::{ProgressBar, ProgressStyle};
 use switchyard_proto::v1::{
-    self, OnStageFailure, RolloutCluster, RolloutClusterState as State, RolloutState, StageState,
-    watch_rollout_response::Event,
+    self, RolloutCluster, RolloutClusterState as State, RolloutState, StageState, watch_rollout_response::Event,
 };
 
 use super::{
     Screen, caution,
     changes::changes_on,
     json, markdown,
-    tables::{table, time},
+    tables::table,
     text::{BAD, FAINT, GOOD, STRONG, WARY, escape, paint, paragraph, some_of},
 };
 use crate::{
     args::Format,
-    changes::without_cluster,
-    rollout::view::{self, Label, Tone, View, cluster_label, grouped, rollout_label},
-    wording::with_flags,
+    model::{
+        changes::without_cluster,
+        names::time,
+        rollout::{
+            Badge, View, cluster_badge, grouped, on_failure, rollout_badge, rules, seconds, stage_name, subject,
+        },
+        run::Run,
+        states::Tone,
+        wording::with_flags,
+    },
 };
 
 /// Number of clusters that a line names, and of different causes that are shown.
@@ -33,6 +39,13 @@ pub struct LiveRollout<'a> {
     format: Format,
     view: View,
     bar: Option<ProgressBar>,
+}
+
+/// An event that deserves a line.
+struct News {
+    subject: String,
+    badge: Badge,
+    detail: String,
 }
 
 impl<'a> LiveRollout<'a> {
@@ -51,13 +64,15 @@ impl<'a> LiveRollout<'a> {
 
     /// Shows the next event.
     pub fn show(&mut self, event: &v1::WatchRolloutResponse) {
-        match (self.format, self.line(event)) {
-            (Format::Json, _) => self.screen.result(&json::object(event)),
-            (_, Some(line)) => self.screen.note(&line),
-            _ => {}
+        if self.format == Format::Json {
+            self.screen.result(&json::object(event));
+        } else if let Some(line) = self.line(event) {
+            self.screen.note(&line);
         }
         self.view.take(event.clone());
-        if let Some(bar) = self.bar.as_ref().filter(|_| self.view.info.started.is_some()) {
+        if self.view.info.started.is_some()
+            && let Some(bar) = &self.bar
+        {
             bar.set_message(stages(&self.view));
         }
     }
@@ -68,30 +83,45 @@ impl<'a> LiveRollout<'a> {
     }
 
     fn line(&self, event: &v1::WatchRolloutResponse) -> Option<String> {
-        let at = paint(FAINT, time(event.time).get(11..19).unwrap_or_default());
-        let (what, label, detail) = match event.event.as_ref()? {
-            Event::Cluster(it) => {
-                let (label, before) = (cluster_label(it), self.view.cluster(&it.name));
-                let has_news = before.is_none_or(|before| before.cause != it.cause) && !it.cause.is_empty();
-                let is_quiet = self.bar.is_some() || label.0 == Tone::Idle || it.state() == State::Checking;
-                let is_shown = has_news || (!is_quiet && before.map(cluster_label).as_ref() != Some(&label));
-                is_shown.then(|| {
-                    (format!("  {}", it.name), label, if has_news { with_flags(&it.cause) } else { String::new() })
-                })?
-            }
-            Event::Stage(it) => {
-                let before = self.view.stages.iter().find(|before| view::name(before) == view::name(it))?;
-                let label = (it.state() == StageState::Running && before.state != it.state)
-                    .then(|| (Tone::Info, "begins".into()))?;
-                (format!("stage {}", view::name(it)), label, String::new())
-            }
-            Event::Rollout(it) => {
-                let is_new = it.state != self.view.info.state && it.state() != RolloutState::Running && it.busy;
-                is_new.then(|| (format!("rollout {}", it.rollout_id), rollout_label(it), it.message.clone()))?
-            }
+        let News { subject, badge, detail } = match event.event.as_ref()? {
+            Event::Cluster(cluster) => self.news_of_cluster(cluster)?,
+            Event::Stage(stage) => self.news_of_stage(stage)?,
+            Event::Rollout(info) => self.news_of_rollout(info)?,
         };
-        let start = format!("{at} {} {}", escape(&what), painted(&label));
+        let time_of_day = paint(FAINT, time(event.time).get(11..19).unwrap_or_default());
+        let start = format!("{time_of_day} {} {}", escape(&subject), painted(&badge));
         Some(if detail.is_empty() { start } else { paragraph(&format!("{start}: "), &detail, "") })
+    }
+
+    /// A new cause always gets a line. A new state gets one only if no table shows it.
+    fn news_of_cluster(&self, cluster: &RolloutCluster) -> Option<News> {
+        let before = self.view.cluster(&cluster.name);
+        let badge = cluster_badge(cluster);
+        let subject = format!("  {}", cluster.name);
+        if !cluster.cause.is_empty() && before.is_none_or(|before| before.cause != cluster.cause) {
+            return Some(News { subject, badge, detail: with_flags(&cluster.cause) });
+        }
+        let is_quiet = self.bar.is_some() || badge.tone == Tone::Idle || cluster.state() == State::Checking;
+        let is_known = before.is_some_and(|before| cluster_badge(before) == badge);
+        if is_quiet || is_known { None } else { Some(News { subject, badge, detail: String::new() }) }
+    }
+
+    fn news_of_stage(&self, stage: &v1::RolloutStage) -> Option<News> {
+        let before = self.view.stages.iter().find(|before| stage_name(before) == stage_name(stage))?;
+        if stage.state() != StageState::Running || before.state == stage.state {
+            return None;
+        }
+        let subject = format!("stage {}", stage_name(stage));
+        Some(News { subject, badge: Badge::new(Tone::Info, "begins"), detail: String::new() })
+    }
+
+    /// A rollout at rest gets no line, since its conclusion follows.
+    fn news_of_rollout(&self, info: &v1::RolloutInfo) -> Option<News> {
+        if info.state == self.view.info.state || info.state() == RolloutState::Running || !info.busy {
+            return None;
+        }
+        let subject = format!("rollout {}", info.rollout_id);
+        Some(News { subject, badge: rollout_badge(info), detail: info.message.clone() })
     }
 }
 
@@ -101,9 +131,16 @@ impl Drop for LiveRollout<'_> {
     }
 }
 
-fn painted((tone, text): &Label) -> String {
+fn painted(badge: &Badge) -> String {
     const BUSY: Style = AnsiColor::Cyan.on_default();
-    paint([BAD, WARY, BUSY, GOOD, FAINT][*tone as usize], text)
+    let style = match badge.tone {
+        Tone::Bad => BAD,
+        Tone::Warn => WARY,
+        Tone::Info => BUSY,
+        Tone::Good => GOOD,
+        Tone::Idle => FAINT,
+    };
+    paint(style, &badge.text)
 }
 
 fn names(clusters: &[&RolloutCluster]) -> Vec<String> {
@@ -114,20 +151,24 @@ fn names(clusters: &[&RolloutCluster]) -> Vec<String> {
 fn stages(view: &View) -> String {
     let mut lines = Vec::new();
     for stage in &view.stages {
-        let (members, settings) = (view.members(stage), stage.settings.clone().unwrap_or_default());
-        let by = Some(&stage.approved_by)
-            .filter(|it| !it.is_empty())
-            .map(|by| format!("; approved by {by}"))
-            .unwrap_or_default();
-        let rules = Some(view::rules(&settings, members.len())).filter(|it| !it.is_empty());
-        let rules = rules.map(|it| paint(FAINT, &format!("  ({it}{by})"))).unwrap_or_default();
-        lines.push(format!("{}  {}{rules}", paint(STRONG, &settings.name), painted(&view.stage_label(stage))));
-        for ((tone, text), clusters) in grouped(members, |it| Some(cluster_label(it))) {
-            let soaked =
-                clusters.iter().filter(|it| it.state() == State::Soaking).map(|it| it.soaked.unwrap_or_default());
-            let soaked = soaked.min_by_key(|it| it.seconds).map(|it| format!(", {} done", view::seconds(Some(it))));
-            let label = format!("{:5} {:23}", clusters.len(), text + &soaked.unwrap_or_default());
-            lines.push(format!("{} {}", painted(&(tone, label)), escape(&some_of(&names(&clusters), NAMED))));
+        let members = view.members(stage);
+        let mut heading = format!("{}  {}", paint(STRONG, stage_name(stage)), painted(&view.stage_badge(stage)));
+        let mut settings = rules(&stage.settings.clone().unwrap_or_default(), members.len());
+        if !settings.is_empty() {
+            if !stage.approved_by.is_empty() {
+                settings += &format!("; approved by {}", stage.approved_by);
+            }
+            heading += &paint(FAINT, &format!("  ({settings})"));
+        }
+        lines.push(heading);
+        for (Badge { tone, mut text }, clusters) in grouped(members, |cluster| Some(cluster_badge(cluster))) {
+            let soaking = clusters.iter().filter(|cluster| cluster.state() == State::Soaking);
+            let soaked = soaking.map(|cluster| cluster.soaked.unwrap_or_default());
+            if let Some(least) = soaked.min_by_key(|soaked| soaked.seconds) {
+                text += &format!(", {} done", seconds(Some(least)));
+            }
+            let count = Badge::new(tone, format!("{:5} {text:23}", clusters.len()));
+            lines.push(format!("{} {}", painted(&count), escape(&some_of(&names(&clusters), NAMED))));
         }
     }
     lines.join("\n")
@@ -135,74 +176,71 @@ fn stages(view: &View) -> String {
 
 /// Returns the stages, and what has gone wrong on their clusters.
 pub(crate) fn overview(view: &View) -> String {
-    let mut lines = Vec::from_iter(view.without_stage().map(|it| caution(&it)));
-    for (warning, clusters) in grouped(&view.clusters, |it| Some(&it.warning).filter(|it| !it.is_empty())) {
+    let mut lines = Vec::new();
+    if let Some(warning) = view.without_stage() {
+        lines.push(caution(&warning));
+    }
+    let unless_empty = |text: String| if text.is_empty() { None } else { Some(text) };
+    for (warning, clusters) in grouped(&view.clusters, |cluster| unless_empty(cluster.warning.clone())) {
         lines.push(caution(&format!("on {}, {warning}", some_of(&names(&clusters), NAMED))));
     }
-    let causes = grouped(&view.clusters, |it| Some(without_cluster(&it.cause, &it.name)).filter(|it| !it.is_empty()));
+    let causes = grouped(&view.clusters, |cluster| unless_empty(without_cluster(&cluster.cause, &cluster.name)));
     for (cause, clusters) in causes.iter().take(CAUSES) {
-        let run = clusters[0]
-            .runs
-            .last()
-            .map(|it| paint(FAINT, &format!(" (last run {:.8})", it.run_id)))
-            .unwrap_or_default();
-        lines.push(paragraph(
-            &format!("{}: ", paint(BAD, &some_of(&names(clusters), NAMED))),
-            &with_flags(cause),
-            &run,
-        ));
+        let start = format!("{}: ", paint(BAD, &some_of(&names(clusters), NAMED)));
+        let last_run = clusters[0].runs.last().map(|run| paint(FAINT, &format!(" (last run {:.8})", run.run_id)));
+        lines.push(paragraph(&start, &with_flags(cause), &last_run.unwrap_or_default()));
     }
-    lines.extend(
-        (causes.len() > CAUSES)
-            .then(|| format!("`switchyard rollout report` has {} further causes", causes.len() - CAUSES)),
-    );
+    if causes.len() > CAUSES {
+        lines.push(format!("`switchyard rollout report` has {} further causes", causes.len() - CAUSES));
+    }
     [stages(view), lines.join("\n")].join("\n\n").trim_end().to_owned()
 }
 
 fn status(view: &View) -> String {
     let info = &view.info;
-    let start = format!(
-        "{}: {}",
-        paint(STRONG, &format!("rollout {} of {}", info.rollout_id, view::subject(info))),
-        painted(&rollout_label(info))
-    );
-    let mut lines = vec![overview(view), String::new(), start];
-    lines.extend((!info.message.is_empty()).then(|| paragraph("  ", &info.message, "")));
-    let command =
-        |verb: &str, flags: &str| escape(&format!("    switchyard rollout {verb} {:.8}{flags}", info.rollout_id));
-    match (info.state(), view.awaited()) {
-        _ if view.is_unattended => {
-            lines.extend([
-                "  no executor works on it at the moment. If its command was killed, go on with:".into(),
-                command("resume", ""),
-            ]);
-        }
-        (RolloutState::Paused, _) => {
-            let ways = if view.has_failed() { &[" --retry", " --skip"][..] } else { &[""] };
-            lines.push("  go on with one of:".into());
-            lines.extend(ways.iter().map(|flags| command("resume", flags)).chain([command("abort", "")]));
-        }
-        (_, Some(stage)) => lines.extend([
-            escape(&format!("  approve the diffs of stage {} with:", view::name(stage))),
-            command("approve", &format!(" --digest {}", stage.digest)),
-        ]),
-        _ if view.has_ended() && view.clusters.iter().any(|it| it.state() == State::NotRolledBack) => lines.push(
-            "  where changes remain, `switchyard rollback` deploys the former revision, and `switchyard undeploy` removes a first one".into(),
-        ),
-        _ => {}
+    let title = paint(STRONG, &format!("rollout {} of {}", info.rollout_id, subject(info)));
+    let mut lines = vec![overview(view), String::new(), format!("{title}: {}", painted(&rollout_badge(info)))];
+    if !info.message.is_empty() {
+        lines.push(paragraph("  ", &info.message, ""));
     }
+    lines.extend(next_steps(view));
     lines.join("\n")
 }
 
+/// Returns the lines that say what a person can do now.
+fn next_steps(view: &View) -> Vec<String> {
+    let command =
+        |verb: &str, flags: &str| escape(&format!("    switchyard rollout {verb} {:.8}{flags}", view.info.rollout_id));
+    let is_paused = view.info.state() == RolloutState::Paused;
+    if view.is_unattended {
+        let advice = "  no executor works on it at the moment. If its command was killed, go on with:";
+        vec![advice.into(), command("resume", "")]
+    } else if is_paused && view.has_failed() {
+        let advice = "  go on with one of:";
+        vec![advice.into(), command("resume", " --retry"), command("resume", " --skip"), command("abort", "")]
+    } else if is_paused {
+        vec!["  go on with one of:".into(), command("resume", ""), command("abort", "")]
+    } else if let Some(stage) = view.awaited() {
+        let advice = escape(&format!("  approve the diffs of stage {} with:", stage_name(stage)));
+        vec![advice, command("approve", &format!(" --digest {}", stage.digest))]
+    } else if view.has_ended() && view.clusters.iter().any(|cluster| cluster.state() == State::NotRolledBack) {
+        let advice = "  where changes remain, `switchyard rollback` deploys the former revision, and `switchyard undeploy` \
+                      removes a first one";
+        vec![advice.into()]
+    } else {
+        Vec::new()
+    }
+}
+
 /// Returns the diff of a dry run, which these clusters have in common.
-pub(crate) fn diff(clusters: &[&RolloutCluster], dry_run: &[v1::ExecuteResponse]) -> String {
+pub(crate) fn diff(clusters: &[&RolloutCluster], dry_run: &Run<'_>) -> String {
     changes_on(&names(clusters), dry_run)
 }
 
 pub(crate) fn conclusion(view: &View, diffs: &str, format: Format) -> String {
     match format {
         Format::Json => json::line("status", &view.message()),
-        Format::Markdown => markdown::of_rollout(&view::subject(&view.info), &status(view), diffs),
+        Format::Markdown => markdown::of_rollout(&subject(&view.info), &status(view), diffs),
         Format::Text => format!("{diffs}{}", status(view)),
     }
 }
@@ -211,19 +249,9 @@ pub(crate) fn question(text: &str) -> String {
     paint(STRONG, text)
 }
 
-pub(crate) fn on_failure(choice: OnStageFailure) -> &'static str {
-    match choice {
-        OnStageFailure::RollBackAll => "If a stage fails, all stages are rolled back.",
-        OnStageFailure::RollBackStage => "If a stage fails, it is rolled back.",
-        OnStageFailure::Pause | OnStageFailure::Unspecified => "If a stage fails, the rollout pauses.",
-    }
-}
-
 pub(crate) fn strategy(strategy: &v1::Strategy) -> String {
-    let rows = strategy
-        .stages
-        .iter()
-        .map(|it| [it.name.clone(), some_of(&it.clusters, NAMED), view::rules(it, it.clusters.len())]);
+    let rows =
+        strategy.stages.iter().map(|it| [it.name.clone(), some_of(&it.clusters, NAMED), rules(it, it.clusters.len())]);
     let rest = Some(&strategy.without_stage)
         .filter(|it| !it.is_empty())
         .map(|it| ["-".into(), some_of(it, NAMED), "not deployed".into()]);
@@ -233,7 +261,7 @@ pub(crate) fn strategy(strategy: &v1::Strategy) -> String {
 pub(crate) fn list(all: &[v1::RolloutInfo]) -> String {
     let has_callers = all.iter().any(|it| !it.caller.is_empty());
     let rows = all.iter().map(|it| {
-        let cells = [it.rollout_id.clone(), time(it.started), view::subject(it), it.stage.clone(), rollout_label(it).1];
+        let cells = [it.rollout_id.clone(), time(it.started), subject(it), it.stage.clone(), rollout_badge(it).text];
         cells.into_iter().chain(has_callers.then(|| it.caller.clone()))
     });
     table(["rollout", "started", "name", "stage", "state"].into_iter().chain(has_callers.then_some("caller")), rows)

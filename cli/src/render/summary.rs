@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use switchyard_proto::v1::{
     CancelledBy, Cause, Change, ExecuteResponse, Failure, KeptObject, Outcome, PlanStep, Readiness, Route, StepResult,
-    TargetResult, Verdict, execute_response::Event, target_result::Target,
+    TargetResult, Verdict, target_result::Target,
 };
 
 use super::{
@@ -12,9 +12,11 @@ use super::{
     models::components,
     text::{ALARM, FAINT, GOOD, STRONG, WARY, elapsed, escape, paint, paragraph, some_of, words},
 };
-use crate::{
+use crate::model::{
     changes::without_cluster,
-    events::{Events, Labels, clusters_by_state, ending, hook_event, object_label, target_name},
+    names::{object_label, target_name},
+    run::Run,
+    states::{clusters_by_state, ending, hook_event},
 };
 
 /// Number of names in a line.
@@ -24,62 +26,72 @@ const CLUSTERS: usize = 20;
 
 /// Returns the summary of a run that deploys or undeploys.
 pub fn summary(steps: &[PlanStep], events: &[ExecuteResponse]) -> String {
-    let events = Events(events);
-    let labels = Labels::new(steps).with(events);
-    let mut lines = [components(steps, events, &labels), findings(events, &labels)].concat();
-    lines.extend(events.started().map(|it| paint(FAINT, &format!("run {}", it.run_id))));
-    lines.push(verdict(events));
+    summary_of(&Run::read(steps, events))
+}
+
+pub(super) fn summary_of(run: &Run<'_>) -> String {
+    let mut lines = [components(run), findings(run)].concat();
+    if run.has_started {
+        lines.push(paint(FAINT, &format!("run {}", run.started.run_id)));
+    }
+    lines.push(verdict(run));
     format!("\n{}", lines.join("\n"))
 }
 
 /// Returns what the summary says before the verdict.
-pub(super) fn findings(events: Events<'_>, labels: &Labels) -> Vec<String> {
-    let mut lines = [warnings, failures, not_ready, withheld].map(|part| part(events, labels)).concat();
-    for (state, clusters) in events.summary().into_iter().flat_map(clusters_by_state) {
+pub(super) fn findings(run: &Run<'_>) -> Vec<String> {
+    let mut lines = [warnings(run), failures(run), not_ready(run), withheld(run)].concat();
+    for (state, clusters) in run.summary.into_iter().flat_map(clusters_by_state) {
         lines.push(format!("{}: {}", paint(STRONG, state), escape(&some_of(&clusters, CLUSTERS))));
     }
     lines
 }
 
 /// Returns each distinct warning once, with what it is about.
-pub(super) fn warnings(events: Events<'_>, labels: &Labels) -> Vec<String> {
+pub(super) fn warnings(run: &Run<'_>) -> Vec<String> {
     let mut about = BTreeMap::<String, Vec<&str>>::new();
-    let restored = events.steps().into_iter().flat_map(|step| &step.rolled_back);
-    for result in events.targets().chain(events.recorded_hooks()).chain(restored) {
-        let altered = result.altered.iter().map(|it| format!("the cluster has set {} to {}", it.path, it.after));
-        let altered = altered.filter(|_| events.started().is_some_and(|it| !it.dry_run));
-        let warnings =
-            result.warnings.iter().take(result.warnings.len() - usize::from(why_not_ready(result).is_some()));
-        for text in warnings.map(|text| without_cluster(text, target_name(result))).chain(altered) {
-            about.entry(text).or_default().push(labels.of(&result.step_id));
+    for result in run.targets.iter().chain(&run.recorded_hooks).copied().chain(run.rolled_back()) {
+        let mut add = |text: String| about.entry(text).or_default().push(run.labels.of(&result.step_id));
+        let mut warnings = result.warnings.iter();
+        // Why an object is not ready has lines of its own.
+        if why_not_ready(result).is_some() {
+            warnings.next_back();
+        }
+        for warning in warnings {
+            add(without_cluster(warning, target_name(result)));
+        }
+        if run.has_started && !run.started.dry_run {
+            for field in &result.altered {
+                add(format!("the cluster has set {} to {}", field.path, field.after));
+            }
         }
     }
-    let of_run = events.started().into_iter().flat_map(|it| &it.warnings);
-    let of_run = of_run.chain(events.resumptions().flat_map(|it| &it.warnings));
-    let of_run = of_run.chain(events.summary().into_iter().flat_map(|it| &it.warnings)).cloned();
-    let of_objects = about.into_iter().map(|(text, mut labels)| {
+    let mut lines: Vec<_> = run.warnings.iter().map(|warning| super::caution(warning)).collect();
+    for (text, mut labels) in about {
         labels.sort_unstable();
         labels.dedup();
-        format!("{}: {text}", some_of(&labels, 2))
-    });
-    of_run.chain(of_objects).map(|text| super::caution(&text)).collect()
+        lines.push(super::caution(&format!("{}: {text}", some_of(&labels, 2))));
+    }
+    lines
 }
 
 /// Returns why an object is not ready, which is the last warning of its result.
 fn why_not_ready(result: &TargetResult) -> Option<&String> {
-    result.warnings.last().filter(|_| !matches!(result.readiness(), Readiness::Unspecified | Readiness::Ready))
+    match result.readiness() {
+        Readiness::Unspecified | Readiness::Ready => None,
+        Readiness::Progressing | Readiness::Stalled | Readiness::Unknown => result.warnings.last(),
+    }
 }
 
 /// Returns a line for each object and cluster that is not ready, and the log of a container that has crashed.
-fn not_ready(events: Events<'_>, labels: &Labels) -> Vec<String> {
-    let restored =
-        events.steps().into_iter().flat_map(|step| &step.rolled_back).map(|it| (it, "not ready after the rollback"));
+fn not_ready(run: &Run<'_>) -> Vec<String> {
+    let deployed = run.targets.iter().map(|result| (*result, "not ready"));
+    let restored = run.rolled_back().map(|result| (result, "not ready after the rollback"));
     let mut by_step = BTreeMap::<_, Vec<_>>::new();
-    for (result, word) in events.targets().map(|it| (it, "not ready")).chain(restored) {
-        by_step
-            .entry((word, labels.of(&result.step_id)))
-            .or_default()
-            .extend(why_not_ready(result).map(|why| (result, why)));
+    for (result, word) in deployed.chain(restored) {
+        if let Some(why) = why_not_ready(result) {
+            by_step.entry((word, run.labels.of(&result.step_id))).or_default().push((result, why));
+        }
     }
     let mut lines = Vec::new();
     for ((word, label), mut late) in by_step {
@@ -104,8 +116,8 @@ fn log(log: &Cause) -> impl Iterator<Item = String> {
     [paint(FAINT, &format!("  end of the log of {}:", log.field))].into_iter().chain(lines)
 }
 
-fn failures(events: Events<'_>, labels: &Labels) -> Vec<String> {
-    let results = events.steps();
+fn failures(run: &Run<'_>) -> Vec<String> {
+    let labels = &run.labels;
     let mut lines = Vec::new();
     let mut add = |outcome, label: &str, error: Option<&Failure>, kept: Option<&KeptObject>| {
         let logs = error.into_iter().flat_map(|it| &it.causes).filter(|it| it.reason == "ContainerLog");
@@ -126,10 +138,10 @@ fn failures(events: Events<'_>, labels: &Labels) -> Vec<String> {
         lines.extend(logs.flat_map(log));
     };
     // The verdict counts the cancelled steps, which all have the same message.
-    for result in events.results().filter(|it| it.outcome() != Outcome::Cancelled) {
+    for result in run.results().filter(|it| it.outcome() != Outcome::Cancelled) {
         add(result.outcome(), labels.of(&result.step_id), result.error.as_ref(), result.kept.as_ref());
     }
-    for result in &results {
+    for result in &run.steps {
         let label = labels.of(&result.step_id);
         if matches!(result.outcome(), Outcome::Failed | Outcome::Indeterminate) {
             add(result.outcome(), label, result.error.as_ref(), None);
@@ -142,15 +154,15 @@ fn failures(events: Events<'_>, labels: &Labels) -> Vec<String> {
             .iter()
             .for_each(|it| add(it.outcome(), &format!("chart of {label}"), it.error.as_ref(), None));
     }
-    for left in events.left_overs() {
+    for left in &run.left_overs {
         add(left.outcome(), &object_label(left.object.as_ref()), left.error.as_ref(), left.kept.as_ref());
     }
-    // A step that succeeded has a reason if it is not ready, which has lines of its own, or was not rolled back with the others.
-    let rows = events.all().flat_map(|event| if let Event::Summary(it) = event { &it.rows[..] } else { &[] });
+    // The summary gives a reason for a step that has succeeded in two cases. If it is not ready, that has lines of its own. If it was
+    // not rolled back with the others, that is said here, unless a failure of its rollback is shown above.
     let has_failed = |it: &TargetResult| it.error.is_some() && it.outcome() != Outcome::Succeeded;
     let told: HashSet<_> =
-        results.iter().filter(|it| it.rolled_back.iter().any(has_failed)).map(|it| &it.step_id).collect();
-    for row in rows.filter(|it| it.outcome() == Outcome::Succeeded && !told.contains(&it.step_id)) {
+        run.steps.iter().filter(|it| it.rolled_back.iter().any(has_failed)).map(|it| &it.step_id).collect();
+    for row in run.rows.iter().filter(|it| it.outcome() == Outcome::Succeeded && !told.contains(&it.step_id)) {
         if row.because.contains("rolled back") {
             lines.push(paragraph(&format!("{}: ", paint(STRONG, labels.of(&row.step_id))), &row.because, ""));
         }
@@ -158,10 +170,10 @@ fn failures(events: Events<'_>, labels: &Labels) -> Vec<String> {
     lines
 }
 
-fn withheld(events: Events<'_>, labels: &Labels) -> Vec<String> {
-    let results = events.steps();
+fn withheld(run: &Run<'_>) -> Vec<String> {
+    let labels = &run.labels;
     let mut withheld = HashMap::<&str, Vec<&str>>::new();
-    for result in &results {
+    for result in &run.steps {
         if let Some(by) = &result.withheld {
             withheld.entry(&by.root_step_id).or_default().push(labels.of(&result.step_id));
         }
@@ -171,17 +183,16 @@ fn withheld(events: Events<'_>, labels: &Labels) -> Vec<String> {
         let text = format!(" because of {}: {}", labels.of(&result.step_id), some_of(held, NAMED));
         Some(paragraph(&paint(WARY, "withheld"), &text, ""))
     };
-    results.iter().filter_map(line).collect()
+    run.steps.iter().filter_map(line).collect()
 }
 
-pub(super) fn verdict(events: Events<'_>) -> String {
-    let Some(summary) = events.summary() else { return paint(ALARM, "the run has no summary") };
-    let results = events.steps();
-    let by_id: HashMap<_, _> = results.iter().map(|it| (&it.step_id, *it)).collect();
+pub(super) fn verdict(run: &Run<'_>) -> String {
+    let Some(summary) = run.summary else { return paint(ALARM, "the run has no summary") };
+    let by_id: HashMap<_, _> = run.steps.iter().map(|it| (&it.step_id, *it)).collect();
     let mut counts = BTreeMap::<String, usize>::new();
     let mut count = |outcome, change, kept| *counts.entry(word(outcome, change, kept).1).or_default() += 1;
     let is_hook_that_ran = |it: &&TargetResult| hook_event(it).is_some() && it.outcome() == Outcome::Succeeded;
-    for target in events.results().filter(|it| !is_hook_that_ran(it)) {
+    for target in run.results().filter(|it| !is_hook_that_ran(it)) {
         let step = by_id.get(&target.step_id);
         let is_back = |it: &TargetResult| it.target == target.target && it.error.is_none() && it.kept.is_none();
         match step {
@@ -195,15 +206,15 @@ pub(super) fn verdict(events: Events<'_>) -> String {
             _ => count(target.outcome(), target.change(), target.kept.as_ref()),
         }
     }
-    results.iter().filter(|it| it.targets.is_empty()).for_each(|it| count(it.outcome(), Change::Unspecified, None));
-    events.left_overs().for_each(|it| count(it.outcome(), it.change(), it.kept.as_ref()));
+    run.steps.iter().filter(|it| it.targets.is_empty()).for_each(|it| count(it.outcome(), Change::Unspecified, None));
+    run.left_overs.iter().for_each(|it| count(it.outcome(), it.change(), it.kept.as_ref()));
     let mut parts: Vec<_> = counts.iter().map(|(word, count)| format!("{count} {word}")).collect();
-    match events.results().filter(is_hook_that_ran).count() {
+    match run.results().filter(is_hook_that_ran).count() {
         0 => {}
         1 => parts.push("1 hook ran".into()),
         hooks => parts.push(format!("{hooks} hooks ran")),
     }
-    let not_ready = events.targets().filter_map(why_not_ready).count();
+    let not_ready = run.targets.iter().copied().filter_map(why_not_ready).count();
     parts.extend((not_ready > 0).then(|| format!("{not_ready} not ready")));
     parts.extend(parts.is_empty().then(|| "nothing to do".to_owned()));
     let stopped = match summary.cancelled_by() {

@@ -1,14 +1,12 @@
 //! Plans and lists of runs as tables.
 
-use std::time::SystemTime;
-
 use comfy_table::{Table, presets::NOTHING};
 use switchyard_proto::v1::{PlanHeader, PlanStep, RunInfo, plan_step::Route};
 
 use super::text::{FAINT, escape, paint, some_of, words};
-use crate::{
-    events::{Labels, ending, with_instance},
-    history::{REVISION, ROLLBACK_TO},
+use crate::model::{
+    names::{Labels, REVISION, ROLLBACK_TO, deployment_name, time},
+    states::ending,
 };
 
 /// Number of names in one cell.
@@ -41,23 +39,11 @@ pub fn plan(header: &PlanHeader, steps: &[PlanStep]) -> String {
 pub(crate) fn runs(runs: &[RunInfo]) -> String {
     let has_callers = runs.iter().any(|run| !run.caller.is_empty());
     let rows = runs.iter().map(|run| {
-        let design = run.design.clone().unwrap_or_default();
-        let rollback = run.labels.get(ROLLBACK_TO).map(|to| match to.starts_with(REVISION) {
-            true => format!("rollback to {to}"),
-            false => format!("rollback to {to:.8}"),
-        });
-        let of_rollout = || run.labels.get("switchyard.dev/rollout").map(|id| format!("rollout {id:.8}"));
-        let operation = rollback.or_else(of_rollout).unwrap_or_else(|| words(run.operation().as_str_name()));
-        let operation = match (run.comparison, run.dry_run) {
-            (true, _) => "diff".to_owned(),
-            (false, true) => operation + " (dry run)",
-            (false, false) => operation,
-        };
         let cells = [
             run.run_id.clone(),
             time(run.started),
-            operation,
-            with_instance(if design.name.is_empty() { &design.id } else { &design.name }, &run.instance),
+            operation(run),
+            deployment_name(run.design.as_ref(), &run.instance),
             some_of(&run.clusters, IN_CELL),
             if run.finished.is_some() { ending(run.verdict(), run.state()) } else { "in progress".into() },
         ];
@@ -67,11 +53,18 @@ pub(crate) fn runs(runs: &[RunInfo]) -> String {
     table(head.into_iter().chain(has_callers.then_some("caller")), rows)
 }
 
-pub(crate) fn time(time: Option<prost_types::Timestamp>) -> String {
-    // The format has no room for other years.
-    let time =
-        time.filter(|it| (0..253_402_300_800).contains(&it.seconds)).and_then(|it| SystemTime::try_from(it).ok());
-    time.map(|it| humantime::format_rfc3339_seconds(it).to_string()).unwrap_or_default()
+/// Says what a run has done.
+fn operation(run: &RunInfo) -> String {
+    if run.comparison {
+        return "diff".to_owned();
+    }
+    let operation = match (run.labels.get(ROLLBACK_TO), run.labels.get("switchyard.dev/rollout")) {
+        (Some(revision), _) if revision.starts_with(REVISION) => format!("rollback to {revision}"),
+        (Some(run_id), _) => format!("rollback to {run_id:.8}"),
+        (None, Some(rollout_id)) => format!("rollout {rollout_id:.8}"),
+        (None, None) => words(run.operation().as_str_name()),
+    };
+    if run.dry_run { operation + " (dry run)" } else { operation }
 }
 
 pub(super) fn table(
@@ -83,7 +76,9 @@ pub(super) fn table(
         .load_style(NOTHING)
         .set_header(head.into_iter().map(str::to_uppercase).collect::<Vec<_>>())
         .add_rows(rows.map(|row| row.into_iter().map(|it| escape(&it)).collect::<Vec<_>>()));
-    table.column_iter_mut().for_each(|column| _ = column.set_padding((0, 2)));
+    for column in table.column_iter_mut() {
+        column.set_padding((0, 2));
+    }
     let text = table.trim_fmt();
     let (head, body) = text.split_once('\n').unwrap_or((&text, ""));
     format!("{}\n{body}", paint(FAINT, head))

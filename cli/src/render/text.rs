@@ -1,6 +1,6 @@
 //! Styles, and text that is safe on a terminal.
 
-use std::{fmt::Write as _, sync::LazyLock, time::Duration};
+use std::{sync::LazyLock, time::Duration};
 
 use anstyle::{AnsiColor, Style};
 
@@ -56,7 +56,7 @@ pub(super) fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
         match is_unsafe(c) {
-            true => _ = write!(escaped, "{}", c.escape_default()),
+            true => escaped.extend(c.escape_default()),
             false => escaped.push(c),
         }
     }

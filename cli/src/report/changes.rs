@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use switchyard_proto::v1::{Change, FieldDiff, Outcome, Standing, TargetResult};
 
-use super::run::{Component, Run, State, Tone};
-use crate::{
-    events::target_name,
+use crate::model::{
     lines::{self, Sign},
+    names::target_name,
+    run::{Component, Run},
+    states::{State, Tone},
 };
 
 pub(super) struct Changed {

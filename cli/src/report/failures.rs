@@ -4,7 +4,10 @@ use std::collections::HashMap;
 
 use switchyard_proto::v1::{Failure, Outcome};
 
-use super::run::{Run, State, Tone};
+use crate::model::{
+    run::Run,
+    states::{State, Tone},
+};
 
 pub(super) struct Failed {
     pub(super) component: usize,

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use switchyard_proto::v1::PlanStep;
-
-use super::run::{Run, State};
-use crate::picture::{self, Edge};
+use crate::{
+    model::{run::Run, states::State},
+    picture::{self, Edge},
+};
 
 /// In a wave with more components than this, those with the same edges and state share a box.
 const MAX_SINGLE: usize = 12;
@@ -44,7 +44,8 @@ pub(super) struct Arrow {
 }
 
 /// Returns the graph, or why there is none.
-pub(super) fn of(run: &Run, steps: &[PlanStep]) -> Result<Graph, &'static str> {
+pub(super) fn of(run: &Run) -> Result<Graph, &'static str> {
+    let steps = run.plan;
     if steps.is_empty() {
         let is_empty = run.components.is_empty() && run.summary.is_some();
         return Err(if is_empty {
@@ -203,6 +204,7 @@ fn shortened(text: &str, length: usize) -> String {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use switchyard_proto::v1::PlanStep;
 
     use super::*;
 
@@ -217,7 +219,7 @@ mod tests {
                 let step = &mut steps[to];
                 if is_declared { &mut step.depends_on } else { &mut step.runs_after }.push(from.to_string());
             }
-            let graph = of(&Run::read(&steps, &[]), &steps).unwrap();
+            let graph = of(&Run::read(&steps, &[])).unwrap();
             let corners: BTreeSet<_> = graph.nodes.iter().map(|it| (it.x, it.y)).collect();
             prop_assert_eq!(corners.len(), graph.nodes.len());
             let members = |ix: usize| graph.nodes[ix].components.split(' ').map(|it| it.parse::<usize>().unwrap());

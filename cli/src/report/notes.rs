@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use switchyard_proto::v1::{Change, Failure, KeptObject, Outcome};
 
-use super::{
-    changes::change,
-    run::{Run, State, Tone, explained, label},
-    timeline::time,
+use super::{changes::change, timeline::time};
+use crate::model::{
+    names::{Label, target_name},
+    run::Run,
+    states::{State, Tone},
 };
-use crate::{events::target_name, picture::Label};
 
 pub(super) struct Table {
     pub(super) id: &'static str,
@@ -48,7 +48,7 @@ pub(super) fn of(run: &Run) -> Vec<Table> {
             Outcome::Unspecified => State::new("left in place", Tone::Idle),
             outcome => ended(run, outcome, it.change()),
         };
-        let label = it.object.as_ref().map(label).unwrap_or_default();
+        let label = it.object.as_ref().map(Label::of_object).unwrap_or_default();
         let text = why(it.error.as_ref(), it.kept.as_ref(), &[]);
         left_overs.push((Note { state, component: None, label, text }, it.cluster.as_str()));
     }
@@ -95,15 +95,20 @@ pub(super) fn of(run: &Run) -> Vec<Table> {
 }
 
 /// Returns a row for each component, in their order.
-pub(super) fn components(run: &Run, is_of_design: bool) -> Vec<Row> {
+pub(super) fn components(run: &Run) -> Vec<Row> {
+    let is_of_design = run.is_of_design();
     let rows = run.components.iter().map(|component| {
         let changes = component.units.iter().map(|(&target, unit)| match unit.result.outcome() {
             _ if run.started.comparison => (State::of_target(unit.result).text, target),
             outcome => (ended(run, outcome, unit.result.change()).text, target),
         });
         let took = component.result.and_then(|it| Duration::try_from(it.elapsed?).ok()).filter(|it| !it.is_zero());
-        let model = component.result.and_then(|it| it.component.as_ref()).filter(|_| is_of_design);
-        let model = model.map(|it| format!("{} {}", it.model, it.model_version).trim().to_owned()).unwrap_or_default();
+        let model = match component.result.and_then(|result| result.component.as_ref()) {
+            Some(declared) if is_of_design => {
+                format!("{} {}", declared.model, declared.model_version).trim().to_owned()
+            }
+            _ => String::new(),
+        };
         Row {
             model,
             changes: run.merged(changes),
@@ -115,11 +120,12 @@ pub(super) fn components(run: &Run, is_of_design: bool) -> Vec<Row> {
 }
 
 fn ended(run: &Run, outcome: Outcome, what: Change) -> State {
-    change(run, what).filter(|_| outcome == Outcome::Succeeded).unwrap_or(State::of(outcome))
+    if outcome == Outcome::Succeeded { change(run, what).unwrap_or(State::SUCCEEDED) } else { State::of(outcome) }
 }
 
 fn why(error: Option<&Failure>, kept: Option<&KeptObject>, more: &[String]) -> String {
     let kept = kept.map(|it| format!("{}: {}", it.reason, it.message)).unwrap_or_default();
-    let texts = [explained(error), kept].into_iter().chain(more.iter().cloned());
+    let error = error.map(|error| format!("{}: {}", error.reason, error.message)).unwrap_or_default();
+    let texts = [error, kept].into_iter().chain(more.iter().cloned());
     texts.filter(|it| !it.is_empty()).collect::<Vec<_>>().join("; ")
 }

@@ -3,13 +3,17 @@
 use std::collections::HashMap;
 
 use askama::Template;
-use switchyard_proto::v1::{RolloutCluster, RolloutClusterState as State};
+use switchyard_proto::v1::{RolloutCluster, RolloutStage};
 
 use crate::{
+    model::{
+        names::time,
+        rollout::{
+            Badge, View, cluster_badge, grouped, on_failure, purpose, rollout_badge, rules, stage_name, subject,
+        },
+        wording::with_flags,
+    },
     picture::visible,
-    render::{rollout::on_failure, time},
-    rollout::view::{self, Label, View},
-    wording::with_flags,
 };
 
 /// Number of clusters in one state that a stage shows without a click.
@@ -25,11 +29,6 @@ struct Page {
     notices: Vec<String>,
     counts: Vec<(Badge, usize)>,
     stages: Vec<Stage>,
-}
-
-struct Badge {
-    class: &'static str,
-    text: String,
 }
 
 struct Stage {
@@ -53,65 +52,67 @@ struct Cluster {
 /// `links` has the relative URL of each run's report, by the run's id.
 pub(crate) fn html(view: &View, links: &HashMap<String, String>) -> Result<String, askama::Error> {
     let info = &view.info;
-    let known = |facts: Vec<(&'static str, String)>| facts.into_iter().filter(|it| !it.1.is_empty()).collect();
-    let stages = view.stages.iter().map(|stage| {
-        let members = view.members(stage);
-        let facts = vec![
-            ("Settings", view::rules(&stage.settings.clone().unwrap_or_default(), members.len())),
-            ("Approved", format!("{} {}", time(stage.approved), stage.approved_by).trim().into()),
-            ("Trace", stage.trace_id.clone()),
-        ];
-        let (count, groups) =
-            (members.len(), view::grouped(members, |it| Some((view::cluster_label(it), it.cause.is_empty()))));
-        let groups = groups.into_iter().map(|(_, all)| Vec::from_iter(all.into_iter().map(|it| cluster(it, links))));
-        let (folded, shown): (Vec<_>, Vec<_>) = groups.partition(|it| it.len() > SHOWN);
-        let (name, clusters) = (view::name(stage).into(), shown.into_iter().flatten().collect());
-        Stage { name, state: badge(view.stage_label(stage)), facts: known(facts), count, clusters, folded }
-    });
-    let open = (!view.has_ended())
-        .then(|| format!("the rollout has not ended. {}", on_failure(info.on_failure()).trim_end_matches('.')));
-    let notices = [Some(info.message.clone()), open, view.without_stage()].into_iter().flatten();
-    let counts = view::grouped(&view.clusters, |it| Some(view::cluster_label(it)));
+    let mut notices = vec![info.message.clone()];
+    if !view.has_ended() {
+        notices.push(format!("the rollout has not ended. {}", on_failure(info.on_failure()).trim_end_matches('.')));
+    }
+    notices.extend(view.without_stage());
+    let by_state = grouped(&view.clusters, |cluster| Some(cluster_badge(cluster)));
     let page = Page {
         nonce: uuid::Uuid::new_v4().simple().to_string(),
-        title: format!("Rollout of {}", view::subject(info)),
-        state: badge(view::rollout_label(info)),
-        facts: known(vec![
+        title: format!("Rollout of {}", subject(info)),
+        state: rollout_badge(info),
+        facts: known([
             ("Started", time(info.started)),
             ("Ended", time(info.finished)),
             ("Caller", info.caller.clone()),
             ("Rollout", info.rollout_id.clone()),
             ("Trace", info.trace_id.clone()),
         ]),
-        notices: notices
-            .filter_map(|it| it.split_at_checked(1).map(|(first, rest)| format!("{}{rest}.", first.to_uppercase())))
-            .collect(),
-        counts: counts.into_iter().map(|(label, all)| (badge(label), all.len())).collect(),
-        stages: stages.collect(),
+        notices: notices.iter().filter_map(|notice| as_sentence(notice)).collect(),
+        counts: by_state.into_iter().map(|(badge, clusters)| (badge, clusters.len())).collect(),
+        stages: view.stages.iter().map(|shown| stage(view, shown, links)).collect(),
     };
     Ok(visible(&page.render()?, &['\n', '\t']))
 }
 
+fn stage(view: &View, stage: &RolloutStage, links: &HashMap<String, String>) -> Stage {
+    let members = view.members(stage);
+    let count = members.len();
+    let facts = known([
+        ("Settings", rules(&stage.settings.clone().unwrap_or_default(), count)),
+        ("Approved", format!("{} {}", time(stage.approved), stage.approved_by).trim().into()),
+        ("Trace", stage.trace_id.clone()),
+    ]);
+    let mut clusters = Vec::new();
+    let mut folded = Vec::new();
+    for (_, group) in grouped(members, |member| Some((cluster_badge(member), member.cause.is_empty()))) {
+        let group: Vec<_> = group.into_iter().map(|member| cluster(member, links)).collect();
+        if group.len() > SHOWN {
+            folded.push(group);
+        } else {
+            clusters.extend(group);
+        }
+    }
+    Stage { name: stage_name(stage).into(), state: view.stage_badge(stage), facts, count, clusters, folded }
+}
+
 fn cluster(cluster: &RolloutCluster, links: &HashMap<String, String>) -> Cluster {
-    let purpose = |state| match state {
-        State::Checking => "dry run",
-        State::Testing => "test",
-        State::Pruning => "prune",
-        State::RollingBack => "rollback",
-        _ => "deploy",
-    };
+    let runs = cluster.runs.iter().map(|run| (purpose(run), run.run_id.clone(), links.get(&run.run_id).cloned()));
     Cluster {
         name: cluster.name.clone(),
-        state: badge(view::cluster_label(cluster)),
+        state: cluster_badge(cluster),
         note: format!("{}\n{}", with_flags(&cluster.cause), cluster.warning).trim().into(),
-        runs: cluster
-            .runs
-            .iter()
-            .map(|it| (purpose(it.purpose()), it.run_id.clone(), links.get(&it.run_id).cloned()))
-            .collect(),
+        runs: runs.collect(),
     }
 }
 
-fn badge((tone, text): Label) -> Badge {
-    Badge { class: ["bad", "warn", "info", "good", "idle"][tone as usize], text }
+/// Returns the facts that have a value.
+fn known<const N: usize>(facts: [(&'static str, String); N]) -> Vec<(&'static str, String)> {
+    facts.into_iter().filter(|(_, value)| !value.is_empty()).collect()
+}
+
+fn as_sentence(text: &str) -> Option<String> {
+    let (first, rest) = text.split_at_checked(1)?;
+    Some(format!("{}{rest}.", first.to_uppercase()))
 }

@@ -2,7 +2,10 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
-use super::run::{Run, State, Tone};
+use crate::model::{
+    run::Run,
+    states::{State, Tone},
+};
 
 /// A target with more bars than this shows only the notable ones at first.
 const MAX_OPEN: usize = 40;

@@ -196,11 +196,16 @@ const FORBIDDEN: &[(&str, &[&str], &[&str])] = &[
     ("executor", &["actions"], &["run", "engine", "api"]),
     // Listing needs nothing of a run.
     ("executor", &["actions::inventory::list"], &["actions::context", "actions::task"]),
+    // What is shown of a run does not depend on how it is shown, and showing it needs no service.
+    ("cli", &["model"], &["render", "report", "connect"]),
+    ("cli", &["render", "report", "picture"], &["connect", "store", "history", "deployment", "commands"]),
+    // A deployment can come from elsewhere than a subcommand.
+    ("cli", &["deployment"], &["commands"]),
 ];
 
 #[test]
 fn no_module_uses_what_it_must_not() {
-    let crates = BTreeMap::from(["planner", "executor"].map(|krate| (krate, uses(&modules(krate)))));
+    let crates = BTreeMap::from(["planner", "executor", "cli"].map(|krate| (krate, uses(&modules(krate)))));
     for (krate, modules, forbidden) in FORBIDDEN {
         let uses = &crates[krate];
         for module in modules.iter().chain(*forbidden) {
@@ -234,7 +239,7 @@ fn only_the_edge_of_the_executor_knows_calls_and_flags() {
 
 #[test]
 fn no_two_modules_know_each_other() {
-    for krate in ["planner", "executor", "service"] {
+    for krate in ["planner", "executor", "service", "cli"] {
         let cycles = cycles(&uses(&modules(krate)));
         assert!(cycles.is_empty(), "these modules of {krate} are in a cycle: {cycles:#?}");
     }

@@ -2,22 +2,23 @@
 
 use futures::{StreamExt as _, stream};
 use switchyard_planner::convert::on_clusters;
-use switchyard_proto::v1::{self, FailedClusters, PlanRequest, RolloutState, start_rollout_request::Part};
+use switchyard_proto::v1::{self, FailedClusters, RolloutState, StageState, start_rollout_request::Part};
 
-use super::follow::Follower;
+use super::follow::{Approvals, Follower};
 use crate::{
-    approval::Terminal,
+    approval::{Stdin, Terminal},
     args::Format,
     commands::{
-        interruptible,
         runs::ReportFile,
-        session::{Mode, Origin, Session},
+        session::{Mode, Session},
     },
     connect::Executor,
+    deployment::{Deployment, Source, origin::Origin},
     error::{Error, Exit},
+    interrupt::interruptible,
+    model::rollout::{View, on_failure, subject},
+    reconnect::{is_lost, is_passing},
     render,
-    rollout::view::{self, View},
-    run::{is_lost, is_passing},
 };
 
 /// Number of clusters that are contacted at the same time.
@@ -30,17 +31,9 @@ pub(in crate::commands) struct Staged {
 }
 
 impl Staged {
-    pub(in crate::commands) fn new(strategy: v1::Strategy) -> Self {
-        Self { strategy, unplanned: Vec::new() }
-    }
-
-    /// Returns the request for the clusters that get a plan. A chart cannot be rendered for one that is down.
-    pub(in crate::commands) async fn narrow(
-        &mut self,
-        all: &PlanRequest,
-        executor: &Executor,
-        is_chart: bool,
-    ) -> Result<PlanRequest, Error> {
+    /// Also narrows the deployment to the clusters that get a plan: those in a stage, and for a chart only those that can be reached,
+    /// since helm needs the cluster to render it.
+    pub(in crate::commands) async fn new(deployment: &mut Deployment<'_>, executor: &Executor) -> Result<Self, Error> {
         if !executor.has_feature("rollouts").await? {
             let advice = if executor.is_server() {
                 "the server of --executor has none, or is too old"
@@ -49,19 +42,22 @@ impl Staged {
             };
             return Err(Error::Usage(format!("the fleet has stages, and a rollout needs a store; {advice}")));
         }
-        let mut clusters: Vec<_> = self.strategy.stages.iter().flat_map(|it| it.clusters.clone()).collect();
-        if is_chart {
-            let each = stream::iter(&clusters).map(async |name| {
-                executor.cluster(name).await.err().map(|cause| v1::UnplannedCluster { name: name.clone(), cause })
+        let strategy = deployment.fleet.as_ref().and_then(|fleet| fleet.strategy(&deployment.request.clusters));
+        let strategy = strategy.unwrap_or_default();
+        let mut clusters: Vec<_> = strategy.stages.iter().flat_map(|stage| stage.clusters.clone()).collect();
+        let unplanned = match deployment.source {
+            Source::Chart(_) => unreachable_among(&clusters, executor).await,
+            Source::Files(_) | Source::Name => Vec::new(),
+        };
+        clusters.retain(|name| unplanned.iter().all(|cluster| cluster.name != *name));
+        if clusters.is_empty() {
+            return Err(match unplanned.first() {
+                Some(first) => Error::Cluster(format!("no cluster can be reached; {}: {}", first.name, first.cause)),
+                None => Error::Usage("no stage of the fleet selects a cluster of --context".into()),
             });
-            self.unplanned = each.buffered(AT_ONCE).filter_map(std::future::ready).collect().await;
-            clusters.retain(|name| self.unplanned.iter().all(|it| it.name != *name));
         }
-        match (clusters.is_empty(), self.unplanned.first()) {
-            (true, None) => Err(Error::Usage("no stage of the fleet selects a cluster of --context".into())),
-            (true, Some(it)) => Err(Error::Cluster(format!("no cluster can be reached; {}: {}", it.name, it.cause))),
-            (false, _) => Ok(on_clusters(all, clusters)),
-        }
+        deployment.request = on_clusters(&deployment.request, clusters);
+        Ok(Self { strategy, unplanned })
     }
 
     pub(in crate::commands) async fn deploy(
@@ -69,69 +65,105 @@ impl Staged {
         session: &Session<'_>,
         origins: Vec<Origin<'_>>,
         report: Option<ReportFile>,
-        (mode, is_stdin_taken): (Mode, bool),
+        mode: Mode,
+        stdin: Stdin,
     ) -> Result<Exit, Error> {
         let &Session { executor, format, shows_diff, screen, stop, .. } = session;
-        let (asks, dry_run) = (matches!(mode, Mode::Ask(_)), matches!(mode, Mode::DryRun));
+        let rollout_id = self.start(session, origins, &mode).await?;
+        let mut follower = Follower { executor, screen, stop, format, view: View::before_events(&rollout_id) };
+        let has_no_preview = matches!(mode, Mode::Run);
+        let approvals = match mode {
+            Mode::Ask(terminal) => {
+                confirm(&mut follower, terminal).await?;
+                Approvals::Ask(stdin)
+            }
+            Mode::DryRun => {
+                if let Err(error) = interruptible(stop, follower.watch(View::is_at_rest)).await {
+                    withdraw(&mut follower, error).await?;
+                }
+                Approvals::LeftToOthers
+            }
+            Mode::Run | Mode::Compare => Approvals::LeftToOthers,
+        };
+        let exit = follower.conduct(approvals).await?;
+        if shows_diff && has_no_preview && format == Format::Text {
+            screen.result(&follower.diffs(|cluster| cluster.state() == v1::RolloutClusterState::Passed).await?);
+        }
+        follower.conclude().await;
+        if let Some(report) = report {
+            follower.report(report).await?;
+        }
+        Ok(exit)
+    }
+
+    /// Plans, starts the rollout, and returns its id. If the user is to be asked, the rollout pauses after its dry runs.
+    async fn start(self, session: &Session<'_>, origins: Vec<Origin<'_>>, mode: &Mode) -> Result<String, Error> {
+        let &Session { executor, format, shows_diff, screen, stop, .. } = session;
         let start = v1::Start { request_id: String::new(), labels: session.labels.iter().cloned().collect() };
-        let mut parts = vec![Part::Start(start), Part::Strategy(self.strategy), Part::Paused(asks)];
+        let is_paused = matches!(mode, Mode::Ask(_));
+        let mut parts = vec![Part::Start(start), Part::Strategy(self.strategy), Part::Paused(is_paused)];
         parts.extend(self.unplanned.into_iter().map(Part::Unplanned));
         for mut origin in origins {
             if shows_diff {
                 origin.record_diff();
             }
-            let plan = interruptible(stop, origin.plan(dry_run, format == Format::Json, screen)).await?;
+            let plan = interruptible(stop, origin.plan(mode.only_shows(), format == Format::Json, screen)).await?;
             parts.extend(plan.parts.iter().cloned().map(Part::Encoded));
         }
         let requests = stream::iter(parts).map(|part| v1::StartRolloutRequest { part: Some(part) }).boxed();
-        let started = executor.rollouts.clone().start_rollout(requests).await.map_err(|status| {
-            match is_lost(&status) || is_passing(&status) {
-                true => Error::Lost {
-                    status,
-                    advice: "`switchyard rollout list --active` shows whether the rollout has started".into(),
-                },
-                false => Error::Refused(status),
+        match executor.rollouts.clone().start_rollout(requests).await {
+            Ok(response) => Ok(response.into_inner().rollout.unwrap_or_default().rollout_id),
+            Err(status) if is_lost(&status) || is_passing(&status) => {
+                let advice = "`switchyard rollout list --active` shows whether the rollout has started".into();
+                Err(Error::Lost { status, advice })
             }
-        })?;
-        let view = View::before_events(&started.into_inner().rollout.unwrap_or_default().rollout_id);
-        let mut it = Follower { executor, screen, stop, format, view };
-        let terminal = if let Mode::Ask(terminal) = mode { Some(terminal) } else { None };
-        if (asks || dry_run)
-            && let Err(error) = preview(&mut it, terminal).await
-        {
-            // Otherwise it would keep other runs from the deployment. Somebody else may have resumed it, and that is left alone.
-            it.watch(|_| true).await?;
-            if it.view.stages.iter().all(|it| it.state() == v1::StageState::Pending) && !it.view.has_ended() {
-                it.abort("it was not confirmed".into(), true).await?;
-                return it.watch(View::has_ended).await.and(Err(error));
-            }
+            Err(status) => Err(Error::Refused(status)),
         }
-        if asks && it.view.info.state() == RolloutState::Paused && it.view.stages[0].state() == v1::StageState::Pending
-        {
-            it.resume(FailedClusters::Unspecified).await?;
-        }
-        let exit = it.conduct(asks.then_some(is_stdin_taken)).await?;
-        if shows_diff && !asks && !dry_run && format == Format::Text {
-            screen.result(&it.diffs(|it| it.state() == v1::RolloutClusterState::Passed).await?);
-        }
-        it.conclude().await;
-        if let Some(report) = report {
-            it.report(report).await?;
-        }
-        Ok(exit)
     }
 }
 
-/// Waits for the dry runs and, with a terminal, shows them and asks.
-async fn preview(it: &mut Follower<'_>, terminal: Option<Terminal>) -> Result<(), Error> {
-    interruptible(it.stop, it.watch(View::is_at_rest)).await?;
-    let Some(terminal) = terminal.filter(|_| !it.view.has_ended()) else { return Ok(()) };
-    let (diffs, info) = (it.diffs(|_| true).await?, &it.view.info);
-    it.screen.note(&format!(
-        "\n{diffs}{}\n\n{}",
-        render::rollout::overview(&it.view),
-        render::rollout::on_failure(info.on_failure())
-    ));
-    let question = render::rollout::question(&format!("Roll out {} in these stages?", view::subject(info)));
-    interruptible(it.stop, terminal.ask(&question, it.screen)).await
+async fn unreachable_among(clusters: &[String], executor: &Executor) -> Vec<v1::UnplannedCluster> {
+    let checks = stream::iter(clusters).map(async |name| {
+        let cause = executor.cluster(name).await.err()?;
+        Some(v1::UnplannedCluster { name: name.clone(), cause })
+    });
+    checks.buffered(AT_ONCE).filter_map(std::future::ready).collect().await
+}
+
+/// Asks the user about a rollout that has started paused, and resumes or aborts it.
+async fn confirm(follower: &mut Follower<'_>, terminal: Terminal) -> Result<(), Error> {
+    if let Err(error) = ask(follower, terminal).await {
+        withdraw(follower, error).await?;
+    }
+    let view = &follower.view;
+    if view.info.state() == RolloutState::Paused && view.stages[0].state() == StageState::Pending {
+        follower.resume(FailedClusters::Unspecified).await?;
+    }
+    Ok(())
+}
+
+/// Waits for the dry runs, shows them and asks.
+async fn ask(follower: &mut Follower<'_>, terminal: Terminal) -> Result<(), Error> {
+    interruptible(follower.stop, follower.watch(View::is_at_rest)).await?;
+    let Follower { view, screen, stop, .. } = &*follower;
+    if view.has_ended() {
+        return Ok(());
+    }
+    let diffs = follower.diffs(|_| true).await?;
+    screen.note(&format!("\n{diffs}{}\n\n{}", render::rollout::overview(view), on_failure(view.info.on_failure())));
+    let question = render::rollout::question(&format!("Roll out {} in these stages?", subject(&view.info)));
+    interruptible(stop, terminal.ask(&question, screen)).await
+}
+
+/// Aborts a rollout that was not confirmed, since an open rollout keeps other runs from its deployment, and then fails with `why`.
+/// Succeeds without an abort if the rollout has ended, or somebody else has resumed it.
+async fn withdraw(follower: &mut Follower<'_>, why: Error) -> Result<(), Error> {
+    follower.refresh().await?;
+    let has_begun = follower.view.stages.iter().any(|stage| stage.state() != StageState::Pending);
+    if has_begun || follower.view.has_ended() {
+        return Ok(());
+    }
+    follower.abort("it was not confirmed".into(), true).await?;
+    follower.watch(View::has_ended).await?;
+    Err(why)
 }

@@ -8,24 +8,31 @@ use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 use crate::{
-    approval::Terminal,
+    approval::{Stdin, Terminal},
     args::Format,
-    commands::{
-        interruptible,
-        runs::{self, ReportFile, page_name},
-    },
+    commands::runs::{self, ReportFile, page_name},
     connect::Executor,
     error::{Error, Exit},
-    render::{self, LiveRollout, Screen},
-    report,
-    rollout::{
-        self,
-        view::{self, View},
+    interrupt::interruptible,
+    model::{
+        rollout::{View, grouped, stage_name, subject},
+        run::Run,
     },
+    render::{self, LiveRollout, Screen},
+    report, rollout,
 };
 
 /// What is escaped of a folder's name in a link.
 const IN_URL: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');
+
+/// What the command does when a stage waits for its approval.
+#[derive(Clone, Copy)]
+pub(super) enum Approvals {
+    /// It asks the user, if there is a terminal.
+    Ask(Stdin),
+    /// It exits, and the rollout waits for `rollout approve`.
+    LeftToOthers,
+}
 
 pub(super) struct Follower<'a> {
     pub(super) executor: &'a Executor,
@@ -45,33 +52,56 @@ impl Follower<'_> {
         rollout::follow(self.executor, &mut self.view, is_done, self.screen, |event| live.show(event)).await
     }
 
-    /// Follows the rollout until it ends or waits for somebody else; an interrupt pauses it. If approvals may be asked for,
-    /// `asks` says whether standard input has carried the files.
-    pub(super) async fn conduct(&mut self, asks: Option<bool>) -> Result<Exit, Error> {
-        while self.stop.run_until_cancelled(self.watch(View::is_at_rest)).await.transpose()?.is_some() {
-            let awaited = self.view.awaited().filter(|_| self.view.info.state() == RolloutState::AwaitingApproval);
-            let may_approve = awaited.and_then(|it| it.settings.as_ref()).is_some_and(|it| !it.separate_approver);
-            let Some(terminal) = asks.filter(|_| may_approve).and_then(|it| Terminal::open(it).ok()) else {
-                return Ok(self.view.exit());
+    /// Reads the events that the rollout has so far.
+    pub(super) async fn refresh(&mut self) -> Result<(), Error> {
+        self.watch(|_| true).await
+    }
+
+    /// Follows the rollout until it ends or waits for somebody else. An interrupt pauses it.
+    pub(super) async fn conduct(&mut self, approvals: Approvals) -> Result<Exit, Error> {
+        loop {
+            match self.stop.run_until_cancelled(self.watch(View::is_at_rest)).await {
+                Some(watched) => watched?,
+                None => return self.pause_after_interrupt().await,
+            }
+            let Some(terminal) = self.terminal_for(approvals) else { return Ok(self.view.exit()) };
+            let approving = async {
+                self.ask_for_approval(terminal).await?;
+                self.approve(None).await
             };
-            let approving = async { self.ask_for_approval(terminal).await.map(|()| self.approve(None))?.await };
             match approving.await {
                 Ok(()) => continue,
                 Err(Error::Interrupted) => return Ok(Exit::Interrupted),
                 Err(Error::Declined) => {}
-                // Its exit code would claim that nothing was written.
+                // The exit code of this error would claim that nothing was written, although earlier stages have.
                 Err(error) => self.screen.note(&render::error(&error)),
             }
-            return self.watch(View::is_at_rest).await.map(|()| self.view.exit());
+            self.watch(View::is_at_rest).await?;
+            return Ok(self.view.exit());
         }
-        // A rollback that is cut short would leave the fleet in a state that nobody asked for.
+    }
+
+    /// Returns the terminal if the rollout waits for an approval that the user can give there.
+    fn terminal_for(&self, approvals: Approvals) -> Option<Terminal> {
+        let Approvals::Ask(stdin) = approvals else { return None };
+        let settings = self.view.awaited()?.settings.as_ref()?;
+        if self.view.info.state() != RolloutState::AwaitingApproval || settings.separate_approver {
+            return None;
+        }
+        Terminal::open(stdin).ok()
+    }
+
+    async fn pause_after_interrupt(&mut self) -> Result<Exit, Error> {
+        // A rollback is not paused: cut short, it would leave the fleet in a state that nobody asked for.
         if self.view.info.state() != RolloutState::RollingBack
             && let Err(error) = self.pause("interrupted on the command line".into()).await
         {
             self.screen.say(&format!("the rollout was not paused: {error}"));
-            return self.watch(|_| true).await.map(|()| Exit::Interrupted);
+            self.refresh().await?;
+        } else {
+            self.watch(View::is_at_rest).await?;
         }
-        self.watch(View::is_at_rest).await.map(|()| Exit::Interrupted)
+        Ok(Exit::Interrupted)
     }
 
     pub(super) async fn ask_for_approval(&self, terminal: Terminal) -> Result<(), Error> {
@@ -79,7 +109,7 @@ impl Follower<'_> {
         if !self.view.info.message.is_empty() {
             self.screen.say(&self.view.info.message);
         }
-        let question = format!("Approve stage {} of {}?", self.view.info.stage, view::subject(&self.view.info));
+        let question = format!("Approve stage {} of {}?", self.view.info.stage, subject(&self.view.info));
         interruptible(self.stop, terminal.ask(&render::rollout::question(&question), self.screen)).await
     }
 
@@ -107,24 +137,23 @@ impl Follower<'_> {
 
     /// Returns the diffs of the last dry runs on the clusters that are `wanted`, equal ones once.
     pub(super) async fn diffs(&self, wanted: impl Fn(&RolloutCluster) -> bool) -> Result<String, Error> {
-        let mut groups =
-            view::grouped(&self.view.clusters, |it| Some(&it.diff_id).filter(|id| !id.is_empty() && wanted(it)));
+        let mut groups = grouped(&self.view.clusters, |it| Some(&it.diff_id).filter(|id| !id.is_empty() && wanted(it)));
         groups.sort_by_cached_key(|(id, _)| self.view.clusters.iter().position(|it| it.diff_id == **id));
         let mut text = String::new();
         for (_, clusters) in groups {
             if let Some(run) = clusters[0].runs.iter().rfind(|it| it.purpose() == State::Checking) {
-                text += &render::rollout::diff(&clusters, &self.events(&run.run_id).await?);
+                text += &render::rollout::diff(&clusters, &Run::read(&[], &self.events(&run.run_id).await?));
             }
         }
         Ok(text)
     }
 
     async fn awaited_diffs(&self) -> Result<String, Error> {
-        let stage = self.view.awaited().map(view::name);
+        let stage = self.view.awaited().map(stage_name);
         self.diffs(|it| Some(&*it.stage) == stage && it.state() == State::Waiting).await
     }
 
-    /// Also after an interrupt: the run has ended, and what it has done is still to be shown.
+    /// Reads a run that has ended. An interrupt does not stop this, since the command shows the diffs also after one.
     async fn events(&self, run_id: &str) -> Result<Vec<v1::ExecuteResponse>, Error> {
         runs::events(self.executor, run_id.into(), self.screen, &CancellationToken::new()).await
     }
@@ -153,17 +182,22 @@ impl Follower<'_> {
 
         std::fs::create_dir_all(&folder).map_err(|source| Error::Report { path: folder.clone(), source })?;
         for cluster in &self.view.clusters {
-            let (mut dry_run, is_going) =
-                (Vec::new(), cluster.runs.last().is_some_and(|it| it.purpose == cluster.state));
-            for run in &cluster.runs[..cluster.runs.len() - usize::from(is_going)] {
+            let mut ended = &cluster.runs[..];
+            if let [earlier @ .., last] = ended
+                && last.purpose == cluster.state
+            {
+                ended = earlier;
+            }
+            let mut dry_run = Vec::new();
+            for run in ended {
                 let events = match self.events(&run.run_id).await {
                     // A run expires before its rollout, which ends later.
                     Err(Error::Refused(status)) if status.code() == Code::NotFound => continue,
                     events => events?,
                 };
-                let (page, preview) =
-                    (page_name("run", &run.run_id), if run.purpose() == State::Deploying { &dry_run[..] } else { &[] });
-                ReportFile::prepare(&folder.join(&page))?.write(&[], preview, &events)?;
+                let page = page_name("run", &run.run_id);
+                let preview = if run.purpose() == State::Deploying { Run::read(&[], &dry_run) } else { Run::default() };
+                ReportFile::prepare(&folder.join(&page))?.write(&Run::read(&[], &events), &preview)?;
                 links.insert(run.run_id.clone(), format!("{url}/{page}"));
                 dry_run = if run.purpose() == State::Checking { events } else { Vec::new() };
             }

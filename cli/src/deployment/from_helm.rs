@@ -11,12 +11,14 @@ use switchyard_proto::v1::{
     self, Change, Expectation, File, ObjectRef, Outcome, PlanRequest, RunOptions, TargetResult,
 };
 
-use super::{calls::Calls, with_files};
+use super::calls::Calls;
 use crate::{
     chart::{Chart, Release, output, release::Record},
     error::{Error, Exit},
-    events::{Events, object_label},
+    model::{names::object_label, run::Run},
+    plan::with_files,
     render::{self, Screen},
+    run::Method,
     store,
 };
 
@@ -65,7 +67,8 @@ impl Takeover {
         let get = |what: &'static [&str]| chart.get(what, release, record.current());
         let (values, manifest) = tokio::try_join!(get(&["values", "--output=yaml"]), get(&["manifest"]))?;
         let values = Some(values).filter(|it| !matches!(it.trim_ascii(), b"" | b"null" | b"{}"));
-        (release.is_upgrade, release.values) = (true, values.clone().filter(|_| !has_values));
+        release.is_upgrade = true;
+        release.values = if has_values { None } else { values.clone() };
         let manifest = output::files(&String::from_utf8_lossy(&manifest));
         Ok(Some(Self { record, release: release.clone(), label, values, manifest, dropped: None }))
     }
@@ -89,26 +92,37 @@ impl Takeover {
             ..RunOptions::default()
         };
         (new.options, new.dry_run, new.strict, new.include_dependencies) = (Some(options), true, false, false);
-        (new.except, new.placements, new.fleet) = Default::default();
+        new.except.clear();
+        new.placements.clear();
+        new.fleet = None;
         let staying: HashSet<_> = calls.plan(&new).await?.steps.into_iter().map(|step| step.id).collect();
         let mut old = with_files(&new, self.manifest.clone());
         if calls.plan(&old).await?.steps.iter().all(|step| staying.contains(&step.id)) {
             return Ok(());
         }
-        let tried = calls.events(&old, false).await?;
+        let tried = calls.events(&old, Method::Execute).await?;
         // An earlier attempt may have written a newer version of such an object.
         let is_ours = |it: &ObjectRef| {
             ours.iter().any(|own| (&own.kind, &own.namespace, &own.name) == (&it.kind, &it.namespace, &it.name))
         };
-        let (mut dropped, mut common) = (Vec::new(), None);
-        for result in Events(&tried).targets().filter(|it| !it.object.as_ref().is_some_and(is_ours)) {
-            match (staying.contains(&result.step_id), result.outcome(), &result.error) {
-                _ if result.change() == Change::Created => {}
-                (true, Outcome::Succeeded, _) => common = common.or(Some(result)),
-                (true, ..) => {}
-                (false, Outcome::Succeeded, _) => dropped.push(result),
-                (.., Some(error)) if ["KIND_UNKNOWN", "NAMESPACE_NOT_FOUND"].contains(&&*error.reason) => {}
-                _ => return Err(Error::Cluster(self.not_adopted(result))),
+        let mut dropped = Vec::new();
+        // An object that both versions have.
+        let mut common = None;
+        for result in Run::read(&[], &tried).targets {
+            if result.object.as_ref().is_some_and(is_ours) || result.change() == Change::Created {
+                continue;
+            }
+            let has_succeeded = result.outcome() == Outcome::Succeeded;
+            let reason = result.error.as_ref().map_or("", |error| &error.reason);
+            let cannot_exist = matches!(reason, "KIND_UNKNOWN" | "NAMESPACE_NOT_FOUND");
+            if staying.contains(&result.step_id) {
+                if has_succeeded {
+                    common.get_or_insert(result);
+                }
+            } else if has_succeeded {
+                dropped.push(result);
+            } else if !cannot_exist {
+                return Err(Error::Cluster(self.not_adopted(result)));
             }
         }
         if !dropped.is_empty() {
@@ -128,11 +142,12 @@ impl Takeover {
     /// Reports whether there was anything to adopt.
     pub(super) async fn adopt_dropped(&self, calls: Calls<'_>) -> Result<bool, Error> {
         let Some(request) = &self.dropped else { return Ok(false) };
-        let events = calls.events(request, false).await?;
-        if Events(&events).exit(false) == Exit::Done {
+        let events = calls.events(request, Method::Execute).await?;
+        let run = Run::read(&[], &events);
+        if run.exit(false) == Exit::Done {
             return Ok(true);
         }
-        Err(Error::Takeover(match Events(&events).targets().find(|it| it.error.is_some()) {
+        Err(Error::Takeover(match run.targets.iter().find(|it| it.error.is_some()) {
             Some(result) => self.not_adopted(result),
             None => format!("the objects of the {} that this version lacks were not adopted", self.label),
         }))
@@ -148,7 +163,7 @@ impl Takeover {
         format!("{} of the {} cannot be adopted: {why}", result.step_id, self.label)
     }
 
-    /// Removes Helm's record. It may hold the only copy of the values, so they are saved first.
+    /// Removes Helm's record. That record may hold the only copy of the values, so they are saved first.
     pub(super) async fn end(&self, screen: &Screen) -> Exit {
         let removed = async {
             if let Some(values) = &self.values {

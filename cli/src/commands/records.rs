@@ -6,12 +6,12 @@ use futures::TryStreamExt as _;
 use switchyard_proto::v1::{DeploymentFilter, GetStatusRequest, GetStatusResponse, Health, ListDeploymentsResponse};
 use tokio_util::sync::CancellationToken;
 
-use super::interruptible;
 use crate::{
     args::{Clusters, List, Named},
     connect::Executor,
-    deployments::{self, refused},
     error::{Error, Exit},
+    interrupt::interruptible,
+    records::{self, refused},
     render::{self, Screen, json},
 };
 
@@ -20,7 +20,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 
 pub(super) enum Task {
     List(List),
-    Status(Named, bool),
+    Status { named: Named, watch: bool },
     History(Named),
 }
 
@@ -29,7 +29,7 @@ pub(super) async fn run(task: Task, screen: &Screen, stop: &CancellationToken) -
         Task::List(List { selector, clusters }) => {
             (clusters, DeploymentFilter { labels: selector.iter().cloned().collect(), ..Default::default() })
         }
-        Task::Status(named, _) | Task::History(named) => {
+        Task::Status { named, .. } | Task::History(named) => {
             let (name, instance) = (named.name().to_owned(), named.instance.clone());
             (&named.clusters, DeploymentFilter { name, instance, ..Default::default() })
         }
@@ -44,12 +44,12 @@ pub(super) async fn run(task: Task, screen: &Screen, stop: &CancellationToken) -
         match &task {
             Task::List(_) => list(&executor, filter, flags, screen).await,
             Task::History(_) => history(&executor, filter, flags, screen).await,
-            Task::Status(_, watches) => status(&executor, filter, (flags, *watches), screen).await,
+            Task::Status { watch, .. } => status(&executor, filter, flags, *watch, screen).await,
         }
     };
     let ended = match (interruptible(stop, ended).await, &task) {
-        // That is how a watch ends.
-        (Err(Error::Interrupted), Task::Status(_, true)) => Ok(Exit::Interrupted),
+        // An interrupt is the usual end of a watch, and needs no message.
+        (Err(Error::Interrupted), Task::Status { watch: true, .. }) => Ok(Exit::Interrupted),
         (ended, _) => ended,
     };
     executor.finish(ended).await
@@ -71,12 +71,15 @@ fn note(responses: &[ListDeploymentsResponse], flags: &Clusters, screen: &Screen
 }
 
 async fn list(executor: &Executor, filter: DeploymentFilter, flags: &Clusters, screen: &Screen) -> Result<Exit, Error> {
-    let responses = deployments::list(executor, filter).await?;
+    let responses = records::list(executor, filter).await?;
     let exit = note(&responses, flags, screen);
-    match responses.iter().any(|it| it.warning.is_empty()) {
-        _ if flags.output.is_json() => {}
-        true => screen.result(&render::deployments(&responses)),
-        false => screen.note("no deployments"),
+    if flags.output.is_json() {
+        return Ok(exit);
+    }
+    if responses.iter().any(|response| response.warning.is_empty()) {
+        screen.result(&render::deployments(&responses));
+    } else {
+        screen.note("no deployments");
     }
     Ok(exit)
 }
@@ -87,7 +90,7 @@ async fn history(
     flags: &Clusters,
     screen: &Screen,
 ) -> Result<Exit, Error> {
-    let responses = deployments::list(executor, filter.clone()).await?;
+    let responses = records::list(executor, filter.clone()).await?;
     let exit = note(&responses, flags, screen);
     if responses.iter().all(|it| !it.warning.is_empty()) {
         return Err(not_found(&filter));
@@ -101,7 +104,8 @@ async fn history(
 async fn status(
     executor: &Executor,
     filter: DeploymentFilter,
-    (flags, watches): (&Clusters, bool),
+    flags: &Clusters,
+    watches: bool,
     screen: &Screen,
 ) -> Result<Exit, Error> {
     let mut shown = None;
@@ -112,10 +116,11 @@ async fn status(
         let mut responses: Vec<_> = responses.map_err(refused)?.into_inner().try_collect().await.map_err(refused)?;
         let is_absent = |it: &GetStatusResponse| it.deployment.is_none() && it.error.is_empty();
         if responses.iter().all(is_absent) && !watches {
-            let warnings = responses
-                .iter()
-                .flat_map(|it| it.warnings.iter().map(|text| format!("cluster {}: {text}", it.cluster)));
-            warnings.for_each(|warning| screen.note(&render::caution(&warning)));
+            for response in &responses {
+                for warning in &response.warnings {
+                    screen.note(&render::caution(&format!("cluster {}: {warning}", response.cluster)));
+                }
+            }
             return Err(not_found(&filter));
         }
         // Nobody expects a deployment on every cluster of a kubeconfig.
@@ -124,12 +129,14 @@ async fn status(
         }
         let text = render::status(&filter.name, &responses);
         if shown.as_ref() != Some(&text) {
-            match flags.output.is_json() {
-                true => responses.iter().for_each(|it| screen.result(&json::object(it))),
-                false if watches => {
-                    screen.result(&format!("{}\n{text}\n\n", humantime::format_rfc3339_seconds(SystemTime::now())))
+            if flags.output.is_json() {
+                for response in &responses {
+                    screen.result(&json::object(response));
                 }
-                false => screen.result(&text),
+            } else if watches {
+                screen.result(&format!("{}\n{text}\n\n", humantime::format_rfc3339_seconds(SystemTime::now())));
+            } else {
+                screen.result(&text);
             }
             shown = Some(text);
         }
@@ -144,10 +151,12 @@ async fn status(
 fn exit(responses: &[GetStatusResponse]) -> Exit {
     let is_bad =
         |it: &GetStatusResponse| it.error.is_empty() && matches!(it.health(), Health::Unhealthy | Health::Unspecified);
-    match responses.iter().all(|it| it.health() == Health::Healthy) {
-        true => Exit::Done,
-        false if responses.iter().any(is_bad) => Exit::Failed,
-        false => Exit::Indeterminate,
+    if responses.iter().all(|response| response.health() == Health::Healthy) {
+        Exit::Done
+    } else if responses.iter().any(is_bad) {
+        Exit::Failed
+    } else {
+        Exit::Indeterminate
     }
 }
 

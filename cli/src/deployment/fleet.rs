@@ -14,7 +14,7 @@ use switchyard_planner::{
 use switchyard_proto::v1::{self, PlanRequest, fleet_input::Source};
 use tokio::task::spawn_blocking;
 
-use super::show_problems;
+use super::problems::show_problems;
 use crate::{
     args,
     connect::{Executor, Planner},
@@ -23,14 +23,18 @@ use crate::{
     render::Screen,
 };
 
-/// A request for some clusters, and their files with values for a chart.
-pub(super) type Variant = (PlanRequest, Vec<PathBuf>);
+/// A request for the clusters that have the same overrides.
+pub(super) struct Variant {
+    pub(super) request: PlanRequest,
+    /// The files with their values for a chart.
+    pub(super) values: Vec<PathBuf>,
+}
 
-pub(super) struct Fleet<'a> {
+pub(crate) struct Fleet<'a> {
     fleet: fleet::Fleet,
     file: v1::File,
     path: &'a Path,
-    /// Whether the command applies `values`, or needs none because it has no files.
+    /// Whether the fleet may have `values`: the command passes them to its chart, or has no files to which they could apply.
     takes_values: bool,
     is_json: bool,
     screen: &'a Screen,
@@ -38,7 +42,7 @@ pub(super) struct Fleet<'a> {
 
 impl<'a> Fleet<'a> {
     /// Returns `None` without the flag.
-    pub(super) async fn read(
+    pub(crate) async fn read(
         input: &'a args::Input,
         planner: &Planner,
         is_json: bool,
@@ -65,20 +69,24 @@ impl<'a> Fleet<'a> {
     }
 
     /// Returns what stands for the clusters where no kubeconfig is read.
-    pub(super) fn names(&self) -> Vec<String> {
+    pub(crate) fn names(&self) -> Vec<String> {
         self.fleet.names()
     }
 
-    pub(super) async fn contexts(&self, executor: &Executor) -> Result<Vec<String>, Error> {
+    pub(crate) async fn contexts(&self, executor: &Executor) -> Result<Vec<String>, Error> {
         self.fleet.members(&executor.all_contexts().await?).map_err(|it| self.show(it))
     }
 
+    pub(crate) fn has_stages(&self) -> bool {
+        self.strategy(&[]).is_some()
+    }
+
     /// Returns `None` if the fleet has no stages.
-    pub(super) fn strategy(&self, clusters: &[String]) -> Option<v1::Strategy> {
+    pub(crate) fn strategy(&self, clusters: &[String]) -> Option<v1::Strategy> {
         self.fleet.strategy(clusters)
     }
 
-    fn split(&self, mut request: PlanRequest) -> Result<Vec<Variant>, Error> {
+    pub(super) fn split(&self, mut request: PlanRequest) -> Result<Vec<Variant>, Error> {
         request.fleet =
             Some(v1::FleetInput { source: Some(Source::File(self.file.clone())), values_applied: self.takes_values });
         let readable = |name: &str| {
@@ -89,7 +97,7 @@ impl<'a> Fleet<'a> {
         };
         let variant = |clusters: Vec<String>| {
             let values = self.fleet.values(&clusters[0], readable)?;
-            Ok((on_clusters(&request, clusters), values))
+            Ok(Variant { request: on_clusters(&request, clusters), values })
         };
         self.fleet
             .groups(&request.clusters, self.takes_values)
@@ -99,13 +107,5 @@ impl<'a> Fleet<'a> {
 
     fn show(&self, invalid: Invalid) -> Error {
         show_problems(&invalid.into_problems(), std::slice::from_ref(&self.file), self.is_json, self.screen)
-    }
-}
-
-/// Returns the request as it is if there is no fleet.
-pub(super) fn variants(fleet: Option<&Fleet<'_>>, request: PlanRequest) -> Result<Vec<Variant>, Error> {
-    match fleet {
-        Some(fleet) => fleet.split(request),
-        None => Ok(vec![(request, Vec::new())]),
     }
 }

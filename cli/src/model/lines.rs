@@ -1,4 +1,4 @@
-//! The change of a field as lines, for the terminal, Markdown and the report. Pure.
+//! The change of a field as lines, for the terminal, Markdown and the report.
 
 use similar::{ChangeTag, DiffTag, TextDiff};
 use switchyard_proto::v1::FieldDiff;

@@ -8,15 +8,7 @@ use switchyard_proto::{
 };
 use tonic::{Code, Status};
 
-use crate::{connect::Executor, error::Error, events::with_instance};
-
-/// Returns the name of a deployment for people.
-pub(crate) fn name(deployment: &v1::Deployment) -> String {
-    with_instance(
-        if deployment.name.is_empty() { &deployment.design_id } else { &deployment.name },
-        &deployment.instance,
-    )
-}
+use crate::{connect::Executor, error::Error, plan::default_namespace};
 
 pub(crate) fn refused(status: Status) -> Error {
     match status.code() {
@@ -33,11 +25,11 @@ pub(crate) async fn list(executor: &Executor, filter: DeploymentFilter) -> Resul
     responses.map_err(refused)?.into_inner().try_collect().await.map_err(refused)
 }
 
-/// Makes a request without files stand for the deployment that has its name as its id, or whose design has an id of its own. If the
-/// clusters do not tell, the request stays as it is, and its run reports what is wrong with them.
+/// Points a request without files at the deployment that its name means. The name may be the id of a design, or the name of a design
+/// whose id does not follow from its name. If the clusters cannot be read, the request stays as it is, and its run reports why.
 pub(crate) async fn resolve(executor: &Executor, request: &mut PlanRequest) -> Result<(), Error> {
     let (clusters, name, instance) = (request.clusters.clone(), request.name.clone(), Some(request.instance.clone()));
-    let namespace = request.options.as_ref().map(|it| it.default_namespace.clone()).unwrap_or_default();
+    let namespace = default_namespace(request).to_owned();
     let listed = list(executor, DeploymentFilter { clusters, name, instance, namespace, ..Default::default() }).await;
     let mut found: Vec<_> = listed.unwrap_or_default().into_iter().filter_map(|it| it.deployment).collect();
     found.sort_by(|one, other| one.design_id.cmp(&other.design_id));
@@ -54,7 +46,8 @@ pub(crate) async fn resolve(executor: &Executor, request: &mut PlanRequest) -> R
             let files =
                 vec![v1::File { name: "--name".into(), content: design.to_string().into(), ..Default::default() }];
             request.design = Some(v1::Design { source: Some(v1::design::Source::Files(v1::Files { files })) });
-            (request.name, request.instance) = Default::default();
+            request.name.clear();
+            request.instance.clear();
         }
         several => {
             let ids: Vec<_> = several.iter().map(|it| it.design_id.as_str()).collect();

@@ -1,4 +1,4 @@
-//! Puts the command's flags in place of the API's options in the messages of planner and executor. Pure.
+//! Puts the command's flags in place of the API's options in the messages of planner and executor.
 
 use switchyard_proto::v1::{Failure, KeptObject, PrerequisiteResult, TargetResult, execute_response::Event};
 
@@ -48,30 +48,42 @@ const OPTIONS: [&str; 18] = [
 ];
 
 pub(crate) fn with_flags(message: &str) -> String {
-    let flags =
-        OPTIONS.iter().filter(|it| message.contains(*it)).map(|&it| (it, format!("--{}", it.replace('_', "-"))));
-    let phrases = PHRASES.iter().filter(|(it, _)| message.contains(it)).map(|&(it, flag)| (it, flag.to_owned()));
-    phrases.chain(flags).fold(message.to_owned(), |text, (option, flag)| replaced(&text, option, &flag))
+    let mut text = message.to_owned();
+    for (phrase, replacement) in PHRASES {
+        if message.contains(phrase) {
+            text = replaced(&text, phrase, replacement);
+        }
+    }
+    for option in OPTIONS {
+        if message.contains(option) {
+            text = replaced(&text, option, &format!("--{}", option.replace('_', "-")));
+        }
+    }
+    text
 }
 
 /// Replaces an option where it is a word of the sentence. Within a name, a path or quotes it is the user's text.
 fn replaced(text: &str, option: &str, flag: &str) -> String {
-    let (text, mut out, mut at) = (text.replace(&format!("`{option}`"), option), String::new(), 0);
+    let text = text.replace(&format!("`{option}`"), option);
+    let mut rewritten = String::new();
+    let mut copied = 0;
     for (start, _) in text.match_indices(option) {
-        let (before, behind) = (&text[..start], &text[start + option.len()..]);
-        if before.chars().next_back().is_none_or(|c| c == ' ')
-            && behind.chars().next().is_none_or(|c| " ,;".contains(c))
-        {
-            let head = &text[at..start];
-            out += &head
-                .strip_suffix("set ")
-                .filter(|_| flag.starts_with("--"))
-                .map_or(head.to_owned(), |head| format!("{head}add "));
-            out += flag;
-            at = start + option.len();
+        let end = start + option.len();
+        let begins_word = text[..start].chars().next_back().is_none_or(|c| c == ' ');
+        let ends_word = text[end..].chars().next().is_none_or(|c| " ,;".contains(c));
+        if !begins_word || !ends_word {
+            continue;
         }
+        let before = &text[copied..start];
+        // An option is set, and a flag is added.
+        match before.strip_suffix("set ") {
+            Some(before) if flag.starts_with("--") => rewritten += &format!("{before}add "),
+            _ => rewritten += before,
+        }
+        rewritten += flag;
+        copied = end;
     }
-    out + &text[at..]
+    rewritten + &text[copied..]
 }
 
 /// Rewrites the messages of an event. Values in diffs, and logs, stay as they are.
@@ -104,11 +116,15 @@ fn text(message: &mut String) {
 }
 
 fn failure(failure: &mut Option<Failure>) {
-    failure.iter_mut().for_each(|it| text(&mut it.message));
+    if let Some(failure) = failure {
+        text(&mut failure.message);
+    }
 }
 
 fn kept(kept: &mut Option<KeptObject>) {
-    kept.iter_mut().for_each(|it| text(&mut it.message));
+    if let Some(kept) = kept {
+        text(&mut kept.message);
+    }
 }
 
 fn chart(result: &mut PrerequisiteResult) {

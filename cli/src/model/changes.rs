@@ -1,13 +1,15 @@
-//! What a dry run or a comparison has found, with equal findings of several clusters merged. Pure.
+//! What a dry run or a comparison has found, with equal findings of several clusters merged.
 
 use std::collections::{BTreeMap, HashMap};
 
-use switchyard_proto::v1::{Change, FieldDiff, KeptObject, Outcome, PlanStep, Standing, TargetResult};
+use switchyard_proto::v1::{Change, FieldDiff, KeptObject, Outcome, Standing, TargetResult};
 
-use crate::{
-    error::Exit,
-    events::{Events, Labels, hook_event, object_label, target_name},
+use super::{
+    names::{object_label, target_name},
+    run::Run,
+    states::hook_event,
 };
+use crate::error::Exit;
 
 /// In the order of display: deletions come last, right above the question.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,13 +42,13 @@ pub(crate) struct Entry {
 pub(crate) struct Changes(pub(crate) Vec<Entry>);
 
 impl Changes {
-    pub(crate) fn new(steps: &[PlanStep], events: Events<'_>) -> Self {
-        let labels = Labels::new(steps).with(events);
-        let order: HashMap<_, _> = steps.iter().enumerate().map(|(ix, step)| (&step.id, ix)).collect();
-        let mut targets: Vec<_> = events.results().collect();
+    pub(crate) fn of(run: &Run<'_>) -> Self {
+        let labels = &run.labels;
+        let order: HashMap<_, _> = run.plan.iter().enumerate().map(|(ix, step)| (&step.id, ix)).collect();
+        let mut targets: Vec<_> = run.results().collect();
         targets.sort_by_key(|it| (order.get(&it.step_id), target_name(it)));
         let mut entries: Vec<_> = targets.into_iter().map(|it| of_target(it, labels.of(&it.step_id))).collect();
-        for result in events.steps() {
+        for result in &run.steps {
             if result.targets.is_empty() && result.outcome() != Outcome::Succeeded {
                 let withheld =
                     result.withheld.as_ref().map(|it| format!("withheld by {}", labels.of(&it.root_step_id)));
@@ -64,7 +66,7 @@ impl Changes {
                 entries.push(entry(action(chart.outcome(), chart.change(), None), &label, note, &chart.cluster));
             }
         }
-        for left in events.left_overs() {
+        for left in &run.left_overs {
             let action = match left.outcome() {
                 Outcome::Unspecified if left.kept.is_none() => Action::LeftOver,
                 Outcome::Unspecified | Outcome::Cancelled => Action::Keep,
@@ -85,8 +87,8 @@ impl Changes {
         counts
     }
 
-    fn has(&self, actions: &[Action]) -> bool {
-        self.0.iter().any(|entry| actions.contains(&entry.action))
+    fn has(&self, action: Action) -> bool {
+        self.0.iter().any(|entry| entry.action == action)
     }
 
     /// Reports whether the run may write something.
@@ -96,11 +98,14 @@ impl Changes {
 
     /// Returns the exit code of a comparison. An object that could not be read may be anything.
     pub(crate) fn exit(&self) -> Exit {
-        match (self.has(&[Action::Unknown]), self.needs_approval()) {
-            (true, _) => Exit::Indeterminate,
-            (false, _) if self.has(&[Action::Fail]) => Exit::Failed,
-            (false, true) => Exit::Differs,
-            (false, false) => Exit::Done,
+        if self.has(Action::Unknown) {
+            Exit::Indeterminate
+        } else if self.has(Action::Fail) {
+            Exit::Failed
+        } else if self.needs_approval() {
+            Exit::Differs
+        } else {
+            Exit::Done
         }
     }
 }
@@ -120,15 +125,31 @@ fn action(outcome: Outcome, change: Change, kept: Option<&KeptObject>) -> Action
 fn of_target(result: &TargetResult, label: &str) -> Entry {
     let message = result.error.as_ref().map(|it| &it.message).or(result.kept.as_ref().map(|it| &it.message));
     let message = message.map_or("", |it| it);
-    let of_hook = hook_event(result).zip(result.hook.as_ref()).filter(|_| result.outcome() == Outcome::Succeeded);
-    let of_hook = of_hook.map(|(event, hook)| format!("{event} hook, because {}", hook.because));
+    let (action, note) = finding(result, message);
+    let mut fields = result.diff.clone();
+    // With the time, the same change on two clusters would not be merged.
+    for writer in fields.iter_mut().filter_map(|field| field.changed_by.as_mut()) {
+        writer.time = None;
+    }
+    Entry { fields, fields_left_out: result.diff_left_out, ..entry(action, label, &note, target_name(result)) }
+}
+
+/// Returns what would happen to an object, and a note on that. `message` says why it has failed or is kept.
+fn finding(result: &TargetResult, message: &str) -> (Action, String) {
+    if result.outcome() == Outcome::Succeeded
+        && let Some((event, hook)) = hook_event(result).zip(result.hook.as_ref())
+    {
+        return (Action::Run, format!("{event} hook, because {}", hook.because));
+    }
+    if result.recreated {
+        return (Action::Recreate, String::new());
+    }
+    if let Some(refusal) = &result.would_fail {
+        // A conflict shows a change by hand. That is what a comparison is there to find, and its user decides who wins.
+        let action = if refusal.reason == "CONFLICT" { Action::Change } else { Action::Fail };
+        return (action, refusal.message.clone());
+    }
     let (action, note) = match result.standing() {
-        _ if let Some(note) = &of_hook => (Action::Run, note.as_str()),
-        _ if result.recreated => (Action::Recreate, ""),
-        // A change by hand is what a comparison is there to find, and its user decides who wins.
-        _ if let Some(why) = &result.would_fail => {
-            (if why.reason == "CONFLICT" { Action::Change } else { Action::Fail }, why.message.as_str())
-        }
         Standing::Unspecified => (action(result.outcome(), result.change(), result.kept.as_ref()), message),
         Standing::AsAsked => (Action::Unchanged, ""),
         Standing::Absent => (Action::Create, ""),
@@ -137,9 +158,7 @@ fn of_target(result: &TargetResult, label: &str) -> Entry {
         Standing::Differs | Standing::OfAnotherDesign | Standing::BeingDeleted => (Action::Change, message),
         Standing::Unknown => (Action::Unknown, message),
     };
-    let mut fields = result.diff.clone();
-    fields.iter_mut().filter_map(|field| field.changed_by.as_mut()).for_each(|by| by.time = None);
-    Entry { fields, fields_left_out: result.diff_left_out, ..entry(action, label, note, target_name(result)) }
+    (action, note.to_owned())
 }
 
 fn entry(action: Action, label: &str, note: &str, cluster: &str) -> Entry {
@@ -181,7 +200,7 @@ mod tests {
     use switchyard_proto::v1::{Failure, execute_response::Event, target_result::Target};
 
     use super::*;
-    use crate::events::tests::response;
+    use crate::model::run::tests::response;
 
     /// A result of one of four kinds; the last two differ only in their fields.
     fn result(step: usize, cluster: usize, kind: usize) -> TargetResult {
@@ -216,7 +235,7 @@ mod tests {
                 }
             }
 
-            let Changes(entries) = Changes::new(&[], Events(&events));
+            let Changes(entries) = Changes::of(&Run::read(&[], &events));
 
             prop_assert!(entries.iter().map(|it| it.action == Action::Delete).is_sorted());
             prop_assert_eq!(entries.len(), expected.len());

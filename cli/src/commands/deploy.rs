@@ -1,0 +1,177 @@
+//! `diff`, `deploy`, `undeploy` and `test`: from their flags to a deployment, which a session or a rollout carries out.
+
+use switchyard_proto::v1::Operation;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    rollout::Staged,
+    runs::ReportFile,
+    session::{Mode, Session},
+};
+use crate::{
+    approval::Stdin,
+    args::{self, Apply, Approval, Remove},
+    connect::{self, Executor},
+    deployment::{Calls, ChartSource, Deployment, Source, fleet::Fleet},
+    error::{Error, Exit},
+    interrupt::interruptible,
+    records,
+    render::Screen,
+    store::Need,
+};
+
+const NOT_WITH_A_SERVER: &str = "helm cannot see the clusters of --executor, so a chart would generate its passwords anew; leave out \
+                                 --executor, or pipe `helm template` to `-f -` if the chart needs nothing from a cluster";
+
+/// Number of revisions that a cluster keeps unless `--history-max` names another, as with Helm.
+const HISTORY_MAX: u32 = 10;
+
+pub(super) enum Verb {
+    Diff,
+    Deploy(Approval),
+    Undeploy(Approval),
+    Test,
+}
+
+/// One of these subcommands. It has the defaults of the flags that it does not take.
+pub(super) struct Subcommand {
+    pub(super) verb: Verb,
+    pub(super) flags: args::Run,
+    pub(super) apply: Apply,
+    pub(super) remove: Remove,
+}
+
+impl Subcommand {
+    pub(super) async fn run(&self, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
+        let Self { flags, apply, .. } = self;
+        let input = &flags.input;
+        let is_json = flags.output.is_json();
+        let source = self.source(stop).await?;
+        let mode = self.mode()?;
+        let report = flags.report.as_deref().map(ReportFile::prepare).transpose()?;
+        let planner = interruptible(stop, connect::planner(input)).await?;
+        let fleet = interruptible(stop, Fleet::read(input, &planner, is_json, screen)).await?;
+        let rolls_out = self.deploys() && fleet.as_ref().is_some_and(Fleet::has_stages);
+        if rolls_out && apply.from_helm {
+            return usage("a rollout cannot give a release back to Helm; use --from-helm without stages first");
+        }
+        let need = if mode.only_shows() && !rolls_out { Need::Nothing } else { Need::Record };
+        let executor = interruptible(stop, Executor::start(&flags.executor, &input.credentials, need, screen)).await?;
+        let working = async {
+            let mut deployment = self.deployment(source, fleet, &executor, stop).await?;
+            deployment.request.dry_run = mode.only_shows();
+            let staged = if rolls_out {
+                Some(interruptible(stop, Staged::new(&mut deployment, &executor)).await?)
+            } else {
+                None
+            };
+            let calls = Calls { planner: &planner, executor: &executor, is_json, screen, stop };
+            let origins = interruptible(stop, deployment.origins(calls)).await?;
+            let session = Session {
+                executor: &executor,
+                labels: flags.labels.clone(),
+                format: flags.output.format,
+                shows_diff: matches!(&self.verb, Verb::Deploy(approval) if approval.show_diff),
+                screen,
+                stop,
+            };
+            match staged {
+                Some(staged) => Box::pin(staged.deploy(&session, origins, report, mode, self.stdin())).await,
+                None => session.conduct(origins, report, mode).await,
+            }
+        };
+        let ended = working.await;
+        executor.finish(ended).await
+    }
+
+    fn deploys(&self) -> bool {
+        matches!(self.verb, Verb::Deploy(_))
+    }
+
+    fn operation(&self) -> Operation {
+        match self.verb {
+            Verb::Diff | Verb::Deploy(_) => Operation::Deploy,
+            Verb::Undeploy(_) => Operation::Undeploy,
+            Verb::Test => Operation::Test,
+        }
+    }
+
+    fn stdin(&self) -> Stdin {
+        if self.flags.input.takes_stdin() { Stdin::HasInput } else { Stdin::Free }
+    }
+
+    fn mode(&self) -> Result<Mode, Error> {
+        match &self.verb {
+            Verb::Diff => Ok(Mode::Compare),
+            Verb::Test => Ok(Mode::Run),
+            Verb::Deploy(approval) | Verb::Undeploy(approval) => Mode::of(approval, self.stdin()),
+        }
+    }
+
+    async fn source(&self, stop: &CancellationToken) -> Result<Source, Error> {
+        let Self { flags, apply, .. } = self;
+        let input = &flags.input;
+        if let Some(mut chart) = ChartSource::named(input)? {
+            if !input.has_name() {
+                return usage("name the deployment with --name; the chart sees it as the name of its release");
+            }
+            if flags.executor.url.is_some() {
+                return usage(NOT_WITH_A_SERVER);
+            }
+            chart.helm.clone_from(&flags.executor.helm);
+            chart.kubeconfig.clone_from(&flags.executor.kubeconfig);
+            chart.from_helm = apply.from_helm;
+            chart.gives_version = self.deploys() && apply.app_version.is_none();
+            return Ok(Source::Chart(chart));
+        }
+        if apply.from_helm {
+            return usage("--from-helm needs the chart of the release; name it with --chart");
+        }
+        match self.verb {
+            Verb::Undeploy(_) | Verb::Test if input.is_empty() && input.has_name() => Ok(Source::Name),
+            Verb::Undeploy(_) if input.is_empty() => usage("name what to undeploy, with --name or -f"),
+            Verb::Test if input.is_empty() => usage("name what to test, with --name or -f"),
+            _ => interruptible(stop, Source::files(input)).await,
+        }
+    }
+
+    /// Finds the clusters, and adds the options of the flags.
+    async fn deployment<'a>(
+        &self,
+        source: Source,
+        fleet: Option<Fleet<'a>>,
+        executor: &Executor,
+        stop: &CancellationToken,
+    ) -> Result<Deployment<'a>, Error> {
+        let Self { flags, apply, remove, .. } = self;
+        let input = &flags.input;
+        let named = match &fleet {
+            Some(fleet) if input.contexts.is_empty() => interruptible(stop, fleet.contexts(executor)).await?,
+            _ => input.contexts.clone(),
+        };
+        let (clusters, namespace) = executor.destination(&named, input.namespace.as_ref())?;
+        // A mistake in a fleet is shown before any of its clusters is contacted.
+        if fleet.is_none() {
+            executor.connect(&clusters);
+        }
+        let mut request = input.request(clusters, namespace);
+        request.set_operation(self.operation());
+        flags.configure(&mut request, apply, remove);
+        if matches!(source, Source::Name) {
+            interruptible(stop, records::resolve(executor, &mut request)).await?;
+        }
+        if self.deploys() && apply.history_max.is_none() && keeps_revisions(executor).await {
+            request.options.get_or_insert_default().history_max = HISTORY_MAX;
+        }
+        Ok(Deployment { source, fleet, request })
+    }
+}
+
+/// The executor of an earlier release would refuse a plan that asks for revisions.
+async fn keeps_revisions(executor: &Executor) -> bool {
+    !executor.is_server() || executor.has_feature("history_max").await.unwrap_or(false)
+}
+
+fn usage<T>(text: &str) -> Result<T, Error> {
+    Err(Error::Usage(text.into()))
+}

@@ -1,0 +1,173 @@
+//! What the plan of one run comes from, and all that depends on it before and after the run.
+
+use switchyard_proto::v1::{Expectation, Operation, Outcome, PlanHeader, PlanRequest, RunOptions, StoredPlan};
+
+use super::{chart::Rendered, problems::show_findings};
+use crate::{
+    approval,
+    connect::Planner,
+    error::{Error, Exit},
+    model::{names::target_name, run::Run},
+    plan::{self, Plan, Refusal},
+    render::Screen,
+};
+
+pub(crate) enum Origin<'a> {
+    Files(Request<'a>),
+    /// A request without files, to which every object of the deployment is a left-over.
+    Name(Request<'a>),
+    Chart(Request<'a>, Rendered<'a>),
+    /// An earlier run or a revision, and the header of its plan.
+    Stored(StoredPlan, PlanHeader),
+}
+
+pub(crate) struct Request<'a> {
+    pub(super) planner: &'a Planner,
+    pub(super) message: PlanRequest,
+}
+
+/// The plan that follows a preview.
+pub(crate) struct Approved {
+    pub(crate) plan: Plan,
+    /// Whether the plan leaves out a prune that was asked for, because the preview could not show it.
+    pub(crate) withholds_prune: bool,
+}
+
+impl Origin<'_> {
+    /// Has the run record the fields that it changes.
+    pub(crate) fn record_diff(&mut self) {
+        match self {
+            Self::Files(request) | Self::Name(request) | Self::Chart(request, _) => {
+                request.message.options.get_or_insert_default().report_diff = true;
+            }
+            Self::Stored(stored, _) => stored.report_diff = Some(true),
+        }
+    }
+
+    /// Returns the first plan, and shows what the planner has found.
+    pub(crate) async fn plan(&mut self, dry_run: bool, is_json: bool, screen: &Screen) -> Result<Plan, Error> {
+        match self {
+            Self::Files(request) | Self::Name(request) | Self::Chart(request, _) => {
+                request.message.dry_run = dry_run;
+                let planned = plan::plan(request.planner, request.message.clone()).await;
+                show_findings(planned, &request.message, is_json, screen)
+            }
+            Self::Stored(stored, header) => Ok(Plan::stored(StoredPlan { dry_run, ..stored.clone() }, header.clone())),
+        }
+    }
+
+    /// Returns a plan that deletes no more than the preview has shown.
+    pub(crate) async fn approved(&mut self, preview: &Run<'_>) -> Result<Approved, Error> {
+        match self {
+            Self::Files(request) | Self::Name(request) | Self::Chart(request, _) => {
+                let mut message = std::mem::take(&mut request.message);
+                let withholds_prune = approval::limit_prune(message.options.get_or_insert_default(), preview);
+                message.dry_run = false;
+                match plan::plan(request.planner, message).await {
+                    Ok(plan) => Ok(Approved { plan, withholds_prune }),
+                    Err(Refusal::Status(status)) => Err(Error::Refused(status)),
+                    Err(Refusal::Problems(problems)) => Err(Error::Problems(problems.len())),
+                }
+            }
+            Self::Stored(stored, header) => {
+                let mut options =
+                    RunOptions { prune: stored.prune, prune_at_most: stored.prune_at_most(), ..RunOptions::default() };
+                let withholds_prune = approval::limit_prune(&mut options, preview);
+                stored.prune = options.prune;
+                stored.prune_at_most = Some(options.prune_at_most);
+                Ok(Approved { plan: Plan::stored(stored.clone(), header.clone()), withholds_prune })
+            }
+        }
+    }
+
+    /// Says why the command has several runs.
+    pub(crate) fn why_several(&self) -> &'static str {
+        match self {
+            Self::Files(_) | Self::Name(_) => "the clusters of the fleet differ",
+            Self::Chart(request, _) if request.message.fleet.is_some() => "the clusters of the fleet differ",
+            Self::Chart(..) => "the chart renders differently",
+            Self::Stored(..) => "the revisions differ",
+        }
+    }
+
+    /// Reports whether a release of Helm is taken over, which needs an approval even if no object changes.
+    pub(crate) fn takes_over(&self) -> bool {
+        matches!(self, Self::Chart(_, rendered) if rendered.takes_over())
+    }
+
+    /// Does what has to come before the run. Reports whether that has written anything.
+    pub(crate) async fn before_run(&self, expectations: &mut Vec<Expectation>) -> Result<bool, Error> {
+        match self {
+            Self::Chart(_, rendered) => rendered.before(expectations).await,
+            Self::Files(_) | Self::Name(_) | Self::Stored(..) => Ok(false),
+        }
+    }
+
+    /// Returns the exit code of a dry run.
+    pub(crate) fn after_dry_run(&self, run: &Run<'_>, screen: &Screen) -> Exit {
+        match (self, run.exit(false)) {
+            (Self::Name(_), Exit::Done) => removed_by_name(run, screen),
+            (_, exit) => exit,
+        }
+    }
+
+    /// Does what comes after the run, and returns the exit code. `exit` is the one that the events of the run give.
+    pub(crate) async fn after_run(&self, run: &Run<'_>, header: &PlanHeader, exit: Exit, screen: &Screen) -> Exit {
+        match self {
+            Self::Stored(..) => {
+                note_left_overs(run, screen);
+                exit
+            }
+            _ if exit != Exit::Done => exit,
+            _ if header.operation() == Operation::Test => self.tested(run, header, screen),
+            Self::Name(_) => removed_by_name(run, screen),
+            Self::Chart(_, rendered) if header.operation() == Operation::Deploy => rendered.after(run).await,
+            Self::Files(_) | Self::Chart(..) => exit,
+        }
+    }
+
+    /// Judges a test, which would succeed just as well if the name or the namespace were wrong.
+    fn tested(&self, run: &Run<'_>, header: &PlanHeader, screen: &Screen) -> Exit {
+        let mut untested = header.clusters.clone();
+        if matches!(self, Self::Name(_)) {
+            untested.retain(|cluster| run.results().all(|result| target_name(result) != cluster));
+        } else if run.results().next().is_some() {
+            // Files may place their tests on only some of the clusters.
+            untested.clear();
+        }
+        if untested.is_empty() {
+            return Exit::Done;
+        }
+        let advice = "check --name and --namespace, or give the manifests with -f";
+        screen.say(&format!("no test hook was found on {}; {advice}", untested.join(", ")));
+        Exit::Failed
+    }
+}
+
+/// Says that a rollback has not restored the earlier state in full.
+fn note_left_overs(run: &Run<'_>, screen: &Screen) {
+    let only_reported =
+        run.left_overs.iter().filter(|left| left.outcome() == Outcome::Unspecified && left.kept.is_none());
+    match only_reported.count() {
+        0 => {}
+        1 => screen.say("1 object that other runs have added stays; --prune deletes it"),
+        count => screen.note(&format!("{count} objects that other runs have added stay; --prune deletes them")),
+    }
+}
+
+/// Judges an undeploy without files, which succeeds just as well if the name or the namespace is wrong.
+fn removed_by_name(run: &Run<'_>, screen: &Screen) -> Exit {
+    if run.left_overs.is_empty() {
+        if run.results().next().is_none() {
+            screen.say("nothing is deployed under this name; `switchyard list` shows what is");
+        }
+        return Exit::Done;
+    }
+    let are_of_another_copy =
+        run.left_overs.iter().all(|left| left.kept.as_ref().is_some_and(|kept| kept.reason == "OTHER_INSTANCE"));
+    if are_of_another_copy {
+        screen.say("nothing was deleted: the objects were deployed with another --namespace");
+        return Exit::Failed;
+    }
+    Exit::Done
+}

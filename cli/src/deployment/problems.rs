@@ -1,0 +1,55 @@
+//! Shows the problems and warnings of the planner, with the lines of the files that they are about.
+
+use switchyard_proto::v1::{self, PlanRequest};
+
+use crate::{
+    args,
+    error::Error,
+    plan::{Plan, Refusal},
+    render::{self, Screen, json},
+};
+
+/// Shows what the planner has found in a request, and returns the plan if there is one.
+pub(super) fn show_findings(
+    planned: Result<Plan, Refusal>,
+    request: &PlanRequest,
+    is_json: bool,
+    screen: &Screen,
+) -> Result<Plan, Error> {
+    let files = &files_of(request);
+    let plan = match planned {
+        Ok(plan) => plan,
+        Err(Refusal::Status(status)) => return Err(Error::Refused(status)),
+        Err(Refusal::Problems(problems)) => return Err(show_problems(&problems, files, is_json, screen)),
+    };
+    for warning in &plan.header.warnings {
+        screen.note_once(render::warning(warning, files));
+    }
+    let mut components = plan.steps.iter().filter_map(|step| step.component.as_ref());
+    if request.registry == Some(args::all_direct()) && components.any(|component| component.model != args::DIRECT) {
+        screen.say("without --registry, every model is applied directly, with no adapter and no chart");
+    }
+    Ok(plan)
+}
+
+pub(super) fn show_problems(problems: &[v1::Problem], files: &[v1::File], is_json: bool, screen: &Screen) -> Error {
+    for problem in problems {
+        if is_json {
+            screen.result(&json::line("problem", problem));
+        } else {
+            screen.note(&render::problem(problem, files));
+        }
+    }
+    Error::Problems(problems.len())
+}
+
+fn files_of(request: &PlanRequest) -> Vec<v1::File> {
+    let mut files = match request.design.as_ref().and_then(|design| design.source.as_ref()) {
+        Some(v1::design::Source::Files(files)) => files.files.clone(),
+        _ => Vec::new(),
+    };
+    if let Some(v1::fleet_input::Source::File(file)) = request.fleet.as_ref().and_then(|fleet| fleet.source.as_ref()) {
+        files.push(file.clone());
+    }
+    files
+}

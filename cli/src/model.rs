@@ -1,0 +1,9 @@
+//! What the command knows of a run or a rollout. Text, Markdown and HTML are rendered from this, and exit codes follow from it. Pure.
+
+pub(crate) mod changes;
+pub(crate) mod lines;
+pub(crate) mod names;
+pub(crate) mod rollout;
+pub(crate) mod run;
+pub(crate) mod states;
+pub(crate) mod wording;

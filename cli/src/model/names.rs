@@ -1,0 +1,143 @@
+//! What people call deployments, steps and objects.
+
+use std::collections::HashMap;
+
+use switchyard_proto::v1::{
+    self, Component, ObjectRef, PlanStep, StepResult, TargetResult, execute_response::Event, target_result::Target,
+};
+
+/// Label of a run of `rollback`. Its value is the id of the run whose plan was deployed, or begins with [`REVISION`].
+pub(crate) const ROLLBACK_TO: &str = "switchyard.dev/rollback-to";
+pub(crate) const REVISION: &str = "revision";
+
+/// What tells an object or a component from the others: many of them share a name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Label {
+    pub(crate) kind: String,
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+}
+
+/// What a line of text calls each step.
+#[derive(Debug, Default)]
+pub(crate) struct Labels {
+    names: HashMap<String, String>,
+    has_plan: bool,
+}
+
+impl Label {
+    pub(crate) fn new(kind: &str, namespace: &str, name: &str) -> Self {
+        Self { kind: kind.into(), namespace: namespace.into(), name: name.into() }
+    }
+
+    pub(crate) fn of_object(object: &ObjectRef) -> Self {
+        Self::new(&object.kind, &object.namespace, &object.name)
+    }
+
+    pub(crate) fn of_step(step: &PlanStep) -> Self {
+        match &step.object {
+            Some(object) => Self::new(&object.kind, &object.namespace, &object.name),
+            None => Self::of_component(&step.id, step.component.as_ref()),
+        }
+    }
+
+    pub(crate) fn of_component(id: &str, component: Option<&Component>) -> Self {
+        let Some(Component { kind, name, .. }) = component else { return Self::new("", "", id) };
+        Self::new(kind, "", if name.is_empty() { id } else { name })
+    }
+
+    /// Returns `namespace/name`, or the name alone.
+    pub(crate) fn path(&self) -> String {
+        if self.namespace.is_empty() { self.name.clone() } else { format!("{}/{}", self.namespace, self.name) }
+    }
+
+    /// Returns kind and path, as in `Service shop/web`.
+    fn text(&self) -> String {
+        format!("{} {}", self.kind, self.path()).trim().to_owned()
+    }
+}
+
+impl Labels {
+    pub(crate) fn new(steps: &[PlanStep]) -> Self {
+        let names = steps.iter().map(|step| (step.id.clone(), step_label(step))).collect();
+        Self { names, has_plan: !steps.is_empty() }
+    }
+
+    /// Takes names from an event, for a run whose plan is not at hand.
+    pub(crate) fn learn(&mut self, event: &Event) {
+        match event {
+            Event::StepStarted(v1::StepStarted { step_id, component: name })
+            | Event::StepResult(StepResult { step_id, component: Some(v1::Component { name, .. }), .. })
+                if !self.names.contains_key(step_id) =>
+            {
+                self.names.insert(step_id.clone(), name.clone());
+            }
+            Event::RecordedHook(TargetResult { step_id, object: Some(object), .. }) if !object.name.is_empty() => {
+                self.names.entry(step_id.clone()).or_insert_with(|| object_label(Some(object)));
+            }
+            Event::TargetResult(TargetResult { step_id, object: Some(object), .. }) if !self.has_plan => {
+                self.names.insert(step_id.clone(), object_label(Some(object)));
+            }
+            _ => {}
+        }
+    }
+
+    pub(crate) fn of<'a>(&'a self, step_id: &'a str) -> &'a str {
+        self.names.get(step_id).map_or(step_id, String::as_str)
+    }
+}
+
+/// Names the object of a step, and its component if that has another name.
+fn step_label(step: &PlanStep) -> String {
+    let component = step.component.clone().unwrap_or_default();
+    let Some(object) = &step.object else { return Label::new(&component.kind, "", &component.name).text() };
+    let label = Label::of_step(step).text();
+    if component.name.is_empty() || component.name == object.name {
+        label
+    } else {
+        format!("{label} ({})", component.name)
+    }
+}
+
+pub(crate) fn object_label(object: Option<&ObjectRef>) -> String {
+    object.map(|object| Label::of_object(object).text()).unwrap_or_default()
+}
+
+/// Returns the name of a design, or its id if it has no name.
+pub(crate) fn design_name(design: Option<&v1::DesignRef>) -> &str {
+    design.map_or("", |design| name_or_id(&design.name, &design.id))
+}
+
+/// Returns the name of a deployment, such as `shop (staging)`.
+pub(crate) fn deployment_name(design: Option<&v1::DesignRef>, instance: &str) -> String {
+    with_instance(design_name(design), instance)
+}
+
+/// The same for a deployment that a cluster has recorded.
+pub(crate) fn recorded_name(deployment: &v1::Deployment) -> String {
+    with_instance(name_or_id(&deployment.name, &deployment.design_id), &deployment.instance)
+}
+
+fn name_or_id<'a>(name: &'a str, id: &'a str) -> &'a str {
+    if name.is_empty() { id } else { name }
+}
+
+fn with_instance(name: &str, instance: &str) -> String {
+    if instance.is_empty() { name.to_owned() } else { format!("{name} ({instance})") }
+}
+
+/// Returns the name of the cluster, or the address of the adapter.
+pub(crate) fn target_name(result: &TargetResult) -> &str {
+    match &result.target {
+        Some(Target::Cluster(name) | Target::AdapterAddress(name)) => name,
+        None => "",
+    }
+}
+
+/// Returns a time as RFC 3339, in seconds; empty if there is none.
+pub(crate) fn time(time: Option<prost_types::Timestamp>) -> String {
+    // The format has room only for the years from 1970 to 9999, and formatting any other panics.
+    let printable = time.filter(|time| (0..253_402_300_800).contains(&time.seconds));
+    let time = printable.and_then(|time| std::time::SystemTime::try_from(time).ok());
+    time.map(|time| humantime::format_rfc3339_seconds(time).to_string()).unwrap_or_default()
+}

@@ -1,0 +1,302 @@
+//! A rollout as its events have shown it, and the words for its states.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    time::Duration,
+};
+
+use switchyard_proto::v1::{
+    self, OnStageFailure, PlannedStage, RolloutCluster, RolloutClusterState as State, RolloutStage, RolloutState,
+    StageState, watch_rollout_response::Event,
+};
+
+use super::{names::deployment_name, states::Tone};
+use crate::error::Exit;
+
+const INCOMPLETE: &str = "not fully rolled back";
+
+#[derive(Debug, Default)]
+pub(crate) struct View {
+    pub(crate) info: v1::RolloutInfo,
+    pub(crate) stages: Vec<RolloutStage>,
+    pub(crate) clusters: Vec<RolloutCluster>,
+    pub(crate) sequence: u64,
+    pub(crate) is_unattended: bool,
+    positions: HashMap<String, usize>,
+}
+
+/// The state of a rollout, a stage or a cluster in words. What needs attention is sorted first.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Badge {
+    pub(crate) tone: Tone,
+    pub(crate) text: String,
+}
+
+impl Badge {
+    pub(crate) fn new(tone: Tone, text: impl Into<String>) -> Self {
+        Self { tone, text: text.into() }
+    }
+}
+
+impl From<v1::GetRolloutResponse> for View {
+    fn from(
+        v1::GetRolloutResponse { rollout, stages, clusters, last_sequence, unattended, .. }: v1::GetRolloutResponse,
+    ) -> Self {
+        let positions = clusters.iter().map(|it| it.name.clone()).zip(0..).collect();
+        Self {
+            info: rollout.unwrap_or_default(),
+            stages,
+            clusters,
+            sequence: last_sequence,
+            is_unattended: unattended,
+            positions,
+        }
+    }
+}
+
+impl View {
+    pub(crate) fn before_events(id: &str) -> Self {
+        Self { info: v1::RolloutInfo { rollout_id: id.into(), ..Default::default() }, ..Self::default() }
+    }
+
+    pub(crate) fn take(&mut self, event: v1::WatchRolloutResponse) {
+        (self.sequence, self.is_unattended) = (event.sequence, false);
+        match event.event {
+            Some(Event::Rollout(info)) => self.info = info,
+            Some(Event::Stage(stage)) => match self.stages.iter_mut().find(|it| stage_name(it) == stage_name(&stage)) {
+                Some(known) => *known = stage,
+                None => self.stages.push(stage),
+            },
+            Some(Event::Cluster(cluster)) => {
+                let position = *self.positions.entry(cluster.name.clone()).or_insert(self.clusters.len());
+                self.clusters.resize_with(self.positions.len(), Default::default);
+                self.clusters[position] = cluster;
+            }
+            None => {}
+        }
+    }
+
+    pub(crate) fn message(&self) -> v1::GetRolloutResponse {
+        let (rollout, stages, clusters) = (Some(self.info.clone()), self.stages.clone(), self.clusters.clone());
+        v1::GetRolloutResponse {
+            rollout,
+            stages,
+            clusters,
+            clusters_left_out: 0,
+            last_sequence: self.sequence,
+            unattended: self.is_unattended,
+        }
+    }
+
+    pub(crate) fn cluster(&self, name: &str) -> Option<&RolloutCluster> {
+        self.positions.get(name).map(|ix| &self.clusters[*ix])
+    }
+
+    pub(crate) fn members(&self, stage: &RolloutStage) -> Vec<&RolloutCluster> {
+        self.clusters.iter().filter(|it| it.stage == stage_name(stage)).collect()
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.info.finished.is_some()
+    }
+
+    /// Reports whether the rollout has ended, or nothing will happen until a person acts.
+    pub(crate) fn is_at_rest(&self) -> bool {
+        !self.info.busy
+    }
+
+    /// Returns the stage that waits for its approval.
+    pub(crate) fn awaited(&self) -> Option<&RolloutStage> {
+        self.stages.iter().find(|it| it.state() == StageState::AwaitingApproval)
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.stages.iter().any(|it| it.state() == StageState::Failed)
+    }
+
+    /// Returns the exit code for a rollout at rest.
+    pub(crate) fn exit(&self) -> Exit {
+        match self.info.state() {
+            RolloutState::Succeeded => Exit::Done,
+            RolloutState::Partial => Exit::WithinBudget,
+            RolloutState::Refused if !self.info.dry_run => Exit::Refused,
+            RolloutState::Paused | RolloutState::AwaitingApproval if !self.has_failed() => Exit::Waiting,
+            RolloutState::Refused
+            | RolloutState::Paused
+            | RolloutState::AwaitingApproval
+            | RolloutState::RolledBack
+            | RolloutState::Failed
+            | RolloutState::Aborted
+            | RolloutState::Checking
+            | RolloutState::Running
+            | RolloutState::Pruning
+            | RolloutState::RollingBack
+            | RolloutState::Unspecified => Exit::Failed,
+        }
+    }
+
+    pub(crate) fn stage_badge(&self, stage: &RolloutStage) -> Badge {
+        let name = words(stage.state().as_str_name());
+        match stage.state() {
+            StageState::Passed => self.badge_after_rollback(stage).unwrap_or(Badge::new(Tone::Good, name)),
+            StageState::Pending if self.has_ended() => Badge::new(Tone::Idle, "not started"),
+            StageState::Running if self.info.state() == RolloutState::Paused => Badge::new(Tone::Warn, "paused"),
+            StageState::Failed => Badge::new(Tone::Bad, name),
+            StageState::AwaitingApproval | StageState::Stopped => Badge::new(Tone::Warn, name),
+            StageState::Checking | StageState::Running => Badge::new(Tone::Info, name),
+            StageState::Pending | StageState::Unspecified => Badge::new(Tone::Idle, name),
+        }
+    }
+
+    /// A stage keeps the state `passed` when it is rolled back later, so only its clusters show that.
+    fn badge_after_rollback(&self, stage: &RolloutStage) -> Option<Badge> {
+        let has = |state| self.members(stage).iter().any(|cluster| cluster.state() == state);
+        // Clusters that have failed within the stage's budget are rolled back while the others keep the new version.
+        let keeps_version = has(State::Passed) || has(State::Pruning);
+        if has(State::RollingBack) {
+            Some(Badge::new(Tone::Warn, "rolling back"))
+        } else if keeps_version {
+            None
+        } else if has(State::NotRolledBack) {
+            Some(Badge::new(Tone::Bad, INCOMPLETE))
+        } else if has(State::RolledBack) {
+            Some(Badge::new(Tone::Warn, "rolled back"))
+        } else {
+            None
+        }
+    }
+
+    /// Says which clusters of the fleet get nothing.
+    pub(crate) fn without_stage(&self) -> Option<String> {
+        let v1::RolloutInfo { without_stage: names, without_stage_left_out: left_out, .. } = &self.info;
+        if names.is_empty() {
+            return None;
+        }
+        let more = if *left_out > 0 { format!(" and {left_out} more") } else { String::new() };
+        Some(format!("no stage selects {}{more}, so nothing is deployed there", names.join(", ")))
+    }
+}
+
+pub(crate) fn stage_name(stage: &RolloutStage) -> &str {
+    stage.settings.as_ref().map_or("", |settings| &settings.name)
+}
+
+/// Returns the name and the version of what a rollout deploys.
+pub(crate) fn subject(info: &v1::RolloutInfo) -> String {
+    let name = deployment_name(info.design.as_ref(), &info.instance);
+    let version = info.design.as_ref().map_or("", |design| &design.version);
+    format!("{name} {version}").trim_end().to_owned()
+}
+
+/// Turns `ROLLOUT_STATE_ROLLED_BACK` into `rolled back`.
+fn words(value: &str) -> String {
+    let (_, state) = value.split_once("STATE_").unwrap_or_default();
+    state.to_lowercase().replace('_', " ")
+}
+
+pub(crate) fn rollout_badge(info: &v1::RolloutInfo) -> Badge {
+    let name = words(info.state().as_str_name());
+    let mut badge = match info.state() {
+        RolloutState::Unspecified => Badge::new(Tone::Warn, "unreadable"),
+        RolloutState::Succeeded => Badge::new(Tone::Good, name),
+        RolloutState::Partial => Badge::new(Tone::Warn, "passed, with failures"),
+        RolloutState::RolledBack => Badge::new(Tone::Bad, "failed, rolled back"),
+        RolloutState::Failed | RolloutState::Refused => Badge::new(Tone::Bad, name),
+        RolloutState::Checking | RolloutState::Running | RolloutState::Pruning => Badge::new(Tone::Info, name),
+        RolloutState::AwaitingApproval | RolloutState::Paused | RolloutState::RollingBack | RolloutState::Aborted => {
+            Badge::new(Tone::Warn, name)
+        }
+    };
+    if info.dry_run {
+        badge.text += " (dry run)";
+    }
+    badge
+}
+
+pub(crate) fn cluster_badge(cluster: &RolloutCluster) -> Badge {
+    let state = cluster.state();
+    let name = if state == State::NotRolledBack { INCOMPLETE.into() } else { words(state.as_str_name()) };
+    let tone = match state {
+        State::NotRolledBack | State::Superseded => Tone::Bad,
+        State::Passed => Tone::Good,
+        State::RollingBack | State::RolledBack | State::Deployed => Tone::Warn,
+        State::Waiting | State::Untouched | State::Unspecified => Tone::Idle,
+        State::Checking | State::Deploying | State::Soaking | State::Testing | State::Pruning => Tone::Info,
+    };
+    if cluster.skipped {
+        Badge::new(Tone::Warn, format!("skipped and {name}"))
+    } else if cluster.failed && tone != Tone::Bad {
+        Badge::new(Tone::Bad, format!("failed and {name}"))
+    } else {
+        Badge::new(tone, name)
+    }
+}
+
+/// Says what a run of a rollout was for.
+pub(crate) fn purpose(run: &v1::RolloutRun) -> &'static str {
+    match run.purpose() {
+        State::Checking => "dry run",
+        State::Deploying => "deploy",
+        State::Testing => "test",
+        State::Pruning => "prune",
+        State::RollingBack => "rollback",
+        // These states have no run. A later executor may know a purpose that this command does not.
+        State::Unspecified
+        | State::Waiting
+        | State::Soaking
+        | State::Deployed
+        | State::Passed
+        | State::Untouched
+        | State::RolledBack
+        | State::NotRolledBack
+        | State::Superseded => "run",
+    }
+}
+
+pub(crate) fn on_failure(choice: OnStageFailure) -> &'static str {
+    match choice {
+        OnStageFailure::RollBackAll => "If a stage fails, all stages are rolled back.",
+        OnStageFailure::RollBackStage => "If a stage fails, it is rolled back.",
+        OnStageFailure::Pause | OnStageFailure::Unspecified => "If a stage fails, the rollout pauses.",
+    }
+}
+
+/// Groups the clusters that have a key, in the order of the keys.
+pub(crate) fn grouped<'a, K: Ord>(
+    clusters: impl IntoIterator<Item = &'a RolloutCluster>,
+    key_of: impl Fn(&'a RolloutCluster) -> Option<K>,
+) -> Vec<(K, Vec<&'a RolloutCluster>)> {
+    let mut groups = BTreeMap::<K, Vec<_>>::new();
+    for cluster in clusters {
+        if let Some(key) = key_of(cluster) {
+            groups.entry(key).or_default().push(cluster);
+        }
+    }
+    groups.into_iter().collect()
+}
+
+pub(crate) fn seconds(duration: Option<prost_types::Duration>) -> String {
+    let seconds = duration.map_or(0, |duration| duration.seconds.unsigned_abs());
+    humantime::format_duration(Duration::from_secs(seconds)).to_string()
+}
+
+/// Returns the settings of a stage with this many clusters, as far as they have an effect.
+pub(crate) fn rules(stage: &PlannedStage, clusters: usize) -> String {
+    let mut rules = Vec::new();
+    if stage.approval {
+        rules.push(if stage.separate_approver { "approval by another person" } else { "approval" }.to_owned());
+    }
+    if (1..clusters).contains(&(stage.at_once as usize)) {
+        rules.push(format!("{} at once", stage.at_once));
+    }
+    if stage.soak.is_some_and(|soak| soak.seconds > 0) {
+        rules.push(format!("soak {}", seconds(stage.soak)));
+    }
+    if stage.run_tests {
+        rules.push("tests".to_owned());
+    }
+    if stage.max_failures > 0 {
+        rules.push(format!("{} may fail", stage.max_failures));
+    }
+    rules.join(", ")
+}

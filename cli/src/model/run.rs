@@ -1,0 +1,303 @@
+//! A run as its events show it.
+
+use std::{
+    collections::{BTreeMap, HashMap, HashSet},
+    time::Duration,
+};
+
+use switchyard_proto::v1::{
+    CancelledBy, ExecuteResponse, LeftOver, Outcome, PlanStep, RunStarted, RunSummary, StepResult, SummaryRow,
+    TargetResult, Verdict, execute_response::Event,
+};
+
+use super::{
+    names::{Label, Labels, target_name},
+    states::{State, Tone, is_skipped},
+};
+use crate::{args::DIRECT, error::Exit};
+
+/// A run, a dry run or a comparison. Its events may end before the summary.
+#[derive(Default)]
+pub(crate) struct Run<'a> {
+    /// The steps of its plan; empty if the plan is not at hand.
+    pub(crate) plan: &'a [PlanStep],
+    pub(crate) labels: Labels,
+    /// The first event; the default unless `has_started`.
+    pub(crate) started: RunStarted,
+    pub(crate) has_started: bool,
+    /// Time of the first event, since 1970.
+    pub(crate) began: Option<Duration>,
+    /// Time from the first event to the last.
+    pub(crate) length: Duration,
+    /// The results by component. The steps of the plan come first, in its order.
+    pub(crate) components: Vec<Component<'a>>,
+    /// The results of steps on their targets, in the order of the events.
+    pub(crate) targets: Vec<&'a TargetResult>,
+    /// The results of the hooks that are no steps.
+    pub(crate) recorded_hooks: Vec<&'a TargetResult>,
+    /// The last result of each step, since a rollback gives a second one.
+    pub(crate) steps: Vec<&'a StepResult>,
+    pub(crate) left_overs: Vec<&'a LeftOver>,
+    /// The rows of all messages of the summary.
+    pub(crate) rows: Vec<&'a SummaryRow>,
+    /// The last message of the summary, which has the verdict.
+    pub(crate) summary: Option<&'a RunSummary>,
+    /// Warnings about the run as a whole.
+    pub(crate) warnings: Vec<&'a String>,
+    /// For each executor that took the run over, the time from the first event, if that is known.
+    pub(crate) resumptions: Vec<Option<Duration>>,
+    positions: HashMap<&'a str, usize>,
+}
+
+pub(crate) struct Component<'a> {
+    pub(crate) id: &'a str,
+    pub(crate) label: Label,
+    pub(crate) state: State,
+    pub(crate) is_critical: bool,
+    /// The last result: that of a rollback replaces the first.
+    pub(crate) result: Option<&'a StepResult>,
+    pub(crate) because: &'a str,
+    /// By the name of the target.
+    pub(crate) units: BTreeMap<&'a str, Unit<'a>>,
+}
+
+/// A step on one target.
+pub(crate) struct Unit<'a> {
+    pub(crate) result: &'a TargetResult,
+    /// Time from the first event to the result, if that is known.
+    pub(crate) ended: Option<Duration>,
+}
+
+impl<'a> Run<'a> {
+    pub(crate) fn read(plan: &'a [PlanStep], events: &'a [ExecuteResponse]) -> Self {
+        let mut run = Self { plan, labels: Labels::new(plan), began: events.iter().find_map(time), ..Self::default() };
+        for step in plan {
+            run.add(&step.id, Label::of_step(step));
+        }
+        for response in events {
+            let at = time(response).zip(run.began).map(|(time, began)| time.saturating_sub(began));
+            run.length = run.length.max(at.unwrap_or_default());
+            if let Some(event) = &response.event {
+                run.labels.learn(event);
+                run.record(event, at);
+            }
+        }
+        for (ix, component) in run.components.iter_mut().enumerate() {
+            component.refine_label(ix < plan.len());
+            component.refine_state();
+        }
+        run.keep_last_result_of_each_step();
+        run
+    }
+
+    fn record(&mut self, event: &'a Event, at: Option<Duration>) {
+        match event {
+            Event::RunStarted(started) => {
+                self.started = started.clone();
+                self.has_started = true;
+                self.warnings.extend(&started.warnings);
+            }
+            Event::StepStarted(started) => {
+                self.component(&started.step_id, &started.component);
+            }
+            Event::RunResumed(resumed) => {
+                self.resumptions.push(at);
+                self.warnings.extend(&resumed.warnings);
+            }
+            Event::StepProgress(_) => {}
+            Event::TargetResult(result) => {
+                self.targets.push(result);
+                self.add_unit(result, at);
+            }
+            Event::RecordedHook(result) => {
+                // The event without an outcome only says that the hook has begun.
+                if result.outcome() != Outcome::Unspecified {
+                    self.recorded_hooks.push(result);
+                }
+                self.add_unit(result, at);
+            }
+            Event::StepResult(result) => {
+                self.steps.push(result);
+                let component = self.component(&result.step_id, "");
+                component.result = Some(result);
+                component.state = State::of(result.outcome());
+                // The events of the targets are complete, and these copies may have been cut to fit a message.
+                for result in &result.targets {
+                    component.units.entry(target_name(result)).or_insert(Unit { result, ended: None });
+                }
+            }
+            Event::LeftOver(left_over) => self.left_overs.push(left_over),
+            Event::Summary(summary) => {
+                for row in &summary.rows {
+                    self.rows.push(row);
+                    let component = self.component(&row.step_id, &row.component);
+                    component.state = State::of(row.outcome());
+                    component.because = &row.because;
+                }
+                for id in &summary.critical_path {
+                    self.component(id, "").is_critical = true;
+                }
+                self.warnings.extend(&summary.warnings);
+                if summary.complete {
+                    self.summary.get_or_insert(summary);
+                }
+            }
+        }
+    }
+
+    fn add_unit(&mut self, result: &'a TargetResult, ended: Option<Duration>) {
+        self.component(&result.step_id, "").units.insert(target_name(result), Unit { result, ended });
+    }
+
+    fn add(&mut self, id: &'a str, label: Label) -> usize {
+        let ix = self.components.len();
+        let units = BTreeMap::new();
+        let state = State::NO_RESULT;
+        self.components.push(Component { id, label, state, is_critical: false, result: None, because: "", units });
+        self.positions.insert(id, ix);
+        ix
+    }
+
+    /// Returns the component with this id, and adds it if it is new.
+    fn component(&mut self, id: &'a str, name: &str) -> &mut Component<'a> {
+        let name = if name.is_empty() { id } else { name };
+        let ix = self.position(id).unwrap_or_else(|| self.add(id, Label::new("", "", name)));
+        &mut self.components[ix]
+    }
+
+    fn keep_last_result_of_each_step(&mut self) {
+        let mut seen = HashSet::new();
+        self.steps.reverse();
+        self.steps.retain(|result| seen.insert(&result.step_id));
+        self.steps.reverse();
+    }
+
+    pub(crate) fn position(&self, id: &str) -> Option<usize> {
+        self.positions.get(id).copied()
+    }
+
+    /// Returns the results of steps on their targets and of recorded hooks, without the hooks that did not run.
+    pub(crate) fn results(&self) -> impl Iterator<Item = &'a TargetResult> {
+        self.targets.iter().chain(&self.recorded_hooks).copied().filter(|result| !is_skipped(result))
+    }
+
+    /// Returns the results of the rollback.
+    pub(crate) fn rolled_back(&self) -> impl Iterator<Item = &'a TargetResult> {
+        self.steps.iter().flat_map(|step| &step.rolled_back)
+    }
+
+    pub(crate) fn changes_nothing(&self) -> bool {
+        self.started.dry_run || self.started.comparison
+    }
+
+    /// Reports whether the steps come from a design. Those of manifests have an id with their kind, such as `Service/shop/web`.
+    pub(crate) fn is_of_design(&self) -> bool {
+        self.steps.iter().any(|StepResult { step_id, component, .. }| {
+            let Some(component) = component else { return false };
+            let is_of_manifest =
+                component.model == DIRECT && step_id.contains(&component.kind) && step_id.contains('/');
+            !is_of_manifest
+        })
+    }
+
+    /// Returns the exit code of a run that deploys or undeploys.
+    pub(crate) fn exit(&self, is_interrupted: bool) -> Exit {
+        let Some(summary) = self.summary else { return Exit::Indeterminate };
+        let of_left_overs = self.left_overs.iter().map(|left_over| left_over.outcome());
+        let mut outcomes = self.results().map(TargetResult::outcome).chain(of_left_overs);
+        if summary.verdict() == Verdict::Succeeded {
+            Exit::Done
+        } else if is_interrupted && summary.cancelled_by() == CancelledBy::Caller {
+            Exit::Interrupted
+        } else if outcomes.any(|outcome| outcome == Outcome::Indeterminate) {
+            // This comes before a failure, since only this code tells a script that the state of a cluster is not known.
+            Exit::Indeterminate
+        } else {
+            Exit::Failed
+        }
+    }
+
+    /// Merges what is equal on several targets, and names the targets of each.
+    pub(crate) fn merged<'t, T: Ord>(&self, items: impl IntoIterator<Item = (T, &'t str)>) -> Vec<(T, String)> {
+        let mut targets = BTreeMap::<T, Vec<&str>>::new();
+        for (item, target) in items {
+            targets.entry(item).or_default().push(target);
+        }
+        let clusters = &self.started.clusters;
+        let named = |mut names: Vec<&str>| {
+            names.sort_unstable();
+            names.dedup();
+            let is_all = names.len() == clusters.len()
+                && clusters.iter().all(|cluster| names.binary_search(&cluster.name.as_str()).is_ok());
+            if is_all && names.len() > 3 { format!("all {} clusters", names.len()) } else { names.join(", ") }
+        };
+        targets.into_iter().map(|(item, names)| (item, named(names))).collect()
+    }
+}
+
+impl Component<'_> {
+    fn refine_label(&mut self, is_planned: bool) {
+        // Only the cluster knows whether a custom kind has a namespace.
+        if let Some(object) = self.units.values().find_map(|unit| unit.result.object.as_ref()) {
+            self.label = Label::of_object(object);
+        } else if !is_planned && let Some(result) = self.result {
+            self.label = Label::of_component(self.id, result.component.as_ref());
+        }
+    }
+
+    /// Adds what the results on the targets say beyond the outcome of the step.
+    fn refine_state(&mut self) {
+        let states = || self.units.values().map(|unit| State::of_target(unit.result));
+        let hooks = self.units.values().filter(|unit| unit.result.hook.is_some());
+        let worst_hook =
+            hooks.map(|unit| State::of_target(unit.result)).min_by_key(|state| (state.tone == Tone::Good, state.tone));
+        // A recorded hook has no result as a step, and the step of a hook succeeds also if the hook did not run.
+        if let Some(worst) = worst_hook
+            && [State::NO_RESULT, State::SUCCEEDED].contains(&self.state)
+        {
+            let has_run_somewhere = worst.tone == Tone::Idle && states().any(|state| state.tone == Tone::Good);
+            self.state = if has_run_somewhere { State::SUCCEEDED } else { worst };
+        } else if self.state == State::SUCCEEDED {
+            let of_success = states().filter(|state| state.tone == Tone::Good || *state == State::NOT_READY);
+            self.state = of_success.max().unwrap_or(self.state);
+        } else if states().any(|state| state == State::DIFFERS) && states().all(|state| state.tone != Tone::Bad) {
+            self.state = State::DIFFERS;
+        }
+    }
+}
+
+fn time(event: &ExecuteResponse) -> Option<Duration> {
+    let time = event.time?;
+    Duration::try_from(prost_types::Duration { seconds: time.seconds, nanos: time.nanos }).ok()
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    pub(crate) fn response(event: Event) -> ExecuteResponse {
+        ExecuteResponse { event: Some(event), ..ExecuteResponse::default() }
+    }
+
+    #[test]
+    fn exit_code_tells_failed_from_unknown_and_interrupted() {
+        for (outcome, verdict, by, is_interrupted, expected) in [
+            (Outcome::Succeeded, Verdict::Succeeded, CancelledBy::Caller, true, Exit::Done),
+            (Outcome::Failed, Verdict::Partial, CancelledBy::Unspecified, false, Exit::Failed),
+            (Outcome::Indeterminate, Verdict::Failed, CancelledBy::Unspecified, false, Exit::Indeterminate),
+            (Outcome::Succeeded, Verdict::Cancelled, CancelledBy::Caller, true, Exit::Interrupted),
+            (Outcome::Succeeded, Verdict::Cancelled, CancelledBy::Caller, false, Exit::Failed),
+        ] {
+            let summary = RunSummary {
+                verdict: verdict.into(),
+                cancelled_by: by.into(),
+                complete: true,
+                ..RunSummary::default()
+            };
+            let target = TargetResult { outcome: outcome.into(), ..TargetResult::default() };
+            let events = [Event::TargetResult(target), Event::Summary(summary)].map(response);
+            assert_eq!(Run::read(&[], &events).exit(is_interrupted), expected, "{outcome:?} {verdict:?}");
+            assert_eq!(Run::read(&[], &events[..1]).exit(is_interrupted), Exit::Indeterminate);
+        }
+    }
+}

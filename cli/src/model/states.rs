@@ -1,0 +1,124 @@
+//! The words for how a run or one of its parts has ended, and whether that is good.
+
+use std::{cmp::Ordering, collections::BTreeMap};
+
+use switchyard_proto::v1::{DeploymentState, Outcome, Readiness, RunSummary, Standing, TargetResult, Verdict};
+
+/// The colour of a state. What needs attention comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Tone {
+    Bad,
+    Warn,
+    Info,
+    Good,
+    Idle,
+}
+
+/// How a run, a component or a result has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct State {
+    pub(crate) tone: Tone,
+    pub(crate) text: &'static str,
+}
+
+impl State {
+    pub(crate) const SUCCEEDED: Self = Self::new("succeeded", Tone::Good);
+    pub(crate) const DIFFERS: Self = Self::new("differs", Tone::Warn);
+    pub(crate) const NOT_READY: Self = Self::new("not ready", Tone::Warn);
+    pub(crate) const NO_RESULT: Self = Self::new("no result", Tone::Idle);
+
+    pub(crate) const fn new(text: &'static str, tone: Tone) -> Self {
+        Self { tone, text }
+    }
+
+    pub(crate) fn of(outcome: Outcome) -> Self {
+        match outcome {
+            Outcome::Succeeded => Self::SUCCEEDED,
+            Outcome::Failed => Self::new("failed", Tone::Bad),
+            Outcome::Indeterminate => Self::new("indeterminate", Tone::Warn),
+            Outcome::RolledBack => Self::new("rolled back", Tone::Info),
+            Outcome::Withheld => Self::new("withheld", Tone::Idle),
+            Outcome::Cancelled => Self::new("cancelled", Tone::Idle),
+            Outcome::Unspecified => Self::NO_RESULT,
+        }
+    }
+
+    /// A comparison reports a difference as a failure, and a write succeeds whether or not its object becomes ready.
+    pub(crate) fn of_target(result: &TargetResult) -> Self {
+        if result.error.as_ref().is_some_and(|error| error.reason == "NOT_AS_ASKED") {
+            Self::DIFFERS
+        } else if is_skipped(result) {
+            Self::new("not run", Tone::Idle)
+        } else if result.outcome() != Outcome::Succeeded {
+            Self::of(result.outcome())
+        } else if matches!(result.readiness(), Readiness::Progressing | Readiness::Stalled) {
+            Self::NOT_READY
+        } else if result.standing() == Standing::AsAsked {
+            Self::new("as planned", Tone::Good)
+        } else {
+            Self::SUCCEEDED
+        }
+    }
+}
+
+/// The order of counts and tables: what has succeeded, and then the rest by its tone.
+impl Ord for State {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let key = |state: &Self| (state.tone != Tone::Good, state.tone, state.text);
+        key(self).cmp(&key(other))
+    }
+}
+
+impl PartialOrd for State {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+/// Returns the event at which a hook ran; `None` for other steps.
+pub(crate) fn hook_event(result: &TargetResult) -> Option<&str> {
+    result.hook.as_ref().map(|hook| hook.event.as_str()).filter(|event| !event.is_empty())
+}
+
+/// Reports whether the result is that of a hook whose event has not come.
+pub(crate) fn is_skipped(result: &TargetResult) -> bool {
+    result.hook.is_some() && hook_event(result).is_none() && result.outcome() == Outcome::Succeeded
+}
+
+/// Returns the words for a state; `None` for a dry run, and for a run of an executor that reports no state.
+pub(crate) fn state_name(state: DeploymentState) -> Option<&'static str> {
+    Some(match state {
+        DeploymentState::Unspecified => return None,
+        DeploymentState::Deployed => "deployed",
+        DeploymentState::Undeployed => "undeployed",
+        DeploymentState::Untouched => "untouched",
+        DeploymentState::RolledBack => "rolled back",
+        DeploymentState::PartlyChanged => "partly changed",
+        DeploymentState::Unknown => "state unknown",
+    })
+}
+
+/// Returns how a run has ended: whether it has succeeded and, if not, in what state it has left the design.
+pub(crate) fn ending(verdict: Verdict, state: DeploymentState) -> String {
+    match (verdict, state_name(state)) {
+        (Verdict::Succeeded, _) => "succeeded".into(),
+        (Verdict::Cancelled, Some(state)) => format!("cancelled, {state}"),
+        (Verdict::Partial | Verdict::Failed, Some(state)) => format!("failed, {state}"),
+        (Verdict::Cancelled, None) => "cancelled".into(),
+        (Verdict::Partial, None) => "partial".into(),
+        (Verdict::Failed, None) => "failed".into(),
+        (Verdict::Unspecified, _) => "unknown verdict".into(),
+    }
+}
+
+/// Returns the clusters of a run by their states, if the run has several and has not succeeded.
+pub(crate) fn clusters_by_state(summary: &RunSummary) -> BTreeMap<&'static str, Vec<&str>> {
+    let mut by_state = BTreeMap::<_, Vec<_>>::new();
+    if summary.clusters.len() > 1 && summary.verdict() != Verdict::Succeeded {
+        for on_cluster in &summary.clusters {
+            let state = state_name(on_cluster.state()).unwrap_or("state unknown");
+            by_state.entry(state).or_default().push(on_cluster.cluster.as_str());
+        }
+    }
+    by_state
+}
