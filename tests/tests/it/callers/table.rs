@@ -15,53 +15,208 @@ use switchyard_tests::{
     rollout::Rollout,
     work::{Shape, Work},
 };
+use tonic::Status;
 
+use self::Gets::{Allowed, Denied, HasEnded, LeftOut, NoRevision, NotFound, Unauthenticated};
 use super::{
     stage::{DENIED, Stage, UNAUTHENTICATED, UNKNOWN, connect, is, parts, run},
     wire::{Call, Protocol, WEB},
 };
 
-/// The callers after the first, who has no token: account, verbs and contexts (none: all).
+const NOBODY: &str = "nobody";
+const TEAM_EAST: &str = "team-east";
+const TEAM_WEST: &str = "team-west";
+const AUDITOR: &str = "auditor";
+const ON_CALL: &str = "on-call";
+
+/// Account, verbs and contexts (none: all).
 const TENANTS: [(&str, &[&str], &[&str]); 5] = [
-    ("nobody", &[], &[]),
-    ("team-east", &["deploy", "undeploy", "compare"], &["east"]),
-    ("team-west", &["deploy"], &["west"]),
-    ("auditor", &["get", "compare"], &[]),
-    ("on-call", &["get", "cancel"], &["east"]),
+    (NOBODY, &[], &[]),
+    (TEAM_EAST, &["deploy", "undeploy", "compare"], &["east"]),
+    (TEAM_WEST, &["deploy"], &["west"]),
+    (AUDITOR, &["get", "compare"], &[]),
+    (ON_CALL, &["get", "cancel"], &["east"]),
 ];
 
-/// A method, its request, and the results on east and on west. Results have a letter for each caller: `+` OK, `-` OK but
-/// without the run, `U` UNAUTHENTICATED, `D` PERMISSION_DENIED, `N` NOT_FOUND, `I` the revision does not exist.
-/// The run is that of the cluster's team. So is the rollout, which has ended: `E` is the refusal for that, after the check of permissions.
-const ROWS: &[(&str, Ask, [&str; 2])] = &[
-    ("switchyard.v1.ExecutorService/Execute", Ask::Deploy, ["UD+DDD", "UDD+DD"]),
-    ("switchyard.v1.ExecutorService/Execute", Ask::Undeploy, ["UD+DDD", "UDDDDD"]),
-    ("switchyard.v1.ExecutorService/Execute", Ask::DryRun, ["UD+D+D", "UDDD+D"]),
-    ("switchyard.v1.ExecutorService/Execute", Ask::Revision, ["UDIDDD", "UDDIDD"]),
-    ("switchyard.v1.ExecutorService/Compare", Ask::Deploy, ["UD+D+D", "UDDD+D"]),
-    ("switchyard.v1.ExecutorService/WatchRun", Ask::Watch, ["UN+N++", "UNN++N"]),
-    ("switchyard.v1.ExecutorService/GetRun", Ask::Get, ["UN+N++", "UNN++N"]),
-    ("switchyard.v1.ExecutorService/ListRuns", Ask::List, ["U-+-++", "U--++-"]),
-    ("switchyard.v1.ExecutorService/CancelRun", Ask::Cancel, ["UN+ND+", "UNN+DN"]),
-    ("switchyard.v1.ExecutorService/GetCapabilities", Ask::Nothing, ["U+++++"; 2]),
-    ("switchyard.v1.DeploymentService/ListDeployments", Ask::Deployments, ["UD+D++", "UDDD+D"]),
-    ("switchyard.v1.DeploymentService/GetStatus", Ask::Deployments, ["UD+D++", "UDDD+D"]),
-    // Requests about rollouts have their id or page size in the same field as those about runs.
-    ("switchyard.v1.RolloutService/StartRollout", Ask::Rollout, ["UD+DDD", "UDD+DD"]),
-    ("switchyard.v1.RolloutService/WatchRollout", Ask::Get, ["UN+N++", "UNN++N"]),
-    ("switchyard.v1.RolloutService/GetRollout", Ask::Get, ["UN+N++", "UNN++N"]),
-    ("switchyard.v1.RolloutService/ListRollouts", Ask::List, ["U-+-++", "U--++-"]),
-    ("switchyard.v1.RolloutService/ApproveRollout", Ask::Get, ["UNDNDD", "UNNDDN"]),
-    ("switchyard.v1.RolloutService/PauseRollout", Ask::Get, ["UNENDE", "UNNEDN"]),
-    ("switchyard.v1.RolloutService/ResumeRollout", Ask::Get, ["UNENDD", "UNNEDN"]),
-    ("switchyard.v1.RolloutService/AbortRollout", Ask::Get, ["UNENDE", "UNNEDN"]),
-    ("switchyard.v1.PlannerService/Plan", Ask::Plan, ["U+++++"; 2]),
-    ("switchyard.v1.PlannerService/GetCapabilities", Ask::Nothing, ["U+++++"; 2]),
-    ("switchyard.v1.RegistryService/ListModels", Ask::Nothing, ["U+++++"; 2]),
-    ("grpc.reflection.v1.ServerReflection/ServerReflectionInfo", Ask::Services, ["U+++++"; 2]),
-    ("grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", Ask::Services, ["U+++++"; 2]),
-    ("grpc.health.v1.Health/Check", Ask::Nothing, ["++++++"; 2]),
+/// The only method that a caller without a token may call.
+const HEALTH: &str = "grpc.health.v1.Health/Check";
+
+/// What a caller gets.
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Gets {
+    Allowed,
+    /// The call succeeds, but the response does not have the run or the rollout.
+    LeftOut,
+    Unauthenticated,
+    Denied,
+    NotFound,
+    /// The call has passed the check of permissions, and is refused because the revision does not exist.
+    NoRevision,
+    /// The call has passed the check of permissions, and is refused because the rollout has ended.
+    HasEnded,
+}
+
+/// What the tenants get from some methods. On each cluster, the run and the rollout are those of the cluster's team.
+struct Row {
+    methods: &'static [&'static str],
+    ask: Ask,
+    east: &'static [(&'static str, Gets)],
+    west: &'static [(&'static str, Gets)],
+    /// What every tenant gets who is not named for the cluster.
+    others: Gets,
+}
+
+/// Requests about rollouts have their id or page size in the same field as those about runs, so one `Ask` serves both.
+const ROWS: &[Row] = &[
+    Row {
+        methods: &["switchyard.v1.ExecutorService/Execute"],
+        ask: Ask::Deploy,
+        east: &[(TEAM_EAST, Allowed)],
+        west: &[(TEAM_WEST, Allowed)],
+        others: Denied,
+    },
+    Row {
+        methods: &["switchyard.v1.ExecutorService/Execute"],
+        ask: Ask::Undeploy,
+        east: &[(TEAM_EAST, Allowed)],
+        west: &[],
+        others: Denied,
+    },
+    Row {
+        methods: &["switchyard.v1.ExecutorService/Execute"],
+        ask: Ask::DryRun,
+        east: &[(TEAM_EAST, Allowed), (AUDITOR, Allowed)],
+        west: &[(AUDITOR, Allowed)],
+        others: Denied,
+    },
+    Row {
+        methods: &["switchyard.v1.ExecutorService/Execute"],
+        ask: Ask::Revision,
+        east: &[(TEAM_EAST, NoRevision)],
+        west: &[(TEAM_WEST, NoRevision)],
+        others: Denied,
+    },
+    Row {
+        methods: &["switchyard.v1.ExecutorService/Compare"],
+        ask: Ask::Deploy,
+        east: &[(TEAM_EAST, Allowed), (AUDITOR, Allowed)],
+        west: &[(AUDITOR, Allowed)],
+        others: Denied,
+    },
+    Row {
+        methods: &["switchyard.v1.ExecutorService/WatchRun"],
+        ask: Ask::Watch,
+        east: &[(TEAM_EAST, Allowed), (AUDITOR, Allowed), (ON_CALL, Allowed)],
+        west: &[(TEAM_WEST, Allowed), (AUDITOR, Allowed)],
+        others: NotFound,
+    },
+    Row {
+        methods: &[
+            "switchyard.v1.ExecutorService/GetRun",
+            "switchyard.v1.RolloutService/WatchRollout",
+            "switchyard.v1.RolloutService/GetRollout",
+        ],
+        ask: Ask::Get,
+        east: &[(TEAM_EAST, Allowed), (AUDITOR, Allowed), (ON_CALL, Allowed)],
+        west: &[(TEAM_WEST, Allowed), (AUDITOR, Allowed)],
+        others: NotFound,
+    },
+    Row {
+        methods: &["switchyard.v1.ExecutorService/ListRuns", "switchyard.v1.RolloutService/ListRollouts"],
+        ask: Ask::List,
+        east: &[(TEAM_EAST, Allowed), (AUDITOR, Allowed), (ON_CALL, Allowed)],
+        west: &[(TEAM_WEST, Allowed), (AUDITOR, Allowed)],
+        others: LeftOut,
+    },
+    Row {
+        methods: &["switchyard.v1.ExecutorService/CancelRun"],
+        ask: Ask::Cancel,
+        east: &[(TEAM_EAST, Allowed), (AUDITOR, Denied), (ON_CALL, Allowed)],
+        west: &[(TEAM_WEST, Allowed), (AUDITOR, Denied)],
+        others: NotFound,
+    },
+    Row {
+        methods: &[
+            "switchyard.v1.ExecutorService/GetCapabilities",
+            "switchyard.v1.PlannerService/GetCapabilities",
+            "switchyard.v1.RegistryService/ListModels",
+        ],
+        ask: Ask::Nothing,
+        east: &[],
+        west: &[],
+        others: Allowed,
+    },
+    Row {
+        methods: &["switchyard.v1.DeploymentService/ListDeployments", "switchyard.v1.DeploymentService/GetStatus"],
+        ask: Ask::Deployments,
+        east: &[(TEAM_EAST, Allowed), (AUDITOR, Allowed), (ON_CALL, Allowed)],
+        west: &[(AUDITOR, Allowed)],
+        others: Denied,
+    },
+    Row {
+        methods: &["switchyard.v1.RolloutService/StartRollout"],
+        ask: Ask::Rollout,
+        east: &[(TEAM_EAST, Allowed)],
+        west: &[(TEAM_WEST, Allowed)],
+        others: Denied,
+    },
+    Row {
+        methods: &["switchyard.v1.RolloutService/ApproveRollout"],
+        ask: Ask::Get,
+        east: &[(TEAM_EAST, Denied), (AUDITOR, Denied), (ON_CALL, Denied)],
+        west: &[(TEAM_WEST, Denied), (AUDITOR, Denied)],
+        others: NotFound,
+    },
+    Row {
+        methods: &["switchyard.v1.RolloutService/PauseRollout", "switchyard.v1.RolloutService/AbortRollout"],
+        ask: Ask::Get,
+        east: &[(TEAM_EAST, HasEnded), (AUDITOR, Denied), (ON_CALL, HasEnded)],
+        west: &[(TEAM_WEST, HasEnded), (AUDITOR, Denied)],
+        others: NotFound,
+    },
+    Row {
+        methods: &["switchyard.v1.RolloutService/ResumeRollout"],
+        ask: Ask::Get,
+        east: &[(TEAM_EAST, HasEnded), (AUDITOR, Denied), (ON_CALL, Denied)],
+        west: &[(TEAM_WEST, HasEnded), (AUDITOR, Denied)],
+        others: NotFound,
+    },
+    Row { methods: &["switchyard.v1.PlannerService/Plan"], ask: Ask::Plan, east: &[], west: &[], others: Allowed },
+    Row {
+        methods: &[
+            "grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
+            "grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
+        ],
+        ask: Ask::Services,
+        east: &[],
+        west: &[],
+        others: Allowed,
+    },
+    Row { methods: &[HEALTH], ask: Ask::Nothing, east: &[], west: &[], others: Allowed },
 ];
+
+impl Row {
+    /// `account` is `None` for the caller without a token.
+    fn expected(&self, method: &str, cluster: &str, account: Option<&str>) -> Gets {
+        let Some(account) = account else { return if method == HEALTH { Allowed } else { Unauthenticated } };
+        let named = if cluster == "east" { self.east } else { self.west };
+        named.iter().find(|(name, _)| *name == account).map_or(self.others, |(_, gets)| *gets)
+    }
+}
+
+/// Returns the status itself if it is none that the table has.
+fn classify(response: Result<Vec<u8>, Status>, ask: Ask, run_id: &str) -> Result<Gets, String> {
+    Ok(match response {
+        Ok(bytes) if ask.is_about_a_run() && !String::from_utf8_lossy(&bytes).contains(run_id) => LeftOut,
+        Ok(_) => Allowed,
+        Err(status) if is(&status, UNAUTHENTICATED) => Unauthenticated,
+        Err(status) if is(&status, DENIED) => Denied,
+        Err(status) if is(&status, UNKNOWN) || is(&status, (UNKNOWN.0, "ROLLOUT_UNKNOWN")) => NotFound,
+        Err(status) if status.message().contains("the rollout has ended") => HasEnded,
+        Err(status) if status.message().contains("has no revision 1") => NoRevision,
+        Err(status) => return Err(status.to_string()),
+    })
+}
 
 #[derive(Debug, Clone, Copy)]
 enum Ask {
@@ -94,7 +249,7 @@ impl Ask {
                 return stage
                     .rollout(cluster)
                     .into_iter()
-                    .map(|it| StartRolloutRequest { part: Some(it) }.encode_to_vec())
+                    .map(|part| StartRolloutRequest { part: Some(part) }.encode_to_vec())
                     .collect();
             }
             Self::Revision => {
@@ -135,7 +290,11 @@ fn every_method_has_a_row() {
     for service in pool.services().filter(|service| service.full_name().starts_with("switchyard.")) {
         methods.extend(service.methods().map(|method| format!("{}/{}", service.full_name(), method.name())));
     }
-    let rows = ROWS.iter().map(|row| row.0.to_owned()).filter(|method| method.starts_with("switchyard."));
+    let rows = ROWS
+        .iter()
+        .flat_map(|row| row.methods)
+        .map(|method| method.to_string())
+        .filter(|method| method.starts_with("switchyard."));
     assert_eq!(rows.collect::<BTreeSet<_>>(), methods);
 }
 
@@ -145,14 +304,15 @@ async fn each_caller_gets_what_rbac_allows() {
     let planner = stage.start(Program::Planner.prepare().arg(WEB)).await;
     let executor = stage.start(Program::Executor.prepare().arg(WEB)).await;
     let with_store = stage.start(stage.storing(Program::Executor.prepare().arg(WEB))).await;
-    let (mut tenants, mut headers) = (Vec::new(), vec![None]);
+    let mut tenants = Vec::new();
+    let mut callers = vec![(None, None)];
     for (account, verbs, contexts) in TENANTS {
         let tenant = stage.tenant(account, verbs, contexts).await;
-        headers.push(Some(format!("Bearer {}", tenant.token)));
+        callers.push((Some(account), Some(format!("Bearer {}", tenant.token))));
         tenants.push(tenant);
     }
     let mut wrong = Vec::new();
-    for (column, (cluster, team)) in [("east", &tenants[1]), ("west", &tenants[2])].into_iter().enumerate() {
+    for (cluster, team) in [("east", &tenants[1]), ("west", &tenants[2])] {
         let outcome = run(&connect(&executor, team).await, parts("", &stage.draft(&[cluster]))).await.unwrap();
         assert_eq!((outcome.verdict(), &outcome.started().unwrap().caller), (Verdict::Succeeded, &team.name));
         let client = connect(&with_store, team).await;
@@ -163,7 +323,7 @@ async fn each_caller_gets_what_rbac_allows() {
             .await
             .unwrap();
         rollout.until(|_| false).await.unwrap();
-        for &(method, ask, expected) in ROWS {
+        for (row, &method) in ROWS.iter().flat_map(|row| row.methods.iter().map(move |method| (row, method))) {
             let (executor, run_id) = if method.contains("Rollout") {
                 (&with_store, &rollout.id)
             } else {
@@ -173,30 +333,15 @@ async fn each_caller_gets_what_rbac_allows() {
             let services = [(&planner, is_planners), (executor, !is_planners)];
             for (service, _) in services.into_iter().filter(|(_, serves)| *serves || method.starts_with("grpc.")) {
                 for protocol in [Protocol::Grpc, Protocol::Web] {
-                    let mut results = String::new();
-                    for header in &headers {
+                    for (account, header) in &callers {
                         let call =
                             Call { address: service.address(), protocol, method, authorization: header.as_deref() };
-                        results += &match call.send(ask.messages(&stage, cluster, run_id)).await {
-                            Ok(bytes) if ask.is_about_a_run() && !String::from_utf8_lossy(&bytes).contains(run_id) => {
-                                "-".to_owned()
-                            }
-                            Ok(_) => "+".to_owned(),
-                            Err(status) if is(&status, UNAUTHENTICATED) => "U".to_owned(),
-                            Err(status) if is(&status, DENIED) => "D".to_owned(),
-                            Err(status) if is(&status, UNKNOWN) || is(&status, (UNKNOWN.0, "ROLLOUT_UNKNOWN")) => {
-                                "N".to_owned()
-                            }
-                            Err(status) if status.message().contains("the rollout has ended") => "E".to_owned(),
-                            Err(status) if status.message().contains("has no revision 1") => "I".to_owned(),
-                            Err(status) => format!("({status})"),
-                        };
-                    }
-                    if results != expected[column] {
-                        wrong.push(format!(
-                            "{method} {ask:?} on {cluster}, {protocol:?}: {results}, not {}",
-                            expected[column]
-                        ));
+                        let got = classify(call.send(row.ask.messages(&stage, cluster, run_id)).await, row.ask, run_id);
+                        let expected = row.expected(method, cluster, *account);
+                        if got != Ok(expected) {
+                            let case = format!("{method} {:?} on {cluster}, {protocol:?}, as {account:?}", row.ask);
+                            wrong.push(format!("{case}: {got:?}, not {expected:?}"));
+                        }
                     }
                 }
             }
