@@ -56,11 +56,12 @@ impl Terminal {
 pub(crate) fn expectations(preview: &Run<'_>) -> Vec<Expectation> {
     let direct = preview.steps.iter().filter(|step| step.route() == Route::Direct);
     let direct: HashSet<_> = direct.map(|step| &step.step_id).collect();
-    let observed = preview.targets.iter().filter(|it| !it.observed.is_empty() && direct.contains(&it.step_id));
-    let expectations = observed.map(|it| Expectation {
-        step_id: it.step_id.clone(),
-        cluster: target_name(it).to_owned(),
-        observed: it.observed.clone(),
+    let observed =
+        preview.targets.iter().filter(|result| !result.observed.is_empty() && direct.contains(&result.step_id));
+    let expectations = observed.map(|result| Expectation {
+        step_id: result.step_id.clone(),
+        cluster: target_name(result).to_owned(),
+        observed: result.observed.clone(),
     });
     expectations.collect()
 }
@@ -68,11 +69,14 @@ pub(crate) fn expectations(preview: &Run<'_>) -> Vec<Expectation> {
 /// Returns cluster, name and uid of what a preview deletes. Expectations do not cover deletions, so the preview is repeated
 /// after the answer, and these are compared.
 pub(crate) fn deletions(preview: &Run<'_>) -> BTreeSet<[String; 3]> {
-    let steps = preview.targets.iter().map(|it| (it.change(), target_name(it), it.object.as_ref()));
-    let left_overs = preview.left_overs.iter().map(|it| (it.change(), it.cluster.as_str(), it.object.as_ref()));
+    let steps = preview.targets.iter().map(|result| (result.change(), target_name(result), result.object.as_ref()));
+    let left_overs = preview
+        .left_overs
+        .iter()
+        .map(|left_over| (left_over.change(), left_over.cluster.as_str(), left_over.object.as_ref()));
     let removed = steps.chain(left_overs).filter(|(change, ..)| *change == Change::Removed);
     let named = removed.map(|(_, cluster, object)| {
-        [cluster.to_owned(), object_label(object), object.map(|it| it.uid.clone()).unwrap_or_default()]
+        [cluster.to_owned(), object_label(object), object.map(|object| object.uid.clone()).unwrap_or_default()]
     });
     named.collect()
 }
@@ -83,9 +87,12 @@ pub(crate) fn limit_prune(options: &mut RunOptions, preview: &Run<'_>) -> bool {
     if options.prune() != Prune::Delete {
         return false;
     }
-    let removed =
-        preview.left_overs.iter().filter(|it| matches!(it.change(), Change::Removed | Change::Absent)).count();
-    let failed = preview.left_overs.iter().filter(|it| it.error.is_some()).count();
+    let removed = preview
+        .left_overs
+        .iter()
+        .filter(|left_over| matches!(left_over.change(), Change::Removed | Change::Absent))
+        .count();
+    let failed = preview.left_overs.iter().filter(|left_over| left_over.error.is_some()).count();
     // Without a prune, an undeploy by name runs no hook either.
     if removed == 0 && preview.recorded_hooks.is_empty() {
         options.set_prune(Prune::Report);

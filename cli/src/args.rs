@@ -799,7 +799,7 @@ impl Run {
         // The planner refuses a timeout that is too long, and names the limit.
         let longest = prost_types::Duration { seconds: i64::MAX, nanos: 0 };
         let mut managers = apply.take_over_managers.clone();
-        if apply.from_helm && !managers.iter().any(|it| it == "helm") {
+        if apply.from_helm && !managers.iter().any(|manager| manager == "helm") {
             managers.push("helm".into());
         }
         request.include_dependencies = apply.include_dependencies || remove.remove_dependencies;
@@ -880,7 +880,8 @@ mod tests {
             Command::Rollback(rollback) => rollback.stored("a".into()),
             other => panic!("{other:?}"),
         };
-        let told = |it: v1::StoredPlan| (it.prune(), it.force_conflicts, it.recreate_immutable, it.wait);
+        let told =
+            |stored: v1::StoredPlan| (stored.prune(), stored.force_conflicts, stored.recreate_immutable, stored.wait);
         assert_eq!(told(stored("")), (v1::Prune::Report, Some(false), Some(false), None));
         let all = stored(" --prune --force-conflicts --recreate-immutable --wait");
         assert_eq!(told(all), (v1::Prune::Delete, Some(true), Some(true), Some(true)));

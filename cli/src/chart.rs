@@ -124,8 +124,8 @@ impl Chart {
         let (mut pull, into) = (chart.helm(), chart.folder.path().join("chart"));
         fs::create_dir(&into).map_err(Error::System)?;
         pull.args(["pull", "--destination"]).arg(&into).args(flags.plain_http.then_some("--plain-http"));
-        pull.args(flags.version.iter().map(|it| format!("--version={it}")));
-        pull.args(flags.repo.iter().map(|it| format!("--repo={it}")));
+        pull.args(flags.version.iter().map(|version| format!("--version={version}")));
+        pull.args(flags.repo.iter().map(|url| format!("--repo={url}")));
         chart.run(pull.arg("--").arg(reference), &format!("download the chart {}", chart.shown)).await?;
         chart.path = fs::read_dir(&into).into_iter().flatten().flatten().next().map_or(into, |entry| entry.path());
         Ok(chart)
@@ -223,7 +223,7 @@ impl Chart {
                 .map(|path| format!("--values=\"{}\"", path.display().to_string().replace('"', "\"\""))),
         );
         helm.args(["--", name]).arg(&self.path);
-        let cluster = context.as_ref().map(|it| format!(" for cluster {it}")).unwrap_or_default();
+        let cluster = context.as_ref().map(|context| format!(" for cluster {context}")).unwrap_or_default();
         self.run(&mut helm, &format!("render the chart {}{cluster}", self.shown)).await
     }
 
@@ -249,7 +249,12 @@ impl Chart {
         helm.env("HELM_NAMESPACE", namespace).envs(self.kubeconfig.iter().map(|paths| ("KUBECONFIG", paths)));
         // Without a kubeconfig, helm finds the cluster of its pod as well.
         let has_contexts = self.kubeconfig.iter().flat_map(std::env::split_paths).any(|path| path.exists());
-        helm.envs(context.iter().filter(|it| has_contexts || *it != IN_CLUSTER).map(|it| ("HELM_KUBECONTEXT", it)));
+        helm.envs(
+            context
+                .iter()
+                .filter(|context| has_contexts || *context != IN_CLUSTER)
+                .map(|context| ("HELM_KUBECONTEXT", context)),
+        );
         helm
     }
 

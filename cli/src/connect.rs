@@ -74,7 +74,7 @@ impl Planner {
     pub(crate) async fn has_feature(&self, feature: &str) -> Result<bool, Error> {
         let Self::Server(client) = self else { return Ok(true) };
         let capabilities = client.clone().get_capabilities(PlannerServiceGetCapabilitiesRequest {}).await;
-        Ok(capabilities.map_err(Error::Refused)?.into_inner().features.iter().any(|it| it == feature))
+        Ok(capabilities.map_err(Error::Refused)?.into_inner().features.iter().any(|known| known == feature))
     }
 }
 
@@ -170,7 +170,7 @@ impl Executor {
 
     pub(crate) async fn has_feature(&self, feature: &str) -> Result<bool, Error> {
         let capabilities = self.client.clone().get_capabilities(ExecutorServiceGetCapabilitiesRequest {}).await;
-        Ok(capabilities.map_err(Error::Refused)?.into_inner().features.iter().any(|it| it == feature))
+        Ok(capabilities.map_err(Error::Refused)?.into_inner().features.iter().any(|known| known == feature))
     }
 
     /// Returns the contexts that the user may use.
@@ -216,7 +216,7 @@ impl Executor {
         }
         let of = |context: &String| {
             let in_pod = || if context == IN_CLUSTER { fs::read_to_string(NAMESPACE_OF_POD).ok() } else { None };
-            let named = self.embedded.as_ref().and_then(|it| it.namespace_of(context).or_else(in_pod));
+            let named = self.embedded.as_ref().and_then(|embedded| embedded.namespace_of(context).or_else(in_pod));
             named.map_or_else(|| "default".to_owned(), |name| name.trim().to_owned())
         };
         let namespace = of(&contexts[0]);
@@ -246,7 +246,7 @@ impl Executor {
 
     /// Reports whether using a context may ask a person to log in.
     pub(crate) fn may_ask_for_login(&self, context: &str) -> bool {
-        self.embedded.as_ref().is_some_and(|it| it.has_plugin(context))
+        self.embedded.as_ref().is_some_and(|embedded| embedded.has_plugin(context))
     }
 
     /// Returns a client for a cluster of the executor in this process.
@@ -433,7 +433,7 @@ mod tests {
             ("https://me:password@executor.example", false, None),
             ("ftp://executor.example", false, None),
         ] {
-            assert_eq!(url(address, has_tls_flags).ok().map(|it| it.to_string()).as_deref(), expected, "{address}");
+            assert_eq!(url(address, has_tls_flags).ok().map(|uri| uri.to_string()).as_deref(), expected, "{address}");
         }
     }
 }

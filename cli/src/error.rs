@@ -82,10 +82,13 @@ pub(crate) fn reason(status: &Status) -> Option<ExtendedReason> {
 /// Returns what the details of a refusal list: each field, cluster or object, and what is wrong with it.
 pub(crate) fn violations(status: &Status) -> Vec<(String, String)> {
     let details = status.get_error_details();
-    let fields =
-        details.bad_request().into_iter().flat_map(|it| &it.field_violations).map(|it| (&it.field, &it.description));
-    let conditions = details.precondition_failure().into_iter().flat_map(|it| &it.violations);
-    let all = fields.chain(conditions.map(|it| (&it.subject, &it.description)));
+    let fields = details
+        .bad_request()
+        .into_iter()
+        .flat_map(|detail| &detail.field_violations)
+        .map(|violation| (&violation.field, &violation.description));
+    let conditions = details.precondition_failure().into_iter().flat_map(|detail| &detail.violations);
+    let all = fields.chain(conditions.map(|violation| (&violation.subject, &violation.description)));
     all.map(|(what, why)| (what.clone(), why.clone())).collect()
 }
 

@@ -43,13 +43,16 @@ pub(crate) async fn list(executor: &Executor, filters: &Filters) -> Result<(Vec<
         None => None,
     };
     request.page_size = u32::try_from(filters.max).unwrap_or(u32::MAX).saturating_add(1);
-    request.before_run_id = before.as_ref().map(|it| it.run_id.clone()).unwrap_or_default();
-    let start = |run: &RunInfo| run.started.map(|it| (it.seconds, it.nanos));
+    request.before_run_id = before.as_ref().map(|before| before.run_id.clone()).unwrap_or_default();
+    let start = |run: &RunInfo| run.started.map(|time| (time.seconds, time.nanos));
     // The run of --before is not in the list if it does not pass the filters.
-    let is_newer = |run: &RunInfo| before.as_ref().is_some_and(|it| it.run_id != run.run_id && start(run) >= start(it));
+    let is_newer = |run: &RunInfo| {
+        before.as_ref().is_some_and(|before| before.run_id != run.run_id && start(run) >= start(before))
+    };
     let is_wanted = |run: &RunInfo| {
-        let is_named = |name: &String| run.design.as_ref().is_some_and(|it| it.name == *name || it.id == *name);
-        filters.name.as_ref().is_none_or(is_named) && before.as_ref().is_none_or(|it| it.run_id != run.run_id)
+        let is_named =
+            |name: &String| run.design.as_ref().is_some_and(|design| design.name == *name || design.id == *name);
+        filters.name.as_ref().is_none_or(is_named) && before.as_ref().is_none_or(|before| before.run_id != run.run_id)
     };
     let older = all(executor, request).try_skip_while(|run| ready(Ok(is_newer(run))));
     let mut wanted = pin!(older.try_filter(|run| ready(is_wanted(run))));

@@ -27,15 +27,14 @@ pub(crate) fn read(paths: &[PathBuf]) -> Result<Vec<File>, Error> {
         }
         let mut content = Vec::new();
         let limit = room as u64 + 1;
-        let (name, read) = match is_stdin(&path) {
-            true => ("<stdin>".into(), io::stdin().take(limit).read_to_end(&mut content)),
-            false => {
-                let read = fs::File::open(&path).and_then(|file| {
-                    content.reserve_exact(file.metadata()?.len().min(limit) as usize);
-                    file.take(limit).read_to_end(&mut content)
-                });
-                (path.display().to_string(), read)
-            }
+        let (name, read) = if is_stdin(&path) {
+            ("<stdin>".into(), io::stdin().take(limit).read_to_end(&mut content))
+        } else {
+            let read = fs::File::open(&path).and_then(|file| {
+                content.reserve_exact(file.metadata()?.len().min(limit) as usize);
+                file.take(limit).read_to_end(&mut content)
+            });
+            (path.display().to_string(), read)
         };
         read.map_err(|source| Error::Unreadable { path, source })?;
         let too_large = || Error::Usage(format!("with {name}, the input exceeds 256 MiB; split it into deployments"));
@@ -67,7 +66,8 @@ fn expand(path: &Path) -> Result<Vec<PathBuf>, Error> {
     let is_hidden = |entry: &DirEntry| entry.depth() > 0 && has_hidden_name(entry.path());
     let mut found = Vec::new();
     // A file that is skipped would be pruned, so links are followed and every error counts.
-    for entry in WalkDir::new(path).follow_links(true).sort_by_file_name().into_iter().filter_entry(|it| !is_hidden(it))
+    for entry in
+        WalkDir::new(path).follow_links(true).sort_by_file_name().into_iter().filter_entry(|entry| !is_hidden(entry))
     {
         let entry = match entry {
             Ok(entry) => entry,

@@ -92,7 +92,7 @@ fn mermaid_text(text: &str) -> String {
             escaped += &format!("#{};", u32::from(c));
         }
         // Formulas, line breaks and icons are found after entities are decoded. A zero-width space breaks them up.
-        if ["$$", "\\n", ":fa-"].iter().any(|it| text[at..].starts_with(it)) {
+        if ["$$", "\\n", ":fa-"].iter().any(|marker| text[at..].starts_with(marker)) {
             escaped += "#8203;";
         }
     }

@@ -31,12 +31,12 @@ pub(crate) async fn resolve(executor: &Executor, request: &mut PlanRequest) -> R
     let (clusters, name, instance) = (request.clusters.clone(), request.name.clone(), Some(request.instance.clone()));
     let namespace = default_namespace(request).to_owned();
     let listed = list(executor, DeploymentFilter { clusters, name, instance, namespace, ..Default::default() }).await;
-    let mut found: Vec<_> = listed.unwrap_or_default().into_iter().filter_map(|it| it.deployment).collect();
+    let mut found: Vec<_> = listed.unwrap_or_default().into_iter().filter_map(|response| response.deployment).collect();
     found.sort_by(|one, other| one.design_id.cmp(&other.design_id));
     found.dedup_by(|one, other| one.design_id == other.design_id);
     let id_of = |name: &str, instance: &str| derived::instance_id(&derived::id(name, ""), instance);
     match &found[..] {
-        _ if found.iter().any(|it| it.design_id == id_of(&request.name, &request.instance)) => {}
+        _ if found.iter().any(|deployment| deployment.design_id == id_of(&request.name, &request.instance)) => {}
         [] => {}
         [one] if one.design_id == id_of(&one.name, &one.instance) => {
             (request.name, request.instance) = (one.name.clone(), one.instance.clone());
@@ -50,7 +50,7 @@ pub(crate) async fn resolve(executor: &Executor, request: &mut PlanRequest) -> R
             request.instance.clear();
         }
         several => {
-            let ids: Vec<_> = several.iter().map(|it| it.design_id.as_str()).collect();
+            let ids: Vec<_> = several.iter().map(|deployment| deployment.design_id.as_str()).collect();
             let text = format!(
                 "several designs have the name {}; give --name one of their ids: {}",
                 request.name,

@@ -38,7 +38,10 @@ pub(crate) fn page(run: &Run, preview: &Run) -> Result<String, askama::Error> {
         nonce: uuid::Uuid::new_v4().simple().to_string(),
         title: title(run),
         verdict: verdict(run),
-        state: run.summary.filter(|it| it.verdict() != Verdict::Succeeded).and_then(|it| state_name(it.state())),
+        state: run
+            .summary
+            .filter(|summary| summary.verdict() != Verdict::Succeeded)
+            .and_then(|summary| state_name(summary.state())),
         facts: facts(run),
         notices: notices(run),
         counts: counts(run),
@@ -124,8 +127,8 @@ fn title(run: &Run) -> String {
 fn verdict(run: &Run) -> State {
     let Some(summary) = run.summary else { return State::new("interrupted", Tone::Warn) };
     let differs = || {
-        run.components.iter().any(|it| it.state == State::DIFFERS)
-            || run.left_overs.iter().any(|it| it.change() == Change::Removed)
+        run.components.iter().any(|component| component.state == State::DIFFERS)
+            || run.left_overs.iter().any(|left_over| left_over.change() == Change::Removed)
     };
     match summary.verdict() {
         Verdict::Cancelled => State::new("cancelled", Tone::Warn),
@@ -141,16 +144,19 @@ fn verdict(run: &Run) -> State {
 fn facts(run: &Run) -> Vec<(&'static str, String)> {
     let started = &run.started;
     // Formatting panics before 1970 and after 9999.
-    let began = run.began.filter(|it| it.as_secs() < 253_402_300_800).map(|it| SystemTime::UNIX_EPOCH + it);
-    let took = run.summary.and_then(|it| Duration::try_from(it.elapsed?).ok());
+    let began = run
+        .began
+        .filter(|since_1970| since_1970.as_secs() < 253_402_300_800)
+        .map(|since_1970| SystemTime::UNIX_EPOCH + since_1970);
+    let took = run.summary.and_then(|summary| Duration::try_from(summary.elapsed?).ok());
     let mut labels: Vec<_> = started.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
     labels.sort();
     let facts = [
-        ("Clusters", started.clusters.iter().map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ")),
-        ("Started", began.map(|it| humantime::format_rfc3339_seconds(it).to_string()).unwrap_or_default()),
+        ("Clusters", started.clusters.iter().map(|cluster| cluster.name.as_str()).collect::<Vec<_>>().join(", ")),
+        ("Started", began.map(|began| humantime::format_rfc3339_seconds(began).to_string()).unwrap_or_default()),
         ("Caller", started.caller.clone()),
         ("Took", took.map(timeline::time).unwrap_or_default()),
-        ("Version", started.design.as_ref().map(|it| it.version.clone()).unwrap_or_default()),
+        ("Version", started.design.as_ref().map(|design| design.version.clone()).unwrap_or_default()),
         ("Labels", labels.join(", ")),
         ("Run", started.run_id.clone()),
         ("Trace", started.trace_id.clone()),
@@ -175,7 +181,7 @@ fn notices(run: &Run) -> Vec<String> {
         let when = at.map(|at| format!(" after {}", timeline::time(at))).unwrap_or_default();
         notices.push(format!("Another executor took over the run{when}."));
     }
-    let cause = match run.summary.map(|it| it.cancelled_by()).unwrap_or_default() {
+    let cause = match run.summary.map(|summary| summary.cancelled_by()).unwrap_or_default() {
         CancelledBy::Unspecified => return notices,
         CancelledBy::Caller => "it was cancelled",
         CancelledBy::Disconnect => "its client disconnected",
@@ -192,7 +198,8 @@ fn notices(run: &Run) -> Vec<String> {
 fn counts(run: &Run) -> Vec<(State, usize)> {
     // Without the plan, components that never started are known only by their number.
     let unseen = (run.started.step_count as usize).saturating_sub(run.components.len());
-    let states = run.components.iter().map(|it| it.state).chain(std::iter::repeat_n(State::NO_RESULT, unseen));
+    let states =
+        run.components.iter().map(|component| component.state).chain(std::iter::repeat_n(State::NO_RESULT, unseen));
     let mut counts = std::collections::BTreeMap::new();
     for state in states {
         *counts.entry(state).or_default() += 1;

@@ -20,7 +20,7 @@ pub(crate) fn list(
         let Some(request) = request else { return Ok(None) };
         let page = executor.rollouts.clone().list_rollouts(request.clone()).await.map_err(Error::Refused)?.into_inner();
         let next = Some(page.next_page_token)
-            .filter(|it| !it.is_empty())
+            .filter(|token| !token.is_empty())
             .map(|page_token| ListRolloutsRequest { page_token, ..request });
         Ok(Some((stream::iter(page.rollouts).map(Ok), next)))
     });

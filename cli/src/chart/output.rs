@@ -11,7 +11,7 @@ pub(crate) fn files(output: &str) -> Vec<File> {
     let starts = memmem::find_iter(output.as_bytes(), SOURCE).filter(|&at| at > 0 && output[..at].ends_with('\n'));
     let bounds: Vec<_> = [0].into_iter().chain(starts).chain([output.len()]).collect();
     let mut sources: Vec<(&str, String)> = Vec::new();
-    for part in bounds.windows(2).map(|it| &output[it[0]..it[1]]) {
+    for part in bounds.windows(2).map(|ends| &output[ends[0]..ends[1]]) {
         let source = part.strip_prefix(SOURCE).and_then(|rest| rest.lines().next()).unwrap_or("chart");
         match sources.iter_mut().find(|(known, _)| *known == source) {
             Some((_, text)) => text.push_str(part),
@@ -49,7 +49,7 @@ pub(super) fn defined_apis(files: &[File]) -> Vec<String> {
 /// Adds the files that `other` has beyond `files`, if they have an object of one of `apis`.
 pub(super) fn add_users_of(apis: &[String], files: &mut Vec<File>, other: Vec<File>) {
     let is_user = |object: &Node<'_>| {
-        object.get(&["apiVersion"]).and_then(Node::as_str).is_some_and(|it| apis.iter().any(|api| api == it))
+        object.get(&["apiVersion"]).and_then(Node::as_str).is_some_and(|version| apis.iter().any(|api| api == version))
     };
     for file in other {
         if files.iter().all(|known| known.name != file.name) && documents(&file).iter().any(is_user) {
@@ -76,7 +76,8 @@ mod tests {
 
         let found = files(&parts.concat());
 
-        let found: Vec<_> = found.iter().map(|it| (&*it.name, str::from_utf8(&it.content).unwrap(), it.keep)).collect();
+        let found: Vec<_> =
+            found.iter().map(|file| (&*file.name, str::from_utf8(&file.content).unwrap(), file.keep)).collect();
         let first = parts[0].clone() + &parts[2];
         assert_eq!(
             found,

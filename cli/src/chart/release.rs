@@ -51,8 +51,8 @@ impl Record {
             Some(Revision { number, status, object: metadata["name"].as_str()?.to_owned() })
         };
         let mut revisions: Vec<_> = items(&list)?.iter().filter_map(revision).collect();
-        revisions.sort_by_key(|it| it.number);
-        let is_there = revisions.last().is_some_and(|it| it.status != "uninstalled");
+        revisions.sort_by_key(|revision| revision.number);
+        let is_there = revisions.last().is_some_and(|revision| revision.status != "uninstalled");
         Ok(is_there.then_some(Self { client, collection, revisions }))
     }
 
@@ -60,14 +60,14 @@ impl Record {
     pub(crate) fn unfinished(&self) -> Option<&str> {
         self.revisions
             .last()
-            .map(|it| it.status.as_str())
-            .filter(|it| it.starts_with("pending") || *it == "uninstalling")
+            .map(|revision| revision.status.as_str())
+            .filter(|status| status.starts_with("pending") || *status == "uninstalling")
     }
 
     /// Returns the revision from which `helm upgrade` would go on.
     pub(crate) fn current(&self) -> u64 {
-        let deployed = self.revisions.iter().rfind(|it| it.status == "deployed");
-        deployed.or(self.revisions.last()).map_or(0, |it| it.number)
+        let deployed = self.revisions.iter().rfind(|revision| revision.status == "deployed");
+        deployed.or(self.revisions.last()).map_or(0, |revision| revision.number)
     }
 
     /// Deletes the revisions that were read. The newest goes last, so the release stays whole if this fails.

@@ -68,8 +68,8 @@ impl Values {
                         let content =
                             if flag == "--set-file" { input::content(&PathBuf::from(text))? } else { text.into() };
                         // Shorter texts are also parts of harmless words.
-                        let secret = str::from_utf8(&content).ok().map(str::trim).filter(|it| it.len() >= 6);
-                        values.hidden.extend(secret.map(|it| (it.to_owned(), "***".into())));
+                        let secret = str::from_utf8(&content).ok().map(str::trim).filter(|text| text.len() >= 6);
+                        values.hidden.extend(secret.map(|secret| (secret.to_owned(), "***".into())));
                         (key.clone(), format!("--set-file={key}={}", store(&content)?))
                     }
                 };
@@ -143,9 +143,11 @@ mod tests {
 
         let values = Values::write(&flags, folder.path()).unwrap();
 
-        let read = |argument: &String| match argument.rsplit_once('=').filter(|_| argument.starts_with("--set-file")) {
-            Some((key, path)) => format!("{key} has {}", fs::read_to_string(path).unwrap()),
-            None => argument.clone(),
+        let read = |argument: &String| match argument.rsplit_once('=') {
+            Some((key, path)) if key.starts_with("--set-file") => {
+                format!("{key} has {}", fs::read_to_string(path).unwrap())
+            }
+            _ => argument.clone(),
         };
         assert_eq!(
             values.arguments.iter().map(read).collect::<Vec<_>>(),

@@ -37,9 +37,10 @@ pub(super) async fn run(task: Task, screen: &Screen, stop: &CancellationToken) -
     let executor = interruptible(stop, Executor::reading(flags)).await?;
     let ended = async {
         filter.namespace = flags.namespace.clone().unwrap_or_default();
-        filter.clusters = match flags.all_contexts || (executor.is_server() && flags.contexts.is_empty()) {
-            true => Vec::new(),
-            false => executor.contexts(&flags.contexts)?,
+        filter.clusters = if flags.all_contexts || (executor.is_server() && flags.contexts.is_empty()) {
+            Vec::new()
+        } else {
+            executor.contexts(&flags.contexts)?
         };
         match &task {
             Task::List(_) => list(&executor, filter, flags, screen).await,
@@ -57,17 +58,17 @@ pub(super) async fn run(task: Task, screen: &Screen, stop: &CancellationToken) -
 
 /// Shows the responses as JSON, or their warnings. Returns the exit code of a command that has read what it could.
 fn note(responses: &[ListDeploymentsResponse], flags: &Clusters, screen: &Screen) -> Exit {
-    for it in responses {
+    for response in responses {
         if flags.output.is_json() {
-            screen.result(&json::object(it));
-        } else if !it.warning.is_empty() {
+            screen.result(&json::object(response));
+        } else if !response.warning.is_empty() {
             screen.note(&render::caution(&format!(
                 "cluster {}: {}; --namespace searches another",
-                it.cluster, it.warning
+                response.cluster, response.warning
             )));
         }
     }
-    if responses.iter().all(|it| it.error.is_empty()) { Exit::Done } else { Exit::Indeterminate }
+    if responses.iter().all(|response| response.error.is_empty()) { Exit::Done } else { Exit::Indeterminate }
 }
 
 async fn list(executor: &Executor, filter: DeploymentFilter, flags: &Clusters, screen: &Screen) -> Result<Exit, Error> {
@@ -92,7 +93,7 @@ async fn history(
 ) -> Result<Exit, Error> {
     let responses = records::list(executor, filter.clone()).await?;
     let exit = note(&responses, flags, screen);
-    if responses.iter().all(|it| !it.warning.is_empty()) {
+    if responses.iter().all(|response| !response.warning.is_empty()) {
         return Err(not_found(&filter));
     }
     if !flags.output.is_json() {
@@ -114,7 +115,7 @@ async fn status(
         let responses =
             executor.deployments.clone().get_status(GetStatusRequest { filter: Some(filter.clone()) }).await;
         let mut responses: Vec<_> = responses.map_err(refused)?.into_inner().try_collect().await.map_err(refused)?;
-        let is_absent = |it: &GetStatusResponse| it.deployment.is_none() && it.error.is_empty();
+        let is_absent = |response: &GetStatusResponse| response.deployment.is_none() && response.error.is_empty();
         if responses.iter().all(is_absent) && !watches {
             for response in &responses {
                 for warning in &response.warnings {
@@ -125,7 +126,7 @@ async fn status(
         }
         // Nobody expects a deployment on every cluster of a kubeconfig.
         if filter.clusters.is_empty() && !responses.iter().all(is_absent) {
-            responses.retain(|it| !is_absent(it));
+            responses.retain(|response| !is_absent(response));
         }
         let text = render::status(&filter.name, &responses);
         if shown.as_ref() != Some(&text) {
@@ -149,8 +150,9 @@ async fn status(
 
 /// What is known to be wrong counts for more than what is not known.
 fn exit(responses: &[GetStatusResponse]) -> Exit {
-    let is_bad =
-        |it: &GetStatusResponse| it.error.is_empty() && matches!(it.health(), Health::Unhealthy | Health::Unspecified);
+    let is_bad = |response: &GetStatusResponse| {
+        response.error.is_empty() && matches!(response.health(), Health::Unhealthy | Health::Unspecified)
+    };
     if responses.iter().all(|response| response.health() == Health::Healthy) {
         Exit::Done
     } else if responses.iter().any(is_bad) {

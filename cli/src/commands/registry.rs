@@ -46,7 +46,7 @@ pub(super) async fn list(flags: &args::Models, screen: &Screen) -> Result<Exit, 
 
 pub(super) async fn import(flags: &args::Import, screen: &Screen) -> Result<Exit, Error> {
     let is_read = |path: &std::path::Path| {
-        path.extension().is_some_and(|it| ["json", "yaml", "yml"].iter().any(|known| it == *known))
+        path.extension().is_some_and(|extension| ["json", "yaml", "yml"].iter().any(|known| extension == *known))
     };
     if let Some(path) = flags.output.as_deref().filter(|path| !is_read(path)) {
         return Err(Error::Usage(format!(
@@ -98,8 +98,8 @@ async fn served(executor: &Executor, context: &str, screen: &Screen) -> Result<V
         .await?
         .groups
         .into_iter()
-        .flat_map(|it| it.versions)
-        .map(|it| it.group_version);
+        .flat_map(|group| group.versions)
+        .map(|version| version.group_version);
     let requests = stream::iter(versions)
         .map(async |version| (response(client.list_api_group_resources(&version)).await, version));
     for (list, version) in requests.buffered(AT_ONCE).collect::<Vec<_>>().await {
@@ -110,9 +110,11 @@ async fn served(executor: &Executor, context: &str, screen: &Screen) -> Result<V
         }
     }
     let kinds = lists.iter().flat_map(|list| {
-        let applied =
-            list.resources.iter().filter(|it| !it.name.contains('/') && it.verbs.iter().any(|verb| verb == "patch"));
-        applied.map(|it| (list.group_version.clone(), it.kind.clone()))
+        let applied = list
+            .resources
+            .iter()
+            .filter(|resource| !resource.name.contains('/') && resource.verbs.iter().any(|verb| verb == "patch"));
+        applied.map(|resource| (list.group_version.clone(), resource.kind.clone()))
     });
     Ok(kinds.collect())
 }

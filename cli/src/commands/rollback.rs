@@ -125,16 +125,18 @@ fn only_one<'a>(
     cluster: &str,
     filter: &DeploymentFilter,
 ) -> Result<&'a v1::Deployment, Error> {
-    let there = || listed.iter().filter(|it| it.cluster == cluster);
-    if let Some(failed) = there().find(|it| !it.error.is_empty()) {
+    let there = || listed.iter().filter(|response| response.cluster == cluster);
+    if let Some(failed) = there().find(|response| !response.error.is_empty()) {
         return Err(Error::Cluster(format!("cluster {cluster} cannot be read: {}", failed.error)));
     }
-    match &there().filter_map(|it| it.deployment.as_ref()).collect::<Vec<_>>()[..] {
+    match &there().filter_map(|response| response.deployment.as_ref()).collect::<Vec<_>>()[..] {
         [] => Err(not_found(&DeploymentFilter { clusters: vec![cluster.to_owned()], ..filter.clone() })),
         [one] => Ok(one),
         several => {
-            let each: Vec<_> =
-                several.iter().map(|it| format!("design {} in namespace {}", it.design_id, it.namespace)).collect();
+            let each: Vec<_> = several
+                .iter()
+                .map(|deployment| format!("design {} in namespace {}", deployment.design_id, deployment.namespace))
+                .collect();
             Err(Error::Usage(format!(
                 "cluster {cluster} has several deployments {}: {}; choose one with --namespace, or give its id to --name",
                 filter.name,
@@ -147,8 +149,8 @@ fn only_one<'a>(
 /// Returns the revision with this number, or the last good one. The error follows the name of the deployment.
 fn chosen(deployment: &v1::Deployment, to: Option<u32>) -> Result<&v1::Revision, String> {
     let (number, all) = (to.unwrap_or(deployment.last_good_revision), &deployment.revisions);
-    all.iter().find(|it| it.number == number).ok_or_else(|| {
-        let kept = all.iter().map(|it| it.number.to_string()).collect::<Vec<_>>().join(", ");
+    all.iter().find(|revision| revision.number == number).ok_or_else(|| {
+        let kept = all.iter().map(|revision| revision.number.to_string()).collect::<Vec<_>>().join(", ");
         match to {
             _ if all.is_empty() => {
                 "has no revisions; `switchyard runs` lists the runs that --to alone can name".to_owned()
@@ -164,7 +166,7 @@ async fn earlier(executor: &Executor, run: &str) -> Result<GetRunResponse, Error
         return Err(Error::Usage("this executor keeps no plans; a rollback needs one that runs with --store".into()));
     }
     let found = history::get(executor, run).await?;
-    if found.run.as_ref().is_some_and(|it| it.comparison) {
+    if found.run.as_ref().is_some_and(|run| run.comparison) {
         return Err(Error::Usage(format!("run {run} was a diff; name a run that deployed")));
     }
     Ok(found)

@@ -34,10 +34,12 @@ impl ReportFile {
     pub(super) fn prepare(path: &Path) -> Result<Self, Error> {
         let unusable = |why: &dyn std::fmt::Display| Error::Usage(format!("--report {}: {why}", path.display()));
         // The page is renamed into place, which would also replace a device such as /dev/null, or a design that was named by mistake.
-        if path.exists() && !(path.is_file() && path.extension().is_some_and(|it| it == "html" || it == "htm")) {
+        if path.exists()
+            && !(path.is_file() && path.extension().is_some_and(|extension| extension == "html" || extension == "htm"))
+        {
             return Err(unusable(&"it exists, and is not an .html file"));
         }
-        let folder = path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
         // As for any new file, the umask decides who may read it.
         let file = tempfile::Builder::new()
             .permissions(Permissions::from_mode(0o666))

@@ -34,7 +34,7 @@ impl Calls<'_> {
         let parts = self.plan(request).await?.parts;
         let call = Call { method, parts, stored: None, labels: [].into(), expectations: Vec::new() };
         let mut events = Vec::new();
-        run::follow(self.executor, Source::Start(Box::new(call)), (self.screen, self.stop), |it| events.push(it))
+        run::follow(self.executor, Source::Start(Box::new(call)), (self.screen, self.stop), |event| events.push(event))
             .await?;
         // A run that writes has to be judged by its events, also if it was interrupted.
         let only_reads = method == Method::Compare || request.dry_run;

@@ -211,12 +211,12 @@ async fn objects(calls: Calls<'_>, mut search: PlanRequest, id: &str) -> Result<
 
 /// Reports whether an object makes the run an upgrade: an undeploy or a failed hook would not have left it behind.
 fn shows_deployment(found: &v1::LeftOver) -> bool {
-    let reason = found.kept.as_ref().map_or("", |it| &it.reason);
+    let reason = found.kept.as_ref().map_or("", |kept| &kept.reason);
     !matches!(kind_of(found), "Namespace" | CRD) && !matches!(reason, "KEEP_ANNOTATION" | "OTHER_INSTANCE" | "COPY")
 }
 
 fn kind_of(found: &v1::LeftOver) -> &str {
-    found.object.as_ref().map_or("", |it| &it.kind)
+    found.object.as_ref().map_or("", |object| &object.kind)
 }
 
 /// Deploying over a release would replace its values with the defaults, and leave two tools in charge.
@@ -236,16 +236,16 @@ async fn refuse_release_of_helm(calls: Calls<'_>, release: &Release, context: &s
 
 impl Rendered<'_> {
     pub(super) fn takes_over(&self) -> bool {
-        self.clusters.iter().any(|it| it.takeover.is_some())
+        self.clusters.iter().any(|cluster| cluster.takeover.is_some())
     }
 
     /// Does what has to come before the run. Reports whether that has written anything.
     pub(super) async fn before(&self, expectations: &mut Vec<v1::Expectation>) -> Result<bool, Error> {
         let mut has_written = false;
-        for takeover in self.clusters.iter().filter_map(|it| it.takeover.as_ref()) {
+        for takeover in self.clusters.iter().filter_map(|cluster| cluster.takeover.as_ref()) {
             has_written |=
                 takeover.adopt_dropped(self.calls).await.map_err(|error| error.after_adoption(has_written))?;
-            expectations.retain(|it| !takeover.writes(it));
+            expectations.retain(|expectation| !takeover.writes(expectation));
         }
         Ok(has_written)
     }
@@ -253,7 +253,7 @@ impl Rendered<'_> {
     /// Ends a deployment that has succeeded.
     pub(super) async fn after(&self, run: &Run<'_>) -> Exit {
         let Calls { screen, stop, is_json, .. } = self.calls;
-        let has_changed = run.results().any(|it| it.change() != v1::Change::Unchanged);
+        let has_changed = run.results().any(|result| result.change() != v1::Change::Unchanged);
         let (mut exit, mut shown) = (Exit::Done, Vec::new());
         for OnCluster { release, notes, takeover } in &self.clusters {
             if let Some(takeover) = takeover {

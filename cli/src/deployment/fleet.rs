@@ -62,8 +62,8 @@ impl<'a> Fleet<'a> {
             spawn_blocking(move || input::content(&owned)).await.map_err(|error| Error::System(error.into()))??;
         let file = v1::File { name: path.display().to_string(), content: content.into(), keep: false };
         let fleet = fleet::Fleet::read(&file.name, &file.content, &Budget::of_document(file.content.len()));
-        let fleet =
-            fleet.map_err(|it| show_problems(&it.into_problems(), std::slice::from_ref(&file), is_json, screen))?;
+        let fleet = fleet
+            .map_err(|invalid| show_problems(&invalid.into_problems(), std::slice::from_ref(&file), is_json, screen))?;
         let takes_values = input.is_empty() || crate::chart::named(input)?.is_some();
         Ok(Some(Self { fleet, file, path, takes_values, is_json, screen }))
     }
@@ -74,7 +74,7 @@ impl<'a> Fleet<'a> {
     }
 
     pub(crate) async fn contexts(&self, executor: &Executor) -> Result<Vec<String>, Error> {
-        self.fleet.members(&executor.all_contexts().await?).map_err(|it| self.show(it))
+        self.fleet.members(&executor.all_contexts().await?).map_err(|invalid| self.show(invalid))
     }
 
     pub(crate) fn has_stages(&self) -> bool {
@@ -102,7 +102,7 @@ impl<'a> Fleet<'a> {
         self.fleet
             .groups(&request.clusters, self.takes_values)
             .and_then(|all| all.into_iter().map(variant).collect())
-            .map_err(|it| self.show(it))
+            .map_err(|invalid| self.show(invalid))
     }
 
     fn show(&self, invalid: Invalid) -> Error {

@@ -66,7 +66,7 @@ impl Takeover {
         }
         let get = |what: &'static [&str]| chart.get(what, release, record.current());
         let (values, manifest) = tokio::try_join!(get(&["values", "--output=yaml"]), get(&["manifest"]))?;
-        let values = Some(values).filter(|it| !matches!(it.trim_ascii(), b"" | b"null" | b"{}"));
+        let values = Some(values).filter(|yaml| !matches!(yaml.trim_ascii(), b"" | b"null" | b"{}"));
         release.is_upgrade = true;
         release.values = if has_values { None } else { values.clone() };
         let manifest = output::files(&String::from_utf8_lossy(&manifest));
@@ -86,7 +86,7 @@ impl Takeover {
         }
         let options = RunOptions {
             default_namespace: self.release.namespace.clone(),
-            force_conflicts: new.options.as_ref().is_some_and(|it| it.force_conflicts),
+            force_conflicts: new.options.as_ref().is_some_and(|options| options.force_conflicts),
             prune: v1::Prune::Never.into(),
             hooks: v1::Hooks::Never.into(),
             ..RunOptions::default()
@@ -102,8 +102,9 @@ impl Takeover {
         }
         let tried = calls.events(&old, Method::Execute).await?;
         // An earlier attempt may have written a newer version of such an object.
-        let is_ours = |it: &ObjectRef| {
-            ours.iter().any(|own| (&own.kind, &own.namespace, &own.name) == (&it.kind, &it.namespace, &it.name))
+        let is_ours = |object: &ObjectRef| {
+            ours.iter()
+                .any(|own| (&own.kind, &own.namespace, &own.name) == (&object.kind, &object.namespace, &object.name))
         };
         let mut dropped = Vec::new();
         // An object that both versions have.
@@ -126,14 +127,15 @@ impl Takeover {
             }
         }
         if !dropped.is_empty() {
-            let names: Vec<_> = dropped.iter().map(|it| object_label(it.object.as_ref())).collect();
+            let names: Vec<_> = dropped.iter().map(|result| object_label(result.object.as_ref())).collect();
             calls.screen.note(&render::remark(&format!(
                 "the {} has objects that this version lacks; they become left-overs, which --prune deletes: {}",
                 self.label,
                 names.join(", ")
             )));
             // A run prunes only what an earlier one has deployed together with one of its own objects.
-            (old.only, old.dry_run) = (dropped.into_iter().chain(common).map(|it| it.step_id.clone()).collect(), false);
+            (old.only, old.dry_run) =
+                (dropped.into_iter().chain(common).map(|result| result.step_id.clone()).collect(), false);
             self.dropped = Some(old);
         }
         Ok(())
@@ -147,7 +149,7 @@ impl Takeover {
         if run.exit(false) == Exit::Done {
             return Ok(true);
         }
-        Err(Error::Takeover(match run.targets.iter().find(|it| it.error.is_some()) {
+        Err(Error::Takeover(match run.targets.iter().find(|result| result.error.is_some()) {
             Some(result) => self.not_adopted(result),
             None => format!("the objects of the {} that this version lacks were not adopted", self.label),
         }))
@@ -155,11 +157,13 @@ impl Takeover {
 
     /// Reports whether the adoption writes an object, which is then no longer as a preview has observed it.
     pub(super) fn writes(&self, Expectation { step_id, cluster, .. }: &Expectation) -> bool {
-        self.dropped.as_ref().is_some_and(|it| it.clusters.contains(cluster) && it.only.contains(step_id))
+        self.dropped
+            .as_ref()
+            .is_some_and(|request| request.clusters.contains(cluster) && request.only.contains(step_id))
     }
 
     fn not_adopted(&self, result: &TargetResult) -> String {
-        let why = result.error.as_ref().map_or("", |it| &it.message);
+        let why = result.error.as_ref().map_or("", |error| &error.message);
         format!("{} of the {} cannot be adopted: {why}", result.step_id, self.label)
     }
 

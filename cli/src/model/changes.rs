@@ -46,12 +46,15 @@ impl Changes {
         let labels = &run.labels;
         let order: HashMap<_, _> = run.plan.iter().enumerate().map(|(ix, step)| (&step.id, ix)).collect();
         let mut targets: Vec<_> = run.results().collect();
-        targets.sort_by_key(|it| (order.get(&it.step_id), target_name(it)));
-        let mut entries: Vec<_> = targets.into_iter().map(|it| of_target(it, labels.of(&it.step_id))).collect();
+        targets.sort_by_key(|result| (order.get(&result.step_id), target_name(result)));
+        let mut entries: Vec<_> =
+            targets.into_iter().map(|result| of_target(result, labels.of(&result.step_id))).collect();
         for result in &run.steps {
             if result.targets.is_empty() && result.outcome() != Outcome::Succeeded {
-                let withheld =
-                    result.withheld.as_ref().map(|it| format!("withheld by {}", labels.of(&it.root_step_id)));
+                let withheld = result
+                    .withheld
+                    .as_ref()
+                    .map(|withheld| format!("withheld by {}", labels.of(&withheld.root_step_id)));
                 let note = withheld.or_else(|| Some(result.error.as_ref()?.message.clone())).unwrap_or_default();
                 entries.push(entry(
                     action(result.outcome(), Change::Unspecified, None),
@@ -61,8 +64,8 @@ impl Changes {
                 ));
             }
             for chart in &result.prerequisites {
-                let label = format!("chart {}", chart.chart.as_ref().map_or("", |it| &it.url));
-                let note = chart.error.as_ref().map_or(&chart.note, |it| &it.message);
+                let label = format!("chart {}", chart.chart.as_ref().map_or("", |source| &source.url));
+                let note = chart.error.as_ref().map_or(&chart.note, |error| &error.message);
                 entries.push(entry(action(chart.outcome(), chart.change(), None), &label, note, &chart.cluster));
             }
         }
@@ -72,9 +75,9 @@ impl Changes {
                 Outcome::Unspecified | Outcome::Cancelled => Action::Keep,
                 outcome => action(outcome, left.change(), left.kept.as_ref()),
             };
-            let note = left.error.as_ref().map(|it| &it.message).or(left.kept.as_ref().map(|it| &it.message));
+            let note = left.error.as_ref().map(|error| &error.message).or(left.kept.as_ref().map(|kept| &kept.message));
             let label = object_label(left.object.as_ref());
-            entries.push(entry(action, &label, note.map_or("", |it| it), &left.cluster));
+            entries.push(entry(action, &label, note.map_or("", |note| note), &left.cluster));
         }
         entries.sort_by_key(|entry| entry.action);
         Self(merged(entries))
@@ -83,7 +86,9 @@ impl Changes {
     /// Returns the number of objects for each action, over all clusters.
     pub(crate) fn counts(&self) -> BTreeMap<Action, usize> {
         let mut counts = BTreeMap::new();
-        self.0.iter().for_each(|entry| *counts.entry(entry.action).or_default() += entry.clusters.len());
+        for entry in self.0.iter() {
+            *counts.entry(entry.action).or_default() += entry.clusters.len();
+        }
         counts
     }
 
@@ -123,8 +128,8 @@ fn action(outcome: Outcome, change: Change, kept: Option<&KeptObject>) -> Action
 }
 
 fn of_target(result: &TargetResult, label: &str) -> Entry {
-    let message = result.error.as_ref().map(|it| &it.message).or(result.kept.as_ref().map(|it| &it.message));
-    let message = message.map_or("", |it| it);
+    let message = result.error.as_ref().map(|error| &error.message).or(result.kept.as_ref().map(|kept| &kept.message));
+    let message = message.map_or("", |message| message);
     let (action, note) = finding(result, message);
     let mut fields = result.diff.clone();
     // With the time, the same change on two clusters would not be merged.
@@ -237,9 +242,9 @@ mod tests {
 
             let Changes(entries) = Changes::of(&Run::read(&[], &events));
 
-            prop_assert!(entries.iter().map(|it| it.action == Action::Delete).is_sorted());
+            prop_assert!(entries.iter().map(|entry| entry.action == Action::Delete).is_sorted());
             prop_assert_eq!(entries.len(), expected.len());
-            let found = entries.into_iter().map(|it| ((it.label, it.fields[0].path.clone()), it.clusters));
+            let found = entries.into_iter().map(|entry| ((entry.label, entry.fields[0].path.clone()), entry.clusters));
             prop_assert_eq!(found.collect::<BTreeMap<_, _>>(), expected);
         }
     }

@@ -42,7 +42,7 @@ impl From<v1::GetRolloutResponse> for View {
     fn from(
         v1::GetRolloutResponse { rollout, stages, clusters, last_sequence, unattended, .. }: v1::GetRolloutResponse,
     ) -> Self {
-        let positions = clusters.iter().map(|it| it.name.clone()).zip(0..).collect();
+        let positions = clusters.iter().map(|cluster| cluster.name.clone()).zip(0..).collect();
         Self {
             info: rollout.unwrap_or_default(),
             stages,
@@ -63,10 +63,12 @@ impl View {
         (self.sequence, self.is_unattended) = (event.sequence, false);
         match event.event {
             Some(Event::Rollout(info)) => self.info = info,
-            Some(Event::Stage(stage)) => match self.stages.iter_mut().find(|it| stage_name(it) == stage_name(&stage)) {
-                Some(known) => *known = stage,
-                None => self.stages.push(stage),
-            },
+            Some(Event::Stage(stage)) => {
+                match self.stages.iter_mut().find(|known| stage_name(known) == stage_name(&stage)) {
+                    Some(known) => *known = stage,
+                    None => self.stages.push(stage),
+                }
+            }
             Some(Event::Cluster(cluster)) => {
                 let position = *self.positions.entry(cluster.name.clone()).or_insert(self.clusters.len());
                 self.clusters.resize_with(self.positions.len(), Default::default);
@@ -93,7 +95,7 @@ impl View {
     }
 
     pub(crate) fn members(&self, stage: &RolloutStage) -> Vec<&RolloutCluster> {
-        self.clusters.iter().filter(|it| it.stage == stage_name(stage)).collect()
+        self.clusters.iter().filter(|cluster| cluster.stage == stage_name(stage)).collect()
     }
 
     pub(crate) fn has_ended(&self) -> bool {
@@ -107,11 +109,11 @@ impl View {
 
     /// Returns the stage that waits for its approval.
     pub(crate) fn awaited(&self) -> Option<&RolloutStage> {
-        self.stages.iter().find(|it| it.state() == StageState::AwaitingApproval)
+        self.stages.iter().find(|stage| stage.state() == StageState::AwaitingApproval)
     }
 
     pub(crate) fn has_failed(&self) -> bool {
-        self.stages.iter().any(|it| it.state() == StageState::Failed)
+        self.stages.iter().any(|stage| stage.state() == StageState::Failed)
     }
 
     /// Returns the exit code for a rollout at rest.

@@ -89,21 +89,21 @@ fn replaced(text: &str, option: &str, flag: &str) -> String {
 /// Rewrites the messages of an event. Values in diffs, and logs, stay as they are.
 pub(crate) fn reword(event: &mut Event) {
     match event {
-        Event::RunStarted(it) => it.warnings.iter_mut().for_each(text),
-        Event::RunResumed(it) => it.warnings.iter_mut().for_each(text),
-        Event::TargetResult(it) | Event::RecordedHook(it) => target(it),
-        Event::StepResult(it) => {
-            it.targets.iter_mut().chain(&mut it.rolled_back).for_each(target);
-            it.prerequisites.iter_mut().for_each(chart);
-            failure(&mut it.error);
+        Event::RunStarted(started) => started.warnings.iter_mut().for_each(text),
+        Event::RunResumed(resumed) => resumed.warnings.iter_mut().for_each(text),
+        Event::TargetResult(result) | Event::RecordedHook(result) => target(result),
+        Event::StepResult(result) => {
+            result.targets.iter_mut().chain(&mut result.rolled_back).for_each(target);
+            result.prerequisites.iter_mut().for_each(chart);
+            failure(&mut result.error);
         }
-        Event::LeftOver(it) => {
-            failure(&mut it.error);
-            kept(&mut it.kept);
+        Event::LeftOver(left_over) => {
+            failure(&mut left_over.error);
+            kept(&mut left_over.kept);
         }
-        Event::StepProgress(it) => text(&mut it.waiting_for),
-        Event::Summary(it) => {
-            it.warnings.iter_mut().chain(it.rows.iter_mut().map(|row| &mut row.because)).for_each(text)
+        Event::StepProgress(progress) => text(&mut progress.waiting_for),
+        Event::Summary(summary) => {
+            summary.warnings.iter_mut().chain(summary.rows.iter_mut().map(|row| &mut row.because)).for_each(text)
         }
         Event::StepStarted(_) => {}
     }
@@ -167,14 +167,17 @@ mod tests {
     #[test]
     fn every_option_becomes_a_flag_that_exists() {
         let command = crate::args::Args::command();
-        let flags: Vec<_> =
-            command.get_subcommands().flat_map(|it| it.get_arguments()).filter_map(|it| it.get_long()).collect();
+        let flags: Vec<_> = command
+            .get_subcommands()
+            .flat_map(|subcommand| subcommand.get_arguments())
+            .filter_map(|argument| argument.get_long())
+            .collect();
         let pool = prost_reflect::DescriptorPool::decode(switchyard_proto::FILE_DESCRIPTOR_SET).unwrap();
         let options = pool.get_message_by_name("switchyard.v1.RunOptions").unwrap();
         // The command sets these two by itself, and no message names them.
         for option in options
             .fields()
-            .filter(|it| it.name().contains('_') && !["is_rollback", "report_diff"].contains(&it.name()))
+            .filter(|field| field.name().contains('_') && !["is_rollback", "report_diff"].contains(&field.name()))
         {
             let flag = with_flags(option.name());
             assert!(flag.strip_prefix("--").is_some_and(|flag| flags.contains(&flag)), "{flag}");

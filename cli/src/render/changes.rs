@@ -105,7 +105,9 @@ pub(super) fn fields(fields: &[FieldDiff], left_out: u32) -> Vec<String> {
     for diff in fields {
         field(diff, &mut lines);
     }
-    lines.extend((left_out > 0).then(|| format!("    {left_out} more changed fields are not shown")));
+    if left_out > 0 {
+        lines.push(format!("    {left_out} more changed fields are not shown"));
+    }
     lines
 }
 
@@ -117,8 +119,8 @@ pub(super) fn written_by(field: &FieldDiff) -> Option<String> {
 
 fn field(field: &FieldDiff, shown: &mut Vec<String>) {
     let FieldDiff { path, before, after, item, .. } = field;
-    let remarks = Some(item.clone()).filter(|it| !it.is_empty()).into_iter().chain(written_by(field));
-    let remarks: String = remarks.map(|it| paint(FAINT, &format!("  ({it})"))).collect();
+    let remarks = Some(item.clone()).filter(|item| !item.is_empty()).into_iter().chain(written_by(field));
+    let remarks: String = remarks.map(|remark| paint(FAINT, &format!("  ({remark})"))).collect();
     let values = if !lines::is_short(field) {
         String::new()
     } else if before == after {

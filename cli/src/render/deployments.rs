@@ -20,24 +20,39 @@ use crate::model::{
 
 /// Returns a row for each deployment, and for each cluster that cannot be read.
 pub(crate) fn deployments(responses: &[ListDeploymentsResponse]) -> String {
-    let rows = responses.iter().filter(|it| it.warning.is_empty()).map(|it| {
-        let Some(found) = &it.deployment else {
-            return [&it.cluster, "", "", "", "", "cannot be read", "", ""].map(String::from);
+    let rows = responses.iter().filter(|response| response.warning.is_empty()).map(|response| {
+        let Some(found) = &response.deployment else {
+            return [&response.cluster, "", "", "", "", "cannot be read", "", ""].map(String::from);
         };
         let revision = if found.revision == 0 { String::new() } else { found.revision.to_string() };
         let Deployment { namespace, version, caller, .. } = found.clone();
-        [it.cluster.clone(), namespace, recorded_name(found), version, revision, state(found), time(found.time), caller]
+        [
+            response.cluster.clone(),
+            namespace,
+            recorded_name(found),
+            version,
+            revision,
+            state(found),
+            time(found.time),
+            caller,
+        ]
     });
     let head = ["cluster", "namespace", "name", "version", "revision", "state", "updated", "by"];
-    let errors = responses.iter().filter(|it| !it.error.is_empty()).map(|it| unread(&it.cluster, &it.error));
+    let errors = responses
+        .iter()
+        .filter(|response| !response.error.is_empty())
+        .map(|response| unread(&response.cluster, &response.error));
     [table(head, rows.map(|row| row.map(or_dash)))].into_iter().chain(errors).collect::<Vec<_>>().join("\n")
 }
 
 pub(crate) fn history(responses: &[ListDeploymentsResponse]) -> String {
-    let block = |it: &ListDeploymentsResponse| {
-        let Some(found) = &it.deployment else { return unread(&it.cluster, &it.error) };
+    let block = |response: &ListDeploymentsResponse| {
+        let Some(found) = &response.deployment else { return unread(&response.cluster, &response.error) };
         let rows = found.revisions.iter().enumerate().map(|(ix, revision)| {
-            let same = found.revisions[..ix].iter().rfind(|it| it.digest == revision.digest).map(|it| it.number);
+            let same = found.revisions[..ix]
+                .iter()
+                .rfind(|earlier| earlier.digest == revision.digest)
+                .map(|earlier| earlier.number);
             let notes = [
                 (revision.number == found.revision).then(|| "current".to_owned()),
                 match (revision.is_rollback, same) {
@@ -56,28 +71,29 @@ pub(crate) fn history(responses: &[ListDeploymentsResponse]) -> String {
             ];
             [revision.number.to_string()].into_iter().chain(cells.map(or_dash)).chain([notes])
         });
-        let body = match found.revisions.is_empty() {
-            true => "no revisions are kept".to_owned(),
-            false => table(["revision", "version", "state", "updated", "by", "note"], rows),
+        let body = if found.revisions.is_empty() {
+            "no revisions are kept".to_owned()
+        } else {
+            table(["revision", "version", "state", "updated", "by", "note"], rows)
         };
-        format!("{}\n{body}", paint(STRONG, &title(found, &it.cluster)))
+        format!("{}\n{body}", paint(STRONG, &title(found, &response.cluster)))
     };
-    responses.iter().filter(|it| it.warning.is_empty()).map(block).collect::<Vec<_>>().join("\n\n")
+    responses.iter().filter(|response| response.warning.is_empty()).map(block).collect::<Vec<_>>().join("\n\n")
 }
 
 /// `asked` is the name that the user has given.
 pub(crate) fn status(asked: &str, responses: &[GetStatusResponse]) -> String {
-    let block = |it: &GetStatusResponse| {
-        let mut lines = match &it.deployment {
-            Some(found) => of_deployment(found, it),
-            None if it.error.is_empty() => vec![format!(
+    let block = |response: &GetStatusResponse| {
+        let mut lines = match &response.deployment {
+            Some(found) => of_deployment(found, response),
+            None if response.error.is_empty() => vec![format!(
                 "{} {}",
-                paint(STRONG, &format!("{asked} on {}:", it.cluster)),
+                paint(STRONG, &format!("{asked} on {}:", response.cluster)),
                 paint(BAD, "not deployed")
             )],
-            None => vec![unread(&it.cluster, &it.error)],
+            None => vec![unread(&response.cluster, &response.error)],
         };
-        lines.extend(it.warnings.iter().map(|warning| caution(warning)));
+        lines.extend(response.warnings.iter().map(|warning| caution(warning)));
         lines.join("\n")
     };
     responses.iter().map(block).collect::<Vec<_>>().join("\n\n")
@@ -96,28 +112,36 @@ fn of_deployment(found: &Deployment, status: &GetStatusResponse) -> Vec<String> 
         some("labels ", labels.collect::<Vec<_>>().join(",")),
     ];
     let mut lines = vec![paint(STRONG, &title(found, &status.cluster))];
-    lines.extend(some("", facts.into_iter().flatten().collect::<Vec<_>>().join(", ")).map(|it| paragraph("", &it, "")));
+    lines.extend(
+        some("", facts.into_iter().flatten().collect::<Vec<_>>().join(", ")).map(|facts| paragraph("", &facts, "")),
+    );
 
     // What needs attention comes last, where it stays on the screen.
-    let mut objects: Vec<_> = status.objects.iter().map(|it| (look(it), it)).collect();
-    objects.sort_by_key(|((rank, ..), it)| (*rank, !it.changed_by.is_empty()));
+    let mut objects: Vec<_> = status.objects.iter().map(|object| (look(object), object)).collect();
+    objects.sort_by_key(|((rank, ..), object)| (*rank, !object.changed_by.is_empty()));
     let mut counts = BTreeMap::<_, usize>::new();
-    for ((rank, style, word), it) in objects {
+    for ((rank, style, word), object) in objects {
         *counts.entry((rank, word)).or_default() += 1;
-        let start = format!("  {} {}", paint(style, &format!("{word:9}")), escape(&object_label(it.object.as_ref())));
-        let cause =
-            ["not ready now: ", "not known to be ready now: "].iter().find_map(|start| it.cause.strip_prefix(start));
-        lines.push(if it.cause.is_empty() {
+        let start =
+            format!("  {} {}", paint(style, &format!("{word:9}")), escape(&object_label(object.object.as_ref())));
+        let cause = ["not ready now: ", "not known to be ready now: "]
+            .iter()
+            .find_map(|start| object.cause.strip_prefix(start));
+        lines.push(if object.cause.is_empty() {
             start
         } else {
-            paragraph(&format!("{start}: "), cause.unwrap_or(&it.cause), "")
+            paragraph(&format!("{start}: "), cause.unwrap_or(&object.cause), "")
         });
-        lines.extend(it.changed_by.iter().map(change));
+        lines.extend(object.changed_by.iter().map(change));
     }
     let mut counts: Vec<_> = counts.into_iter().map(|((_, word), count)| format!("{count} {word}")).collect();
-    let changed = status.objects.iter().filter(|it| !it.changed_by.is_empty()).count();
-    counts.extend((changed > 0).then(|| format!("{changed} changed by others")));
-    counts.extend((status.objects_left_out > 0).then(|| format!("{} more not shown", status.objects_left_out)));
+    let changed = status.objects.iter().filter(|object| !object.changed_by.is_empty()).count();
+    if changed > 0 {
+        counts.push(format!("{changed} changed by others"));
+    }
+    if status.objects_left_out > 0 {
+        counts.push(format!("{} more not shown", status.objects_left_out));
+    }
     let health = match status.health() {
         Health::Healthy => paint(GOOD, "healthy"),
         Health::Unhealthy => paint(BAD, "unhealthy"),
@@ -141,7 +165,7 @@ fn look(object: &ObjectStatus) -> (u8, Style, &'static str) {
 
 fn change(ForeignChange { owner, fields, fields_left_out }: &ForeignChange) -> String {
     let owner = owner.clone().unwrap_or_default();
-    let at = owner.time.map(|it| format!(" at {}", time(Some(it)))).unwrap_or_default();
+    let at = owner.time.map(|written| format!(" at {}", time(Some(written)))).unwrap_or_default();
     let more = if *fields_left_out == 0 { String::new() } else { format!(" and {fields_left_out} more") };
     paragraph(
         &format!("{:12}{} ", "", paint(WARY, &format!("changed by {}{at}:", owner.manager))),

@@ -141,7 +141,7 @@ fn may_hold_a_secret(lines: &[&str], field: &str) -> bool {
         let text = text.to_lowercase().replace("metadata", "");
         ["data", "secret", "passw", "token", "credential", "private", "key", "value", "://"]
             .iter()
-            .any(|it| text.contains(it))
+            .any(|word| text.contains(word))
     };
     let indent = |line: &str| line.len() - line.trim_start().len();
     let mut outward = lines.iter().rev().filter(|line| !line.trim().is_empty());

@@ -71,10 +71,7 @@ pub(crate) fn safe(json: &str) -> String {
     // JSON allows some characters in strings that a terminal would obey.
     let mut safe = String::with_capacity(json.len());
     for c in json.chars() {
-        match is_unsafe(c) {
-            true => safe += &format!("\\u{:04x}", u32::from(c)),
-            false => safe.push(c),
-        }
+        if is_unsafe(c) { safe += &format!("\\u{:04x}", u32::from(c)) } else { safe.push(c) }
     }
     safe
 }

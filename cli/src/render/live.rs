@@ -105,7 +105,9 @@ impl<'a> Live<'a> {
                 }
                 self.target(result, self.word(result));
                 if self.shows_diffs {
-                    changes::fields(&result.diff, result.diff_left_out).iter().for_each(|line| self.print(line));
+                    for line in changes::fields(&result.diff, result.diff_left_out).iter() {
+                        self.print(line);
+                    }
                 }
             }
             Event::RecordedHook(result) if result.outcome() == Outcome::Unspecified => {
@@ -128,7 +130,8 @@ impl<'a> Live<'a> {
     fn started(&mut self, started: &RunStarted) {
         self.shows_results = !started.dry_run && !started.comparison;
         if self.shows_results {
-            let clusters: Vec<_> = started.clusters.iter().map(|it| format!("{} ({})", it.name, it.server)).collect();
+            let clusters: Vec<_> =
+                started.clusters.iter().map(|cluster| format!("{} ({})", cluster.name, cluster.server)).collect();
             self.screen
                 .note(&paint(FAINT, &format!("run {} on {}", started.run_id, super::text::some_of(&clusters, 4))));
         }
@@ -200,12 +203,13 @@ impl<'a> Live<'a> {
         if let Some(bar) = &self.bar {
             bar.inc(1);
         }
-        for chart in result.prerequisites.iter().filter(|it| it.change() != Change::Unchanged) {
-            let label = format!("chart {}", chart.chart.as_ref().map_or("", |it| &it.url));
+        for chart in result.prerequisites.iter().filter(|chart| chart.change() != Change::Unchanged) {
+            let label = format!("chart {}", chart.chart.as_ref().map_or("", |source| &source.url));
             self.line(word(chart.outcome(), chart.change(), None), &label, &paint(FAINT, &chart.cluster));
         }
         if result.targets.is_empty() {
-            let because = result.withheld.iter().map(|it| format!("because of {}", self.labels.of(&it.root_step_id)));
+            let because =
+                result.withheld.iter().map(|withheld| format!("because of {}", self.labels.of(&withheld.root_step_id)));
             let word = word(result.outcome(), Change::Unspecified, None);
             self.line(word, self.labels.of(&result.step_id), &paint(FAINT, &because.collect::<String>()));
         }

@@ -34,7 +34,7 @@ pub(crate) fn markdown(run: &Run<'_>) -> String {
         Operation::Test => "Test of",
         Operation::Deploy | Operation::Unspecified => "Deploy of",
     };
-    let clusters: Vec<_> = started.clusters.iter().map(|it| &it.name).collect();
+    let clusters: Vec<_> = started.clusters.iter().map(|cluster| &cluster.name).collect();
     let name = code(design_name(started.design.as_ref()));
     let mut page = Page(format!("### {verb} {name} on {}\n", code(&some_of(&clusters, CLUSTERS))));
     let (result, findings) = if is_done {
@@ -42,14 +42,14 @@ pub(crate) fn markdown(run: &Run<'_>) -> String {
     } else {
         (counts(&changes), summary::warnings(run))
     };
-    page.block("text", &[result].into_iter().chain(findings).map(|it| plain(&it)).collect::<Vec<_>>(), MOST / 4);
+    page.block("text", &[result].into_iter().chain(findings).map(|line| plain(&line)).collect::<Vec<_>>(), MOST / 4);
 
     // Deletions and failures come first, so that they are never what is left out.
-    let mut entries: Vec<_> = changes.0.iter().filter(|it| it.action != Action::Unchanged).collect();
-    entries.retain(|it| !is_done || !matches!(it.action, Action::Fail | Action::Unknown));
-    entries.sort_by_key(|it| Reverse(it.action));
-    page.block("diff", &entries.iter().flat_map(|it| overview(it)).collect::<Vec<_>>(), MOST / 2);
-    let with_fields: Vec<_> = entries.iter().filter(|it| !it.fields.is_empty()).collect();
+    let mut entries: Vec<_> = changes.0.iter().filter(|entry| entry.action != Action::Unchanged).collect();
+    entries.retain(|entry| !is_done || !matches!(entry.action, Action::Fail | Action::Unknown));
+    entries.sort_by_key(|entry| Reverse(entry.action));
+    page.block("diff", &entries.iter().flat_map(|entry| overview(entry)).collect::<Vec<_>>(), MOST / 2);
+    let with_fields: Vec<_> = entries.iter().filter(|entry| !entry.fields.is_empty()).collect();
     for (ix, entry) in with_fields.iter().enumerate() {
         if page.0.len() > MOST - 2_000 {
             page.0 += &format!(
@@ -123,9 +123,9 @@ fn fields(entry: &Entry) -> Vec<String> {
             escape(&format!("{start} {}", text.replace('\t', "    ")))
         }));
     }
-    shown.extend(
-        (entry.fields_left_out > 0).then(|| format!("# {} more changed fields are not shown", entry.fields_left_out)),
-    );
+    if entry.fields_left_out > 0 {
+        shown.push(format!("# {} more changed fields are not shown", entry.fields_left_out));
+    }
     shown
 }
 

@@ -23,10 +23,10 @@ pub(crate) fn models(entries: &[ListModelsResponse], by_version: bool) -> String
     for model in entries.chunk_by(|one, other| one.model == other.model) {
         let first = rows.len();
         for entry in model.iter().rev() {
-            let is_like = |it: &ListModelsResponse| {
+            let is_like = |other: &ListModelsResponse| {
                 !by_version
-                    && (it.source, deployer(it)) == (entry.source, deployer(entry))
-                    && it.source() != ModelSource::Cluster
+                    && (other.source, deployer(other)) == (entry.source, deployer(entry))
+                    && other.source() != ModelSource::Cluster
             };
             match rows[first..].iter_mut().find(|row| is_like(row[0])) {
                 Some(row) => row.push(entry),
@@ -36,16 +36,17 @@ pub(crate) fn models(entries: &[ListModelsResponse], by_version: bool) -> String
     }
     let or = |text: &str, otherwise: &str| if text.is_empty() { otherwise } else { text }.to_owned();
     let rows = rows.iter().map(|row| {
-        let kinds = Vec::from_iter(row.iter().flat_map(|it| &it.kinds).map(|it| &it.kind).collect::<BTreeSet<_>>());
+        let kinds =
+            Vec::from_iter(row.iter().flat_map(|entry| &entry.kinds).map(|kind| &kind.kind).collect::<BTreeSet<_>>());
         let mut charts: Vec<_> = row
             .iter()
-            .flat_map(|it| &it.chart)
-            .map(|it| format!("{} {}", it.url, it.version).trim_end().to_owned())
+            .flat_map(|entry| &entry.chart)
+            .map(|chart| format!("{} {}", chart.url, chart.version).trim_end().to_owned())
             .collect();
         charts.dedup();
         [
             or(&row[0].model, "(all others)"),
-            some_of(&row.iter().map(|it| or(&it.version, "any")).collect::<Vec<_>>(), 1),
+            some_of(&row.iter().map(|entry| or(&entry.version, "any")).collect::<Vec<_>>(), 1),
             if by_version || kinds.is_empty() { or(&some_of(&kinds, IN_CELL), "all") } else { kinds.len().to_string() },
             deployer(row[0]),
             match row[0].source() {
@@ -75,40 +76,48 @@ pub(super) fn components(run: &Run<'_>) -> Vec<String> {
         return Vec::new();
     }
     let labels = &run.labels;
-    let routes: HashMap<_, _> = run.plan.iter().filter_map(|it| Some((&it.id, it.route.as_ref()?))).collect();
+    let routes: HashMap<_, _> = run.plan.iter().filter_map(|step| Some((&step.id, step.route.as_ref()?))).collect();
     let mut results = run.steps.clone();
-    results.sort_by_key(|it| (it.outcome() == Outcome::Succeeded, labels.of(&it.step_id)));
+    results.sort_by_key(|result| (result.outcome() == Outcome::Succeeded, labels.of(&result.step_id)));
     let rows = results.iter().take(ROWS).flat_map(|result| {
-        let model = result.component.as_ref().map(|it| it.model.clone()).unwrap_or_default();
+        let model = result.component.as_ref().map(|component| component.model.clone()).unwrap_or_default();
         let row = move |(outcome, place): (Outcome, String)| {
             [labels.of(&result.step_id).to_owned(), model.clone(), place, words(outcome.as_str_name())]
         };
         places(result, routes.get(&result.step_id).copied()).into_iter().map(row)
     });
     let mut lines: Vec<_> = table(["component", "model", "target", "result"], rows).lines().map(String::from).collect();
-    lines.extend((results.len() > ROWS).then(|| format!("and {} more, which the report lists", results.len() - ROWS)));
+    if results.len() > ROWS {
+        lines.push(format!("and {} more, which the report lists", results.len() - ROWS));
+    }
     lines.push(String::new());
     lines
 }
 
 /// Returns the targets of a step by their outcome.
 fn places(result: &StepResult, route: Option<&Route>) -> Vec<(Outcome, String)> {
-    let adapter = result.targets.iter().find(|it| matches!(it.target, Some(Target::AdapterAddress(_))));
+    let adapter = result.targets.iter().find(|target| matches!(target.target, Some(Target::AdapterAddress(_))));
     let whole = match (adapter, route) {
         (Some(adapter), _) => format!("adapter {}", target_name(adapter)),
-        (None, Some(Route::Adapter(it))) => format!("adapter {}:{}", it.host, it.port),
-        (None, Some(Route::Direct(it))) if result.targets.is_empty() => some_of(&it.clusters, IN_CELL),
+        (None, Some(Route::Adapter(route))) => format!("adapter {}:{}", route.host, route.port),
+        (None, Some(Route::Direct(direct))) if result.targets.is_empty() => some_of(&direct.clusters, IN_CELL),
         (None, None) if result.targets.is_empty() => "-".into(),
         (None, _) => {
             let is_back = |target| {
-                result.rolled_back.iter().any(|it| it.target == target && it.error.is_none() && it.kept.is_none())
+                result
+                    .rolled_back
+                    .iter()
+                    .any(|reverted| reverted.target == target && reverted.error.is_none() && reverted.kept.is_none())
             };
-            let all = result.targets.iter().map(|it| {
-                (if is_back(it.target.clone()) { Outcome::RolledBack } else { it.outcome() }, target_name(it))
+            let all = result.targets.iter().map(|target| {
+                (
+                    if is_back(target.target.clone()) { Outcome::RolledBack } else { target.outcome() },
+                    target_name(target),
+                )
             });
             let all = Vec::from_iter(all.collect::<BTreeSet<_>>());
             let named = |same: &[(Outcome, &str)]| {
-                (same[0].0, some_of(&same.iter().map(|it| it.1).collect::<Vec<_>>(), IN_CELL))
+                (same[0].0, some_of(&same.iter().map(|placed| placed.1).collect::<Vec<_>>(), IN_CELL))
             };
             return all.chunk_by(|one, other| one.0 == other.0).map(named).collect();
         }

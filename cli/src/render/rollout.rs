@@ -144,7 +144,7 @@ fn painted(badge: &Badge) -> String {
 }
 
 fn names(clusters: &[&RolloutCluster]) -> Vec<String> {
-    clusters.iter().map(|it| it.name.clone()).collect()
+    clusters.iter().map(|cluster| cluster.name.clone()).collect()
 }
 
 /// Returns a line for each stage, and below it one for each state that its clusters are in.
@@ -250,19 +250,22 @@ pub(crate) fn question(text: &str) -> String {
 }
 
 pub(crate) fn strategy(strategy: &v1::Strategy) -> String {
-    let rows =
-        strategy.stages.iter().map(|it| [it.name.clone(), some_of(&it.clusters, NAMED), rules(it, it.clusters.len())]);
+    let rows = strategy
+        .stages
+        .iter()
+        .map(|stage| [stage.name.clone(), some_of(&stage.clusters, NAMED), rules(stage, stage.clusters.len())]);
     let rest = Some(&strategy.without_stage)
-        .filter(|it| !it.is_empty())
-        .map(|it| ["-".into(), some_of(it, NAMED), "not deployed".into()]);
+        .filter(|clusters| !clusters.is_empty())
+        .map(|clusters| ["-".into(), some_of(clusters, NAMED), "not deployed".into()]);
     format!("{}\n{}\n\n", table(["stage", "clusters", "settings"], rows.chain(rest)), on_failure(strategy.on_failure()))
 }
 
 pub(crate) fn list(all: &[v1::RolloutInfo]) -> String {
-    let has_callers = all.iter().any(|it| !it.caller.is_empty());
-    let rows = all.iter().map(|it| {
-        let cells = [it.rollout_id.clone(), time(it.started), subject(it), it.stage.clone(), rollout_badge(it).text];
-        cells.into_iter().chain(has_callers.then(|| it.caller.clone()))
+    let has_callers = all.iter().any(|info| !info.caller.is_empty());
+    let rows = all.iter().map(|info| {
+        let cells =
+            [info.rollout_id.clone(), time(info.started), subject(info), info.stage.clone(), rollout_badge(info).text];
+        cells.into_iter().chain(has_callers.then(|| info.caller.clone()))
     });
     table(["rollout", "started", "name", "stage", "state"].into_iter().chain(has_callers.then_some("caller")), rows)
 }

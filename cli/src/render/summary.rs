@@ -101,12 +101,12 @@ fn not_ready(run: &Run<'_>) -> Vec<String> {
         for (result, why) in late.iter().take(NAMED) {
             let why = why.strip_prefix("not ready").map_or(format!(": {why}"), String::from);
             lines.push(paragraph(&start, &format!(" on {}{why}", target_name(result)), ""));
-            lines.extend(result.container_log.iter().filter(|it| logs.insert(&it.message)).flat_map(log));
+            lines.extend(result.container_log.iter().filter(|cause| logs.insert(&cause.message)).flat_map(log));
         }
         let others: Vec<_> = late.iter().skip(NAMED).map(|(result, _)| target_name(result)).collect();
-        lines.extend(
-            (!others.is_empty()).then(|| paragraph(&start, &format!(" also on {}", some_of(&others, CLUSTERS)), "")),
-        );
+        if !others.is_empty() {
+            lines.push(paragraph(&start, &format!(" also on {}", some_of(&others, CLUSTERS)), ""));
+        }
     }
     lines
 }
@@ -120,9 +120,9 @@ fn failures(run: &Run<'_>) -> Vec<String> {
     let labels = &run.labels;
     let mut lines = Vec::new();
     let mut add = |outcome, label: &str, error: Option<&Failure>, kept: Option<&KeptObject>| {
-        let logs = error.into_iter().flat_map(|it| &it.causes).filter(|it| it.reason == "ContainerLog");
-        let error = error.map(|it| (&it.reason, &it.message));
-        if let Some((reason, message)) = error.or(kept.map(|it| (&it.reason, &it.message))) {
+        let logs = error.into_iter().flat_map(|error| &error.causes).filter(|cause| cause.reason == "ContainerLog");
+        let error = error.map(|error| (&error.reason, &error.message));
+        if let Some((reason, message)) = error.or(kept.map(|kept| (&kept.reason, &kept.message))) {
             let (style, word) = word(outcome, Change::Unspecified, kept);
             // Most messages start with the name of their object.
             let (label, rest) = match message.strip_prefix(label) {
@@ -138,7 +138,7 @@ fn failures(run: &Run<'_>) -> Vec<String> {
         lines.extend(logs.flat_map(log));
     };
     // The verdict counts the cancelled steps, which all have the same message.
-    for result in run.results().filter(|it| it.outcome() != Outcome::Cancelled) {
+    for result in run.results().filter(|result| result.outcome() != Outcome::Cancelled) {
         add(result.outcome(), labels.of(&result.step_id), result.error.as_ref(), result.kept.as_ref());
     }
     for result in &run.steps {
@@ -146,23 +146,22 @@ fn failures(run: &Run<'_>) -> Vec<String> {
         if matches!(result.outcome(), Outcome::Failed | Outcome::Indeterminate) {
             add(result.outcome(), label, result.error.as_ref(), None);
         }
-        for it in &result.rolled_back {
-            add(it.outcome(), &format!("rollback of {label}"), it.error.as_ref(), it.kept.as_ref());
+        for reverted in &result.rolled_back {
+            add(reverted.outcome(), &format!("rollback of {label}"), reverted.error.as_ref(), reverted.kept.as_ref());
         }
-        result
-            .prerequisites
-            .iter()
-            .for_each(|it| add(it.outcome(), &format!("chart of {label}"), it.error.as_ref(), None));
+        for chart in result.prerequisites.iter() {
+            add(chart.outcome(), &format!("chart of {label}"), chart.error.as_ref(), None);
+        }
     }
     for left in &run.left_overs {
         add(left.outcome(), &object_label(left.object.as_ref()), left.error.as_ref(), left.kept.as_ref());
     }
     // The summary gives a reason for a step that has succeeded in two cases. If it is not ready, that has lines of its own. If it was
     // not rolled back with the others, that is said here, unless a failure of its rollback is shown above.
-    let has_failed = |it: &TargetResult| it.error.is_some() && it.outcome() != Outcome::Succeeded;
+    let has_failed = |reverted: &TargetResult| reverted.error.is_some() && reverted.outcome() != Outcome::Succeeded;
     let told: HashSet<_> =
-        run.steps.iter().filter(|it| it.rolled_back.iter().any(has_failed)).map(|it| &it.step_id).collect();
-    for row in run.rows.iter().filter(|it| it.outcome() == Outcome::Succeeded && !told.contains(&it.step_id)) {
+        run.steps.iter().filter(|step| step.rolled_back.iter().any(has_failed)).map(|step| &step.step_id).collect();
+    for row in run.rows.iter().filter(|row| row.outcome() == Outcome::Succeeded && !told.contains(&row.step_id)) {
         if row.because.contains("rolled back") {
             lines.push(paragraph(&format!("{}: ", paint(STRONG, labels.of(&row.step_id))), &row.because, ""));
         }
@@ -188,13 +187,16 @@ fn withheld(run: &Run<'_>) -> Vec<String> {
 
 pub(super) fn verdict(run: &Run<'_>) -> String {
     let Some(summary) = run.summary else { return paint(ALARM, "the run has no summary") };
-    let by_id: HashMap<_, _> = run.steps.iter().map(|it| (&it.step_id, *it)).collect();
+    let by_id: HashMap<_, _> = run.steps.iter().map(|step| (&step.step_id, *step)).collect();
     let mut counts = BTreeMap::<String, usize>::new();
     let mut count = |outcome, change, kept| *counts.entry(word(outcome, change, kept).1).or_default() += 1;
-    let is_hook_that_ran = |it: &&TargetResult| hook_event(it).is_some() && it.outcome() == Outcome::Succeeded;
-    for target in run.results().filter(|it| !is_hook_that_ran(it)) {
+    let is_hook_that_ran =
+        |result: &&TargetResult| hook_event(result).is_some() && result.outcome() == Outcome::Succeeded;
+    for target in run.results().filter(|result| !is_hook_that_ran(result)) {
         let step = by_id.get(&target.step_id);
-        let is_back = |it: &TargetResult| it.target == target.target && it.error.is_none() && it.kept.is_none();
+        let is_back = |reverted: &TargetResult| {
+            reverted.target == target.target && reverted.error.is_none() && reverted.kept.is_none()
+        };
         match step {
             // The check of an adapter's work is no object of its own.
             Some(step) if step.route() == Route::Adapter && matches!(target.target, Some(Target::Cluster(_))) => {
@@ -206,8 +208,12 @@ pub(super) fn verdict(run: &Run<'_>) -> String {
             _ => count(target.outcome(), target.change(), target.kept.as_ref()),
         }
     }
-    run.steps.iter().filter(|it| it.targets.is_empty()).for_each(|it| count(it.outcome(), Change::Unspecified, None));
-    run.left_overs.iter().for_each(|it| count(it.outcome(), it.change(), it.kept.as_ref()));
+    for step in run.steps.iter().filter(|step| step.targets.is_empty()) {
+        count(step.outcome(), Change::Unspecified, None);
+    }
+    for left_over in run.left_overs.iter() {
+        count(left_over.outcome(), left_over.change(), left_over.kept.as_ref());
+    }
     let mut parts: Vec<_> = counts.iter().map(|(word, count)| format!("{count} {word}")).collect();
     match run.results().filter(is_hook_that_ran).count() {
         0 => {}
@@ -215,8 +221,12 @@ pub(super) fn verdict(run: &Run<'_>) -> String {
         hooks => parts.push(format!("{hooks} hooks ran")),
     }
     let not_ready = run.targets.iter().copied().filter_map(why_not_ready).count();
-    parts.extend((not_ready > 0).then(|| format!("{not_ready} not ready")));
-    parts.extend(parts.is_empty().then(|| "nothing to do".to_owned()));
+    if not_ready > 0 {
+        parts.push(format!("{not_ready} not ready"));
+    }
+    if parts.is_empty() {
+        parts.push("nothing to do".to_owned());
+    }
     let stopped = match summary.cancelled_by() {
         CancelledBy::Unspecified => String::new(),
         CancelledBy::ExecutorLost => "; stopped by: the loss of its executor".into(),

@@ -31,8 +31,8 @@ pub fn plan(header: &PlanHeader, steps: &[PlanStep]) -> String {
         [step.wave.to_string(), format!("{}{events}", labels.of(&step.id)), targets, order]
     });
     let drawings = header.set_aside.iter();
-    let drawings =
-        drawings.map(|it| ["-".into(), format!("{} {}", it.kind, it.name), "set aside".into(), String::new()]);
+    let drawings = drawings
+        .map(|drawing| ["-".into(), format!("{} {}", drawing.kind, drawing.name), "set aside".into(), String::new()]);
     table(["wave", "component", "targets", "depends on (runs after)"], rows.chain(drawings))
 }
 
@@ -75,7 +75,7 @@ pub(super) fn table(
     table
         .load_style(NOTHING)
         .set_header(head.into_iter().map(str::to_uppercase).collect::<Vec<_>>())
-        .add_rows(rows.map(|row| row.into_iter().map(|it| escape(&it)).collect::<Vec<_>>()));
+        .add_rows(rows.map(|row| row.into_iter().map(|cell| escape(&cell)).collect::<Vec<_>>()));
     for column in table.column_iter_mut() {
         column.set_padding((0, 2));
     }

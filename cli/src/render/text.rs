@@ -55,10 +55,7 @@ pub(super) fn is_unsafe(c: char) -> bool {
 pub(super) fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
-        match is_unsafe(c) {
-            true => escaped.extend(c.escape_default()),
-            false => escaped.push(c),
-        }
+        if is_unsafe(c) { escaped.extend(c.escape_default()) } else { escaped.push(c) }
     }
     escaped
 }
@@ -83,7 +80,7 @@ pub(super) fn words(name: &str) -> String {
 }
 
 pub(super) fn elapsed(duration: Option<prost_types::Duration>) -> String {
-    let duration: Duration = duration.and_then(|it| it.try_into().ok()).unwrap_or_default();
+    let duration: Duration = duration.and_then(|duration| duration.try_into().ok()).unwrap_or_default();
     match duration.as_millis() {
         ..1000 => format!("{} ms", duration.as_millis()),
         _ => format!("{:.1} s", duration.as_secs_f64()),

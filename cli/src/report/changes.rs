@@ -54,14 +54,15 @@ pub(super) fn of(run: &Run, preview: &Run) -> Vec<Changed> {
     let mut changes = Vec::new();
     for (ix, component) in run.components.iter().enumerate() {
         let previewed = preview.position(component.id).map(|ix| &preview.components[ix].units);
-        let targets: BTreeSet<_> = component.units.keys().chain(previewed.iter().flat_map(|it| it.keys())).collect();
+        let targets: BTreeSet<_> =
+            component.units.keys().chain(previewed.iter().flat_map(|units| units.keys())).collect();
         let diffs = targets.into_iter().filter_map(|&target| {
-            let previewed = previewed.and_then(|it| it.get(target)).map(|unit| unit.result);
+            let previewed = previewed.and_then(|units| units.get(target)).map(|unit| unit.result);
             Some((diff(run, preview, component, target, previewed)?, target))
         });
         changes.extend(run.merged(diffs).into_iter().map(|(diff, targets)| Changed { component: ix, diff, targets }));
     }
-    changes.sort_by_key(|it| (it.diff.change.tone != Tone::Bad, it.diff.fields.is_empty()));
+    changes.sort_by_key(|changed| (changed.diff.change.tone != Tone::Bad, changed.diff.fields.is_empty()));
     changes
 }
 
@@ -70,16 +71,20 @@ fn diff(run: &Run, preview: &Run, component: &Component, on: &str, previewed: Op
     let (change, fate, source) = match own {
         Some(own) if run.started.comparison => (standing(own)?, None, own),
         Some(own) if own.outcome() == Outcome::Succeeded || own.change() != Change::Unspecified => {
-            let reverted = component.result.and_then(|it| it.rolled_back.iter().find(|it| target_name(it) == on));
-            let is_reverted = reverted.is_some_and(|it| it.outcome() == Outcome::Succeeded && it.kept.is_none());
+            let reverted = component
+                .result
+                .and_then(|result| result.rolled_back.iter().find(|reverted| target_name(reverted) == on));
+            let is_reverted =
+                reverted.is_some_and(|reverted| reverted.outcome() == Outcome::Succeeded && reverted.kept.is_none());
             let outcome = if is_reverted { Outcome::RolledBack } else { own.outcome() };
             // The preview's fields describe another change if the object came or went in between.
-            let source = previewed.filter(|it| own.diff.is_empty() && it.change() == own.change()).unwrap_or(own);
+            let source =
+                previewed.filter(|previewed| own.diff.is_empty() && previewed.change() == own.change()).unwrap_or(own);
             (change(run, own.change())?, (outcome != Outcome::Succeeded).then(|| State::of(outcome)), source)
         }
         _ => {
-            let attempted = own.map(|it| State::of(it.outcome()));
-            let fate = attempted.or(Some(component.state).filter(|it| it.tone == Tone::Idle));
+            let attempted = own.map(|own| State::of(own.outcome()));
+            let fate = attempted.or(Some(component.state).filter(|state| state.tone == Tone::Idle));
             // An adapter's work has no result of its own on a cluster that could not be checked.
             (change(preview, previewed?.change())?, Some(fate.unwrap_or(State::NO_RESULT)), previewed?)
         }
@@ -107,6 +112,6 @@ fn field(diff: &FieldDiff) -> Field {
         Sign::Note => "note",
     };
     let lines = lines::of(diff).into_iter().map(|(sign, text)| (class(sign), text)).collect();
-    let changed_by = diff.changed_by.as_ref().map(|it| it.manager.clone()).unwrap_or_default();
+    let changed_by = diff.changed_by.as_ref().map(|changed_by| changed_by.manager.clone()).unwrap_or_default();
     Field { path: lines::title(diff), changed_by, lines }
 }

@@ -27,10 +27,10 @@ pub(super) struct Cause {
 
 impl From<&Failure> for Cause {
     fn from(failure: &Failure) -> Self {
-        let details = failure.causes.iter().map(|it| match it.field.as_str() {
-            "" => it.message.clone(),
-            field if it.reason == "ContainerLog" => format!("End of the log of {field}:\n{}", it.message),
-            field => format!("{field}: {}", it.message),
+        let details = failure.causes.iter().map(|cause| match cause.field.as_str() {
+            "" => cause.message.clone(),
+            field if cause.reason == "ContainerLog" => format!("End of the log of {field}:\n{}", cause.message),
+            field => format!("{field}: {}", cause.message),
         });
         let (reason, message) = (failure.reason.clone(), failure.message.clone());
         Self { reason, message, details: details.collect(), is_retryable: failure.retryable }
@@ -41,7 +41,9 @@ impl From<&Failure> for Cause {
 pub(super) fn of(run: &Run) -> Vec<Failed> {
     let mut roots = HashMap::<&str, (Vec<usize>, Option<&Failure>)>::new();
     for (ix, component) in run.components.iter().enumerate() {
-        if let Some(hold) = component.result.and_then(|it| it.withheld.as_ref().or(it.would_be_withheld.as_ref())) {
+        if let Some(hold) =
+            component.result.and_then(|result| result.withheld.as_ref().or(result.would_be_withheld.as_ref()))
+        {
             roots.entry(&hold.root_step_id).or_insert((Vec::new(), hold.root_error.as_ref())).0.push(ix);
         }
     }
@@ -57,19 +59,19 @@ pub(super) fn of(run: &Run) -> Vec<Failed> {
             } else if let Some(refusal) = &result.would_fail {
                 causes.push((refusal.into(), target));
             } else if matches!(state.tone, Tone::Bad | Tone::Warn) && state != State::DIFFERS {
-                causes.extend(result.error.as_ref().map(|it| (it.into(), target)));
+                causes.extend(result.error.as_ref().map(|error| (error.into(), target)));
             }
         }
-        let attempted = component.result.filter(|it| it.outcome() != Outcome::Cancelled);
-        causes.extend(attempted.and_then(|it| it.error.as_ref()).map(|it| (it.into(), "")));
+        let attempted = component.result.filter(|result| result.outcome() != Outcome::Cancelled);
+        causes.extend(attempted.and_then(|result| result.error.as_ref()).map(|error| (error.into(), "")));
         let (withheld, root_error) = roots.remove(component.id).unwrap_or_default();
         if causes.is_empty() && component.state != State::DIFFERS {
-            causes.extend(root_error.map(|it| (it.into(), "")));
+            causes.extend(root_error.map(|error| (error.into(), "")));
         }
         if !causes.is_empty() || component.state.tone == Tone::Bad {
             failures.push(Failed { component: ix, causes: run.merged(causes), withheld });
         }
     }
-    failures.sort_by_key(|it| std::cmp::Reverse(it.withheld.len()));
+    failures.sort_by_key(|failure| std::cmp::Reverse(failure.withheld.len()));
     failures
 }

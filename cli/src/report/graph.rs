@@ -68,8 +68,8 @@ pub(super) fn of(run: &Run) -> Result<Graph, &'static str> {
     let rows = rows(&columns, &edges);
     let corner = |ix: usize| (columns[ix] * (WIDTH + COLUMN_GAP) + 1, rows[ix] * (HEIGHT + ROW_GAP) + ROW_GAP);
     let nodes: Vec<_> = groups.iter().enumerate().map(|(ix, members)| node(run, members, corner(ix))).collect();
-    let path = run.summary.map_or(&[][..], |it| &it.critical_path);
-    let critical: BTreeSet<_> = path.windows(2).map(|it| (it[0].as_str(), it[1].as_str())).collect();
+    let path = run.summary.map_or(&[][..], |summary| &summary.critical_path);
+    let critical: BTreeSet<_> = path.windows(2).map(|pair| (pair[0].as_str(), pair[1].as_str())).collect();
     let id = |ix: usize| run.components[groups[ix][0]].id;
     let arrows = edges.into_iter().map(|edge| Arrow {
         edge,
@@ -77,8 +77,8 @@ pub(super) fn of(run: &Run) -> Result<Graph, &'static str> {
         path: curve(corner(edge.from), corner(edge.to)),
     });
     Ok(Graph {
-        width: nodes.iter().map(|it| it.x + WIDTH + 1).max().unwrap_or_default(),
-        height: nodes.iter().map(|it| it.y + HEIGHT + ROW_GAP).max().unwrap_or_default(),
+        width: nodes.iter().map(|node| node.x + WIDTH + 1).max().unwrap_or_default(),
+        height: nodes.iter().map(|node| node.y + HEIGHT + ROW_GAP).max().unwrap_or_default(),
         node_size: (WIDTH, HEIGHT),
         arrows: arrows.collect(),
         nodes,
@@ -120,7 +120,9 @@ fn between(groups: &[Vec<usize>], edges: &[Edge]) -> Vec<Edge> {
     for edges in before {
         let mut bits = vec![0u64; groups.len().div_ceil(64)];
         for edge in &edges {
-            bits.iter_mut().zip(&ancestors[edge.from]).for_each(|(own, other)| *own |= other);
+            for (own, other) in bits.iter_mut().zip(&ancestors[edge.from]) {
+                *own |= other;
+            }
         }
         for edge in edges {
             let (word, bit) = (&mut bits[edge.from / 64], 1 << (edge.from % 64));
@@ -145,7 +147,7 @@ fn rows(columns: &[usize], edges: &[Edge]) -> Vec<usize> {
     let height = by_column().map(<[_]>::len).max().unwrap_or_default();
     let mut rows = vec![0; columns.len()];
     for column in by_column() {
-        let mean = |ix: usize| before[ix].iter().map(|&it| rows[it]).sum::<usize>() / before[ix].len().max(1);
+        let mean = |ix: usize| before[ix].iter().map(|&earlier| rows[earlier]).sum::<usize>() / before[ix].len().max(1);
         let mut wanted: Vec<_> = column.iter().map(|&ix| (mean(ix), ix)).collect();
         wanted.sort_unstable();
         let mut free = 0;
@@ -220,9 +222,9 @@ mod tests {
                 if is_declared { &mut step.depends_on } else { &mut step.runs_after }.push(from.to_string());
             }
             let graph = of(&Run::read(&steps, &[])).unwrap();
-            let corners: BTreeSet<_> = graph.nodes.iter().map(|it| (it.x, it.y)).collect();
+            let corners: BTreeSet<_> = graph.nodes.iter().map(|node| (node.x, node.y)).collect();
             prop_assert_eq!(corners.len(), graph.nodes.len());
-            let members = |ix: usize| graph.nodes[ix].components.split(' ').map(|it| it.parse::<usize>().unwrap());
+            let members = |ix: usize| graph.nodes[ix].components.split(' ').map(|position| position.parse::<usize>().unwrap());
             prop_assert_eq!((0..graph.nodes.len()).flat_map(members).count(), count);
 
             let mut drawn = BTreeSet::new();
@@ -231,7 +233,7 @@ mod tests {
                     drawn.extend(members(edge.to).map(|to| (to, from, edge.is_declared)));
                 }
             }
-            let planned: BTreeSet<_> = picture::edges(&steps).iter().map(|it| (it.to, it.from, it.is_declared)).collect();
+            let planned: BTreeSet<_> = picture::edges(&steps).iter().map(|edge| (edge.to, edge.from, edge.is_declared)).collect();
             prop_assert!(drawn.is_subset(&planned));
             let mut ancestors = vec![BTreeSet::new(); count];
             for &(to, from, _) in &drawn {

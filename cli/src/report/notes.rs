@@ -42,15 +42,15 @@ const WARNING: State = State::new("warning", Tone::Warn);
 /// Returns the tables that have any row.
 pub(super) fn of(run: &Run) -> Vec<Table> {
     let (mut left_overs, mut kept, mut rollback, mut charts, mut warnings) = (vec![], vec![], vec![], vec![], vec![]);
-    for it in &run.left_overs {
-        let state = match it.outcome() {
-            Outcome::Unspecified | Outcome::Succeeded if it.kept.is_some() => KEPT,
+    for left_over in &run.left_overs {
+        let state = match left_over.outcome() {
+            Outcome::Unspecified | Outcome::Succeeded if left_over.kept.is_some() => KEPT,
             Outcome::Unspecified => State::new("left in place", Tone::Idle),
-            outcome => ended(run, outcome, it.change()),
+            outcome => ended(run, outcome, left_over.change()),
         };
-        let label = it.object.as_ref().map(Label::of_object).unwrap_or_default();
-        let text = why(it.error.as_ref(), it.kept.as_ref(), &[]);
-        left_overs.push((Note { state, component: None, label, text }, it.cluster.as_str()));
+        let label = left_over.object.as_ref().map(Label::of_object).unwrap_or_default();
+        let text = why(left_over.error.as_ref(), left_over.kept.as_ref(), &[]);
+        left_overs.push((Note { state, component: None, label, text }, left_over.cluster.as_str()));
     }
     for &text in &run.warnings {
         warnings.push((Note { state: WARNING, component: None, label: Label::default(), text: text.clone() }, ""));
@@ -66,21 +66,29 @@ pub(super) fn of(run: &Run) -> Vec<Table> {
                 kept.push((note(KEPT, format!("belongs to the design {}", result.shared_with)), target));
             }
         }
-        for it in component.result.iter().flat_map(|it| &it.rolled_back) {
-            let state = match (it.outcome(), it.change()) {
-                (Outcome::Succeeded, _) if it.kept.is_some() => KEPT,
+        for reverted in component.result.iter().flat_map(|result| &result.rolled_back) {
+            let state = match (reverted.outcome(), reverted.change()) {
+                (Outcome::Succeeded, _) if reverted.kept.is_some() => KEPT,
                 (Outcome::Succeeded, Change::Configured) => State::new("restored", Tone::Info),
                 (outcome, change) => ended(run, outcome, change),
             };
-            rollback.push((note(state, why(it.error.as_ref(), it.kept.as_ref(), &it.warnings)), target_name(it)));
+            rollback.push((
+                note(state, why(reverted.error.as_ref(), reverted.kept.as_ref(), &reverted.warnings)),
+                target_name(reverted),
+            ));
         }
-        for it in component.result.iter().flat_map(|it| &it.prerequisites) {
-            let namespace = it.chart.as_ref().map_or("", |chart| &chart.namespace);
-            let url = it.chart.as_ref().map(|chart| switchyard_proto::presentable(&chart.url)).unwrap_or_default();
-            let label = Label::new("Chart", namespace, if it.release.is_empty() { &url } else { &it.release });
-            let text = why(it.error.as_ref(), None, std::slice::from_ref(&it.note));
-            let state = ended(run, it.outcome(), it.change());
-            charts.push((Note { state, component: None, label, text }, it.cluster.as_str()));
+        for prerequisite in component.result.iter().flat_map(|result| &result.prerequisites) {
+            let namespace = prerequisite.chart.as_ref().map_or("", |chart| &chart.namespace);
+            let url =
+                prerequisite.chart.as_ref().map(|chart| switchyard_proto::presentable(&chart.url)).unwrap_or_default();
+            let label = Label::new(
+                "Chart",
+                namespace,
+                if prerequisite.release.is_empty() { &url } else { &prerequisite.release },
+            );
+            let text = why(prerequisite.error.as_ref(), None, std::slice::from_ref(&prerequisite.note));
+            let state = ended(run, prerequisite.outcome(), prerequisite.change());
+            charts.push((Note { state, component: None, label, text }, prerequisite.cluster.as_str()));
         }
     }
     let tables = [
@@ -102,7 +110,8 @@ pub(super) fn components(run: &Run) -> Vec<Row> {
             _ if run.started.comparison => (State::of_target(unit.result).text, target),
             outcome => (ended(run, outcome, unit.result.change()).text, target),
         });
-        let took = component.result.and_then(|it| Duration::try_from(it.elapsed?).ok()).filter(|it| !it.is_zero());
+        let took =
+            component.result.and_then(|result| Duration::try_from(result.elapsed?).ok()).filter(|took| !took.is_zero());
         let model = match component.result.and_then(|result| result.component.as_ref()) {
             Some(declared) if is_of_design => {
                 format!("{} {}", declared.model, declared.model_version).trim().to_owned()
@@ -124,8 +133,8 @@ fn ended(run: &Run, outcome: Outcome, what: Change) -> State {
 }
 
 fn why(error: Option<&Failure>, kept: Option<&KeptObject>, more: &[String]) -> String {
-    let kept = kept.map(|it| format!("{}: {}", it.reason, it.message)).unwrap_or_default();
+    let kept = kept.map(|kept| format!("{}: {}", kept.reason, kept.message)).unwrap_or_default();
     let error = error.map(|error| format!("{}: {}", error.reason, error.message)).unwrap_or_default();
     let texts = [error, kept].into_iter().chain(more.iter().cloned());
-    texts.filter(|it| !it.is_empty()).collect::<Vec<_>>().join("; ")
+    texts.filter(|text| !text.is_empty()).collect::<Vec<_>>().join("; ")
 }

@@ -48,7 +48,7 @@ pub(super) fn of(run: &Run) -> Timeline {
     let mut bars = BTreeMap::<&str, Vec<Bar>>::new();
     for (ix, component) in run.components.iter().enumerate() {
         for (&target, unit) in &component.units {
-            let took = unit.result.elapsed.and_then(|it| Duration::try_from(it).ok());
+            let took = unit.result.elapsed.and_then(|elapsed| Duration::try_from(elapsed).ok());
             let Some((ended, took)) = unit.ended.zip(took) else { continue };
             let width = percent(took.min(ended)).max(0.3);
             let left = percent(ended.saturating_sub(took)).min(100.0 - width);
@@ -56,13 +56,18 @@ pub(super) fn of(run: &Run) -> Timeline {
             bars.entry(target).or_default().push(Bar { component: ix, state, left, width, took });
         }
     }
-    let steps = (0..16).flat_map(|power| [1, 2, 5].map(|it| Duration::from_millis(it * 10u64.pow(power))));
+    let steps = (0..16).flat_map(|power| [1, 2, 5].map(|factor| Duration::from_millis(factor * 10u64.pow(power))));
     let step = steps.into_iter().find(|step| *step * 8 >= length).unwrap_or(length);
     let ticks = (0..8).filter_map(|ix| step.checked_mul(ix)).filter(|at| percent(*at) < 95.0);
     Timeline {
         ticks: ticks.map(|at| (percent(at), if at.is_zero() { "0".into() } else { time(at) })).collect(),
         targets: bars.into_iter().map(|(name, bars)| target(run, name, bars)).collect(),
-        critical_path: run.summary.iter().flat_map(|it| &it.critical_path).filter_map(|id| run.position(id)).collect(),
+        critical_path: run
+            .summary
+            .iter()
+            .flat_map(|summary| &summary.critical_path)
+            .filter_map(|id| run.position(id))
+            .collect(),
     }
 }
 

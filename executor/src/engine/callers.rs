@@ -116,5 +116,10 @@ pub(super) async fn allowed(
 ) -> Result<BTreeSet<String>, Error> {
     let wanted: Vec<_> = contexts.iter().map(|context| permissions::on(verb, context)).collect();
     let missing = BTreeSet::from_iter(auth.missing(caller, &wanted).await?);
-    Ok(contexts.iter().zip(&wanted).filter(|(_, it)| !missing.contains(*it)).map(|(name, _)| name.clone()).collect())
+    Ok(contexts
+        .iter()
+        .zip(&wanted)
+        .filter(|(_, permission)| !missing.contains(*permission))
+        .map(|(name, _)| name.clone())
+        .collect())
 }

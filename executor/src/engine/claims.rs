@@ -98,7 +98,7 @@ impl HeldClaim {
                     journal.uncommitted().await;
                 let end = ends.then(|| {
                     let summary = journal.summary();
-                    End { verdict: summary.as_ref().map(|it| it.verdict()).unwrap_or_default(), summary }
+                    End { verdict: summary.as_ref().map(|summary| summary.verdict()).unwrap_or_default(), summary }
                 });
                 let batch = Batch { first_sequence, events, first_checkpoint, checkpoints, end };
                 let began = Instant::now();

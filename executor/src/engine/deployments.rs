@@ -55,9 +55,11 @@ impl Engine {
             Ok((_, records)) => {
                 let warning = limited(&records, filter)
                     .map(|warning| v1::ListDeploymentsResponse { warning, ..response.clone() });
-                let wanted = records.all.iter().filter(|it| it.deployment.matches(filter));
-                let found =
-                    wanted.map(|it| v1::ListDeploymentsResponse { deployment: Some(message(it)), ..response.clone() });
+                let wanted = records.all.iter().filter(|recorded| recorded.deployment.matches(filter));
+                let found = wanted.map(|recorded| v1::ListDeploymentsResponse {
+                    deployment: Some(message(recorded)),
+                    ..response.clone()
+                });
                 found.chain(warning).collect()
             }
         }
@@ -78,11 +80,10 @@ impl Engine {
         let fallback = BTreeSet::from([self.namespace_to_search(&cluster, &filter.namespace)]);
         let status =
             Status { cluster: &cluster, budget: &self.budget, fallback: &fallback, deadline: Instant::now() + TIMEOUT };
-        let has_record = records
-            .all
-            .iter()
-            .any(|it| it.deployment.name == filter.name || deployment::ids_of(filter).contains(&it.deployment.design));
-        records.all.retain(|it| it.deployment.matches(filter));
+        let has_record = records.all.iter().any(|recorded| {
+            recorded.deployment.name == filter.name || deployment::ids_of(filter).contains(&recorded.deployment.design)
+        });
+        records.all.retain(|recorded| recorded.deployment.matches(filter));
         if !has_record && filter.labels.is_empty() {
             records.all.extend(status.unrecorded(&deployment::ids_of(filter)).await);
         }
@@ -91,7 +92,7 @@ impl Engine {
             let found = status.of(recorded).await;
             let mut objects: Vec<_> = found.objects.into_iter().map(report::object_status).collect();
             let total = objects.len();
-            objects.sort_by_key(|it| it.health() == v1::Health::Healthy);
+            objects.sort_by_key(|object| object.health() == v1::Health::Healthy);
             keep_within(&mut objects, MOST_OBJECTS);
             responses.push(v1::GetStatusResponse {
                 deployment: Some(message(recorded)),
@@ -120,9 +121,11 @@ impl Engine {
         self.callers.require(caller, &needed).await?;
         let unusable = |why: String| Error::Unusable(vec![(name.clone(), why)]);
         let (cluster, records) = self.records(caller, (name, source), namespace).await.map_err(unusable)?;
-        let mut all = records.all.iter().map(|it| &it.deployment);
-        let deployment = all.find(|it| it.design == *design_id && it.namespace == *namespace);
-        let Some(revision) = deployment.and_then(|it| it.revisions.iter().find(|it| it.number == *number)) else {
+        let mut all = records.all.iter().map(|recorded| &recorded.deployment);
+        let deployment = all.find(|deployment| deployment.design == *design_id && deployment.namespace == *namespace);
+        let Some(revision) =
+            deployment.and_then(|deployment| deployment.revisions.iter().find(|revision| revision.number == *number))
+        else {
             return Ok(Err(format!(
                 "cluster {name} has no revision {number} of design {design_id} in namespace {namespace}"
             )));
@@ -154,7 +157,7 @@ impl Engine {
             let cluster = Arc::new(Cluster::new(connection.for_reads(), self.rules.clone()));
             let own = self.namespace_to_search(&cluster, namespace);
             let mut namespaces: Vec<_> =
-                self.locking.iter().map(|it| it.namespace.as_str()).chain([own.as_str()]).collect();
+                self.locking.iter().map(|locking| locking.namespace.as_str()).chain([own.as_str()]).collect();
             namespaces.dedup();
             match list::all(&cluster, &namespaces, Instant::now() + CHECK_TIMEOUT).await {
                 Ok(records) => Ok((cluster, records)),
@@ -199,35 +202,35 @@ fn limited(records: &Records, filter: &v1::DeploymentFilter) -> Option<String> {
 
 fn message(Recorded { deployment, in_progress, .. }: &Recorded) -> v1::Deployment {
     let timestamp = |time: &str| humantime::parse_rfc3339(time).ok().map(prost_types::Timestamp::from);
-    let revision = |it: Revision| v1::Revision {
-        number: it.number,
-        digest: it.digest,
-        version: it.version,
-        state: it.state.into(),
-        time: timestamp(&it.time),
-        caller: it.caller,
-        run_id: it.run,
-        is_rollback: it.is_rollback,
-        namespace: it.namespace,
+    let revision = |revision: Revision| v1::Revision {
+        number: revision.number,
+        digest: revision.digest,
+        version: revision.version,
+        state: revision.state.into(),
+        time: timestamp(&revision.time),
+        caller: revision.caller,
+        run_id: revision.run,
+        is_rollback: revision.is_rollback,
+        namespace: revision.namespace,
     };
     let (default_namespace, last_good) = (deployment.default_namespace().to_owned(), deployment.last_good());
-    let it: Deployment = deployment.clone();
+    let deployment: Deployment = deployment.clone();
     v1::Deployment {
-        design_id: it.design,
-        name: it.name,
-        instance: it.instance,
-        namespace: it.namespace,
+        design_id: deployment.design,
+        name: deployment.name,
+        instance: deployment.instance,
+        namespace: deployment.namespace,
         default_namespace,
-        version: it.version,
-        labels: it.labels.into_iter().collect(),
-        caller: it.caller,
-        time: timestamp(&it.time),
-        run_id: it.run,
-        state: it.state.into(),
+        version: deployment.version,
+        labels: deployment.labels.into_iter().collect(),
+        caller: deployment.caller,
+        time: timestamp(&deployment.time),
+        run_id: deployment.run,
+        state: deployment.state.into(),
         in_progress: *in_progress,
-        partial: it.partial,
-        revision: it.revision,
-        revisions: it.revisions.into_iter().map(revision).collect(),
-        last_good_revision: last_good.map_or(0, |it| it.number),
+        partial: deployment.partial,
+        revision: deployment.revision,
+        revisions: deployment.revisions.into_iter().map(revision).collect(),
+        last_good_revision: last_good.map_or(0, |revision| revision.number),
     }
 }

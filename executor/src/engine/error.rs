@@ -119,7 +119,9 @@ impl Error {
                     refusal =
                         refusal.metadata("run_id", run_id).metadata("cluster", cluster).metadata("design_id", design);
                 }
-                conflicts.iter().fold(refusal, |refusal, it| refusal.precondition("RUN", &it.cluster, it.to_string()))
+                conflicts.iter().fold(refusal, |refusal, conflict| {
+                    refusal.precondition("RUN", &conflict.cluster, conflict.to_string())
+                })
             }
             Self::Unusable(clusters) => {
                 clusters.iter().fold(refusal(Reason::ClusterUnusable, text), |refusal, (name, why)| {
@@ -127,8 +129,8 @@ impl Error {
                 })
             }
             Self::AdaptersNotAllowed(adapters) => {
-                adapters.iter().fold(refusal(Reason::AdapterNotAllowed, text), |refusal, it| {
-                    refusal.precondition("ADAPTER", &it.address, it.to_string())
+                adapters.iter().fold(refusal(Reason::AdapterNotAllowed, text), |refusal, adapter| {
+                    refusal.precondition("ADAPTER", &adapter.address, adapter.to_string())
                 })
             }
             Self::Changed(objects) => {

@@ -129,7 +129,7 @@ impl History {
     /// Returns the clusters that a run started on, as far as its first event names them.
     pub(super) async fn clusters_of(&self, run_id: &str) -> Result<Vec<v1::ClusterInfo>, store::Error> {
         let events = self.counted(self.store.events(run_id, 0).await)?;
-        Ok(events.map(|it| clusters_in(&it.events)).unwrap_or_default())
+        Ok(events.map(|found| clusters_in(&found.events)).unwrap_or_default())
     }
 }
 

@@ -61,7 +61,8 @@ pub(super) async fn lock(
 async fn is_confined(plan: &Plan, clusters: &Clusters<Arc<Cluster>>) -> bool {
     let (home, mut unsure) = (&plan.options.default_namespace, BTreeSet::new());
     for step in &plan.steps {
-        let Some(object) = step.object_or_hook().filter(|it| step.chart.is_none() && plan.namespace_of(it) == home)
+        let Some(object) =
+            step.object_or_hook().filter(|object| step.chart.is_none() && plan.namespace_of(object) == home)
         else {
             return false;
         };
@@ -74,7 +75,7 @@ async fn is_confined(plan: &Plan, clusters: &Clusters<Arc<Cluster>>) -> bool {
     for (at, api_version, kind) in unsure {
         kinds.push(clusters[at].find(api_version, kind, now, now + CHECK_TIMEOUT));
     }
-    join_all(kinds).await.into_iter().all(|kind| kind.is_ok_and(|it| it.namespaced))
+    join_all(kinds).await.into_iter().all(|kind| kind.is_ok_and(|kind| kind.namespaced))
 }
 
 /// Fails if a run that has lost its owner has ended after all, or if a later run of the design has worked on one of its clusters.
@@ -88,8 +89,10 @@ pub(super) async fn check_not_superseded(
     sites: &Clusters<Site>,
 ) -> Result<(), Error> {
     let usable = || sites.iter().map(|site| &site.cluster).filter(|cluster| cluster.given_up().is_none());
-    let has_namespace =
-        plan.clusters.keys().any(|at| plan.kinds_on(at).any(|(version, it)| kind::is_namespace(version, it)));
+    let has_namespace = plan
+        .clusters
+        .keys()
+        .any(|at| plan.kinds_on(at).any(|(version, kind_name)| kind::is_namespace(version, kind_name)));
     let mut superseded = Vec::new();
     for (cluster, closed) in
         locks.closed(run, plan.deploys() && (plan.options.create_namespaces || has_namespace)).await
@@ -111,7 +114,7 @@ pub(super) async fn check_not_superseded(
         }
     }
     let mut why = superseded.into_iter().next().map(|(_, why)| why);
-    let without_lease: Vec<_> = usable().filter(|it| !it.is_leased()).map(|it| &it.name).collect();
+    let without_lease: Vec<_> = usable().filter(|cluster| !cluster.is_leased()).map(|cluster| &cluster.name).collect();
     if why.is_none() && !plan.dry_run && !without_lease.is_empty() {
         why = history.superseded(&run.run, plan, &without_lease).await?;
     }

@@ -257,7 +257,7 @@ impl Preflight {
             let begun: Vec<_> = some.iter().map(|(name, _)| begun.remove(*name)).collect();
             let checks = some.iter().zip(begun).map(async |((name, source), begun)| {
                 // A plan that somebody types may take minutes, or bring other access than at first.
-                let begun = begun.filter(|it| it.source == **source && it.at.elapsed() < CHECK_TIMEOUT);
+                let begun = begun.filter(|begun| begun.source == **source && begun.at.elapsed() < CHECK_TIMEOUT);
                 if let Some(Begun { check, list, .. }) = begun
                     && let Ok(checked) = check.await
                 {
@@ -380,8 +380,9 @@ pub(crate) async fn check(
 ) -> Result<Connection, client::Error> {
     let (mut cluster_config, known) = cluster_config(engine, (name, source), caller).await?;
     cluster_config.config.headers.push((USER_AGENT, user_agent::of_run(run_id)));
-    match may_give_up {
-        true => Connection::connect_or_give_up(name, cluster_config, known, Instant::now() + CHECK_TIMEOUT).await,
-        false => Connection::connect(name, cluster_config, known, Instant::now() + CHECK_TIMEOUT).await,
+    if may_give_up {
+        Connection::connect_or_give_up(name, cluster_config, known, Instant::now() + CHECK_TIMEOUT).await
+    } else {
+        Connection::connect(name, cluster_config, known, Instant::now() + CHECK_TIMEOUT).await
     }
 }

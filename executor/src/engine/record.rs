@@ -143,7 +143,7 @@ impl Recording {
         record: &'a OnCluster,
     ) -> Option<Result<Prepared<'a>, Failure>> {
         let (former, draft) = (record.former.as_ref(), self.drafts.get(at)?);
-        if let Some(applied) = former.filter(|it| it.plan == plan.id).and_then(Deployment::applied) {
+        if let Some(applied) = former.filter(|former| former.plan == plan.id).and_then(Deployment::applied) {
             return Some(Ok(Prepared::Known(applied)));
         }
         let source = Source { parts: self.parts.clone()?, cluster: plan.clusters[at].clone() };
@@ -151,12 +151,12 @@ impl Recording {
         let digest = draft.digest.get_or_init(|| async { spawn_blocking(move || copy.digest()).await.ok()? }).await;
         let failed = |text: &str| Some(Err(Failure::new(Reason::TooLarge, text)));
         let Some(digest) = digest else { return failed("the plan cannot be read") };
-        if let Some(repeated) = former.and_then(|it| it.repeated(digest)) {
+        if let Some(repeated) = former.and_then(|former| former.repeated(digest)) {
             return Some(Ok(Prepared::Known(repeated)));
         }
         let content =
             draft.content.get_or_init(|| async { spawn_blocking(move || source.content()).await.ok()? }).await;
-        let Some(content) = content.as_ref().filter(|it| it.parts() <= MOST_PARTS) else {
+        let Some(content) = content.as_ref().filter(|content| content.parts() <= MOST_PARTS) else {
             return failed(&format!("the compressed plan does not fit into {MOST_PARTS} Secrets"));
         };
         Some(Ok(Prepared::New { digest, content }))
@@ -205,7 +205,7 @@ impl Recording {
         let stored = timeout_at(deadline, stored).await.ok();
         let mut all = Vec::new();
         for (at, record) in locks.records.iter().enumerate() {
-            let Some(record) = record.as_ref().filter(|it| it.cluster.given_up().is_none()) else { continue };
+            let Some(record) = record.as_ref().filter(|record| record.cluster.given_up().is_none()) else { continue };
             let late = || {
                 self.parts.as_ref().map(|_| Err(Failure::new(Reason::Timeout, "the cluster did not answer in time")))
             };
@@ -237,16 +237,16 @@ impl Recording {
         }
         let mut run = self.deployment.clone();
         if self.asks_clusters {
-            run.caller = cluster.known_user().map(|it| it.username.clone()).unwrap_or_default();
+            run.caller = cluster.known_user().map(|user| user.username.clone()).unwrap_or_default();
         }
         let time = lease::record::now();
-        let revision = stored.and_then(Result::ok).map(|it| Revision {
+        let revision = stored.and_then(Result::ok).map(|revision| Revision {
             version: run.version.clone(),
             time: time.clone(),
             caller: run.caller.clone(),
             run: run.run.clone(),
             is_rollback: plan.options.is_rollback,
-            ..it
+            ..revision
         });
         let end = End {
             undeploys: plan.undeploys(),
@@ -262,7 +262,7 @@ impl Recording {
             .former
             .as_ref()
             .zip(self.restores.as_ref())
-            .map(|(it, before)| it.taken_back(before.as_ref(), state));
+            .map(|(former, before)| former.taken_back(before.as_ref(), state));
         let after = record.after.get_or_init(|| run.after(restored.as_ref().or(record.former.as_ref()), &end));
         if let Err(Failure { message, .. }) = self.delete_unnamed(record, after.as_ref(), end.left, deadline).await {
             warnings.push(capped(&format!(
@@ -282,26 +282,31 @@ impl Recording {
     ) -> Result<(), Failure> {
         let Some(former) = &record.former else { return Ok(()) };
         let revisions = Revisions { cluster: &record.cluster, design: &self.deployment.design, deadline };
-        let named: Vec<_> = record.others.iter().chain(after).flat_map(|it| &it.revisions).collect();
+        let named: Vec<_> = record.others.iter().chain(after).flat_map(|deployment| &deployment.revisions).collect();
         // Credentials that are confined to some namespaces cannot delete revisions in the lock namespace. Those stay until
         // somebody with more permissions undeploys.
-        let is_in_reach = |it: &&Revision| record.cluster.scope.get().is_none_or(|scope| scope.contains(&it.namespace));
+        let is_in_reach =
+            |revision: &&Revision| record.cluster.scope.get().is_none_or(|scope| scope.contains(&revision.namespace));
         let mut unnamed: Vec<_> = former.revisions.iter().filter(is_in_reach).collect();
-        unnamed.retain(|it| !named.iter().any(|named| named.shares_secrets_with(it)));
+        unnamed.retain(|revision| !named.iter().any(|named| named.shares_secrets_with(revision)));
         // Once the design is gone from the cluster, all its revision Secrets are deleted by their label, also those that no record
         // names. That would destroy the revisions of a copy of the design in another namespace. The Lease alone cannot rule such a
         // copy out, since it may have been lost or be full, so the search for left-overs must have found nothing either.
         let is_design_gone = after.is_none() && record.others.is_empty() && left.is_nothing && !left.of_copies;
         if is_design_gone {
-            let mut namespaces: BTreeSet<_> = unnamed.iter().map(|it| &it.namespace).collect();
+            let mut namespaces: BTreeSet<_> = unnamed.iter().map(|revision| &revision.namespace).collect();
             if former.is_removed {
                 namespaces.extend(record.namespaces.first());
             }
-            if join_all(namespaces.into_iter().map(|it| revisions.delete_all(it))).await.iter().all(Result::is_ok) {
+            if join_all(namespaces.into_iter().map(|namespace| revisions.delete_all(namespace)))
+                .await
+                .iter()
+                .all(Result::is_ok)
+            {
                 return Ok(());
             }
         }
-        let deletions: Vec<_> = unnamed.into_iter().map(|it| revisions.delete(it)).collect();
+        let deletions: Vec<_> = unnamed.into_iter().map(|revision| revisions.delete(revision)).collect();
         join_all(deletions).await.into_iter().collect()
     }
 }

@@ -178,7 +178,7 @@ impl Runs {
         let names = plan
             .clusters
             .iter()
-            .chain(servers.iter().map(|it| &it.url))
+            .chain(servers.iter().map(|server| &server.url))
             .chain(&origin.contexts)
             .chain([&origin.caller]);
         let names: usize = names.map(|name| name.len() + size_of::<String>()).sum();

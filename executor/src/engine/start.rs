@@ -218,7 +218,9 @@ impl Start {
         self.recording.deployment = self.deployment();
         let locking = locks::lock(engine, plan, (&self.recording.deployment, epoch), sites, self.preflight.may_give_up);
         self.locks = locking.instrument(self.span.clone()).await?;
-        self.locks.warnings.extend(sites.iter().flat_map(|it| preflight::warnings(&engine.access, plan, &it.cluster)));
+        self.locks
+            .warnings
+            .extend(sites.iter().flat_map(|site| preflight::warnings(&engine.access, plan, &site.cluster)));
         Ok(())
     }
 
@@ -264,7 +266,9 @@ impl Start {
         }
         let changed = direct.hold_to(expected, Instant::now() + CHECK_TIMEOUT).instrument(self.span.clone()).await;
         let changed = changed.map_err(Error::ExpectationUnchecked)?;
-        let named = |it: Changed| (format!("{} on cluster {}", it.component, plan.clusters[it.cluster]), it.what);
+        let named = |changed: Changed| {
+            (format!("{} on cluster {}", changed.component, plan.clusters[changed.cluster]), changed.what)
+        };
         if changed.is_empty() { Ok(direct) } else { Err(Error::Changed(changed.into_iter().map(named).collect())) }
     }
 
@@ -276,7 +280,8 @@ impl Start {
         stored: Option<Stored>,
     ) -> Result<(Arc<Run>, mpsc::Receiver<Control>), Error> {
         let Accepted { plan, access, start, header, .. } = &mut self.accepted;
-        let origin = self.preflight.caller.as_ref().map(|it| Origin::new(&it.name, plan.clusters.iter().zip(&*access)));
+        let origin =
+            self.preflight.caller.as_ref().map(|caller| Origin::new(&caller.name, plan.clusters.iter().zip(&*access)));
         let server =
             |Site { cluster, .. }: &Site| Server { url: cluster.server.clone(), is_leased: cluster.is_leased() };
         self.engine.runs.begin(Entry {
@@ -305,7 +310,7 @@ impl Start {
         }
         let (plan, header) = (store::Plan { head, steps }, self.accepted.header.clone());
         let (request_id, contexts) = (run.request_key.clone(), run.origin.contexts.clone());
-        let parent = self.preflight.child.as_ref().map(|it| (it.task, checkpoints));
+        let parent = self.preflight.child.as_ref().map(|child| (child.task, checkpoints));
         let new = store::NewRun { info: run.info(), request_id, contexts, header, plan, secrets, parent };
         // Nothing is applied until the run is stored, so the revision is compressed meanwhile. Later, that work would compete with
         // the run for the processor.

@@ -241,7 +241,8 @@ async fn carry_on(
         sleep(Duration::from_millis(50)).await;
     }
     engine.callers.permit_takeover(caller.as_ref(), &accepted).await?;
-    let mut preflight = Preflight::new(engine.clone(), info.run_id.clone(), caller.map(|it| Arc::new(it.identity)));
+    let mut preflight =
+        Preflight::new(engine.clone(), info.run_id.clone(), caller.map(|caller| Arc::new(caller.identity)));
     preflight.hold_to(history::clusters_in(&stored.events));
     start::resume(
         accepted,
@@ -306,8 +307,9 @@ mod tests {
 
     #[test]
     fn a_run_with_a_rollback_waits_longer_for_its_cluster_and_any_run_for_an_outage() {
-        let ends_at =
-            |error: &Error, rolls_back| (1..100).find(|it| after_refusal(error, *it, (rolls_back, true)).is_ok());
+        let ends_at = |error: &Error, rolls_back| {
+            (1..100).find(|attempt| after_refusal(error, *attempt, (rolls_back, true)).is_ok())
+        };
         let down = Error::Unusable(vec![("east".into(), "no response".into())]);
         assert_eq!([ends_at(&down, false), ends_at(&down, true)], [Some(3), Some(40)]);
         for outage in [store::Error::Unavailable(String::new()).into(), auth::Error::Unavailable(String::new()).into()]

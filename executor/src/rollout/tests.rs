@@ -55,7 +55,7 @@ impl World {
         let stages = (0..1 + below(3)).map(|stage| v1::RolloutStage {
             settings: Some(v1::PlannedStage {
                 name: stage.to_string(),
-                clusters: (0..1 + below(4)).map(|it| format!("{stage}-{it}")).collect(),
+                clusters: (0..1 + below(4)).map(|number| format!("{stage}-{number}")).collect(),
                 at_once: below(3),
                 max_failures: below(4).saturating_sub(1),
                 soak: Duration::from_secs((below(3) * 10).into()).try_into().ok(),
@@ -102,10 +102,11 @@ impl World {
     fn logged(&mut self, entries: &[Entry]) {
         for entry in entries {
             self.replica.apply(&Entry::decode(&*entry.encode_to_vec()).unwrap());
-            let is_active = |it: &&Cluster| {
-                matches!(it.state(), State::Deploying | State::Soaking | State::Testing | State::Pruning)
+            let is_active = |cluster: &&Cluster| {
+                matches!(cluster.state(), State::Deploying | State::Soaking | State::Testing | State::Pruning)
             };
-            let active: Vec<_> = self.replica.clusters.iter().filter(is_active).map(|it| it.stage as usize).collect();
+            let active: Vec<_> =
+                self.replica.clusters.iter().filter(is_active).map(|cluster| cluster.stage as usize).collect();
             self.check(active.first() == active.last(), "after each event, one stage is at work");
             let at_once = active.first().map_or(0, |stage| self.replica.settings(*stage).at_once as usize);
             self.check(at_once == 0 || active.len() <= at_once, "after each event, atOnce is kept");
@@ -114,7 +115,7 @@ impl World {
         let (machine, info) = (&self.machine, &self.machine.head.info);
         let waits = matches!(info.state(), RolloutState::Paused | RolloutState::AwaitingApproval);
         self.check(
-            info.busy == machine.clusters.iter().any(|it| it.task().is_some()),
+            info.busy == machine.clusters.iter().any(|cluster| cluster.task().is_some()),
             "busy means that there is a task",
         );
         self.check(
@@ -136,7 +137,7 @@ impl World {
         let is_true = match info.state() {
             RolloutState::Succeeded => (0..self.truths.len()).all(|ix| self.has_passed(ix)),
             RolloutState::Partial => machine.all_stages().all(|stage| self.has_stage_passed(stage)),
-            RolloutState::Refused | RolloutState::RolledBack => self.truths.iter().all(|it| !it.has_changes),
+            RolloutState::Refused | RolloutState::RolledBack => self.truths.iter().all(|truth| !truth.has_changes),
             _ => true,
         };
         self.check(is_true, "the result is true");
@@ -151,13 +152,15 @@ impl World {
     fn approve(&mut self) {
         let (stage, by, is_stale) = (self.machine.current(), ["author", "other"][self.below(2)], self.below(5) == 0);
         let digest = if is_stale { "stale".into() } else { self.machine.stages[stage].digest.clone() };
-        let shown = self.machine.find(stage..stage + 1, |it| it.state() == State::Waiting);
+        let shown = self.machine.find(stage..stage + 1, |cluster| cluster.state() == State::Waiting);
         if self.order(&Order::Approve { digest }, by) {
             self.check(
                 !is_stale && (by != "author" || !self.machine.settings(stage).separate_approver),
                 "the approval is valid",
             );
-            shown.into_iter().for_each(|ix| self.truths[ix].approved = self.truths[ix].checked);
+            for ix in shown {
+                self.truths[ix].approved = self.truths[ix].checked;
+            }
         }
     }
 
@@ -167,9 +170,9 @@ impl World {
         let (stage, settings) = (cluster.stage as usize, machine.settings(cluster.stage as usize));
         match cluster.state() {
             State::Deploying => {
-                self.check((0..stage).all(|it| self.has_stage_passed(it)), "earlier stages have passed");
+                self.check((0..stage).all(|earlier| self.has_stage_passed(earlier)), "earlier stages have passed");
                 self.check(!settings.approval || truth.approved == Some(truth.edits), "what is deployed was approved");
-                let failed = machine.find(stage..stage + 1, |it| it.shown.failed && !it.shown.skipped);
+                let failed = machine.find(stage..stage + 1, |cluster| cluster.shown.failed && !cluster.shown.skipped);
                 self.check(failed.len() <= settings.max_failures as usize, "the budget is kept");
                 self.check(
                     machine.head.info.state() == RolloutState::Running && truth.checked.is_some(),
@@ -177,12 +180,13 @@ impl World {
                 );
             }
             State::Pruning => {
-                self.check(machine.all_stages().all(|it| self.has_stage_passed(it)), "pruning comes last");
+                self.check(machine.all_stages().all(|earlier| self.has_stage_passed(earlier)), "pruning comes last");
                 self.has_pruned = true;
             }
             State::RollingBack => {
-                let later = machine
-                    .find(stage + 1..machine.stages.len(), |it| matches!(it.state(), State::Passed | State::Deployed));
+                let later = machine.find(stage + 1..machine.stages.len(), |cluster| {
+                    matches!(cluster.state(), State::Passed | State::Deployed)
+                });
                 self.check(later.is_empty() && !self.has_pruned, "later stages have gone back, and nothing is pruned");
             }
             _ => {}
@@ -191,7 +195,7 @@ impl World {
 
     /// Lets one task start its run, or end.
     fn work(&mut self) {
-        let busy = self.machine.find(self.machine.all_stages(), |it| it.task().is_some());
+        let busy = self.machine.find(self.machine.all_stages(), |cluster| cluster.task().is_some());
         let ix = busy[self.below(busy.len())];
         let (state, task) = (self.machine.clusters[ix].state(), self.machine.clusters[ix].tasks);
         let is_reviewed = self.machine.is_reviewed(self.machine.clusters[ix].stage as usize);
@@ -281,9 +285,9 @@ impl World {
             is_accepted && self.machine.head.info.state() == RolloutState::Aborted,
             "an abort ends it without a person",
         );
-        let is_named = |it: &Cluster| matches!(it.state(), State::NotRolledBack | State::Superseded);
+        let is_named = |cluster: &Cluster| matches!(cluster.state(), State::NotRolledBack | State::Superseded);
         let mut all = self.truths.iter().zip(&self.machine.clusters);
-        self.check(stays || all.all(|(truth, it)| !truth.has_changes || is_named(it)), "an abort rolls back");
+        self.check(stays || all.all(|(truth, cluster)| !truth.has_changes || is_named(cluster)), "an abort rolls back");
     }
 }
 
@@ -312,6 +316,6 @@ fn rollouts_keep_their_rules_and_can_be_aborted_in_every_state() {
         *ends.entry(world.machine.head.info.state()).or_default() += 1;
     }
     assert!(ends.len() == 5 && ends.values().all(|count| *count > seeds / 100), "{ends:?}");
-    assert_eq!(aborted.iter().map(|it| it.0).collect::<BTreeSet<_>>().len(), 6, "{aborted:?}");
+    assert_eq!(aborted.iter().map(|combination| combination.0).collect::<BTreeSet<_>>().len(), 6, "{aborted:?}");
     assert!(aborted.contains(&(RolloutState::Paused, StageState::Failed, false)));
 }

@@ -137,11 +137,13 @@ impl Follower<'_> {
 
     /// Returns the diffs of the last dry runs on the clusters that are `wanted`, equal ones once.
     pub(super) async fn diffs(&self, wanted: impl Fn(&RolloutCluster) -> bool) -> Result<String, Error> {
-        let mut groups = grouped(&self.view.clusters, |it| Some(&it.diff_id).filter(|id| !id.is_empty() && wanted(it)));
-        groups.sort_by_cached_key(|(id, _)| self.view.clusters.iter().position(|it| it.diff_id == **id));
+        let mut groups = grouped(&self.view.clusters, |cluster| {
+            Some(&cluster.diff_id).filter(|id| !id.is_empty() && wanted(cluster))
+        });
+        groups.sort_by_cached_key(|(id, _)| self.view.clusters.iter().position(|cluster| cluster.diff_id == **id));
         let mut text = String::new();
         for (_, clusters) in groups {
-            if let Some(run) = clusters[0].runs.iter().rfind(|it| it.purpose() == State::Checking) {
+            if let Some(run) = clusters[0].runs.iter().rfind(|run| run.purpose() == State::Checking) {
                 text += &render::rollout::diff(&clusters, &Run::read(&[], &self.events(&run.run_id).await?));
             }
         }
@@ -150,7 +152,7 @@ impl Follower<'_> {
 
     async fn awaited_diffs(&self) -> Result<String, Error> {
         let stage = self.view.awaited().map(stage_name);
-        self.diffs(|it| Some(&*it.stage) == stage && it.state() == State::Waiting).await
+        self.diffs(|cluster| Some(&*cluster.stage) == stage && cluster.state() == State::Waiting).await
     }
 
     /// Reads a run that has ended. An interrupt does not stop this, since the command shows the diffs also after one.
@@ -164,7 +166,7 @@ impl Follower<'_> {
             _ if self.format == Format::Json => Ok(String::new()),
             _ if self.view.info.dry_run => self.diffs(|_| true).await,
             RolloutState::Paused if !self.view.has_failed() && !self.stop.is_cancelled() => {
-                self.diffs(|it| it.stage == self.view.info.stage && it.state() == State::Waiting).await
+                self.diffs(|cluster| cluster.stage == self.view.info.stage && cluster.state() == State::Waiting).await
             }
             _ => self.awaited_diffs().await,
         };

@@ -38,7 +38,7 @@ pub(crate) struct Source {
 
 /// Reports whether a plan with this header has to be kept, to become a revision.
 pub(super) fn is_wanted(header: &v1::PlanHeader) -> bool {
-    header.options.as_ref().is_some_and(|it| it.history_max > 0) && !header.dry_run
+    header.options.as_ref().is_some_and(|options| options.history_max > 0) && !header.dry_run
 }
 
 impl Source {
@@ -190,7 +190,7 @@ mod tests {
             let source = source(cluster, |_| ());
             let digest = source.digest().unwrap();
             let accepted = intake().take_revision(&stored("shop"), &digest, &source.content().unwrap()).unwrap();
-            assert_eq!(accepted.plan.steps.iter().map(|it| &it.id).collect::<Vec<_>>(), wanted);
+            assert_eq!(accepted.plan.steps.iter().map(|step| &step.id).collect::<Vec<_>>(), wanted);
             assert_eq!(Source { parts: accepted.parts.unwrap(), cluster: "prod".into() }.digest(), Some(digest));
         }
     }
@@ -198,8 +198,8 @@ mod tests {
     #[test]
     fn only_what_is_deployed_makes_another_revision() {
         let digest = source("east", |_| ()).digest();
-        assert_eq!(source("east", |it| it.require_ready = true).digest(), digest);
-        assert_ne!(source("east", |it| it.app_version = "2".into()).digest(), digest);
+        assert_eq!(source("east", |options| options.require_ready = true).digest(), digest);
+        assert_ne!(source("east", |options| options.app_version = "2".into()).digest(), digest);
         assert_ne!(source("west", |_| ()).digest(), digest);
     }
 

@@ -78,10 +78,10 @@ impl Request {
     pub(crate) fn take(&mut self, part: Option<Part>) -> Result<(), Error> {
         match part {
             None => return invalid("part", "the message is empty; send the strategy or a part of a plan"),
-            Some(Part::Header(it)) => self.of_plan(OfPlan::Header(it))?,
-            Some(Part::Step(it)) => self.of_plan(OfPlan::Step(it))?,
-            Some(Part::Trailer(it)) => self.of_plan(OfPlan::Trailer(it))?,
-            Some(Part::Encoded(it)) => self.of_plan(OfPlan::Encoded(it))?,
+            Some(Part::Header(header)) => self.of_plan(OfPlan::Header(header))?,
+            Some(Part::Step(step)) => self.of_plan(OfPlan::Step(step))?,
+            Some(Part::Trailer(trailer)) => self.of_plan(OfPlan::Trailer(trailer))?,
+            Some(Part::Encoded(encoded)) => self.of_plan(OfPlan::Encoded(encoded))?,
             Some(Part::Paused(is_paused)) => self.is_paused = is_paused,
             Some(Part::Start(_)) if self.start != v1::Start::default() => {
                 return invalid("start", "start was sent twice");
@@ -93,23 +93,23 @@ impl Request {
             Some(Part::Strategy(_)) if !self.strategy.stages.is_empty() => {
                 return invalid("strategy", "the strategy was sent twice");
             }
-            Some(Part::Strategy(it)) => {
-                self.share.take(it.encoded_len() + check(&it)? * OVERHEAD)?;
-                self.strategy = it;
+            Some(Part::Strategy(strategy)) => {
+                self.share.take(strategy.encoded_len() + check(&strategy)? * OVERHEAD)?;
+                self.strategy = strategy;
             }
-            Some(Part::Cluster(it)) => {
-                self.share.take(bounds::check_access(&it)? + OVERHEAD)?;
-                if it.source.is_none() || self.access.contains_key(&it.name) {
+            Some(Part::Cluster(access)) => {
+                self.share.take(bounds::check_access(&access)? + OVERHEAD)?;
+                if access.source.is_none() || self.access.contains_key(&access.name) {
                     return invalid(
                         "cluster",
-                        format!("send access to `{}` once, with a kubeconfig or a context", it.name),
+                        format!("send access to `{}` once, with a kubeconfig or a context", access.name),
                     );
                 }
-                self.access.insert(it.name.clone(), it);
+                self.access.insert(access.name.clone(), access);
             }
-            Some(Part::Unplanned(it)) => {
-                self.share.take(it.encoded_len() + OVERHEAD)?;
-                self.unplanned.insert(it.name, capped(&it.cause, MAX_CAUSE));
+            Some(Part::Unplanned(cluster)) => {
+                self.share.take(cluster.encoded_len() + OVERHEAD)?;
+                self.unplanned.insert(cluster.name, capped(&cluster.cause, MAX_CAUSE));
             }
         }
         Ok(())
@@ -123,11 +123,9 @@ impl Request {
         if !plan.deploys() {
             return invalid("header.operation", "a rollout deploys; use Execute to undeploy or test");
         }
-        if self
-            .variants
-            .first()
-            .is_some_and(|it| it.deployment.design != plan.design_key() || it.template.header.dry_run != plan.dry_run)
-        {
+        if self.variants.first().is_some_and(|variant| {
+            variant.deployment.design != plan.design_key() || variant.template.header.dry_run != plan.dry_run
+        }) {
             return invalid("header", "the plans of a rollout must be of one design, and either all dry runs or none");
         }
         // Clusters of one plan differ if components are placed on some of them.
@@ -176,8 +174,12 @@ impl Request {
                 }
             }
         }
-        if let Some(name) =
-            self.planned.keys().chain(self.unplanned.keys()).chain(self.access.keys()).find(|it| !named.contains(it))
+        if let Some(name) = self
+            .planned
+            .keys()
+            .chain(self.unplanned.keys())
+            .chain(self.access.keys())
+            .find(|name| !named.contains(name))
         {
             return invalid(
                 "strategy",
@@ -192,7 +194,7 @@ fn variant(Accepted { plan, parts, header, .. }: &Accepted, at: ClusterIx) -> Re
     let (cluster, is_there) =
         (plan.clusters[at].clone(), |step: &&crate::plan::Step| step.clusters().binary_search(&at).is_ok());
     if let Some(step) =
-        plan.steps.iter().filter(is_there).find(|it| !it.depends_on.iter().all(|ix| is_there(&&plan.steps[*ix])))
+        plan.steps.iter().filter(is_there).find(|step| !step.depends_on.iter().all(|ix| is_there(&&plan.steps[*ix])))
     {
         let what = format!(
             "{} depends on a component that is not on cluster `{cluster}`; a rollout deploys each cluster alone",
@@ -228,15 +230,16 @@ fn check(v1::Strategy { stages, on_failure, without_stage }: &v1::Strategy) -> R
             format!("a rollout needs 1 to {MAX_STAGES} stages; select a cluster that is in one"),
         );
     }
-    for (ix, it) in stages.iter().enumerate() {
-        let is_word = (1..=63).contains(&it.name.len()) && it.name.bytes().all(start::is_plain);
-        let is_soak = |soak| Duration::try_from(soak).is_ok_and(|it| it <= LONGEST_SOAK && it.try_into() == Ok(soak));
+    for (ix, stage) in stages.iter().enumerate() {
+        let is_word = (1..=63).contains(&stage.name.len()) && stage.name.bytes().all(start::is_plain);
+        let is_soak =
+            |soak| Duration::try_from(soak).is_ok_and(|length| length <= LONGEST_SOAK && length.try_into() == Ok(soak));
         for (field, holds, what) in [
             ("name", is_word, "must be 1 to 63 letters, digits and `-_./`"),
-            ("name", stages[..ix].iter().all(|other| other.name != it.name), "an earlier stage has this name"),
-            ("clusters", !it.clusters.is_empty(), "a stage needs a cluster"),
-            ("soak", it.soak.is_none_or(is_soak), "must be between 0 and 30 days"),
-            ("separate_approver", it.approval || !it.separate_approver, "needs `approval`"),
+            ("name", stages[..ix].iter().all(|other| other.name != stage.name), "an earlier stage has this name"),
+            ("clusters", !stage.clusters.is_empty(), "a stage needs a cluster"),
+            ("soak", stage.soak.is_none_or(is_soak), "must be between 0 and 30 days"),
+            ("separate_approver", stage.approval || !stage.separate_approver, "needs `approval`"),
         ] {
             if !holds {
                 return invalid(format!("strategy.stages[{ix}].{field}"), what);
@@ -244,7 +247,7 @@ fn check(v1::Strategy { stages, on_failure, without_stage }: &v1::Strategy) -> R
         }
     }
     let mut seen = HashSet::new();
-    for name in stages.iter().flat_map(|it| &it.clusters).chain(without_stage) {
+    for name in stages.iter().flat_map(|stage| &stage.clusters).chain(without_stage) {
         if !(1..=253).contains(&name.len()) || !seen.insert(name) || seen.len() > MAX_CLUSTERS {
             let what = format!(
                 "cluster `{}`: name at most {MAX_CLUSTERS} clusters, each once and with 1 to 253 bytes",

@@ -156,7 +156,9 @@ impl Intake {
 
     fn take_with_new_id(&mut self, head: Head, mut header: v1::PlanHeader, steps: &[Bytes]) -> Result<Accepted, Error> {
         let mut digest = PlanDigest::new(&header);
-        steps.iter().for_each(|step| digest.encoded_step(step));
+        for step in steps.iter() {
+            digest.encoded_step(step);
+        }
         header.plan_id = digest.plan_id();
         self.take(encoded(v1::PlanPartKind::Header, header.encode_to_vec()))?;
         self.rest_of_stored(head, &header, steps)
@@ -347,7 +349,9 @@ mod tests {
 
     fn run_again(parts: &Parts, before: Vec<Part>, stored: &v1::StoredPlan) -> Result<Accepted, Error> {
         let mut intake = intake().keeping();
-        before.into_iter().for_each(|part| assert!(intake.take(Some(part)).unwrap().is_none()));
+        for part in before {
+            assert!(intake.take(Some(part)).unwrap().is_none());
+        }
         intake.take_stored(stored, &parts.head, &parts.steps)
     }
 
@@ -362,7 +366,7 @@ mod tests {
             second.access.raw,
             [Source::Kubeconfig("canary".into()), Source::Context("prod".into()), Source::Name]
         );
-        let has_canary = |bytes: &Bytes| bytes.windows(6).any(|it| it == b"canary");
+        let has_canary = |bytes: &Bytes| bytes.windows(6).any(|window| window == b"canary");
         assert_eq!([&kept.head, &kept.steps, &kept.secrets].map(has_canary), [false, false, true]);
         assert_eq!(keep(parts().map(as_bytes)).steps, kept.steps);
         assert!(accept(intake(), parts()).parts.is_none());

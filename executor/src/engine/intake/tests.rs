@@ -341,7 +341,9 @@ fn start_comes_first_and_once() {
     let start = Part::Start(v1::Start { request_id: "8c6f1d1e".into(), ..Default::default() });
     let with_start_at = |places: &[usize]| {
         let mut parts = plan(vec![step("a", &[])]);
-        places.iter().for_each(|&at| parts.insert(at, start.clone()));
+        for &at in places.iter() {
+            parts.insert(at, start.clone());
+        }
         feed(parts)
     };
     assert_eq!(with_start_at(&[0]).unwrap().start.request_id, "8c6f1d1e");

@@ -95,7 +95,7 @@ impl Rollouts {
             Role::Command => return refuse("by a server; go on with --executor"),
         }
         let given = setup::flags(&self.engine);
-        let missing: Vec<_> = setup.flags.iter().filter(|it| !given.contains(it)).cloned().collect();
+        let missing: Vec<_> = setup.flags.iter().filter(|flag| !given.contains(flag)).cloned().collect();
         if !missing.is_empty() {
             return refuse(&format!("with {}; pass that here too", missing.join(" and ")));
         }

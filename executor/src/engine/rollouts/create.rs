@@ -97,7 +97,7 @@ impl Rollouts {
     /// Returns the clusters of all stages, if the caller may deploy to them and this executor has access to them.
     async fn targets(&self, caller: Option<&Identity>, request: &Request) -> Result<Vec<Target>, Error> {
         let (mut targets, mut sources, mut unusable) = (Vec::new(), Vec::new(), Vec::new());
-        for name in request.strategy.stages.iter().flat_map(|it| &it.clusters) {
+        for name in request.strategy.stages.iter().flat_map(|stage| &stage.clusters) {
             let (access, variant) = (request.access.get(name), request.planned.get(name).copied().unwrap_or_default());
             let source = setup::source(access);
             let context = permissions::context(name, &source).unwrap_or(UNNAMED).to_owned();
@@ -111,7 +111,7 @@ impl Rollouts {
             sources.push(source);
         }
         let dry_run = request.variants[0].template.header.dry_run;
-        let needed: BTreeSet<_> = targets.iter().map(|it| it.needs(dry_run)).collect();
+        let needed: BTreeSet<_> = targets.iter().map(|target| target.needs(dry_run)).collect();
         self.engine.callers.require(caller, &Vec::from_iter(needed)).await?;
         for (target, source) in targets.iter_mut().zip(&sources) {
             if request.planned.contains_key(&target.name) {

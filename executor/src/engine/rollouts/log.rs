@@ -285,7 +285,7 @@ impl Rollout {
         Ok(v1::GetRolloutResponse {
             rollout: Some(log.machine.head.info.clone()),
             stages: log.machine.stages.clone(),
-            clusters: log.machine.clusters.iter().map(|it| it.shown.clone()).collect(),
+            clusters: log.machine.clusters.iter().map(|cluster| cluster.shown.clone()).collect(),
             clusters_left_out: 0,
             last_sequence: log.events.len() as u64,
             unattended: has_no_claim && quiet_for > Some(CLAIMED_WITHIN),

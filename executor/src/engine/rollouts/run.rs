@@ -52,7 +52,7 @@ pub(super) async fn carry_out(work: &Work<'_>) -> Result<(String, Outcome), Erro
     let mut outcome = Outcome::of(work.purpose, &events);
     if let Outcome::Checked(preview) = &mut outcome {
         let record = inherited::record_in(&history.counted(history.store.checkpoints(run_id).await)?);
-        preview.recorded_run = record.map(|it| it.run).unwrap_or_default();
+        preview.recorded_run = record.map(|record| record.run).unwrap_or_default();
     }
     Ok((run_id.to_owned(), outcome))
 }
@@ -116,7 +116,7 @@ async fn read(mut feed: Feed) -> Result<Vec<Event>, Error> {
     let mut all = Vec::new();
     loop {
         match feed.next().await {
-            Ok(events) => all.extend(events.iter().filter_map(|it| it.message().ok()?.event)),
+            Ok(events) => all.extend(events.iter().filter_map(|event| event.message().ok()?.event)),
             Err(End::Complete | End::Broken) => return Ok(all),
             Err(End::Elsewhere) => return Err(Error::ShuttingDown),
             Err(End::Store(error)) => return Err(error.into()),

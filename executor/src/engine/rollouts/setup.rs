@@ -136,7 +136,7 @@ pub(super) fn flags(engine: &Engine) -> Vec<String> {
 }
 
 pub(super) fn source(access: Option<&v1::ClusterAccess>) -> Source {
-    match access.and_then(|it| it.source.clone()) {
+    match access.and_then(|access| access.source.clone()) {
         Some(cluster_access::Source::Kubeconfig(text)) => Source::Kubeconfig(text),
         Some(cluster_access::Source::Context(context)) => Source::Context(context),
         None => Source::Name,

@@ -167,9 +167,10 @@ impl<'a> Work<'a> {
     pub(super) async fn plan(&self) -> Result<Accepted, Error> {
         let part = setup::plan_part(self.target.variant);
         let Template { header, steps } = self.template.get_or_try_init(|| self.rollout.part(&part)).await?;
-        let access = match self.target.has_access {
-            true => Some(self.rollout.part(&setup::access_part(self.task.cluster as usize)).await?),
-            false => None,
+        let access = if self.target.has_access {
+            Some(self.rollout.part(&setup::access_part(self.task.cluster as usize)).await?)
+        } else {
+            None
         };
         // Without steps, a test runs the hooks that the deployment has recorded.
         let steps = if self.purpose == Purpose::Test { Bytes::new() } else { steps.clone() };
