@@ -98,7 +98,8 @@ impl Chart {
         kubeconfig: Option<PathBuf>,
     ) -> Result<Self, Error> {
         let folder = private_folder()?;
-        let (copy, place) = (flags.clone(), folder.path().to_owned());
+        let copy = flags.clone();
+        let place = folder.path().to_owned();
         let values = tokio::task::spawn_blocking(move || Values::write(&copy, &place));
         let mut chart = Self {
             helm: helm.unwrap_or(Path::new("helm")).to_owned(),
@@ -121,7 +122,8 @@ impl Chart {
             let forms = "name a folder, an archive, a URL, oci://REGISTRY/NAME or REPOSITORY/NAME";
             return Err(Error::Usage(format!("the chart {} does not exist; {forms}", chart.shown)));
         }
-        let (mut pull, into) = (chart.helm(), chart.folder.path().join("chart"));
+        let mut pull = chart.helm();
+        let into = chart.folder.path().join("chart");
         fs::create_dir(&into).map_err(Error::System)?;
         pull.args(["pull", "--destination"]).arg(&into).args(flags.plain_http.then_some("--plain-http"));
         pull.args(flags.version.iter().map(|version| format!("--version={version}")));
@@ -159,8 +161,8 @@ impl Chart {
         // together with a cluster, and without one it cannot look anything up, so only objects of those APIs are taken from there.
         let apis = if release.is_upgrade { Vec::new() } else { output::defined_apis(&files) };
         if !apis.is_empty() {
-            let (flag, alone) =
-                (format!("--api-versions={}", apis.join(",")), Release { context: None, ..release.clone() });
+            let flag = format!("--api-versions={}", apis.join(","));
+            let alone = Release { context: None, ..release.clone() };
             match self.template(&alone, &[&flag]).await {
                 Ok(other) => output::add_users_of(&apis, &mut files, other),
                 Err(_) => screen.note(&render::caution(

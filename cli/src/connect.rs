@@ -109,7 +109,8 @@ impl Executor {
     /// Returns an executor in this process, only for its connections to clusters.
     pub(crate) async fn connecting(kubeconfig: Option<&Path>) -> Result<Self, Error> {
         let mut settings = Settings::default();
-        (settings.kubeconfig, settings.interactive) = (find_kubeconfig(kubeconfig)?, io::stdin().is_terminal());
+        settings.kubeconfig = find_kubeconfig(kubeconfig)?;
+        settings.interactive = io::stdin().is_terminal();
         Self::embed(settings).await
     }
 
@@ -308,7 +309,8 @@ async fn dial(address: &str, credentials: &args::Credentials) -> Result<Transpor
     let channel = connected.map_err(|error| Error::Unreachable { url: url.to_string(), cause: chain(&error) })?;
     Ok(transport(tower::service_fn(move |mut request: http::Request<Body>| {
         telemetry::inject_current(request.headers_mut());
-        let (channel, token) = (channel.clone(), token_file.as_ref().map(TokenFile::header).transpose());
+        let channel = channel.clone();
+        let token = token_file.as_ref().map(TokenFile::header).transpose();
         async move {
             if let Some(token) = token.map_err(|error| tonic::Status::unauthenticated(error.to_string()))? {
                 request.headers_mut().insert(http::header::AUTHORIZATION, token);

@@ -19,7 +19,9 @@ pub(crate) const MAX_BYTES: usize = 256 * 1024 * 1024;
 
 /// Returns the files in the order of the arguments, those of a folder by name, and each file once.
 pub(crate) fn read(paths: &[PathBuf]) -> Result<Vec<File>, Error> {
-    let (mut files, mut seen, mut room) = (Vec::new(), HashSet::new(), MAX_BYTES);
+    let mut files = Vec::new();
+    let mut seen = HashSet::new();
+    let mut room = MAX_BYTES;
     for path in paths.iter().map(|path| expand(path)).collect::<Result<Vec<_>, _>>()?.concat() {
         // A pipe of the shell has no canonical path.
         if !seen.insert(fs::canonicalize(&path).unwrap_or_else(|_| path.clone())) {

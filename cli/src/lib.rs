@@ -41,7 +41,8 @@ use crate::{
 pub fn main() -> ExitCode {
     let matches = Args::command().get_matches();
     let Args { command } = Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    let (screen, is_json) = (Screen::new(), command.is_json());
+    let screen = Screen::new();
+    let is_json = command.is_json();
     let ended = tokio::runtime::Runtime::new().map_err(Error::System).and_then(|runtime| {
         let ended = runtime.block_on(async {
             let stop = CancellationToken::new();

@@ -84,7 +84,8 @@ fn label(step: &PlanStep, escape: fn(&str) -> String, line_break: &str) -> Strin
 fn mermaid_text(text: &str) -> String {
     let mut escaped = String::new();
     for (at, c) in text.char_indices() {
-        let (before, after) = (&text[..at], &text[at + c.len_utf8()..]);
+        let before = &text[..at];
+        let after = &text[at + c.len_utf8()..];
         let is_within = before.ends_with(char::is_alphanumeric) && after.starts_with(char::is_alphanumeric);
         if c.is_alphanumeric() || (is_within && matches!(c, '-' | '.' | '/') && !before.ends_with("www")) {
             escaped.push(c);
@@ -112,7 +113,9 @@ mod tests {
     use super::*;
 
     fn step(id: &str, kind: &str, namespace: &str, name: &str) -> PlanStep {
-        let (kind, namespace, name) = (kind.into(), namespace.into(), name.into());
+        let kind = kind.into();
+        let namespace = namespace.into();
+        let name = name.into();
         PlanStep {
             id: id.into(),
             object: Some(ObjectIdentity { api_version: "v1".into(), kind, namespace, name }),
@@ -159,14 +162,15 @@ mod tests {
     }
 
     proptest! {
-        #[test]
-        fn no_name_leaves_its_label(name in r#"([ -~]|\PC|[\x00-\x1f"\\]){1,30}"#) {
-            let steps = [step("a", "", "", &name)];
-            let (mermaid, dot) = (mermaid(&steps), dot(&steps));
-            prop_assert_eq!((mermaid.lines().count(), dot.lines().count()), (3, 6));
-            prop_assert_eq!(mermaid.matches('"').count(), 2);
-            prop_assert!(!mermaid.contains(['<', '`', '&', '$', '*']));
-            prop_assert_eq!(dot.replace("\\\\", "").replace("\\\"", "").matches('"').count(), 4);
+            #[test]
+            fn no_name_leaves_its_label(name in r#"([ -~]|\PC|[\x00-\x1f"\\]){1,30}"#) {
+                let steps = [step("a", "", "", &name)];
+                let mermaid = mermaid(&steps);
+    let dot = dot(&steps);
+                prop_assert_eq!((mermaid.lines().count(), dot.lines().count()), (3, 6));
+                prop_assert_eq!(mermaid.matches('"').count(), 2);
+                prop_assert!(!mermaid.contains(['<', '`', '&', '$', '*']));
+                prop_assert_eq!(dot.replace("\\\\", "").replace("\\\"", "").matches('"').count(), 4);
+            }
         }
-    }
 }

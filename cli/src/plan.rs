@@ -53,7 +53,9 @@ pub(crate) async fn plan(planner: &Planner, request: PlanRequest) -> Result<Plan
         Planner::Embedded(planner) => planner.plan(request).await,
     };
     let mut responses = responses.map_err(Refusal::Status)?;
-    let (mut plan, mut parts, mut problems) = (Plan::default(), Vec::new(), Vec::new());
+    let mut plan = Plan::default();
+    let mut parts = Vec::new();
+    let mut problems = Vec::new();
     let damaged = |error| Refusal::Status(Status::data_loss(format!("the planner's response is damaged: {error}")));
     loop {
         match responses.try_next().await {

@@ -28,7 +28,9 @@ pub(crate) async fn list(executor: &Executor, filter: DeploymentFilter) -> Resul
 /// Points a request without files at the deployment that its name means. The name may be the id of a design, or the name of a design
 /// whose id does not follow from its name. If the clusters cannot be read, the request stays as it is, and its run reports why.
 pub(crate) async fn resolve(executor: &Executor, request: &mut PlanRequest) -> Result<(), Error> {
-    let (clusters, name, instance) = (request.clusters.clone(), request.name.clone(), Some(request.instance.clone()));
+    let clusters = request.clusters.clone();
+    let name = request.name.clone();
+    let instance = Some(request.instance.clone());
     let namespace = default_namespace(request).to_owned();
     let listed = list(executor, DeploymentFilter { clusters, name, instance, namespace, ..Default::default() }).await;
     let mut found: Vec<_> = listed.unwrap_or_default().into_iter().filter_map(|response| response.deployment).collect();
@@ -39,7 +41,8 @@ pub(crate) async fn resolve(executor: &Executor, request: &mut PlanRequest) -> R
         _ if found.iter().any(|deployment| deployment.design_id == id_of(&request.name, &request.instance)) => {}
         [] => {}
         [one] if one.design_id == id_of(&one.name, &one.instance) => {
-            (request.name, request.instance) = (one.name.clone(), one.instance.clone());
+            request.name = one.name.clone();
+            request.instance = one.instance.clone();
         }
         [one] => {
             let design = json!({"id": one.design_id, "name": one.name, "schemaVersion": "designs.meshery.io/v1beta1", "components": []});

@@ -40,7 +40,8 @@ impl TokenFile {
 
     fn read(&self) -> io::Result<(Vec<u8>, bool)> {
         let file = File::open(&self.path)?;
-        let (mut content, is_regular) = (Vec::new(), file.metadata()?.is_file());
+        let mut content = Vec::new();
+        let is_regular = file.metadata()?.is_file();
         file.take(MAX_BYTES + 1).read_to_end(&mut content)?;
         Ok((content, is_regular))
     }

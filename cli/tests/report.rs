@@ -70,7 +70,8 @@ impl Run {
     /// Adds a step with the id `Kind name`. All but the first are in the namespace `shop`, and run after the first.
     fn step(&mut self, id: &str, depends_on: &[&str]) -> StepResult {
         let (kind, name) = id.split_once(' ').expect("a kind and a name");
-        let (kind, name) = (kind.to_owned(), name.to_owned());
+        let kind = kind.to_owned();
+        let name = name.to_owned();
         let component = Some(Component { name: name.clone(), kind: kind.clone(), ..Default::default() });
         let namespace = if self.steps.is_empty() { "" } else { "shop" }.into();
         self.steps.push(PlanStep {
@@ -112,7 +113,9 @@ impl Run {
 
     fn end(&mut self, at: i64, verdict: Verdict, critical_path: &[&str]) {
         self.event(at, Event::Summary(RunSummary::default()));
-        let (verdict, critical_path, elapsed) = (verdict.into(), strings(critical_path), millis(at));
+        let verdict = verdict.into();
+        let critical_path = strings(critical_path);
+        let elapsed = millis(at);
         self.event(
             at,
             Event::Summary(RunSummary { complete: true, verdict, critical_path, elapsed, ..Default::default() }),
@@ -129,7 +132,8 @@ fn shop(dry_run: bool) -> Run {
     let mut run = Run::new("shop", &["east", "west"], |it| it.dry_run = dry_run);
     let changed =
         |path, before, after| if dry_run { configured(path, before, after) } else { done(Change::Configured) };
-    let (same, created) = ([done(Change::Unchanged)], [done(Change::Created)]);
+    let same = [done(Change::Unchanged)];
+    let created = [done(Change::Created)];
     let image = || changed("spec.template.spec.containers[0].image", json!("shop:1.4"), json!("shop:1.5"));
     let settings =
         changed("data.settings", json!("port: 80\ncache: 60\nlog: info\n"), json!("port: 80\ncache: 300\nlog: info\n"));
@@ -230,7 +234,8 @@ fn a_step_that_was_rolled_back_counts_once() {
     let mut run = Run::new("shop", &["east"], |_| {});
     let first = run.ran("ConfigMap a", &[], (0, 10), &[done(Change::Configured)]);
     run.ran("ConfigMap b", &[], (10, 20), &[failed("INVALID", "refused")]);
-    let (outcome, rolled_back) = (Outcome::RolledBack.into(), first.targets.clone());
+    let outcome = Outcome::RolledBack.into();
+    let rolled_back = first.targets.clone();
     run.event(30, Event::StepResult(StepResult { outcome, rolled_back, ..first }));
     run.end(30, Verdict::Failed, &[]);
     let page = run.page();
@@ -310,7 +315,9 @@ fn in_browser(name: &str, page: &str, script: &str) -> Option<Value> {
 /// Returns a page that has `text` wherever a design or a cluster can put some.
 fn page_with(text: &str) -> String {
     let mut run = Run::new(text, &[text], |it| {
-        (it.run_id, it.trace_id, it.warnings) = (text.into(), text.into(), strings(&[text]));
+        it.run_id = text.into();
+        it.trace_id = text.into();
+        it.warnings = strings(&[text]);
         it.labels.insert(text.into(), text.into());
     });
     let [first, second, third] = [1, 2, 3].map(|ix| format!("{text} {text}{ix}"));
@@ -393,7 +400,8 @@ fn a_thousand_components_on_five_clusters_fit_and_can_be_found() {
         run.ran(&format!("ConfigMap map-{ix:03}"), &[], (50 + ix * 4, 150 + ix * 4 + ix % 70), &[result]);
     }
     for ix in 0..99 {
-        let (id, map) = (format!("Deployment app-{ix}"), format!("ConfigMap map-{:03}", ix % 9));
+        let id = format!("Deployment app-{ix}");
+        let map = format!("ConfigMap map-{:03}", ix % 9);
         run.ran(&id, &[&map], (3800 + ix * 5, 4400 + ix * 20), &[done(Change::Created)]);
     }
     run.end(6400, Verdict::Partial, &["Namespace shop", "ConfigMap map-008", "Deployment app-98"]);

@@ -114,7 +114,8 @@ impl OfDesign {
 
     /// Adds the values that a Secret has in a cluster. Other objects may still repeat them.
     pub(crate) fn add_former(&self, secret: &Value) {
-        let (values, mut former) = (Self::values_of(secret), self.former());
+        let values = Self::values_of(secret);
+        let mut former = self.former();
         for value in values {
             if former.values.insert(value) {
                 former.all = None;
@@ -266,7 +267,8 @@ impl Secrets {
     }
 
     fn replace(&self, text: &str, by: impl Fn(&str) -> String) -> String {
-        let (mut out, mut at) = (String::with_capacity(text.len()), 0);
+        let mut out = String::with_capacity(text.len());
+        let mut at = 0;
         for range in merged(text, self.places(text)) {
             out.push_str(&text[at..range.start]);
             at = range.end;

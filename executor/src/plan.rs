@@ -227,7 +227,8 @@ impl Direct {
     /// Returns the manifest if it can have [`Relations`]. Most Secrets, roles and custom resources have none and can be large, so
     /// they are searched before they are parsed.
     fn with_relations(&self) -> Option<Value> {
-        let (group, kind) = (self.head.group(), self.head.kind.as_str());
+        let group = self.head.group();
+        let kind = self.head.kind.as_str();
         let signs: &[&str] = match references::Kind::of(group, kind) {
             Some(references::Kind::Secret) => &[references::TOKEN_ACCOUNT],
             Some(references::Kind::ClusterRole) => &["aggregationRule"],
@@ -426,7 +427,8 @@ impl Plan {
                     let by = *by_name.get(&Name::new(it.kind, namespace, it.name))?;
                     Some(Reference { by, is_optional: it.is_optional })
                 });
-                (direct.refers_to, direct.has_pods) = (found.collect(), uses.has_pods);
+                direct.refers_to = found.collect();
+                direct.has_pods = uses.has_pods;
             }
             let head = &direct.head;
             let kind_by = kinds.get(&(head.group().to_owned(), head.kind.clone()));

@@ -174,7 +174,8 @@ impl Budget {
         if let Some(spent) = self.spent() {
             return Err(spent);
         }
-        let (drawn, limit) = (self.drawn.load(Relaxed), self.limit());
+        let drawn = self.drawn.load(Relaxed);
+        let limit = self.limit();
         let why = if self.stop.load(Relaxed) {
             Spent::Stopped
         } else if used > limit {

@@ -99,7 +99,8 @@ impl Fleet {
         self.check(strangers.map(|it| {
             problem("clusters", At::FLEET, format!("cluster {} is not in the fleet; add it to `clusters`", quoted(it)))
         }))?;
-        let (mut groups, mut positions) = (Vec::<Vec<String>>::new(), HashMap::new());
+        let mut groups = Vec::<Vec<String>>::new();
+        let mut positions = HashMap::new();
         for cluster in clusters {
             let position = *positions.entry(self.overrides_of(cluster)).or_insert(groups.len());
             groups.resize_with(positions.len(), Vec::new);
@@ -127,7 +128,8 @@ impl Fleet {
 
     /// Returns the stages that have some of these clusters; `None` if the fleet has no stages.
     pub fn strategy(&self, clusters: &[String]) -> Option<v1::Strategy> {
-        let (mut members, mut without_stage) = (vec![Vec::new(); self.stages.len()], Vec::new());
+        let mut members = vec![Vec::new(); self.stages.len()];
+        let mut without_stage = Vec::new();
         for cluster in clusters {
             let stage = self.position(cluster).and_then(|ix| self.entries[ix].stage);
             stage.map_or(&mut without_stage, |ix| &mut members[ix]).push(cluster.clone());

@@ -58,7 +58,8 @@ impl Graph {
         }
         // Sorts each list and moves it down over the duplicates removed so far.
         let mut starts = Vec::with_capacity(size + 1);
-        let (mut start, mut kept) = (0, 0);
+        let mut start = 0;
+        let mut kept = 0;
         for end in ends {
             starts.push(kept);
             before[start..end].sort_unstable();

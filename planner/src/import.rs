@@ -13,7 +13,8 @@ pub struct Import(Vec<Document>);
 impl Import {
     /// Adds Meshery's models in a file, archive or folder. Returns the number of their entries, and the number of other files.
     pub fn add_models(&mut self, path: &Path) -> Result<(usize, usize), file::Error> {
-        let (file::Read { registry, skipped }, before) = (file::read(path)?, self.0.len());
+        let file::Read { registry, skipped } = file::read(path)?;
+        let before = self.0.len();
         self.0.extend(export::of_meshery(&registry));
         Ok((self.0.len() - before, skipped.len()))
     }

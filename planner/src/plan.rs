@@ -398,7 +398,8 @@ fn planned(
             node.and_then(|node| design::read(node, text.as_ref(), &wishes.limits, budget, &mut problems))
         }
         Content::Manifests(documents) => {
-            let (default_namespace, problems) = (wishes.default_namespace.as_str(), &mut problems);
+            let default_namespace = wishes.default_namespace.as_str();
+            let problems = &mut problems;
             let reader = manifests::Reader { source: text, origins, default_namespace, problems, budget };
             input::of_manifests(documents, reader, &wishes, &mut warnings)?
         }

@@ -129,7 +129,8 @@ async fn answer(registrar: Arc<Mutex<Registrar>>, request: Request, peer: IpAddr
 }
 
 async fn body(request: Request) -> Result<Vec<u8>, Declined> {
-    let ((head, mut body), mut bytes) = (request.into_parts(), Vec::new());
+    let (head, mut body) = request.into_parts();
+    let mut bytes = Vec::new();
     // It is read to its end in any case, or the client would see a reset in place of the refusal.
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|_| Declined(StatusCode::BAD_REQUEST, "the body is incomplete".into()))?;
@@ -184,7 +185,8 @@ impl Registrar {
     fn register(&mut self, body: &[u8], peer: IpAddr) -> Result<(), Declined> {
         let sent = request::read(body, peer, &self.allowed)?;
         folder::store(&self.folder, &sent)?;
-        let (model, address) = (&sent.model, &sent.registrant.address);
+        let model = &sent.model;
+        let address = &sent.registrant.address;
         if self.registry.now().overrides(model) {
             let why = format!(
                 "the planner's own configuration decides who deploys model {}, so {address} does not get it",
@@ -227,7 +229,8 @@ mod tests {
 
     #[test]
     fn requests_beyond_the_rate_are_told_when_to_come_back() {
-        let (start, registry) = (Instant::now(), Shared::new(Registry::builtin()));
+        let start = Instant::now();
+        let registry = Shared::new(Registry::builtin());
         let mut registrar = Registrar { allowed: Vec::new(), folder: PathBuf::new(), registry, period: start.into() };
         assert!((0..MAX_REQUESTS).all(|_| registrar.period.count(start).is_none()));
         let response = registrar.answer(Ok(Vec::new()), [127, 0, 0, 1].into());

@@ -114,7 +114,8 @@ impl Planner {
         let Bounds { limits, time, .. } = self.bounds;
         let permit = self.lanes.acquire(bytes).await.ok_or_else(refuse::too_busy)?;
         let stop_on_drop = StopOnDrop(Arc::clone(&budget));
-        let (span, spent) = (Span::current(), Arc::clone(&budget));
+        let span = Span::current();
+        let spent = Arc::clone(&budget);
         let planning = tokio::task::spawn_blocking(move || {
             let _within = span.enter();
             tracing::debug!(bytes, "planning started");
@@ -205,9 +206,11 @@ fn plans(
     let fleet = convert::fleet(source, budget);
     // For the copy of the request that each plan takes.
     spend(weigh::weigh(&request.encode_to_vec()) + request.encoded_len())?;
-    let (fleet, mut all) = (Arc::new(fleet.map_err(invalid)?), Vec::new());
+    let fleet = Arc::new(fleet.map_err(invalid)?);
+    let mut all = Vec::new();
     for clusters in fleet.groups(&request.clusters, values_applied).map_err(invalid)? {
-        let (before, variant) = (budget.mark(), Variant { fleet: fleet.clone(), cluster: clusters[0].clone() });
+        let before = budget.mark();
+        let variant = Variant { fleet: fleet.clone(), cluster: clusters[0].clone() };
         let parts =
             plan(convert::on_clusters(&request, clusters), Some(variant), own, limits, traceparent.clone(), budget)?;
         budget.rewind(before);

@@ -153,7 +153,8 @@ async fn try_requests_from(first: usize) {
         let bytes = request();
         let program = Program::start(&[]).await;
         program.send(trivial().encode_to_vec()).await.unwrap();
-        let (before, size) = (program.peak(), bytes.len() as u64);
+        let before = program.peak();
+        let size = bytes.len() as u64;
         let start = processor_time(program.child.id());
         let sent = program.send(bytes);
         let meanwhile = async {

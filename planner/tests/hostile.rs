@@ -130,8 +130,8 @@ fn hostile_documents_are_refused_cheaply() {
         forget_peak();
         let start = processor_time(std::process::id());
         let answer = try_plan(&text);
-        let (took, used) =
-            (processor_time(std::process::id()) - start, peak().saturating_sub(base + text.len() as u64));
+        let took = processor_time(std::process::id()) - start;
+        let used = peak().saturating_sub(base + text.len() as u64);
         eprintln!("{name}: {took:?}, {} KiB for {} KiB", used >> 10, text.len() >> 10);
         match answer {
             Ok(_) => assert!(message.is_empty(), "{name}: planned"),

@@ -27,7 +27,8 @@ fn sent() -> Vec<MessageDescriptor> {
     let services = pool().services().filter(|service| service.package_name() == "switchyard.v1");
     let mut open: Vec<_> =
         services.flat_map(|service| service.methods().map(|method| method.input()).collect::<Vec<_>>()).collect();
-    let (mut known, mut found) = (BTreeSet::new(), Vec::new());
+    let mut known = BTreeSet::new();
+    let mut found = Vec::new();
     while let Some(message) = open.pop() {
         if message.package_name() != "switchyard.v1"
             || message.is_map_entry()

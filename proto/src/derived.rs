@@ -28,7 +28,8 @@ pub fn instance_id(design: &str, instance: &str) -> String {
 #[doc(hidden)]
 pub fn manifest_id(group: &str, kind: &str, namespace: &str, name: &str) -> String {
     const LONGEST: usize = 253;
-    let (dot, slash) = (if group.is_empty() { "" } else { "." }, if namespace.is_empty() { "" } else { "/" });
+    let dot = if group.is_empty() { "" } else { "." };
+    let slash = if namespace.is_empty() { "" } else { "/" };
     let text = format!("{kind}{dot}{group}/{namespace}{slash}{name}");
     let is_ambiguous = kind.contains('.') || [group, kind, namespace, name].iter().any(|part| part.contains('/'));
     if text.len() <= LONGEST && !is_ambiguous {

@@ -132,7 +132,8 @@ impl Role {
             true => [HELM, "helm.sh/hook-delete-policy", "helm.sh/hook-weight"],
             false => [ARGO_CD, "argocd.argoproj.io/hook-delete-policy", SYNC_WAVE],
         };
-        let (names, mut events) = (words(key), Vec::new());
+        let names = words(key);
+        let mut events = Vec::new();
         for name in &names {
             match (is_of_helm, name.as_str()) {
                 // Helm 2 created such a CRD before everything else, as a deployment does anyway.

@@ -29,7 +29,8 @@ pub async fn serve<F>(
 where
     F: Future<Output = Response> + Send + 'static,
 {
-    let (mut acceptor, mut connections) = (Acceptor::new(listener), JoinSet::new());
+    let mut acceptor = Acceptor::new(listener);
+    let mut connections = JoinSet::new();
     loop {
         while connections.len() >= CONNECTIONS {
             connections.join_next().await;

@@ -152,7 +152,8 @@ impl Server {
     /// Requires an identity for every call but health checks, if there is an `auth`. `methods` are the paths of the
     /// methods that have a rule for who may call them; all other methods of the added services are denied.
     pub fn auth(mut self, auth: Option<Auth>, methods: &'static [&'static str]) -> Self {
-        (self.auth, self.ruled) = (auth, methods);
+        self.auth = auth;
+        self.ruled = methods;
         self
     }
 

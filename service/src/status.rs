@@ -136,7 +136,8 @@ impl Refusal {
     /// Creates the status, cut to size: long texts end in an ellipsis, and the last violation gives the number of those
     /// omitted.
     pub fn into_status(self) -> Status {
-        let (name, code) = (self.name(), self.code());
+        let name = self.name();
+        let code = self.code();
         let Self { reason: _, extended: _, text, metadata, violations, preconditions, quotas, retry_after } = self;
         let text = capped(&text, TEXT_BYTES);
         let mut room = fit::Room::beside_text(&text);

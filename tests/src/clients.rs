@@ -92,7 +92,8 @@ impl Language {
     fn make(self) -> anyhow::Result<PathBuf> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("the crate is a folder of the repository")?;
         let source = root.join("tests/clients").join(self.name());
-        let (files, protos) = (files(&source)?, files(&root.join("proto/switchyard/v1"))?);
+        let protos = files(&root.join("proto/switchyard/v1"))?;
+        let files = files(&source)?;
         let mut settings = format!("{} {}", env::consts::OS, env::consts::ARCH);
         if self == Self::Python {
             // A virtual environment works only with the interpreter that created it.

@@ -123,7 +123,8 @@ impl Fleet {
         self.set_in_service(number, false);
         let process = self.member(number).process();
         process.signal(Signal::STOP);
-        let (stat, deadline) = (format!("/proc/{}/stat", process.id()), Instant::now() + START);
+        let stat = format!("/proc/{}/stat", process.id());
+        let deadline = Instant::now() + START;
         while !fs::read_to_string(&stat)?.contains(") T ") {
             ensure!(Instant::now() < deadline, "executor {number} did not stop within {START:?}");
             tokio::time::sleep(Duration::from_millis(5)).await;

@@ -36,7 +36,8 @@ async fn watch(pods: &Api<Pod>, crashes: &mut JoinSet<kube::Result<()>>) -> kube
     let mut events = pin!(pods.watch(&WatchParams::default().fields("status.phase=Pending"), "0").await?);
     while let Some(event) = events.try_next().await? {
         let WatchEvent::Added(pod) = event else { continue };
-        let (spec, pods) = (pod.spec.clone().unwrap_or_default(), pods.clone());
+        let spec = pod.spec.clone().unwrap_or_default();
+        let pods = pods.clone();
         let has_tag =
             |tag: &str| spec.containers.first().and_then(|it| it.image.as_ref()).is_some_and(|it| it.ends_with(tag));
         match (spec.restart_policy.as_deref(), has_tag(":fails")) {

@@ -48,7 +48,8 @@ pub async fn listed(
     model: &str,
     wanted: impl Fn(&[ListModelsResponse]) -> bool,
 ) -> anyhow::Result<Vec<ListModelsResponse>> {
-    let (mut client, start) = (RegistryServiceClient::connect(planner.url()).await?, std::time::Instant::now());
+    let mut client = RegistryServiceClient::connect(planner.url()).await?;
+    let start = std::time::Instant::now();
     loop {
         let entries: Vec<_> =
             client.list_models(ListModelsRequest { model: model.into() }).await?.into_inner().try_collect().await?;

@@ -30,10 +30,14 @@ impl Relay {
     pub async fn balancing(targets: Vec<SocketAddr>) -> anyhow::Result<Self> {
         let (targets, current) = watch::channel(targets);
         let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
-        let (address, cuts, end) = (listener.local_addr()?, watch::Sender::new(0), CancellationToken::new());
+        let address = listener.local_addr()?;
+        let cuts = watch::Sender::new(0);
+        let end = CancellationToken::new();
         let silences = watch::Sender::new(());
         let accepting = {
-            let (cuts, silences, end) = (cuts.clone(), silences.clone(), end.clone());
+            let cuts = cuts.clone();
+            let silences = silences.clone();
+            let end = end.clone();
             async move {
                 let mut turn = 0;
                 // Accepting on loopback does not fail.

@@ -46,8 +46,10 @@ impl Record {
             format!("/api/v1/namespaces/{namespace}/{}", if in_config_maps { "configmaps" } else { "secrets" });
         let list = send(&client, Method::GET, format!("{collection}?labelSelector=owner%3Dhelm,name%3D{name}")).await?;
         let revision = |item: &Value| {
-            let (metadata, labels) = (&item["metadata"], &item["metadata"]["labels"]);
-            let (number, status) = (labels["version"].as_str()?.parse().ok()?, labels["status"].as_str()?.to_owned());
+            let metadata = &item["metadata"];
+            let labels = &item["metadata"]["labels"];
+            let number = labels["version"].as_str()?.parse().ok()?;
+            let status = labels["status"].as_str()?.to_owned();
             Some(Revision { number, status, object: metadata["name"].as_str()?.to_owned() })
         };
         let mut revisions: Vec<_> = items(&list)?.iter().filter_map(revision).collect();

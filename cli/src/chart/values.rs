@@ -31,7 +31,8 @@ enum Assignment {
 impl Values {
     /// Copies the values into `folder`. A chart is rendered more than once, and a pipe can be read only once.
     pub(super) fn write(flags: &args::Chart, folder: &Path) -> Result<Self, Error> {
-        let (mut values, mut numbers) = (Self::default(), 0..);
+        let mut values = Self::default();
+        let mut numbers = 0..;
         let mut store = |content: &[u8]| {
             let path = folder.join(format!("{}.values", numbers.next().unwrap_or(0)));
             fs::write(&path, content).map(|()| path.display().to_string()).map_err(Error::System)
@@ -93,7 +94,8 @@ fn is_typed(text: &str) -> bool {
 
 /// Splits `a=1,b={x,y}`. Returns `None` if a key has no value, or a list no end.
 fn assignments(line: &str) -> Option<Vec<Assignment>> {
-    let (mut found, mut rest) = (Vec::new(), line);
+    let mut found = Vec::new();
+    let mut rest = line;
     while !rest.is_empty() {
         let (_, Some('='), after) = until(rest, &['=', ',']) else { return None };
         let key = rest[..rest.len() - after.len() - 1].to_owned();
@@ -120,7 +122,8 @@ fn assignments(line: &str) -> Option<Vec<Assignment>> {
 
 /// Returns the text before the first of `ends` that no backslash escapes, that character, and what follows it.
 fn until<'a>(text: &'a str, ends: &[char]) -> (String, Option<char>, &'a str) {
-    let (mut before, mut chars) = (String::new(), text.chars());
+    let mut before = String::new();
+    let mut chars = text.chars();
     while let Some(c) = chars.next() {
         match c {
             '\\' => before.extend(chars.next()),

@@ -42,7 +42,8 @@ mod tests {
     #[test]
     fn version_is_that_of_the_chart_and_not_of_a_dependency() {
         let folder = tempfile::tempdir().unwrap();
-        let (chart, packed) = (folder.path().join("web"), folder.path().join("web.tgz"));
+        let chart = folder.path().join("web");
+        let packed = folder.path().join("web.tgz");
         fs::create_dir_all(chart.join("charts/db")).unwrap();
         fs::write(chart.join("charts/db").join(FILE), "version: 9.0.0").unwrap();
         fs::write(chart.join(FILE), "dependencies:\n- {name: db, version: 9.0.0}\nversion: 1.10\n").unwrap();

@@ -30,7 +30,8 @@ pub(super) async fn run(task: Task, screen: &Screen, stop: &CancellationToken) -
             (clusters, DeploymentFilter { labels: selector.iter().cloned().collect(), ..Default::default() })
         }
         Task::Status { named, .. } | Task::History(named) => {
-            let (name, instance) = (named.name().to_owned(), named.instance.clone());
+            let name = named.name().to_owned();
+            let instance = named.instance.clone();
             (&named.clusters, DeploymentFilter { name, instance, ..Default::default() })
         }
     };

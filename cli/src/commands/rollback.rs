@@ -38,7 +38,8 @@ pub(super) async fn run(flags: &args::Rollback, screen: &Screen, stop: &Cancella
         };
         let mut labels = flags.labels.clone();
         labels.push((ROLLBACK_TO.into(), to));
-        let (format, shows_diff) = (flags.output.format, flags.approval.show_diff);
+        let format = flags.output.format;
+        let shows_diff = flags.approval.show_diff;
         Session { executor: &executor, labels, format, shows_diff, screen, stop }.conduct(origins, report, mode).await
     };
     let ended = ended.await;
@@ -52,7 +53,8 @@ async fn of_run(
     screen: &Screen,
 ) -> Result<(Vec<Origin<'static>>, String), Error> {
     let GetRunResponse { run, header, .. } = earlier(executor, flags.to.as_deref().unwrap_or_default()).await?;
-    let (run, header) = (run.unwrap_or_default(), header.unwrap_or_default());
+    let run = run.unwrap_or_default();
+    let header = header.unwrap_or_default();
     let caution = |text: &str| screen.note(&render::caution(&format!("run {} {text}", run.run_id)));
     if run.verdict() != Verdict::Succeeded {
         caution("has not succeeded, so the clusters may never have been as its plan says");
@@ -81,7 +83,8 @@ async fn of_revisions(
         ..DeploymentFilter::default()
     };
     let listed = records::list(executor, filter.clone()).await?;
-    let (mut groups, mut numbers) = (Vec::<(&v1::Deployment, &v1::Revision, Vec<String>)>::new(), Vec::new());
+    let mut groups = Vec::<(&v1::Deployment, &v1::Revision, Vec<String>)>::new();
+    let mut numbers = Vec::new();
     for cluster in &filter.clusters {
         let deployment = only_one(&listed, cluster, &filter)?;
         let revision =
@@ -148,7 +151,8 @@ fn only_one<'a>(
 
 /// Returns the revision with this number, or the last good one. The error follows the name of the deployment.
 fn chosen(deployment: &v1::Deployment, to: Option<u32>) -> Result<&v1::Revision, String> {
-    let (number, all) = (to.unwrap_or(deployment.last_good_revision), &deployment.revisions);
+    let number = to.unwrap_or(deployment.last_good_revision);
+    let all = &deployment.revisions;
     all.iter().find(|revision| revision.number == number).ok_or_else(|| {
         let kept = all.iter().map(|revision| revision.number.to_string()).collect::<Vec<_>>().join(", ");
         match to {

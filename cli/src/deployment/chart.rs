@@ -254,7 +254,8 @@ impl Rendered<'_> {
     pub(super) async fn after(&self, run: &Run<'_>) -> Exit {
         let Calls { screen, stop, is_json, .. } = self.calls;
         let has_changed = run.results().any(|result| result.change() != v1::Change::Unchanged);
-        let (mut exit, mut shown) = (Exit::Done, Vec::new());
+        let mut exit = Exit::Done;
+        let mut shown = Vec::new();
         for OnCluster { release, notes, takeover } in &self.clusters {
             if let Some(takeover) = takeover {
                 exit = exit.max(takeover.end(screen).await);

@@ -91,7 +91,10 @@ impl Takeover {
             hooks: v1::Hooks::Never.into(),
             ..RunOptions::default()
         };
-        (new.options, new.dry_run, new.strict, new.include_dependencies) = (Some(options), true, false, false);
+        new.options = Some(options);
+        new.dry_run = true;
+        new.strict = false;
+        new.include_dependencies = false;
         new.except.clear();
         new.placements.clear();
         new.fleet = None;
@@ -134,8 +137,8 @@ impl Takeover {
                 names.join(", ")
             )));
             // A run prunes only what an earlier one has deployed together with one of its own objects.
-            (old.only, old.dry_run) =
-                (dropped.into_iter().chain(common).map(|result| result.step_id.clone()).collect(), false);
+            old.only = dropped.into_iter().chain(common).map(|result| result.step_id.clone()).collect();
+            old.dry_run = false;
             self.dropped = Some(old);
         }
         Ok(())

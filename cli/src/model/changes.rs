@@ -167,7 +167,9 @@ fn finding(result: &TargetResult, message: &str) -> (Action, String) {
 }
 
 fn entry(action: Action, label: &str, note: &str, cluster: &str) -> Entry {
-    let (label, note, clusters) = (label.to_owned(), without_cluster(note, cluster), vec![cluster.to_owned()]);
+    let label = label.to_owned();
+    let note = without_cluster(note, cluster);
+    let clusters = vec![cluster.to_owned()];
     Entry { action, label, fields: Vec::new(), fields_left_out: 0, note, clusters }
 }
 
@@ -177,7 +179,8 @@ pub(crate) fn without_cluster(message: &str, cluster: &str) -> String {
 }
 
 fn merged(entries: Vec<Entry>) -> Vec<Entry> {
-    let (mut merged, mut by_label) = (Vec::<Entry>::new(), HashMap::<String, Vec<usize>>::new());
+    let mut merged = Vec::<Entry>::new();
+    let mut by_label = HashMap::<String, Vec<usize>>::new();
     for mut entry in entries {
         let known = by_label.entry(entry.label.clone()).or_default();
         let is_same = |other: &Entry| {

@@ -113,7 +113,8 @@ mod tests {
     use super::*;
 
     fn lines(before: &str, after: &str) -> Vec<String> {
-        let (before_cut, after_cut) = (before.ends_with('…'), after.ends_with('…'));
+        let before_cut = before.ends_with('…');
+        let after_cut = after.ends_with('…');
         let diff =
             FieldDiff { before: before.into(), after: after.into(), before_cut, after_cut, ..Default::default() };
         of(&diff).iter().map(|(sign, text)| format!("{sign:?} {text}")).collect()

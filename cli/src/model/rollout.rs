@@ -60,7 +60,8 @@ impl View {
     }
 
     pub(crate) fn take(&mut self, event: v1::WatchRolloutResponse) {
-        (self.sequence, self.is_unattended) = (event.sequence, false);
+        self.sequence = event.sequence;
+        self.is_unattended = false;
         match event.event {
             Some(Event::Rollout(info)) => self.info = info,
             Some(Event::Stage(stage)) => {
@@ -79,7 +80,9 @@ impl View {
     }
 
     pub(crate) fn message(&self) -> v1::GetRolloutResponse {
-        let (rollout, stages, clusters) = (Some(self.info.clone()), self.stages.clone(), self.clusters.clone());
+        let rollout = Some(self.info.clone());
+        let stages = self.stages.clone();
+        let clusters = self.clusters.clone();
         v1::GetRolloutResponse {
             rollout,
             stages,

@@ -35,7 +35,8 @@ pub(crate) fn warning(warning: &Warning, files: &[File]) -> String {
 
 pub(crate) fn valid(header: &PlanHeader) -> String {
     let count = |n: usize, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
-    let (steps, warnings) = (count(header.step_count as usize, "component"), count(header.warnings.len(), "warning"));
+    let steps = count(header.step_count as usize, "component");
+    let warnings = count(header.warnings.len(), "warning");
     format!("{}: {steps}, {warnings}", paint(GOOD, "valid"))
 }
 
@@ -96,7 +97,8 @@ fn finding(
     let mut group =
         annotate_snippets::Group::with_title(level.primary_title(escape(&with_flags(message))).id(escape(code)));
     for (ix, (position, name)) in at.iter().zip(names).enumerate() {
-        let (path, number) = (escape(name), position.line as usize);
+        let path = escape(name);
+        let number = position.line as usize;
         let file = files.iter().find(|file| file.name == *name);
         let before = (position.column as usize).saturating_sub(1);
         group = match file.and_then(|file| source_line(&file.content, number, field)) {
@@ -162,7 +164,8 @@ mod tests {
     use super::*;
 
     fn shown(text: &str, line: u32, column: u32, field: &str) -> String {
-        let (at, files) = (vec![Position { line, column }], vec!["a.yaml".into()]);
+        let at = vec![Position { line, column }];
+        let files = vec!["a.yaml".into()];
         let found =
             Problem { code: "X".into(), message: "m".into(), field: field.into(), at, files, ..Problem::default() };
         let rendered = problem(&found, &[File { name: "a.yaml".into(), content: text.to_owned().into(), keep: false }]);

@@ -61,7 +61,8 @@ pub(crate) fn error(error: &Error) -> String {
         let violations = violations(status).into_iter().map(|(what, why)| json!({"subject": what, "description": why}));
         fields["violations"] = violations.collect();
         if let Some(info) = status.get_details_error_info() {
-            (fields["reason"], fields["metadata"]) = (info.reason.into(), json!(info.metadata));
+            fields["reason"] = info.reason.into();
+            fields["metadata"] = json!(info.metadata);
         }
     }
     safe(&json!({"error": fields}).to_string())

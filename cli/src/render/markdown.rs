@@ -131,7 +131,8 @@ fn fields(entry: &Entry) -> Vec<String> {
 
 /// Returns a text as inline code.
 fn code(text: &str) -> String {
-    let (text, fence) = (escape(text), "`".repeat(longest_run(text) + 1));
+    let fence = "`".repeat(longest_run(text) + 1);
+    let text = escape(text);
     if text.is_empty() || fence.len() > 1 { format!("{fence} {text} {fence}") } else { format!("`{text}`") }
 }
 

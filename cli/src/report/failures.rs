@@ -32,7 +32,8 @@ impl From<&Failure> for Cause {
             field if cause.reason == "ContainerLog" => format!("End of the log of {field}:\n{}", cause.message),
             field => format!("{field}: {}", cause.message),
         });
-        let (reason, message) = (failure.reason.clone(), failure.message.clone());
+        let reason = failure.reason.clone();
+        let message = failure.message.clone();
         Self { reason, message, details: details.collect(), is_retryable: failure.retryable }
     }
 }
@@ -51,9 +52,11 @@ pub(super) fn of(run: &Run) -> Vec<Failed> {
     for (ix, component) in run.components.iter().enumerate() {
         let mut causes = Vec::new();
         for (&target, unit) in &component.units {
-            let (result, state) = (unit.result, State::of_target(unit.result));
+            let result = unit.result;
+            let state = State::of_target(unit.result);
             if state == State::NOT_READY {
-                let (reason, message) = ("NOT_READY".into(), result.warnings.join("; "));
+                let reason = "NOT_READY".into();
+                let message = result.warnings.join("; ");
                 let causes_of_crash = result.container_log.iter().cloned().collect();
                 causes.push(((&Failure { reason, message, retryable: false, causes: causes_of_crash }).into(), target));
             } else if let Some(refusal) = &result.would_fail {

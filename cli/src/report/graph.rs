@@ -125,7 +125,8 @@ fn between(groups: &[Vec<usize>], edges: &[Edge]) -> Vec<Edge> {
             }
         }
         for edge in edges {
-            let (word, bit) = (&mut bits[edge.from / 64], 1 << (edge.from % 64));
+            let word = &mut bits[edge.from / 64];
+            let bit = 1 << (edge.from % 64);
             if edge.is_declared || *word & bit == 0 {
                 kept.push(edge);
             }
@@ -161,7 +162,10 @@ fn rows(columns: &[usize], edges: &[Edge]) -> Vec<usize> {
 
 /// Returns the SVG path between two boxes. It crosses columns between their rows, so that it never seems to end early.
 fn curve(from: (usize, usize), to: (usize, usize)) -> String {
-    let (x1, y1, x2, y2) = (from.0 + WIDTH, from.1 + HEIGHT / 2, to.0, to.1 + HEIGHT / 2);
+    let x1 = from.0 + WIDTH;
+    let y1 = from.1 + HEIGHT / 2;
+    let x2 = to.0;
+    let y2 = to.1 + HEIGHT / 2;
     let bend = |x: usize, from: usize, to: usize| {
         let middle = x + COLUMN_GAP / 2 - 4;
         format!("C{middle} {from} {middle} {to} {} {to}", x + COLUMN_GAP - 8)

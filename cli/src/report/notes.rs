@@ -41,7 +41,11 @@ const WARNING: State = State::new("warning", Tone::Warn);
 
 /// Returns the tables that have any row.
 pub(super) fn of(run: &Run) -> Vec<Table> {
-    let (mut left_overs, mut kept, mut rollback, mut charts, mut warnings) = (vec![], vec![], vec![], vec![], vec![]);
+    let mut left_overs = vec![];
+    let mut kept = vec![];
+    let mut rollback = vec![];
+    let mut charts = vec![];
+    let mut warnings = vec![];
     for left_over in &run.left_overs {
         let state = match left_over.outcome() {
             Outcome::Unspecified | Outcome::Succeeded if left_over.kept.is_some() => KEPT,

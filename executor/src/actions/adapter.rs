@@ -119,7 +119,8 @@ impl ByAdapter<'_> {
             let recorded = recorded.iter().find(|it| it.cluster == u32::from(at.0));
             recorded.map(|it| (at, Before::restored(it))).ok_or(at)
         };
-        let (mut called, mut others) = (Vec::new(), Vec::new());
+        let mut called = Vec::new();
+        let mut others = Vec::new();
         for cluster in task.work.clusters.iter().map(restored) {
             match cluster {
                 Ok(before) => called.push(before),

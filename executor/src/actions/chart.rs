@@ -363,7 +363,8 @@ impl Charts {
         if !cluster.may_be_written() {
             return Err(Failure::new(Reason::Cancelled, classify::lock_lost(&cluster.name)).into());
         }
-        let (waited, bounds) = (asked.elapsed(), Bounds { deadline: Instant::now() + budget, stop });
+        let waited = asked.elapsed();
+        let bounds = Bounds { deadline: Instant::now() + budget, stop };
         let task = Task { key, cluster, kubeconfig: &kubeconfig, bounds, values: None, recorded: None };
         work(&task).await.map_err(|mut failed| {
             if waited >= LONG_WAIT {

@@ -99,7 +99,8 @@ impl Compare {
     }
 
     async fn object(&self, object: &plan::Direct, at: ClusterIx, order: &Order) -> Attempt {
-        let (cx, mut attempt) = (&self.direct.cx, self.compared(object, at, order).await);
+        let cx = &self.direct.cx;
+        let mut attempt = self.compared(object, at, order).await;
         let Some(observed) = attempt.observed.as_mut().filter(|_| !cx.is_of_an_adapter(order)) else { return attempt };
         let is_refused = attempt.warnings.iter().any(|warning| warning.starts_with(REFUSED));
         if observed.standing == Standing::Differs {
@@ -124,7 +125,8 @@ impl Compare {
     }
 
     async fn compared(&self, object: &plan::Direct, at: ClusterIx, order: &Order) -> Attempt {
-        let (cx, head) = (&self.direct.cx, &object.head);
+        let cx = &self.direct.cx;
+        let head = &object.head;
         let attempt =
             Box::pin(self.direct.attempt((object, at), order, async |task: Task<'_>| compare(task).await)).await;
         self.direct.predict((order.step, at), attempt.observed.as_ref().is_some_and(|it| would_fail(cx, head, it)));
@@ -186,7 +188,8 @@ pub(super) async fn compare(mut task: Task<'_>) -> Result<Attempt, Verdict> {
         let warnings = wait::not_ready(&task, || seen.object()).await.into_iter().collect();
         return Ok(Left { warnings, ..Left::listed(seen) }.into_attempt(&task));
     }
-    let (cx, name) = (task.cx, classify::name(&task.subject));
+    let cx = task.cx;
+    let name = classify::name(&task.subject);
     let live = match seen.and_then(Seen::object) {
         Some(listed) => Some(listed),
         None => task.read().await?,

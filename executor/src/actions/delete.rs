@@ -40,7 +40,8 @@ impl Deletions {
         let listed = task.inventory.seen_before(task.unit()).filter(|_| order.attempt == 1);
         let listed = listed.and_then(|seen| seen.labelled.as_ref()).map(|it| &it.metadata);
         let listed = listed.filter(|it| first_seen.get().is_none_or(|uid| *uid == it.uid));
-        let (removal, accepted) = (task.removal(&first_seen), || order.progress.written());
+        let removal = task.removal(&first_seen);
+        let accepted = || order.progress.written();
         let outcome = remove::remove(cluster, &removal, listed, order.answer_deadline, order.deadline, accepted).await;
         match outcome.result {
             Err(Verdict::Refused(failure)) if order.lost_since.is_some() => {

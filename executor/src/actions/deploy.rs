@@ -84,7 +84,8 @@ impl Deploy {
         }
         // Only the tracking annotation had to be written, which a dry run does not count as a change either.
         if as_planned.is_some() && done.change == v1::Change::Configured && !done.recreated {
-            (done.change, done.recorded_use) = (v1::Change::Unchanged, true);
+            done.change = v1::Change::Unchanged;
+            done.recorded_use = true;
         }
         if done.change == v1::Change::Unchanged && task.order.attempt == 1 {
             unit.touch(false);
@@ -95,7 +96,8 @@ impl Deploy {
     /// Reports whether what a list has proven of the object still holds: neither the step itself nor anything that it comes after
     /// may have changed the cluster since.
     fn is_proof_current(&self, Task { cx, order, at, .. }: &Task<'_>) -> bool {
-        let (steps, units) = (&cx.plan.steps, self.units.lock().expect("nothing panics while it holds the lock"));
+        let steps = &cx.plan.steps;
+        let units = self.units.lock().expect("nothing panics while it holds the lock");
         let is_touched = |before: StepIx| {
             matches!(steps[before].work, Work::Adapter(_))
                 || units.get(&(before, *at)).is_some_and(|it| it.is_touched())
@@ -132,7 +134,8 @@ impl Deploy {
         let changed = outcome.result.as_ref().map_or_else(|_| unit.change(), |applied| Some(applied.change));
         let result = match outcome.result {
             Ok(applied) => {
-                let (recorded_use, altered) = (applied.only_records, altered(task, &applied, &mut outcome.warnings));
+                let recorded_use = applied.only_records;
+                let altered = altered(task, &applied, &mut outcome.warnings);
                 let (diff, diff_left_out) = diff::written(task, &applied, &mut outcome.warnings).await;
                 let evidence = if shared_with.is_some() { Evidence::Read } else { Evidence::Written };
                 let done = wait::conclude(task, applied, evidence, shared_with.as_deref()).await;

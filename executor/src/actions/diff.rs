@@ -27,7 +27,8 @@ const NAMED: usize = 5;
 /// Returns the declared fields that have another value, and the fields that the design has applied and no longer declares; then the
 /// number of those left out.
 pub(super) fn by_field(task: &Task<'_>, live: &Value) -> (Vec<FieldDiff>, u32) {
-    let (declared, applied) = (task.declared_beside(live), revert::manifest(live, live, &task.cx.manager));
+    let declared = task.declared_beside(live);
+    let applied = revert::manifest(live, live, &task.cx.manager);
     let changed = all_differences(&declared, live);
     let all = changed.iter().flat_map(Difference::changes).chain(no_longer(&applied, &declared));
     changes::show(all.collect(), &task.secrets(live))
@@ -35,7 +36,8 @@ pub(super) fn by_field(task: &Task<'_>, live: &Value) -> (Vec<FieldDiff>, u32) {
 
 /// Returns the fields that a manager has applied and the design no longer declares.
 pub(super) fn dropped(task: &Task<'_>, live: &Value, manager: &str) -> Vec<FieldDiff> {
-    let (declared, applied) = (task.declared_beside(live), revert::manifest(live, live, manager));
+    let declared = task.declared_beside(live);
+    let applied = revert::manifest(live, live, manager);
     changes::show(no_longer(&applied, &declared).collect(), &task.secrets(live)).0
 }
 
@@ -63,7 +65,8 @@ pub(super) async fn written(task: &Task<'_>, applied: &Applied, warnings: &mut V
         return (Vec::new(), 0);
     };
     // Items of a list do not always name their kind.
-    (before["apiVersion"], before["kind"]) = (after["apiVersion"].clone(), after["kind"].clone());
+    before["apiVersion"] = after["apiVersion"].clone();
+    before["kind"] = after["kind"].clone();
     // Others, such as an autoscaler, may have written the object since it was listed.
     let is_ours = |change: &changes::Change<'_>| {
         change.after.is_none() || owners::owner(&after, &change.path).is_none_or(|by| by.manager == task.cx.manager)

@@ -76,7 +76,8 @@ impl Direct {
         self.cx.state.resume(&earlier, recorder.clone());
         self.expected.resume(&earlier, &recorder);
         self.hooks.resume(&earlier);
-        (self.cx.earlier, self.cx.recorder) = (earlier, recorder);
+        self.cx.earlier = earlier;
+        self.cx.recorder = recorder;
     }
 
     /// Returns the left-overs on a cluster, which are searched for once.
@@ -113,8 +114,10 @@ impl Direct {
         order: &Order,
         act: impl AsyncFnOnce(Task<'_>) -> Result<Attempt, Verdict>,
     ) -> Attempt {
-        let (cx, cluster) = (&self.cx, self.cx.cluster(at));
-        let (mut subject, other_version) = (cx.subject(object, cluster), OnceCell::new());
+        let cx = &self.cx;
+        let cluster = self.cx.cluster(at);
+        let mut subject = cx.subject(object, cluster);
+        let other_version = OnceCell::new();
         // Cached discovery is enough if it has the kind. Otherwise the cluster is asked again.
         let found = match cluster.find(subject.api_version, subject.kind, Instant::now(), order.answer_deadline).await {
             Ok(resource) => Ok(Some(resource)),
@@ -170,7 +173,8 @@ impl Direct {
     }
 
     async fn act(&self, mut task: Task<'_>, act: impl AsyncFnOnce(Task<'_>) -> Result<Attempt, Verdict>) -> Attempt {
-        let (plan, object) = (&self.cx.plan, task.object);
+        let plan = &self.cx.plan;
+        let object = task.object;
         let omits_namespace = !task.resource.namespaced && plan.namespace_of(object) != plan.options.default_namespace;
         let applies = !plan.undeploys() && !task.is_of_an_adapter() && !self.cx.state.is_rolling_back();
         let prepared = match applies {
@@ -202,7 +206,9 @@ impl Direct {
         (object, at): (&plan::Direct, ClusterIx),
         order: &Order,
     ) -> Result<Option<(String, Resource)>, Verdict> {
-        let (cx, cluster, deadline) = (&self.cx, self.cx.cluster(at), order.answer_deadline);
+        let cx = &self.cx;
+        let cluster = self.cx.cluster(at);
+        let deadline = order.answer_deadline;
         let subject = cx.subject(object, cluster);
         let unknown = match error {
             discovery::Error::NoVersion => return Err(classify::no_version(&subject)),

@@ -48,7 +48,8 @@ impl Execute {
         charts: Charts,
         is_first_run: bool,
     ) -> Self {
-        let (deploy, deletions) = (Deploy::new(&direct.cx), Deletions::default());
+        let deploy = Deploy::new(&direct.cx);
+        let deletions = Deletions::default();
         direct.run_id = run_id;
         Self { direct, deploy, deletions, adapters, charts, is_first_run }
     }

@@ -73,7 +73,8 @@ impl Hooks {
         if let Some((former, only)) =
             earlier.former_hooks.clone().filter(|_| earlier.reverts.is_some()).zip(self.clusters.first_mut())
         {
-            (only.stored, only.announced) = (former.map_or(Stored::Absent, Stored::There).into(), ().into());
+            only.stored = former.map_or(Stored::Absent, Stored::There).into();
+            only.announced = ().into();
         }
         for (at, done) in earlier.hooks_done.iter().filter(|(_, done)| done.is_temporary) {
             let temporary = self.clusters[*at].temporary.get_mut().expect("nothing panics while it holds the lock");

@@ -80,7 +80,9 @@ impl<'a> HookRunner<'a> {
     pub(super) async fn decision(self, order: &Order) -> Result<Decision, Verdict> {
         let decide = async || {
             let decision = self.decide(order).await?;
-            let (cluster, occasion, cause) = (self.at.0.into(), decision.occasion.into(), decision.cause.into());
+            let cluster = self.at.0.into();
+            let occasion = decision.occasion.into();
+            let cause = decision.cause.into();
             let commit =
                 self.direct.cx.recorder.commit(|| Checkpoint::Hooks(checkpoint::Hooks { cluster, occasion, cause }));
             commit.await.map_err(Verdict::Refused)?;
@@ -112,8 +114,8 @@ impl<'a> HookRunner<'a> {
             None => skipped(because),
             Some(event) => {
                 self.announce(decision).await;
-                let (id, is_repeated) =
-                    (&self.plan.steps[order.step].id, decision.occasion == Occasion::RepeatedInstall);
+                let id = &self.plan.steps[order.step].id;
+                let is_repeated = decision.occasion == Occasion::RepeatedInstall;
                 let run =
                     Run { runner: self, hook, id, event, because, is_repeated, order: Some(order), stop: &order.stop };
                 Box::pin(run.attempt()).await
@@ -133,7 +135,8 @@ impl<'a> HookRunner<'a> {
     }
 
     async fn end(self, state: DeploymentState, none_left: bool) -> Vec<String> {
-        let (plan, mut warnings) = (self.plan, self.delete_temporary().await);
+        let plan = self.plan;
+        let mut warnings = self.delete_temporary().await;
         let is_done = matches!(state, DeploymentState::Deployed | DeploymentState::Undeployed);
         // A plan without steps that does not prune has only looked for left-overs.
         let replaces_all = !plan.partial && (!plan.steps.is_empty() || plan.prunes() || none_left);
@@ -153,7 +156,8 @@ impl<'a> HookRunner<'a> {
                 true => "so hooks run in every deployment, and not in an undeploy or a test without files",
                 false => "so later runs may use the hooks of an earlier version",
             };
-            let (cluster, why) = (self.cluster_name(), &verdict.failure().message);
+            let cluster = self.cluster_name();
+            let why = &verdict.failure().message;
             warnings.push(format!("the record of the hooks on cluster {cluster} cannot be written, {effect}: {why}"));
         }
         warnings

@@ -156,14 +156,16 @@ impl Inventory {
     }
 
     async fn list(&self, cx: &Context, at: ClusterIx, deadline: Instant) -> Lists {
-        let (plan, namespaces) = (&cx.plan, &namespaces(cx, at));
+        let plan = &cx.plan;
+        let namespaces = &namespaces(cx, at);
         let label = (DESIGN_LABEL, plan.design.id.as_str());
         let query = &Query { cluster: cx.cluster(at), label, namespaces, budget: &self.budget, deadline };
         let mut requests = Vec::new();
         for (kind, steps) in self.kinds(plan, at) {
             requests.push(async move { (self.list_kind(cx, at, query, &kind, steps).await, kind) }.boxed());
         }
-        let (mut results, mut lists) = (stream::iter(requests).buffer_unordered(AT_ONCE), Lists::default());
+        let mut results = stream::iter(requests).buffer_unordered(AT_ONCE);
+        let mut lists = Lists::default();
         while let Some((result, kind)) = results.next().await {
             let result = result.map(|(listed, origins)| lists.add(listed, origins));
             lists.kinds.insert(kind, result);

@@ -36,7 +36,8 @@ impl Namespaces {
         deadline: Instant,
         missing: Failure,
     ) -> Verdict {
-        let (cluster, name) = (cx.cluster(at), subject.namespace);
+        let cluster = cx.cluster(at);
+        let name = subject.namespace;
         let cell = self
             .0
             .lock()

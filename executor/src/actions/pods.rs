@@ -101,8 +101,8 @@ impl Check<'_> {
         names: &HashSet<Name>,
         owners: &mut Owners<'_>,
     ) -> Result<HashMap<Name, User>, Unlisted> {
-        let (pods, mut users) =
-            (self.cx.cluster(self.at).pods(namespace, self.deadline).await?, HashMap::<Name, User>::new());
+        let pods = self.cx.cluster(self.at).pods(namespace, self.deadline).await?;
+        let mut users = HashMap::<Name, User>::new();
         let judge = |object: Live<'_>| self.cx.judge(self.at, None).staying(object);
         for Pod { metadata, uses, .. } in pods.iter() {
             let is_open = |name: &&Name| names.contains(*name) && users.get(*name).is_none_or(|user| user.is_leaving);

@@ -47,7 +47,8 @@ pub(super) async fn free(
 
 /// Prunes the left-overs that are in the way, if the run may. Fails with the verdict on the Service unless this is a dry run.
 async fn make_room(direct: &Direct, task: &Task<'_>, refused: Failure) -> Result<Attempt, Verdict> {
-    let (plan, holders) = (&task.cx.plan, holders(direct, task).await);
+    let plan = &task.cx.plan;
+    let holders = holders(direct, task).await;
     if holders.is_empty() {
         return Err(Verdict::Refused(refused));
     }

@@ -261,7 +261,8 @@ impl<'a> Prune<'a> {
         };
         let left_over = |it: Live<'_>| {
             let Metadata { namespace, name, uid, resource_version, .. } = it.metadata.clone();
-            let (api_version, kind) = (it.api_version.into(), it.kind.into());
+            let api_version = it.api_version.into();
+            let kind = it.kind.into();
             v1::LeftOver {
                 object: Some(v1::ObjectRef { api_version, kind, namespace, name, uid, resource_version }),
                 component_id: it.component(&self.cx.plan.design.id).0,
@@ -276,7 +277,8 @@ impl<'a> Prune<'a> {
     }
 
     async fn fate(&self, at: ClusterIx, found: &Labelled) -> (Fate, Option<Kept>) {
-        let (judge, object) = (self.cx.judge(at, None), found.live());
+        let judge = self.cx.judge(at, None);
+        let object = found.live();
         if self.cx.state.went_with_another(at, object) {
             return (Fate::Gone(v1::Change::Removed), None);
         }
@@ -346,7 +348,8 @@ impl<'a> Prune<'a> {
                 return result;
             }
             sleep(pause).await;
-            (removal.attempt, removal.lost_before) = (removal.attempt + 1, true);
+            removal.attempt += 1;
+            removal.lost_before = true;
         }
     }
 }

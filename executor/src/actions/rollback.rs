@@ -163,8 +163,14 @@ impl Formers {
         let former =
             checkpoint::Former { unit, object: object.clone(), in_planned_version: in_planned_version.clone() };
         task.cx.recorder.commit(|| Checkpoint::Former(former)).await.map_err(Verdict::Refused)?;
-        let (written, restored, is_shared) = Default::default();
-        let before = Arc::new(Before { object, in_planned_version, restored, written, is_shared, is_inherited: false });
+        let before = Arc::new(Before {
+            object,
+            in_planned_version,
+            restored: Default::default(),
+            written: Default::default(),
+            is_shared: Default::default(),
+            is_inherited: false,
+        });
         Ok(self
             .all
             .lock()
@@ -184,7 +190,8 @@ impl Formers {
         done: &mut Done,
     ) -> bool {
         let Some(before) = self.of((order.step, at)) else { return true };
-        let (cluster, manager) = (cx.cluster(at), &cx.manager);
+        let cluster = cx.cluster(at);
+        let manager = &cx.manager;
         let found = object::read::<Value>(cluster, subject, resource, "application/json", order.deadline).await;
         let Ok(Found::There(now)) = found else { return false };
         let former = before.in_planned_version.as_ref().or(before.object.as_ref());
@@ -192,7 +199,8 @@ impl Formers {
             _ if revert::applied_in(&now, manager).is_none() => return true,
             None => done.change = v1::Change::Created,
             Some(former) if former["metadata"]["uid"] != now["metadata"]["uid"] => {
-                (done.change, done.recreated) = (v1::Change::Configured, true);
+                done.change = v1::Change::Configured;
+                done.recreated = true;
             }
             Some(former) if fields::applied_content(&former, manager) != fields::applied_content(&now, manager) => {
                 done.change = v1::Change::Configured;
@@ -312,7 +320,8 @@ async fn read_before(task: &Task<'_>) -> Result<[Option<Bytes>; 2], Verdict> {
     // Managed fields refer to the version in which they were applied.
     match revert::applied_in(&object, &task.cx.manager) {
         Some(version) if version != subject.api_version => {
-            let (subject, accept) = (Subject { api_version: version, ..subject.clone() }, "application/json");
+            let subject = Subject { api_version: version, ..subject.clone() };
+            let accept = "application/json";
             match object::read::<Box<RawValue>>(cluster, &subject, resource, accept, order.answer_deadline).await? {
                 Found::There(object) => Ok([Some(bytes(&object)), Some(body)]),
                 // That version is no longer served.

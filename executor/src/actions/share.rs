@@ -19,7 +19,8 @@ pub(super) async fn record_use(
     origin: &str,
 ) -> Result<bool, Verdict> {
     let Subject { api_version, kind, namespace, name, .. } = records.subject;
-    let (instance, address) = (records.instance, address(api_version, kind, namespace, name));
+    let instance = records.instance;
+    let address = address(api_version, kind, namespace, name);
     let present = User::all(read, &address).find(|user| user.tracking.id == instance.id);
     let tracking = Tracking::new(instance, origin, address, present.as_ref().map(|user| &user.tracking));
     let user = User { tracking, component: plan.steps[step].id.clone(), depends_on: depends_on(plan, step).join(",") };

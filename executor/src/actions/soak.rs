@@ -24,7 +24,8 @@ impl Status<'_> {
         let judge = |it: Live<'_>| {
             if uids.contains(&it.metadata.uid) { ControlFlow::Break(Some(())) } else { ControlFlow::Continue(()) }
         };
-        let (mut seen, mut owners) = (Seen::default(), Owners::new(self.cluster, self.deadline));
+        let mut seen = Seen::default();
+        let mut owners = Owners::new(self.cluster, self.deadline);
         let namespaces: BTreeSet<_> = parents.iter().map(|it| &it.namespace).filter(|it| !it.is_empty()).collect();
         for namespace in namespaces {
             let pods = match self.cluster.pods(namespace, self.deadline).await {
@@ -37,7 +38,8 @@ impl Status<'_> {
                 pods => pods?,
             };
             for pod in pods.iter() {
-                let (it, restarts) = (&pod.metadata, pod.restarts);
+                let it = &pod.metadata;
+                let restarts = pod.restarts;
                 if restarts == 0 || it.deletion_timestamp.is_some() {
                     continue;
                 }

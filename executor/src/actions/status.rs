@@ -107,7 +107,8 @@ impl Status<'_> {
     pub(crate) async fn unrecorded(&self, ids: &[String]) -> Option<Recorded> {
         let (all, _) = listing::all_kinds(self.cluster, self.deadline).await;
         for id in ids {
-            let (query, mut lists) = (self.query(id, self.fallback), Vec::new());
+            let query = self.query(id, self.fallback);
+            let mut lists = Vec::new();
             for kind in &all {
                 let list = query.objects(kind, true, |_: &str| Some(()));
                 lists.push(async move { list.await.is_ok_and(|it| !it.kept.is_empty()).then_some(kind) }.boxed());
@@ -146,7 +147,9 @@ impl Status<'_> {
             );
         }
         let results: Vec<_> = stream::iter(reads).buffered(AT_ONCE).collect().await;
-        let (mut objects, mut warnings, mut all) = (Vec::new(), Vec::new(), Vec::new());
+        let mut objects = Vec::new();
+        let mut warnings = Vec::new();
+        let mut all = Vec::new();
         for (found, unlisted) in results {
             objects.extend(found);
             all.extend(unlisted.as_ref().filter(|_| planned.is_none()).map(|_| Health::Unknown));
@@ -215,7 +218,8 @@ impl Status<'_> {
         if objects.iter().all(|it| it.note.is_none()) {
             return;
         }
-        let (design, query) = (OfDesign::default(), self.query(&deployment.design, &deployment.namespaces));
+        let design = OfDesign::default();
+        let query = self.query(&deployment.design, &deployment.namespaces);
         if let Ok(Some(kind)) = query.served(&("v1".into(), "Secret".into())).await {
             let learn = |text: &str| serde_json::from_str(text).ok().map(|secret| design.add_former(&secret));
             query.objects(&kind, false, learn).await.ok();
@@ -237,13 +241,14 @@ impl OfKind<'_> {
             false => serde_json::from_str(text).ok().filter(Value::is_object)?,
         };
         // Items of a list do not always name their kind.
-        (object["apiVersion"], object["kind"]) =
-            (self.kind.api_version.as_str().into(), self.kind.kind.as_str().into());
+        object["apiVersion"] = self.kind.api_version.as_str().into();
+        object["kind"] = self.kind.kind.as_str().into();
         Some(object)
     }
 
     fn is_ours(&self, metadata: &Metadata) -> bool {
-        let (Kind { api_version, kind, resource }, id) = (&*self.kind, &self.deployment.design);
+        let Kind { api_version, kind, resource } = &*self.kind;
+        let id = &self.deployment.design;
         let live = Live { api_version, kind, plural: &resource.plural, metadata };
         let instance = Instance { id: id.clone(), manager: ownership::manager(id), ..Instance::default() };
         live.is_labelled_by(&instance) && !live.is_hook() && self.deployment.has(metadata, &live.address())
@@ -251,7 +256,8 @@ impl OfKind<'_> {
 
     /// Reads an object that no list has shown; `None` if it is gone as planned.
     async fn read(&self, planned: &Object, namespace: String) -> Option<ObjectStatus> {
-        let (Status { cluster, deadline, .. }, Kind { api_version, kind, resource }) = (self.status, &*self.kind);
+        let Status { cluster, deadline, .. } = self.status;
+        let Kind { api_version, kind, resource } = &*self.kind;
         let subject = Subject::new(&cluster.name, api_version, kind, &namespace, &planned.name);
         let accept = if self.is_configuration { METADATA_ONLY } else { "application/json" };
         Some(match object::read::<Value>(cluster, &subject, resource, accept, *deadline).await {
@@ -268,13 +274,15 @@ impl OfKind<'_> {
     }
 
     async fn judge(&self, object: Value, left_over: bool) -> ObjectStatus {
-        let (Status { cluster, deadline, .. }, Kind { api_version, kind, resource }) = (self.status, &*self.kind);
+        let Status { cluster, deadline, .. } = self.status;
+        let Kind { api_version, kind, resource } = &*self.kind;
         let Metadata { name, namespace, uid, resource_version, deletion_timestamp, .. } = Metadata::of(&object);
         let subject = Subject::new(&cluster.name, api_version, kind, &namespace, &name);
         let readiness::Report { mut readiness, mut note } =
             readiness::now(cluster, subject, resource, &object, *deadline).await;
         if deletion_timestamp.is_some() && readiness == Readiness::Ready {
-            (readiness, note) = (Readiness::Progressing, Some("it is being deleted".into()));
+            readiness = Readiness::Progressing;
+            note = Some("it is being deleted".into());
         }
         let secrets = || cluster.secrets_around(object.to_string().as_bytes());
         let mut changed_by = health::foreign_changes(&object);
@@ -306,7 +314,9 @@ impl OfKind<'_> {
 
 impl ObjectStatus {
     fn unread(object: ObjectId, cause: String, counts: bool) -> Self {
-        let (health, readiness, changed_by) = (Health::Unknown, Readiness::Unspecified, Vec::new());
+        let health = Health::Unknown;
+        let readiness = Readiness::Unspecified;
+        let changed_by = Vec::new();
         Self {
             object,
             health,

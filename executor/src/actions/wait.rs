@@ -81,7 +81,8 @@ async fn until_ready(task: &Task<'_>, applied: &Applied, design_id: &str) -> Rea
         // An attempt whose response was lost may have made the change.
         is_unchanged: applied.change == Change::Unchanged && order.lost_since.is_none(),
     };
-    let (began, keeps_spec) = (Instant::now(), written.keeps_spec());
+    let began = Instant::now();
+    let keeps_spec = written.keeps_spec();
     let unit = (order.step, order.target);
     if applied.change == Change::Unchanged && !applied.only_records && cx.earlier.in_doubt.contains(&unit) {
         Box::pin(include_earlier_owners(task, &mut written)).await;
@@ -127,7 +128,8 @@ async fn include_earlier_owners(task: &Task<'_>, written: &mut Written) {
         || !matches!(look_back::dated(cluster, subject, resource, &cx.manager, age).await, Dated::Before)
     {
         // This owner's list was taken after the write.
-        (written.is_unchanged, written.listed) = (false, former.and_then(|it| serde_json::from_slice(it).ok()));
+        written.is_unchanged = false;
+        written.listed = former.and_then(|it| serde_json::from_slice(it).ok());
     }
 }
 

@@ -151,8 +151,8 @@ impl Embedded {
         });
         // In the background, because the folder for temporary files can be large.
         engine.tasks.spawn_blocking(helm::sweep);
-        let (max_bytes, timeout) =
-            (config::MAX_PLAN_BYTES.bytes(), duration(config::PLAN_TIMEOUT).expect("the default is valid"));
+        let max_bytes = config::MAX_PLAN_BYTES.bytes();
+        let timeout = duration(config::PLAN_TIMEOUT).expect("the default is valid");
         let limits = (Arc::new(grpc::Incoming::new(engine.clone(), max_bytes, timeout)), max_bytes);
         let rollouts = grpc::Rollouts::server(engine.clone(), limits.clone());
         let ahead = Arc::<Ahead>::default();

@@ -81,7 +81,8 @@ impl Service<Name> for Resolver {
     }
 
     fn call(&mut self, name: Name) -> Self::Future {
-        let (reach, found) = (self.reach, self.inner.call(name));
+        let reach = self.reach;
+        let found = self.inner.call(name);
         Box::pin(async move {
             let found = found.await.map_err(|error| io::Error::new(error.kind(), NotResolved::from(error)))?;
             Ok(reach.only_permitted(found.collect())?.into_iter())

@@ -224,7 +224,8 @@ impl Helm {
         if let Some((_, major)) = known.filter(|(of, _)| *of == stamp) {
             return Ok(major);
         }
-        let (arguments, about) = (vec!["--short".into()], About::default());
+        let arguments = vec!["--short".into()];
+        let about = About::default();
         let call = Call { command: "version", arguments, waits: false, files: vec![], memory: VERSION_MEMORY, about };
         let major = match self.run(&call, bounds).await {
             Ok(output) => Major::of(&output).map_err(|(major, minor)| format!("it is version {major}.{minor}").into()),
@@ -299,7 +300,8 @@ impl Helm {
         let out = folder.open(STDOUT).and_then(|file| read(file, MAX_OUTPUT + 1));
         let err = folder.open(STDERR).and_then(|file| read(file, MAX_STDERR));
         folder.remove().await;
-        let (out, err) = (out?, err?);
+        let out = out?;
+        let err = err?;
         match end? {
             End::Stopped => Err(Error::Stopped),
             End::Late => Err(Error::Late(given)),

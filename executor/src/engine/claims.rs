@@ -75,9 +75,13 @@ impl HeldClaim {
 
     /// `asked` is the time, by the clock of fences, when the claim was requested.
     fn new(history: Arc<History>, stored: store::Claim, asked: Duration) -> Arc<Self> {
-        let (fence, lost) = (Arc::new(Fence::open_until(asked + held_for())), CancellationToken::new());
+        let fence = Arc::new(Fence::open_until(asked + held_for()));
+        let lost = CancellationToken::new();
         let renewing = {
-            let (history, stored, fence, lost) = (history.clone(), stored.clone(), fence.clone(), lost.clone());
+            let history = history.clone();
+            let stored = stored.clone();
+            let fence = fence.clone();
+            let lost = lost.clone();
             async move {
                 let renewed = || Renewed { claim: stored.clone(), fence: fence.clone() };
                 let _listed = history.claims.get((stored.run_id.clone(), stored.epoch), renewed);

@@ -213,7 +213,8 @@ fn message(Recorded { deployment, in_progress, .. }: &Recorded) -> v1::Deploymen
         is_rollback: revision.is_rollback,
         namespace: revision.namespace,
     };
-    let (default_namespace, last_good) = (deployment.default_namespace().to_owned(), deployment.last_good());
+    let default_namespace = deployment.default_namespace().to_owned();
+    let last_good = deployment.last_good();
     let deployment: Deployment = deployment.clone();
     v1::Deployment {
         design_id: deployment.design,

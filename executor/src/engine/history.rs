@@ -60,7 +60,8 @@ pub(crate) enum Role {
 impl History {
     pub(crate) fn new(store: Store, retention: Duration, role: Role) -> Self {
         let prefix = if role == Role::Command { store::COMMAND } else { "" };
-        let (owner, metrics) = (format!("{prefix}{}", uuid::Uuid::new_v4()), metrics::OfStore::new());
+        let owner = format!("{prefix}{}", uuid::Uuid::new_v4());
+        let metrics = metrics::OfStore::new();
         Self {
             store,
             owner,

@@ -90,7 +90,8 @@ impl Accepted {
     /// Makes the run a comparison, which is a dry run whatever the plan's header states.
     pub(crate) fn compare_only(&mut self) {
         let plan = Arc::get_mut(&mut self.plan).expect("a plan is not shared before its run starts");
-        (plan.compares, plan.dry_run) = (true, true);
+        plan.compares = true;
+        plan.dry_run = true;
     }
 }
 

@@ -40,7 +40,8 @@ pub(super) async fn lock(
     read_ahead(engine, plan, &clusters);
     let run = LastRun::begin(&deployment.run, &plan.id, &plan.design.version, plan.operation, user_agent::executor());
     let hooks = plan.records_hooks().then(|| plan.home_of_hooks().unwrap_or_default().to_owned());
-    let (stop, removes) = (engine.shutdown.token(), plan.undeploys());
+    let stop = engine.shutdown.token();
+    let removes = plan.undeploys();
     let is_confined = !deployment.caller.is_empty() && is_confined(plan, &clusters).await;
     let for_run = ForRun {
         deployment: deployment.clone(),
@@ -59,7 +60,8 @@ pub(super) async fn lock(
 
 /// Reports whether all that a plan writes is in its default namespace, or is that namespace.
 async fn is_confined(plan: &Plan, clusters: &Clusters<Arc<Cluster>>) -> bool {
-    let (home, mut unsure) = (&plan.options.default_namespace, BTreeSet::new());
+    let home = &plan.options.default_namespace;
+    let mut unsure = BTreeSet::new();
     for step in &plan.steps {
         let Some(object) =
             step.object_or_hook().filter(|object| step.chart.is_none() && plan.namespace_of(object) == home)
@@ -71,7 +73,8 @@ async fn is_confined(plan: &Plan, clusters: &Clusters<Arc<Cluster>>) -> bool {
             unsure.extend(step.clusters().first().map(|at| (*at, &head.api_version, &head.kind)));
         }
     }
-    let (now, mut kinds) = (Instant::now(), Vec::new());
+    let now = Instant::now();
+    let mut kinds = Vec::new();
     for (at, api_version, kind) in unsure {
         kinds.push(clusters[at].find(api_version, kind, now, now + CHECK_TIMEOUT));
     }
@@ -97,10 +100,12 @@ pub(super) async fn check_not_superseded(
     for (cluster, closed) in
         locks.closed(run, plan.deploys() && (plan.options.create_namespaces || has_namespace)).await
     {
-        let (name, quoted) = (&cluster.name, |text: String| capped(&text, MAX_QUOTED));
+        let name = &cluster.name;
+        let quoted = |text: String| capped(&text, MAX_QUOTED);
         let why = match closed {
             Closed::Ended { verdict, at } => {
-                let (verdict, at) = (quoted(verdict.to_lowercase()), quoted(at));
+                let verdict = quoted(verdict.to_lowercase());
+                let at = quoted(at);
                 return Err(Error::AlreadyEnded(format!("cluster {name} records that it ended at {at} as {verdict}")));
             }
             Closed::Overtaken(other) => format!("run {} has worked on cluster {name} since", quoted(other)),

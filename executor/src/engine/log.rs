@@ -61,7 +61,9 @@ pub(super) struct Logged {
 impl Logged {
     /// `epoch` is the number of the run's owner; 0 if it is not stored.
     pub(super) fn begin(run: &Run, plan: &Arc<Plan>, epoch: u32, span: &Span) -> Self {
-        let (run_id, caller, labels) = (run.id.clone(), run.origin.caller.clone(), as_text(&run.at_start.labels));
+        let run_id = run.id.clone();
+        let caller = run.origin.caller.clone();
+        let labels = as_text(&run.at_start.labels);
         span.in_scope(|| {
             tracing::info!(
                 { attributes::RUN_ID } = run_id,

@@ -180,7 +180,9 @@ impl Preflight {
     fn list_definitions(&mut self, design_id: &str, cluster: &str) {
         let Some(begun) = self.begun.get_mut(cluster) else { return };
         let Some(connection) = begun.for_reads.take() else { return };
-        let (engine, run_id, id) = (self.engine.clone(), self.run_id.clone(), design_id.to_owned());
+        let engine = self.engine.clone();
+        let run_id = self.run_id.clone();
+        let id = design_id.to_owned();
         let list = async move {
             let cluster = Cluster::new(connection.await.ok()?, engine.rules.clone());
             let after = engine.locking.as_ref()?.last_run(&id, &run_id, &cluster).await?;
@@ -205,10 +207,13 @@ impl Preflight {
         if self.begun.get(name).is_some_and(|begun| begun.source == source) {
             return;
         }
-        let (engine, run_id) = (self.engine.clone(), self.run_id.clone());
+        let engine = self.engine.clone();
+        let run_id = self.run_id.clone();
         let (checked, for_reads) = oneshot::channel();
         let check = {
-            let (name, source, caller) = (name.to_owned(), source.clone(), self.caller.clone());
+            let name = name.to_owned();
+            let source = source.clone();
+            let caller = self.caller.clone();
             async move {
                 let connection = check(&engine, (&name, &source), &run_id, caller.as_deref(), false).await?;
                 checked.send(connection.for_reads()).ok();
@@ -224,7 +229,8 @@ impl Preflight {
 
     /// Completes the checks, now that the plan is complete.
     pub(super) async fn finish(&mut self, Accepted { plan, access, .. }: &Accepted) -> Result<Checked, Error> {
-        let (engine, begun) = (&self.engine, std::mem::take(&mut self.begun));
+        let engine = &self.engine;
+        let begun = std::mem::take(&mut self.begun);
         let not_allowed = handover::not_allowed(plan, access, &engine.adapter_allow, engine.callers.impersonates);
         if plan.mode() == Mode::Execute && !not_allowed.is_empty() {
             return Err(Error::AdaptersNotAllowed(not_allowed));
@@ -304,7 +310,8 @@ impl Preflight {
 /// Adds to each cluster the kubeconfig that adapters receive; an empty one if no adapter is called.
 async fn sites(plan: &Plan, clusters: Clusters<Arc<Cluster>>) -> Result<Clusters<Site>, Error> {
     let calls_adapters = !plan.adapters.is_empty() && plan.mode() == Mode::Execute;
-    let (mut sites, mut unusable) = (Clusters::with_capacity(clusters.len()), Vec::new());
+    let mut sites = Clusters::with_capacity(clusters.len());
+    let mut unusable = Vec::new();
     for (name, cluster) in plan.clusters.iter().zip(clusters) {
         let kubeconfig =
             if calls_adapters { cluster.cluster_config().kubeconfig(Reader::Adapter).await } else { Ok(String::new()) };

@@ -107,7 +107,9 @@ impl Recording {
     /// Has a run that only rolls another one back restore the record too, and store no revision.
     pub(super) fn follow(&mut self, earlier: &ResumeState) {
         if earlier.reverts.is_some() {
-            (self.restores, self.parts, self.drafts) = (Some(earlier.former_record.clone()), None, Clusters::new());
+            self.restores = Some(earlier.former_record.clone());
+            self.parts = None;
+            self.drafts = Clusters::new();
         }
     }
 
@@ -142,7 +144,8 @@ impl Recording {
         at: ClusterIx,
         record: &'a OnCluster,
     ) -> Option<Result<Prepared<'a>, Failure>> {
-        let (former, draft) = (record.former.as_ref(), self.drafts.get(at)?);
+        let former = record.former.as_ref();
+        let draft = self.drafts.get(at)?;
         if let Some(applied) = former.filter(|former| former.plan == plan.id).and_then(Deployment::applied) {
             return Some(Ok(Prepared::Known(applied)));
         }
@@ -222,7 +225,9 @@ impl Recording {
         (mut stored, ending): (Option<Result<Revision, Failure>>, &RunEnding),
         deadline: Instant,
     ) -> Vec<String> {
-        let (cluster, state, mut warnings) = (&record.cluster, ending.states[at], Vec::new());
+        let cluster = &record.cluster;
+        let state = ending.states[at];
+        let mut warnings = Vec::new();
         let has_effect = !matches!(state, State::Untouched | State::RolledBack);
         if has_effect && matches!(stored, Some(Err(_))) {
             // The run may meanwhile have created the revisions' namespace, or given itself the permission to write Secrets there.

@@ -47,7 +47,8 @@ impl Engine {
         preflight: Preflight,
         is_gone: impl Fn() -> bool + Send + 'static,
     ) -> Result<Follower, Error> {
-        let (request, history) = (Request::of(&accepted, &preflight), preflight.history_for(&accepted.plan));
+        let request = Request::of(&accepted, &preflight);
+        let history = preflight.history_for(&accepted.plan);
         // The run of a rollout needs neither this check nor the reservation below. Its task has checked the permission to deploy,
         // also for a dry run, and the claim on the task keeps other executors from starting the same run.
         let is_single = preflight.child.is_none();
@@ -92,8 +93,10 @@ impl Engine {
 
 impl Request {
     fn of(Accepted { plan, start, .. }: &Accepted, preflight: &Preflight) -> Self {
-        let (id, caller) = (start.request_id.clone(), callers::name(preflight.caller.as_deref()).to_owned());
-        let (key, run_id) = (request_key(&caller, &id), preflight.run_id.clone());
+        let id = start.request_id.clone();
+        let caller = callers::name(preflight.caller.as_deref()).to_owned();
+        let key = request_key(&caller, &id);
+        let run_id = preflight.run_id.clone();
         Self { id, caller, key, run_id, plan_id: plan.id.clone(), compares: plan.compares }
     }
 
@@ -119,7 +122,8 @@ impl Request {
     /// Returns the stored run of the request id. If there is none, the id is reserved: otherwise two executors might each lock
     /// one of the clusters, and both refuse.
     async fn reserve(&self, engine: &Engine, history: &History) -> Result<Option<v1::RunInfo>, Error> {
-        let (store, run_id) = (&history.store, &self.run_id);
+        let store = &history.store;
+        let run_id = &self.run_id;
         loop {
             // A command makes a new id for each run.
             let is_ours =

@@ -163,7 +163,8 @@ impl Runs {
         let others: Vec<_> = going.filter(|run| !plan.dry_run && run.design_key == design).collect();
         let conflicts = plan.clusters.iter().zip(&servers).filter_map(|(cluster, server)| {
             let other = others.iter().find(|run| run.servers.iter().any(|other| other.may_be(server)))?;
-            let (cluster, run_id) = (cluster.clone(), other.id.clone());
+            let cluster = cluster.clone();
+            let run_id = other.id.clone();
             let named = describe(&plan.design.name, &plan.instance, design);
             Some(Conflict { design: design.into(), named, cluster, run_id, free_in: None })
         });
@@ -259,7 +260,8 @@ impl Runs {
 
 /// Drops finished runs that exceed the limits, oldest first.
 fn evict(runs: &mut BTreeMap<u64, Arc<Run>>) {
-    let (mut kept, mut bytes) = (0, 0);
+    let mut kept = 0;
+    let mut bytes = 0;
     let mut gone = Vec::new();
     for run in runs.values().rev() {
         let Some(ended) = *run.ended() else { continue };

@@ -94,7 +94,8 @@ pub(super) async fn resume(accepted: Accepted, preflight: Preflight, resumed: Re
 impl Start {
     fn new(accepted: Accepted, preflight: Preflight) -> Self {
         let engine = preflight.engine.clone();
-        let (locks, _awaited) = (Locks::none(engine.tasks.clone(), Vec::new()), engine.tasks.token());
+        let locks = Locks::none(engine.tasks.clone(), Vec::new());
+        let _awaited = engine.tasks.token();
         let recording = Recording::new(&accepted, engine.access.is_of_a_user());
         Self { engine, accepted, preflight, slot: None, span: Span::none(), locks, recording, _awaited }
     }
@@ -211,7 +212,8 @@ impl Start {
 
     /// Locks the clusters. `epoch` is the number of the run's owner; 0 if it is not stored.
     async fn lock(&mut self, Checked { sites, .. }: &Checked, epoch: u32) -> Result<(), Error> {
-        let (engine, plan) = (&self.engine, &self.accepted.plan);
+        let engine = &self.engine;
+        let plan = &self.accepted.plan;
         if engine.shutdown.is_draining() {
             return Err(Error::ShuttingDown);
         }
@@ -258,7 +260,8 @@ impl Start {
 
     /// Returns the run's direct path, unless an object is no longer as the caller observed it.
     async fn hold_to_expectations(&self, Checked { sites, secrets, .. }: &Checked) -> Result<Direct, Error> {
-        let (engine, Accepted { plan, expected, .. }) = (&self.engine, &self.accepted);
+        let engine = &self.engine;
+        let Accepted { plan, expected, .. } = &self.accepted;
         let cx = Context::new(plan.clone(), sites.clone(), secrets.clone(), engine.default_objects.clone());
         let mut direct = Direct::new(cx, self.locks.past.clone().into(), engine.budget.clone(), !expected.is_empty());
         if expected.is_empty() {
@@ -308,8 +311,10 @@ impl Start {
         if let Some(identity) = self.preflight.caller.as_deref().cloned() {
             secrets = StoredCaller { identity, impersonated: self.engine.callers.impersonates }.before(&secrets);
         }
-        let (plan, header) = (store::Plan { head, steps }, self.accepted.header.clone());
-        let (request_id, contexts) = (run.request_key.clone(), run.origin.contexts.clone());
+        let plan = store::Plan { head, steps };
+        let header = self.accepted.header.clone();
+        let request_id = run.request_key.clone();
+        let contexts = run.origin.contexts.clone();
         let parent = self.preflight.child.as_ref().map(|child| (child.task, checkpoints));
         let new = store::NewRun { info: run.info(), request_id, contexts, header, plan, secrets, parent };
         // Nothing is applied until the run is stored, so the revision is compressed meanwhile. Later, that work would compete with
@@ -341,9 +346,12 @@ impl Start {
         earlier: Arc<ResumeState>,
     ) -> Task {
         let Accepted { plan, header, share, .. } = &mut self.accepted;
-        let (plan, options, share) = (plan.clone(), header.options.take(), share.hand_over());
+        let plan = plan.clone();
+        let options = header.options.take();
+        let share = share.hand_over();
         let locks = mem::replace(&mut self.locks, Locks::none(self.engine.tasks.clone(), Vec::new()));
-        let (engine, span) = (self.engine.clone(), self.span.clone());
+        let engine = self.engine.clone();
+        let span = self.span.clone();
         self.recording.follow(&earlier);
         let recording = mem::take(&mut self.recording);
         Task { engine, run, plan, options, controls, locks, recording, share, claim, earlier, span }

@@ -114,7 +114,9 @@ async fn continue_or_end(
     claim: &Arc<HeldClaim>,
     cancel: Option<String>,
 ) -> Result<(), Postponed> {
-    let (history, run_id, epoch) = (&claim.history, &claim.stored.run_id, claim.stored.epoch);
+    let history = &claim.history;
+    let run_id = &claim.stored.run_id;
+    let epoch = claim.stored.epoch;
     let Owners { lost, failed } = history.counted(history.store.enter(&claim.stored).await)?;
     tracing::info!({ attributes::RUN_ID } = run_id, epoch, takeovers = lost, "taking the run over");
     let Some(info) = &history.counted(history.store.find(run_id).await)? else { return Ok(()) };
@@ -133,7 +135,8 @@ async fn continue_or_end(
         return end(engine, claim, info, Some(found), why, false).await;
     }
     let is_due = found.earlier.must_roll_back(plan) || plan.rolls_back_after(v1::CancelledBy::ExecutorLost);
-    let (rolls_back, has_caller) = (plan.rolls_back(), found.caller.is_some());
+    let rolls_back = plan.rolls_back();
+    let has_caller = found.caller.is_some();
     let too_often = format!("the run has lost its executor after {MAX_TAKEOVERS} takeovers");
     match decide(history.role, lost, plan.options.continues_without_client || is_due, rolls_back) {
         Decision::End => return end(engine, claim, info, Some(found), "the run's executor was lost", false).await,

@@ -62,7 +62,9 @@ pub(super) struct Task {
 impl Task {
     /// Starts the run, with the actions that its mode allows.
     pub(super) fn spawn(self, Checked { sites, not_allowed, .. }: Checked, mut direct: Direct) {
-        let (engine, plan, recorder) = (&self.engine, self.plan.clone(), self.run.journal.recorder());
+        let engine = &self.engine;
+        let plan = self.plan.clone();
+        let recorder = self.run.journal.recorder();
         if let Some(claim) = &self.claim {
             for site in sites.iter() {
                 site.cluster.guard_with_claim(claim.fence.clone());
@@ -74,7 +76,8 @@ impl Task {
             Mode::DryRun if plan.compares => self.spawn_with(&sites, Compare::new(direct)),
             Mode::DryRun => self.spawn_with(&sites, DryRun::new(direct, charts, not_allowed)),
             Mode::Execute => {
-                let (adapters, run_id) = (engine.adapters.clone(), self.run.id.clone());
+                let adapters = engine.adapters.clone();
+                let run_id = self.run.id.clone();
                 let actions = Execute::new(direct, adapters, run_id, charts, self.locks.is_first_run());
                 self.spawn_with(&sites, actions);
             }
@@ -86,7 +89,8 @@ impl Task {
         let Self { engine, run, plan, options, controls, locks, recording, share, claim, earlier, span } = self;
         let epoch = claim.as_ref().map_or(0, |claim| claim.stored.epoch);
         let logged = Logged::begin(&run, &plan, epoch, &span);
-        let (has_begun, warnings) = (run.journal.last_sequence() > 0, locks.warnings.clone());
+        let has_begun = run.journal.last_sequence() > 0;
+        let warnings = locks.warnings.clone();
         run.journal.append(if has_begun {
             let trace_id = telemetry::trace_id_of(&span).unwrap_or_default();
             Event::RunResumed(v1::RunResumed { epoch, warnings, trace_id })
@@ -109,7 +113,8 @@ impl Task {
         let ids = RunIds { run_id: run.id.clone(), trace_id: run.at_start.trace_id.clone() };
         let journal = run.journal.clone();
         let shutdown = engine.shutdown.clone();
-        let (removes_all, tests) = (plan.undeploys() && !plan.partial, plan.tests());
+        let removes_all = plan.undeploys() && !plan.partial;
+        let tests = plan.tests();
         let has_successors = claim.as_ref().is_some_and(|claim| claim.history.role == Role::Server);
         let handover = Handover::of(&plan, has_successors);
         let may_go_on = may_go_on(&plan, handover, engine.grace);

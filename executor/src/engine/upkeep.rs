@@ -29,7 +29,8 @@ const RECOVERY_BYTES: usize = 64 * 1024;
 
 /// Works for the store until the executor has drained.
 pub(super) async fn serve(engine: Arc<Engine>, history: Arc<History>) {
-    let (mut takeovers, abandoned) = (JoinSet::new(), Notify::new());
+    let mut takeovers = JoinSet::new();
+    let abandoned = Notify::new();
     let until_drained = async {
         tokio::select! {
             () = engine.shutdown.draining() => {}

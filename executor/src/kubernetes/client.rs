@@ -461,7 +461,8 @@ impl Connection {
         role: Role,
         begun: impl FnOnce(&[u8]),
     ) -> Result<Reply, Unanswered> {
-        let (mut repeats, mut begun) = (Repeats::default(), Some(begun));
+        let mut repeats = Repeats::default();
+        let mut begun = Some(begun);
         loop {
             let again = throttle::copy(&request);
             let target = Target { attempt: target.attempt.max(1) + repeats.count, ..*target };
@@ -498,7 +499,8 @@ impl Connection {
         let started = Instant::now();
         let exchange = async {
             let response = self.client.send(request).await.map_err(|error| {
-                let (obstacle, why) = (obstacle::of(&*error), self.render(&transport::innermost(&*error)));
+                let obstacle = obstacle::of(&*error);
+                let why = self.render(&transport::innermost(&*error));
                 if transport::was_not_sent(&*error) {
                     Unanswered::NotSent(obstacle, why)
                 } else {

@@ -182,10 +182,11 @@ impl Locking {
         };
         let claims: Vec<_> = clusters.iter().cloned().zip(kinds.into_iter().map(claim)).collect();
         clusters.iter().for_each(|cluster| self.lend_names(cluster));
-        let (tasks, own) = (self.tasks.clone(), deployment.clone());
+        let tasks = self.tasks.clone();
+        let own = deployment.clone();
         let taking = async move {
-            let (wish, mut taking) =
-                (Wish { deployment: &own, is_whole, removes, is_confined, stop: &stop }, Taking::default());
+            let wish = Wish { deployment: &own, is_whole, removes, is_confined, stop: &stop };
+            let mut taking = Taking::default();
             acquire::all(claims, wish).await.into_iter().for_each(|pair| taking.add(pair, wish));
             let Taking { held, past, records, warnings, errors } = taking;
             (Locks { held: Arc::new(held), past, records, warnings, tasks, has_begun: AtomicBool::new(false) }, errors)
@@ -248,7 +249,8 @@ impl Locking {
 
     /// Returns what a cluster records of a deployment, without locking it; nothing if the credentials may read no Lease.
     pub(crate) async fn recorded(&self, run: &Deployment, cluster: &Cluster) -> Result<Option<Deployment>, String> {
-        let (claim, mut all) = (self.to_read(&run.design, ""), Vec::new());
+        let claim = self.to_read(&run.design, "");
+        let mut all = Vec::new();
         let beside = (run.namespace != claim.namespace).then(|| claim.beside(&run.namespace));
         for claim in [Some(claim), beside].into_iter().flatten() {
             match claim.read(cluster, &mut lease::deadline()).await {
@@ -288,12 +290,14 @@ impl Locking {
         Deployment { design, name, instance, .. }: &Deployment,
         errors: Vec<(String, lease::Error)>,
     ) -> Error {
-        let (mut unusable, mut conflicts) = (Vec::new(), Vec::new());
+        let mut unusable = Vec::new();
+        let mut conflicts = Vec::new();
         for (cluster, error) in errors {
             let why = match error {
                 lease::Error::Held { holder, free_in } => {
                     let run_id = run_of(&holder).to_owned();
-                    let (design, named) = (design.clone(), deployment::describe(name, instance, design));
+                    let named = deployment::describe(name, instance, design);
+                    let design = design.clone();
                     conflicts.push(Conflict { design, named, cluster, run_id, free_in: Some(free_in) });
                     continue;
                 }
@@ -322,9 +326,12 @@ impl Taking {
             beside => (first, beside),
         };
         let Acquired { cluster, claim, taken, usable, .. } = &lock;
-        let (name, is_only) = (&cluster.name, claim.is_beside());
+        let name = &cluster.name;
+        let is_only = claim.is_beside();
         let of_second = second.as_ref().and_then(|it| it.taken.as_ref().ok());
-        let (mut error, mut warning, mut past) = (usable.clone().err(), None, Past::Unknown);
+        let mut error = usable.clone().err();
+        let mut warning = None;
+        let mut past = Past::Unknown;
         let kinds = claim.record.as_ref().map(|it| it.kinds.clone()).unwrap_or_default();
         let held = Held::of(&lock, false);
         match taken {
@@ -351,7 +358,8 @@ impl Taking {
             Err(lease::Error::Denied(why)) if is_only => warning = Some(without_lease(name, why)),
             Err(lease::Error::NoNamespace) if is_only => {
                 let why = format!("namespace {} does not exist yet", claim.namespace);
-                (warning, past) = ((!wish.removes).then(|| without_lease(name, &why)), Past::Nothing);
+                warning = (!wish.removes).then(|| without_lease(name, &why));
+                past = Past::Nothing;
             }
             Err(other) => error = Some(other.clone()),
         }
@@ -376,7 +384,8 @@ impl Locks {
     /// No Leases: for a run that writes nothing, or that other executors need not be kept off. `past` is the design's past on each
     /// cluster, if it was read.
     pub(crate) fn none(tasks: TaskTracker, past: Vec<Past>) -> Self {
-        let (held, warnings) = (Arc::default(), Vec::new());
+        let held = Arc::default();
+        let warnings = Vec::new();
         Self { held, past, records: Vec::new(), warnings, tasks, has_begun: AtomicBool::new(false) }
     }
 
@@ -387,10 +396,11 @@ impl Locks {
 
     /// Returns the clusters whose Leases do not show `run`, which has lost its owner, as still open.
     pub(crate) async fn closed(&self, run: &Deployment, creates_namespaces: bool) -> Vec<(&Cluster, Closed)> {
-        let (mut found, mut rest) = (Vec::new(), &self.held[..]);
+        let mut found = Vec::new();
+        let mut rest = &self.held[..];
         while let [Held { cluster, .. }, ..] = rest {
-            let (its, mut leases) =
-                (rest.iter().take_while(|it| Arc::ptr_eq(&it.cluster, cluster)).count(), [None, None]);
+            let its = rest.iter().take_while(|it| Arc::ptr_eq(&it.cluster, cluster)).count();
+            let mut leases = [None, None];
             for Held { claim, lease, .. } in &rest[..its] {
                 if cluster.given_up().is_none()
                     && let State::Ours(taken) = &*lease.lock().await
@@ -504,7 +514,8 @@ fn without_end(cluster: &str, before: &LastRun) -> Option<String> {
         return None;
     }
     let LastRun { run, operation, design_version, start, executor, .. } = before;
-    let (operation, cluster) = (operation.to_lowercase(), capped(cluster, MAX_QUOTED));
+    let operation = operation.to_lowercase();
+    let cluster = capped(cluster, MAX_QUOTED);
     let [run, design_version, start, executor] =
         [run, design_version, start, executor].map(|text| capped(text, MAX_QUOTED));
     Some(format!(

@@ -32,7 +32,8 @@ impl Work {
 impl Hook {
     /// Reads a recorded manifest; `None` if it is no hook.
     pub(crate) fn recorded(manifest: Bytes, at: ClusterIx) -> Option<Self> {
-        let (spec, head) = (hooks::Hook::of_manifest(&manifest)?, serde_json::from_slice(&manifest).ok()?);
+        let spec = hooks::Hook::of_manifest(&manifest)?;
+        let head = serde_json::from_slice(&manifest).ok()?;
         Some(Self { object: Direct::new(vec![at], manifest, head), events: spec.events.clone(), spec })
     }
 

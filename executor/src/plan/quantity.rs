@@ -111,7 +111,8 @@ mod tests {
             ("2.", "2"),
             ("1.5Gi", "1536Mi"),
         ] {
-            let (first, second) = (Quantity::parse(a), Quantity::parse(b));
+            let first = Quantity::parse(a);
+            let second = Quantity::parse(b);
             assert!(first.is_some() && first == second, "{a} {b}: {first:?} {second:?}");
         }
     }

@@ -121,7 +121,8 @@ mod tests {
         let objects = objects.iter().map(|(api_version, kind, name, body)| {
             (Object { api_version, kind, namespace: "shop", name }, Relations::of(api_version, kind, "shop", body))
         });
-        let (objects, mut own) = (objects.collect::<Vec<_>>(), OwnRights::default());
+        let objects = objects.collect::<Vec<_>>();
+        let mut own = OwnRights::default();
         own.add(user, objects.iter().map(|(object, relations)| (*object, relations)));
         objects.iter().map(|(object, relations)| Phase::of(*object, relations, &own)).collect()
     }

@@ -216,7 +216,8 @@ fn decide(object: Live<'_>, facts: &Facts<'_>) -> Decision {
 
 /// Returns the evidence that the instance applied or shares this very object.
 fn relation(object: Live<'_>, Facts { instance, role, .. }: &Facts<'_>) -> Result<Relation, Kept> {
-    let (metadata, address) = (object.metadata, object.address());
+    let metadata = object.metadata;
+    let address = object.address();
     let is_planned = matches!(role, Role::Planned { .. });
     let owner = if is_planned { instance.owner_of_planned(metadata) } else { owner(metadata, &instance.id) };
     if owner != Owner::Ours

@@ -147,11 +147,19 @@ pub(crate) fn add_unrecorded(all: &mut Vec<Deployment>, run: Deployment, undeplo
         return;
     };
     let Deployment { labels, caller, run: id, time, state, version, namespaces, .. } = run;
-    (known.labels, known.caller, known.run, known.time, known.state) = (labels, caller, id, time, state);
-    (known.serial, known.is_removed) = (known.serial + 1, known.is_removed && undeploys);
-    (known.revision, known.attempted, known.plan) = (0, 0, String::new());
+    known.labels = labels;
+    known.caller = caller;
+    known.run = id;
+    known.time = time;
+    known.state = state;
+    known.serial += 1;
+    known.is_removed = known.is_removed && undeploys;
+    known.revision = 0;
+    known.attempted = 0;
+    known.plan = String::new();
     if !undeploys {
-        (known.version, known.objects) = (version, None);
+        known.version = version;
+        known.objects = None;
         known.namespaces.extend(namespaces);
     }
 }
@@ -161,7 +169,8 @@ impl Deployment {
     pub(crate) fn of(plan: &Plan) -> Self {
         let default = &plan.options.default_namespace;
         let named = plan.steps.iter().filter_map(|step| step.object_or_hook()?.head.metadata.namespace.as_ref());
-        let (version, namespace) = (&plan.options.app_version, plan.home_of_hooks().unwrap_or(default).to_owned());
+        let version = &plan.options.app_version;
+        let namespace = plan.home_of_hooks().unwrap_or(default).to_owned();
         Self {
             design: plan.design_key().to_owned(),
             name: plan.design.name.clone(),
@@ -197,7 +206,9 @@ impl Deployment {
     /// Returns what is recorded once this run has ended; `None` for nothing. `former` is what was recorded before it.
     pub(crate) fn after(&self, former: Option<&Self>, end: &End) -> Option<Self> {
         let serial = former.map_or(0, |it| it.serial) + 1;
-        let (labels, caller, run) = (self.labels.clone(), self.caller.clone(), self.run.clone());
+        let labels = self.labels.clone();
+        let caller = self.caller.clone();
+        let run = self.run.clone();
         let former = former.filter(|it| !it.is_removed);
         let known = former.cloned().unwrap_or_default();
         let next =
@@ -206,7 +217,9 @@ impl Deployment {
     }
 
     fn deployed(&self, former: Option<&Self>, mut next: Self, end: &End) -> Self {
-        (next.design, next.name, next.instance) = (self.design.clone(), self.name.clone(), self.instance.clone());
+        next.design = self.design.clone();
+        next.name = self.name.clone();
+        next.instance = self.instance.clone();
         if !end.partial || next.namespace.is_empty() {
             next.namespace.clone_from(&self.namespace);
         }
@@ -222,7 +235,9 @@ impl Deployment {
             None => 0,
         };
         if !matches!(end.state, State::Untouched | State::RolledBack) {
-            (next.revision, next.plan, next.partial) = (next.attempted, self.plan.clone(), end.partial);
+            next.revision = next.attempted;
+            next.plan = self.plan.clone();
+            next.partial = end.partial;
             if !end.partial || !self.version.is_empty() {
                 next.version.clone_from(&self.version);
             }
@@ -251,7 +266,8 @@ impl Deployment {
             State::Undeployed if end.partial => {
                 let all = former.objects.as_ref().and_then(Objects::unpack);
                 next.objects = all.and_then(|all| Objects::pack(all.difference(&end.objects)));
-                (next.state, next.partial) = (former.state, true);
+                next.state = former.state;
+                next.partial = true;
             }
             State::Undeployed if end.left.of_its_own => next.objects = Objects::pack([]),
             State::Undeployed => return None,
@@ -264,7 +280,8 @@ impl Deployment {
     /// Takes back what a run has recorded as its success, since a later one has rolled it back and left this `state`. `before` is the
     /// record before both.
     pub(crate) fn taken_back(&self, before: Option<&Self>, state: State) -> Self {
-        let (mut next, before) = (self.clone(), before.cloned().unwrap_or_default());
+        let mut next = self.clone();
+        let before = before.cloned().unwrap_or_default();
         let is_back = matches!(state, State::Untouched | State::RolledBack);
         for revision in
             next.revisions.iter_mut().filter(|it| it.state == State::Deployed && !before.revisions.contains(it))

@@ -72,7 +72,8 @@ impl Policy {
         if is_aggregated(&manifest) && !manifest["rules"].is_null() {
             ignored.push(vec!["rules".into()]);
         }
-        let (is_paused, recreates) = (is_paused(&manifest), has((ON_IMMUTABLE, "recreate")));
+        let is_paused = is_paused(&manifest);
+        let recreates = has((ON_IMMUTABLE, "recreate"));
         Self { ignored, is_create_only: is_paused || CREATE_ONLY.into_iter().any(has), is_paused, recreates }
     }
 

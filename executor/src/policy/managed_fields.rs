@@ -153,7 +153,9 @@ impl Entries {
     pub(crate) fn add_apply(&mut self, manager: &str, fields: Fields, like: Option<Entry<'_>>, object: &Value) {
         let new = || json!({"manager": manager, "operation": APPLY, "apiVersion": object["apiVersion"], "fieldsType": FORMAT});
         let mut entry = like.map_or_else(new, |like| like.json.clone());
-        (entry["manager"], entry["operation"], entry[FIELDS]) = (manager.into(), APPLY.into(), fields.into());
+        entry["manager"] = manager.into();
+        entry["operation"] = APPLY.into();
+        entry[FIELDS] = fields.into();
         self.0.push(entry);
     }
 
@@ -162,7 +164,10 @@ impl Entries {
         let is_its = |entry: &Value| Entry::new(entry).is_applied_by(manager);
         let Some(Entry { json: then, .. }) = then else { return self.0.retain(|entry| !is_its(entry)) };
         match self.0.iter_mut().find(|entry| is_its(entry)) {
-            Some(now) => (now[FIELDS], now["apiVersion"]) = (then[FIELDS].clone(), then["apiVersion"].clone()),
+            Some(now) => {
+                now[FIELDS] = then[FIELDS].clone();
+                now["apiVersion"] = then["apiVersion"].clone();
+            }
             None => self.0.push(then.clone()),
         }
     }

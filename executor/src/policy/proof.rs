@@ -106,7 +106,8 @@ pub fn prove(wanted: &Wanted<'_>, object: &Value) -> Result<(), Unproven> {
 pub(crate) fn prove_fields(wanted: &Wanted<'_>, object: &Value) -> Result<(), Unproven> {
     object["metadata"].as_object().ok_or(Unproven::Form)?;
     let fields = applied(object, wanted)?;
-    let (mut others, mut rules) = (Vec::new(), stored::Rules::of(wanted.api_version));
+    let mut others = Vec::new();
+    let mut rules = stored::Rules::of(wanted.api_version);
     for entry in entries(object).filter(|entry| !entry.is_of_status()) {
         others.extend(entry.fields().filter(|theirs| !std::ptr::eq(*theirs, fields)));
         // In another version, the same field may have another path.

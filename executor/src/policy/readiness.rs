@@ -63,7 +63,8 @@ pub(crate) struct Judge<'a> {
 
 impl<'a> Judge<'a> {
     pub(crate) fn new(rules: &'a Rules, api_version: &str, kind: &str, has_status: bool) -> Self {
-        let (rule, is_custom) = (rules.find(api_version, kind), is_custom(api_version));
+        let rule = rules.find(api_version, kind);
+        let is_custom = is_custom(api_version);
         Self { rule, is_custom, has_status, hints: Hints::NONE, must_complete: false }
     }
 

@@ -215,8 +215,10 @@ impl ResumeState {
         events: &[Kept<v1::ExecuteResponse>],
         checkpoints: &[Bytes],
     ) -> Result<Self, Error> {
-        let (names, mut earlier) = (Names::new(plan), Self { is_resumed: true, ..Self::default() });
-        let (mut called, mut inherited) = (BTreeMap::new(), Vec::new());
+        let names = Names::new(plan);
+        let mut earlier = Self { is_resumed: true, ..Self::default() };
+        let mut called = BTreeMap::new();
+        let mut inherited = Vec::new();
         for bytes in checkpoints {
             earlier.read_checkpoint(
                 &names,
@@ -235,7 +237,8 @@ impl ResumeState {
                 Some(Event::RunResumed(_)) => handed_over = handed_over.min(sequence),
                 Some(Event::StepStarted(it)) => _ = earlier.begun.insert(names.step(&it.step_id)?, since),
                 Some(Event::TargetResult(result)) => {
-                    let (step, cluster) = (names.step(&result.step_id)?, names.cluster_of(&result)?);
+                    let step = names.step(&result.step_id)?;
+                    let cluster = names.cluster_of(&result)?;
                     let at = (step, names.target(step, cluster)?);
                     let position = *positions.entry(at).or_insert_with(|| {
                         let results = called.remove(&at).unwrap_or_else(|| vec![(cluster, result)]);
@@ -341,15 +344,16 @@ impl ResumeState {
             Checkpoint::Hooks(hooks) => _ = self.hooks.insert(names.cluster_at(hooks.cluster)?, hooks),
             Checkpoint::HookDone(done) => self.hooks_done.push((names.cluster_at(done.cluster)?, done)),
             Checkpoint::OfRollout(json) => {
-                (self.is_of_rollout, self.former_record) =
-                    (true, serde_json::from_str(&json).map_err(|_| Error::Checkpoint)?);
+                self.is_of_rollout = true;
+                self.former_record = serde_json::from_str(&json).map_err(|_| Error::Checkpoint)?;
             }
             Checkpoint::FormerHooks(json) => {
                 self.former_hooks.get_or_insert(serde_json::from_str(&json).map_err(|_| Error::Checkpoint)?);
             }
             Checkpoint::Inherited(event) => inherited.push(Kept::from_encoded(event)),
             Checkpoint::Reverts(reason) => {
-                (self.reverts, self.rolling_back) = (Some(reason.clone()), Some(names.step_at(0)?));
+                self.reverts = Some(reason.clone());
+                self.rolling_back = Some(names.step_at(0)?);
                 let by = v1::CancelledBy::Caller.into();
                 self.stopped = Some((checkpoint::Stopped { by, reason, after: u64::MAX, by_first_owner: true }, 0));
             }

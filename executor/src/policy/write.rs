@@ -107,7 +107,8 @@ mod tests {
                 only_annotations: bit(2),
                 may_force: bit(3),
             };
-            let (kind, existing) = (if bit(4) { "Namespace" } else { "ConfigMap" }, EXISTING[case >> 5]);
+            let kind = if bit(4) { "Namespace" } else { "ConfigMap" };
+            let existing = EXISTING[case >> 5];
             (conflict, existing, kind, resolve(conflict, existing, &head(kind)))
         })
     }

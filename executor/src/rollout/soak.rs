@@ -203,7 +203,8 @@ mod tests {
 
     /// Returns the seconds that count. A check is `None` if the cluster is down.
     fn soak(checks: &[(u64, Option<Seen>)]) -> Result<u64, String> {
-        let (start, seconds) = (Instant::now(), Duration::from_secs);
+        let start = Instant::now();
+        let seconds = Duration::from_secs;
         let mut soak = Soak::new(seconds(600), seconds(60), Duration::ZERO, None);
         for (at, seen) in checks {
             soak.take(seen.as_ref().ok_or(&"down".to_owned()), start + seconds(*at))?;

@@ -68,7 +68,8 @@ impl World {
         let stages = stages.collect();
         let info = v1::RolloutInfo { caller: "author".into(), on_failure: 1 + below(3) as i32, ..Default::default() };
         let unplanned = BTreeMap::from_iter((below(20) == 0).then(|| ("1-0".to_owned(), "down".to_owned())));
-        let (now, luck) = (SystemTime::UNIX_EPOCH, [4, 10, 40][below(3) as usize]);
+        let now = SystemTime::UNIX_EPOCH;
+        let luck = [4, 10, 40][below(3) as usize];
         let (machine, entries) = Machine::begin(info, stages, &unplanned, below(4) == 0, now);
         let truths = vec![Truth::default(); machine.clusters.len()];
         let mut world = Self { seed, dice, luck, now, machine, replica: Machine::default(), truths, has_pruned: false };
@@ -86,7 +87,8 @@ impl World {
     }
 
     fn has_passed(&self, ix: usize) -> bool {
-        let (truth, settings) = (&self.truths[ix], self.machine.settings(self.machine.clusters[ix].stage as usize));
+        let truth = &self.truths[ix];
+        let settings = self.machine.settings(self.machine.clusters[ix].stage as usize);
         truth.is_ready
             && truth.watched as i64 >= settings.soak.unwrap().seconds
             && (truth.is_tested || !settings.run_tests)
@@ -112,7 +114,8 @@ impl World {
             self.check(at_once == 0 || active.len() <= at_once, "after each event, atOnce is kept");
         }
         self.check(self.replica == self.machine, "the log has the whole state");
-        let (machine, info) = (&self.machine, &self.machine.head.info);
+        let machine = &self.machine;
+        let info = &self.machine.head.info;
         let waits = matches!(info.state(), RolloutState::Paused | RolloutState::AwaitingApproval);
         self.check(
             info.busy == machine.clusters.iter().any(|cluster| cluster.task().is_some()),
@@ -150,7 +153,9 @@ impl World {
     }
 
     fn approve(&mut self) {
-        let (stage, by, is_stale) = (self.machine.current(), ["author", "other"][self.below(2)], self.below(5) == 0);
+        let stage = self.machine.current();
+        let by = ["author", "other"][self.below(2)];
+        let is_stale = self.below(5) == 0;
         let digest = if is_stale { "stale".into() } else { self.machine.stages[stage].digest.clone() };
         let shown = self.machine.find(stage..stage + 1, |cluster| cluster.state() == State::Waiting);
         if self.order(&Order::Approve { digest }, by) {
@@ -166,8 +171,11 @@ impl World {
 
     /// Checks that the run of a task may start.
     fn starts(&mut self, ix: usize) {
-        let (machine, cluster, truth) = (&self.machine, &self.machine.clusters[ix], &self.truths[ix]);
-        let (stage, settings) = (cluster.stage as usize, machine.settings(cluster.stage as usize));
+        let machine = &self.machine;
+        let cluster = &self.machine.clusters[ix];
+        let truth = &self.truths[ix];
+        let stage = cluster.stage as usize;
+        let settings = machine.settings(cluster.stage as usize);
         match cluster.state() {
             State::Deploying => {
                 self.check((0..stage).all(|earlier| self.has_stage_passed(earlier)), "earlier stages have passed");
@@ -197,9 +205,11 @@ impl World {
     fn work(&mut self) {
         let busy = self.machine.find(self.machine.all_stages(), |cluster| cluster.task().is_some());
         let ix = busy[self.below(busy.len())];
-        let (state, task) = (self.machine.clusters[ix].state(), self.machine.clusters[ix].tasks);
+        let state = self.machine.clusters[ix].state();
+        let task = self.machine.clusters[ix].tasks;
         let is_reviewed = self.machine.is_reviewed(self.machine.clusters[ix].stage as usize);
-        let (trouble, seconds) = ((self.below(self.luck as usize) == 0).then(|| self.below(6)), self.below(15) as u64);
+        let trouble = (self.below(self.luck as usize) == 0).then(|| self.below(6));
+        let seconds = self.below(15) as u64;
         let mut left = [Left::Untouched, Left::RolledBack, Left::Changed][self.below(3)];
         let truth = &mut self.truths[ix];
         let outcome = if truth.running != Some(task) {
@@ -219,12 +229,15 @@ impl World {
         } else {
             match (state, trouble) {
                 (State::Deploying, _) => {
-                    (truth.is_ready, truth.has_changes) =
-                        (trouble.is_none(), trouble.is_none() || left == Left::Changed);
-                    (truth.watched, truth.is_tested) = (0, false);
+                    truth.is_ready = trouble.is_none();
+                    truth.has_changes = trouble.is_none() || left == Left::Changed;
+                    truth.watched = 0;
+                    truth.is_tested = false;
                 }
                 (State::RollingBack, _) => {
-                    (truth.is_ready, truth.has_changes, left) = (false, trouble.is_some(), Left::Changed)
+                    truth.is_ready = false;
+                    truth.has_changes = trouble.is_some();
+                    left = Left::Changed;
                 }
                 (State::Soaking, None) => truth.watched += seconds,
                 (State::Testing, None) => truth.is_tested = true,
@@ -293,7 +306,8 @@ impl World {
 
 #[test]
 fn rollouts_keep_their_rules_and_can_be_aborted_in_every_state() {
-    let (mut ends, mut aborted) = (BTreeMap::<_, u32>::new(), BTreeSet::new());
+    let mut ends = BTreeMap::<_, u32>::new();
+    let mut aborted = BTreeSet::new();
     let seeds: u32 = if std::env::var_os("SWITCHYARD_EXHAUSTIVE").is_some() { 10_000 } else { 2_000 };
     for seed in 0..seeds.into() {
         let mut world = World::new(seed);

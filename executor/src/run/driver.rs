@@ -298,7 +298,8 @@ impl<F: Actions> Driver<F> {
         updates: mpsc::UnboundedSender<Update>,
         own: &OwnRights,
     ) -> Self {
-        let (plan, earlier) = (account.plan.clone(), account.earlier.clone());
+        let plan = account.plan.clone();
+        let earlier = account.earlier.clone();
         // One call at a time per adapter (D27).
         let limits = Targets { clusters: limits, adapters: plan.adapters.iter().map(|_| Limit::Fixed(1)).collect() };
         let schedule = resume::replay(&mut account, &lanes(&plan, &limits), &earlier.in_flight, own);

@@ -91,8 +91,12 @@ impl Journal {
     /// Creates a journal whose events take their memory from `share`.
     pub(crate) fn new(share: Share) -> Arc<Self> {
         let events = Events { kept: Vec::new(), share, detail: 0, summaries: 0, complete: false, pending: None };
-        let (offered, awaited) = Default::default();
-        Arc::new(Self { events: Mutex::new(events), progress: watch::Sender::default(), offered, awaited })
+        Arc::new(Self {
+            events: Mutex::new(events),
+            progress: watch::Sender::default(),
+            offered: Default::default(),
+            awaited: Default::default(),
+        })
     }
 
     /// Adds an event, cut to a size that every client accepts. Readers see it after the next [`publish`](Self::publish). Sequence
@@ -176,7 +180,8 @@ impl Journal {
             _ => None,
         };
         // The messages of the summary are the last ones.
-        let (first, last) = (events.kept.len().checked_sub(events.summaries)?, events.kept.last()?);
+        let first = events.kept.len().checked_sub(events.summaries)?;
+        let last = events.kept.last()?;
         let mut whole = summary(last)?;
         if events.summaries > 1 {
             whole.rows = summary(&events.kept[first])?.rows;

@@ -271,7 +271,8 @@ mod tests {
     #[test]
     fn answers_to_one_run_adjust_the_bound_of_all() {
         let limits = Limits::default();
-        let (mut one, other) = (limits.share("east", None), limits.share("east", None));
+        let mut one = limits.share("east", None);
+        let other = limits.share("east", None);
         one.set_busy(true);
         let before = (one.bound(), other.bound());
         (0..START).for_each(|_| one.answered(QUICK));
@@ -343,7 +344,9 @@ mod tests {
             // Answers by time, with the time of their requests.
             let mut answers = BinaryHeap::new();
             let mut free: BinaryHeap<_> = (0..self.at_once).map(|_| Reverse(began)).collect();
-            let (mut now, mut sent, mut bounds) = (began, 0, 0);
+            let mut now = began;
+            let mut sent = 0;
+            let mut bounds = 0;
             for _ in 0..writes {
                 while sent < writes && answers.len() < adaptive.bound {
                     random = random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);

@@ -71,7 +71,9 @@ pub(crate) fn header(header: &v1::PlanHeader) -> v1::PlanHeader {
     if header.encoded_len() <= MAX_HEADER {
         return header.clone();
     }
-    let (clusters, set_aside, warnings) = (&header.clusters, &header.set_aside, &header.warnings);
+    let clusters = &header.clusters;
+    let set_aside = &header.set_aside;
+    let warnings = &header.warnings;
     v1::PlanHeader {
         plan_id: header.plan_id.clone(),
         operation: header.operation,
@@ -144,7 +146,8 @@ fn named(plan: &Plan, target: Target) -> v1::target_result::Target {
 
 /// Returns the result of a step on a target, without details.
 fn target_result(plan: &Plan, step: StepIx, target: Target, outcome: v1::Outcome) -> v1::TargetResult {
-    let (step_id, target) = (plan.steps[step].id.clone(), Some(named(plan, target)));
+    let step_id = plan.steps[step].id.clone();
+    let target = Some(named(plan, target));
     v1::TargetResult { step_id, target, outcome: outcome.into(), ..Default::default() }
 }
 

@@ -41,8 +41,8 @@ pub(crate) fn load(
     checkpoints: &[Bytes],
 ) -> Result<ResumeState, Error> {
     let mut earlier = ResumeState::read(plan, events, checkpoints)?;
-    let (mut schedule, now) =
-        (schedule(plan, &earlier, &unused_lanes(plan), &[], &OwnRights::default()), Instant::now().into_std());
+    let mut schedule = schedule(plan, &earlier, &unused_lanes(plan), &[], &OwnRights::default());
+    let now = Instant::now().into_std();
     for position in 0..=earlier.units.len() {
         if position == earlier.of_first_owner && plan.mode() == Mode::Execute {
             find_doubts(plan, &schedule, &mut earlier);
@@ -55,7 +55,9 @@ pub(crate) fn load(
         if unit.outcome == UnitOutcome::NotReady && schedule.is_stopped() {
             unit.outcome = UnitOutcome::Succeeded;
         }
-        let ((step, target), had_failed, was_stopped) = (unit.at, schedule.failed().is_some(), schedule.is_stopped());
+        let (step, target) = unit.at;
+        let had_failed = schedule.failed().is_some();
+        let was_stopped = schedule.is_stopped();
         _ = schedule.handle(Event::Recorded { step, target, outcome: unit.outcome }, now);
         // Before a stop, this reason means that the lock was lost, which is a failure.
         let was_cut_short = was_stopped
@@ -109,7 +111,8 @@ pub(super) fn replay(account: &mut Account, lanes: &Lanes, in_flight: &[At], own
         }
         if let Some(unit) = earlier.units.get(position) {
             account.unit_recorded(unit);
-            let ((step, target), outcome) = (unit.at, unit.outcome);
+            let (step, target) = unit.at;
+            let outcome = unit.outcome;
             follow(account, &mut schedule, Event::Recorded { step, target, outcome });
         }
     }

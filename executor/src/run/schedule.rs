@@ -273,7 +273,8 @@ impl Schedule {
     ) -> Self {
         for (step, target) in ended {
             let unit = self.unit(step, target) as usize;
-            (self.units[unit].state, self.units[unit].attempts) = (UnitState::Running { in_flight: false }, 1);
+            self.units[unit].state = UnitState::Running { in_flight: false };
+            self.units[unit].attempts = 1;
         }
         for &(step, target) in in_flight {
             let unit = self.unit(step, target) as usize;
@@ -666,7 +667,8 @@ impl Schedule {
     }
 
     fn withhold_dependents(&mut self, failed: StepIx, commands: &mut Vec<Command>) {
-        let (mut chain, mut withheld) = (vec![failed], Vec::new());
+        let mut chain = vec![failed];
+        let mut withheld = Vec::new();
         while let Some(by) = chain.pop() {
             let Step { ending, worst, .. } = self.steps[by];
             let root = if let Some(Ending::Withheld(Hold { root, .. })) = ending { root } else { by };

@@ -136,7 +136,8 @@ impl Database {
     }
 
     pub(super) async fn session(&self, work: Work) -> Result<Session<'_>, Error> {
-        let (location, limit) = (&self.location, self.dialect.limit);
+        let location = &self.location;
+        let limit = self.dialect.limit;
         let session = async {
             let closed = |_| Error::Unavailable(format!("the store {location} has been closed"));
             let place = self.pool.place(work).await.map_err(closed)?;
@@ -147,7 +148,8 @@ impl Database {
     }
 
     fn late(&self, limit: Duration) -> Error {
-        let (location, seconds) = (&self.location, limit.as_secs());
+        let location = &self.location;
+        let seconds = limit.as_secs();
         Error::Unavailable(format!(
             "the store {location} did not respond within {seconds} s; check that it can be reached and is not overloaded"
         ))
@@ -217,7 +219,9 @@ impl Session<'_> {
                 self.limit += Duration::from_secs_f64(bytes.len() as f64 / BYTES_PER_SECOND);
             }
         }
-        let (database, limit, state) = (self.database, self.limit, &mut self.state);
+        let database = self.database;
+        let limit = self.limit;
+        let state = &mut self.state;
         let location = &database.location;
         let lost = move || Error::Unavailable(format!("the connection to the store {location} was lost; try again"));
         let Some(Taken { connection, dead, .. }) = self.taken.as_mut().filter(|_| *state == State::Ready) else {

@@ -89,8 +89,8 @@ impl Store {
             if_readable(self.events(&info.run_id, 0).await)?.and_then(|it| it.events.first()?.message().ok()?.event);
         let servers = if let Some(Event::RunStarted(started)) = first { started.clusters } else { Vec::new() };
         let server = |name: &String| servers.iter().find(|it| it.name == *name).map_or("", |it| &it.server);
-        let (design, options) =
-            (if design.id.is_empty() { &design.name } else { &design.id }, header.options.unwrap_or_default());
+        let design = if design.id.is_empty() { &design.name } else { &design.id };
+        let options = header.options.unwrap_or_default();
         Ok(info.clusters.iter().map(|name| digest(&[design, &options.default_namespace, name, server(name)])).collect())
     }
 

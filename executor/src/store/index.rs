@@ -35,7 +35,8 @@ impl Store {
         if self.database.reader().await?.numbers(&some, &[Int(0)]).await?.is_empty() {
             return Ok(());
         }
-        let (_alone, mut after) = (self.indexing.lock().await, 0);
+        let _alone = self.indexing.lock().await;
+        let mut after = 0;
         loop {
             let mut session = self.database.maintenance(LIMIT).await?;
             let runs = session.numbers(&some, &[Int(after)]).await?;
@@ -48,7 +49,8 @@ impl Store {
 }
 
 async fn complete(session: &mut Session<'_>, runs: &[i64]) -> Result<(), Error> {
-    let ((list, values), mut rows) = (Values::numbers(runs), Vec::new());
+    let (list, values) = Values::numbers(runs);
+    let mut rows = Vec::new();
     let sql = format!("SELECT run, info FROM run_infos WHERE run IN {list}");
     for (run, info) in session.rows::<(i64, Vec<u8>)>(&sql, &values).await? {
         rows.extend(v1::RunInfo::decode(&info[..]).ok().and_then(|it| it.design).map(|it| (run, name(&it.name))));

@@ -123,12 +123,14 @@ impl Keys {
     }
 
     pub(super) fn encrypt(&self, place: Place<'_>, plain: &[u8]) -> Vec<u8> {
-        let (key, nonce) = (&self.keys[0], random::<NONCE_LEN>());
+        let key = &self.keys[0];
+        let nonce = random::<NONCE_LEN>();
         let mut value = Vec::with_capacity(ID_LEN + NONCE_LEN + plain.len() + AES_256_GCM.tag_len());
         for part in [key.id.as_slice(), nonce.as_slice(), plain] {
             value.extend_from_slice(part);
         }
-        let (nonce, text) = (Nonce::assume_unique_for_key(nonce), &mut value[ID_LEN + NONCE_LEN..]);
+        let nonce = Nonce::assume_unique_for_key(nonce);
+        let text = &mut value[ID_LEN + NONCE_LEN..];
         let tag = key.cipher.seal_in_place_separate_tag(nonce, place.associated_data(), text);
         value.extend_from_slice(tag.expect("a value is smaller than 64 GiB").as_ref());
         value

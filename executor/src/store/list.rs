@@ -54,7 +54,8 @@ impl Store {
         if !request.name.is_empty() || visible.is_some_and(|it| !it.contexts.is_empty()) {
             self.complete_index().await?;
         }
-        let (mut conditions, mut before) = (conditions(request), integer(before));
+        let mut conditions = conditions(request);
+        let mut before = integer(before);
         let session = &mut self.database.reader().await?;
         if let Some(visible) = visible {
             conditions.push(Condition::Visible(visible, filters_of(session, visible).await?));
@@ -114,7 +115,8 @@ impl Condition<'_> {
                 format!("({} OR {})", has(&filters[..1]), uses_only(run, visible, values))
             }
             Self::Id(from, to) => {
-                let (from, to) = (values.add(Text(from)), values.add(Text(to)));
+                let from = values.add(Text(from));
+                let to = values.add(Text(to));
                 format!("(SELECT id {{by_bytes}} BETWEEN {from} AND {to} FROM runs WHERE number = {run})")
             }
             Self::Ended => format!("(SELECT finished FROM runs WHERE number = {run}) IS NOT NULL"),

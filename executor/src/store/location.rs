@@ -36,7 +36,8 @@ impl fmt::Display for Location {
 }
 
 fn sqlite(path: &str) -> Result<Location, String> {
-    let (first, last) = (path.split('/').next().unwrap_or(path), path.rsplit('/').next().unwrap_or(path));
+    let first = path.split('/').next().unwrap_or(path);
+    let last = path.rsplit('/').next().unwrap_or(path);
     if first == "~" {
         return Err("a shell does not expand the ~ in it; write $HOME".into());
     }

@@ -148,7 +148,8 @@ async fn state(database: &Database, session: &mut Session<'_>) -> Result<(usize,
 
 /// Reads the key file, which must have one of the database's keys if there are any.
 fn matching(database: &Database, file: &Path, ids: &[Vec<u8>]) -> Result<Keys, Error> {
-    let (location, name) = (&database.location, file.display());
+    let location = &database.location;
+    let name = file.display();
     if !ids.is_empty() && matches!(file.try_exists(), Ok(false)) {
         return Err(Error::Config(format!(
             "the store {location} is encrypted, and its key file {name} is missing; restore that file, or use a new store"

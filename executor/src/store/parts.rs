@@ -63,11 +63,13 @@ impl Part {
     pub(super) fn list(kind: &'static str, mut length: i64, items: Vec<Bytes>) -> impl Iterator<Item = Self> + Send {
         let mut items = items.into_iter();
         std::iter::from_fn(move || {
-            let (mut row, mut bytes) = (Items::default(), 0);
+            let mut row = Items::default();
+            let mut bytes = 0;
             while bytes < ROW_BYTES
                 && let Some(item) = items.next()
             {
-                (bytes, length) = (bytes + item.len(), length + 1);
+                bytes += item.len();
+                length += 1;
                 row.items.push(item);
             }
             (!row.items.is_empty()).then(|| Self { kind, position: length, value: row.encode_to_vec().into() })
@@ -84,7 +86,8 @@ impl Store {
         mut parts: impl Iterator<Item = Part> + Send,
     ) -> Result<(), Error> {
         loop {
-            let (mut some, mut bytes) = (Vec::new(), 0);
+            let mut some = Vec::new();
+            let mut bytes = 0;
             while bytes < ROW_BYTES
                 && let Some(Part { kind, position, value }) = parts.next()
             {
@@ -127,10 +130,12 @@ impl Store {
         let sql = "SELECT position, CAST(length(encrypted) AS BIGINT) FROM run_parts \
                    WHERE run = $1 AND kind = $2 AND position > $3 ORDER BY position LIMIT $4";
         let sizes = session.rows::<(i64, i64)>(sql, &[Int(run.number), Text(kind), Int(after), Int(READ_ROWS)]).await?;
-        let (mut last, mut bytes) = (after, 0);
+        let mut last = after;
+        let mut bytes = 0;
         for (position, size) in sizes {
             if bytes < READ_BYTES {
-                (last, bytes) = (position, bytes + size);
+                last = position;
+                bytes += size;
             }
         }
         let sql = "SELECT position, encrypted FROM run_parts \

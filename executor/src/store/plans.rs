@@ -27,9 +27,11 @@ impl Store {
         else {
             return session.commit().await.map(|()| None);
         };
-        let (run, digest) = (Run { number, id: run_id }, hex::encode(digest));
+        let run = Run { number, id: run_id };
+        let digest = hex::encode(digest);
         let head = self.part(&mut session, run, HEAD).await?.ok_or_else(|| self.lost(run, HEAD))?;
-        let (mut steps, mut position) = (Vec::new(), 0);
+        let mut steps = Vec::new();
+        let mut position = 0;
         while integer(steps.len()) < size {
             let sql = "SELECT encrypted FROM plan_chunks WHERE plan = $1 AND position = $2";
             let chunk = session.row::<(Vec<u8>,)>(sql, &[Int(plan), Int(position)]).await?;
@@ -43,7 +45,8 @@ impl Store {
 
     /// Returns what identifies `steps` in the store. It changes with the key, so that no new run needs an old key.
     pub(super) async fn digest_of(&self, steps: &Bytes) -> Result<Vec<u8>, Error> {
-        let (keys, steps) = (self.keys.clone(), steps.clone());
+        let keys = self.keys.clone();
+        let steps = steps.clone();
         let digest = tokio::task::spawn_blocking(move || keys.digest(&steps)).await;
         digest.map_err(|_| Error::Unavailable("the plan was not stored, because the executor is stopping".into()))
     }

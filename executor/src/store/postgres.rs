@@ -108,8 +108,10 @@ impl Server {
 
     /// Tries the hosts in turn, for at most about `limit` in all.
     pub(super) async fn connect(&self, limit: Duration) -> Result<Connection, Error> {
-        let (first, count) = (self.first.load(Ordering::Relaxed), self.hosts.len());
-        let (limit, mut last) = (self.per_host.min(limit / count.min(3) as u32), Error::NotTheTarget);
+        let first = self.first.load(Ordering::Relaxed);
+        let count = self.hosts.len();
+        let limit = self.per_host.min(limit / count.min(3) as u32);
+        let mut last = Error::NotTheTarget;
         for host in (first..count).chain(0..first) {
             match timeout(limit, self.connect_to(host)).await.unwrap_or(Err(Error::Timeout(limit))) {
                 Ok(connection) => return Ok(connection),
@@ -143,7 +145,8 @@ impl Server {
     }
 
     async fn log_in(&self, host: usize, mode: SslMode) -> Result<Connection, Error> {
-        let (Host { name, address, port }, mut config) = (&self.hosts[host], self.config.clone());
+        let Host { name, address, port } = &self.hosts[host];
+        let mut config = self.config.clone();
         config.host(name).port(*port).ssl_mode(mode);
         address.iter().for_each(|address| _ = config.hostaddr(*address));
         if let (None, Some(file)) = (config.get_password(), &self.passfile) {

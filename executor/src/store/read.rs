@@ -53,7 +53,8 @@ impl Store {
         let sql = "SELECT number, last_sequence, finished, verdict FROM runs WHERE id = $1";
         let row = session.row::<(i64, i64, Option<i64>, i64)>(sql, &[Text(run_id)]).await?;
         let Some((number, last, finished, verdict)) = row else { return session.commit().await.map(|()| None) };
-        let (run, after) = (Run { number, id: run_id }, integer(after));
+        let run = Run { number, id: run_id };
+        let after = integer(after);
         let events = if after < last { self.some_items(&mut session, run, EVENTS, after).await? } else { Vec::new() };
         session.commit().await?;
         let verdict = finished.map(|_| v1::Verdict::try_from(verdict as i32).unwrap_or_default());

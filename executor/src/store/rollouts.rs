@@ -71,8 +71,9 @@ pub(crate) struct Change {
 impl Store {
     /// Stores a rollout. Returns `None` if another one has its request id or one of its deployments.
     pub(crate) async fn create_rollout(&self, new: &NewRollout) -> Result<Option<Key>, Error> {
-        let (id, request, design) =
-            (new.first.info.rollout_id.clone(), request(&new.request_id), digest(&[&new.design]));
+        let id = new.first.info.rollout_id.clone();
+        let request = request(&new.request_id);
+        let design = digest(&[&new.design]);
         let mut session = self.database.transaction().await?;
         let sql = "INSERT INTO rollouts (id, request, version, info) VALUES ($1, $2, 0, $3) ON CONFLICT DO NOTHING RETURNING number";
         let values = [Text(&id), if new.request_id.is_empty() { Null } else { Blob(&request) }, Blob(&[0])];
@@ -147,10 +148,8 @@ impl Store {
         change: &Change,
     ) -> Result<(), Error> {
         self.put_row(&mut session, key, (LOG, version), &change.entries).await?;
-        let (number, info) = (
-            key.number,
-            self.keys.encrypt(Place { of: &key.id, kind: INFO, position: 0 }, &change.info.encode_to_vec()),
-        );
+        let number = key.number;
+        let info = self.keys.encrypt(Place { of: &key.id, kind: INFO, position: 0 }, &change.info.encode_to_vec());
         session
             .execute(
                 "UPDATE rollouts SET version = $2, info = $3 WHERE number = $1",
@@ -185,7 +184,9 @@ impl Store {
     }
 
     pub(crate) async fn rollout_part(&self, key: &Key, kind: &str) -> Result<Bytes, Error> {
-        let (mut session, mut value, mut rows) = (self.database.reader().await?, Vec::new(), 0);
+        let mut session = self.database.reader().await?;
+        let mut value = Vec::new();
+        let mut rows = 0;
         while value.len() == rows * CHUNK {
             rows += 1;
             value.extend(self.read_rows(&mut session, key, kind, (integer(rows), integer(rows))).await?.concat());

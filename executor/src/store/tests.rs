@@ -87,7 +87,8 @@ async fn sql(store: &Store, sql: &str) {
 #[tokio::test]
 async fn a_run_is_read_as_it_was_written_by_another_process() {
     let files = Files::new();
-    let (writer, reader) = (files.open().await, files.open().await);
+    let writer = files.open().await;
+    let reader = files.open().await;
     let mut run = new_run("a");
     run.plan.steps = (0..2_500_000_u32).map(|index| (index % 251) as u8).collect();
     let claim = start(&writer, &run).await;
@@ -198,7 +199,8 @@ async fn the_first_cancel_reaches_the_owner_and_its_successor() {
 async fn a_command_claims_only_the_runs_of_commands() {
     let files = Files::new();
     let store = files.open().await;
-    let (one, other) = (format!("{COMMAND}one"), format!("{COMMAND}other"));
+    let one = format!("{COMMAND}one");
+    let other = format!("{COMMAND}other");
     store.release(&start(&store, &new_run("released")).await).await.unwrap();
     for (id, owner) in [("of a server", "server"), ("of a command", &*one)] {
         store.create(&new_run(id), owner, Duration::ZERO).await.unwrap().unwrap();
@@ -245,7 +247,8 @@ async fn lists_have_the_runs_that_match_all_filters() {
                 && (filters.verdict == 0 || run.verdict == filters.verdict)
                 && filters.going_on.is_none_or(|going_on| going_on == run.finished.is_none())
         };
-        let (mut listed, mut before) = (Vec::new(), u64::MAX);
+        let mut listed = Vec::new();
+        let mut before = u64::MAX;
         loop {
             let page = store.list(&filters, None, before, 5).await.unwrap();
             let length = page.len();
@@ -355,8 +358,12 @@ async fn compare_with_model(actions: Vec<(Action, usize)>) {
     let files = Files::new();
     let store = files.open().await;
     let mut claims = vec![start(&store, &new_run("a")).await];
-    let (mut events, mut checkpoints) = (Vec::new(), Vec::new());
-    let (mut expired, mut released, mut ended, mut left) = (false, false, false, BTreeSet::new());
+    let mut events = Vec::new();
+    let mut checkpoints = Vec::new();
+    let mut expired = false;
+    let mut released = false;
+    let mut ended = false;
+    let mut left = BTreeSet::new();
     for (action, age) in actions {
         let claim = claims[(claims.len() - 1).saturating_sub(age)].clone();
         let is_newest = claim.epoch as usize == claims.len();
@@ -399,7 +406,8 @@ async fn compare_with_model(actions: Vec<(Action, usize)>) {
                     let lost = store.enter(&claimed.claim).await.unwrap().lost;
                     assert_eq!((lost, claimed.claim.epoch as usize), (takeovers, claims.len() + 1));
                     claims.push(claimed.claim);
-                    (expired, released) = (false, false);
+                    expired = false;
+                    released = false;
                 }
             }
         }

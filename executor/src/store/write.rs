@@ -85,7 +85,8 @@ impl Store {
             return if is_repeated_end { Ok(()) } else { Err(Error::Fenced) };
         };
 
-        let (last, all) = (sequence + integer(events.len()), count + integer(checkpoints.len()));
+        let last = sequence + integer(events.len());
+        let all = count + integer(checkpoints.len());
         let events: Vec<Bytes> = events.iter().map(|event| event.encode_to_vec().into()).collect();
         let has_checkpoints = match &batch.end {
             Some(end) => self.end(&mut session, run, end).await?,
@@ -97,7 +98,8 @@ impl Store {
             batch.end.as_ref().and_then(|it| Some(Part::single(SUMMARY, it.summary.as_ref()?.encode_to_vec())));
         self.put(&mut session, run, Part::list(EVENTS, sequence, events).chain(checkpoints).chain(summary)).await?;
         let end = batch.end.as_ref().map(|end| format!(", finished = {{now}}, verdict = {}", i32::from(end.verdict)));
-        let (end, number) = (end.unwrap_or_default(), run.number);
+        let end = end.unwrap_or_default();
+        let number = run.number;
         session
             .commit_after(&format!(
                 "UPDATE runs SET last_sequence = {last}, checkpoints = {all}{end} WHERE number = {number}"
@@ -110,7 +112,8 @@ impl Store {
         let uuid = uuid::Uuid::new_v4();
         // Negative, so that it uses up no number of a run.
         let run = Run { number: -1 - i64::from(uuid.as_fields().0), id: &uuid.to_string() };
-        let (number, mut session) = (run.number, self.database.transaction().await?);
+        let number = run.number;
+        let mut session = self.database.transaction().await?;
         let sql = "INSERT INTO plans (number, digest, size, used) VALUES ($1, $2, 0, 0)";
         session.execute(sql, &[Int(number), Blob(uuid.as_bytes())]).await?;
         let sql = "INSERT INTO runs (number, id, plan, expires, finished, filters) VALUES ($1, $2, $1, 0, 0, 1)";

@@ -36,7 +36,9 @@ pub(super) fn read<'t>(
         }
         text
     };
-    let (id, name, version) = (top("id"), top("name"), top("version"));
+    let id = top("id");
+    let name = top("name");
+    let version = top("version");
     let ignored = map.get("services").and_then(Node::as_map).filter(|services| !services.is_empty());
     let ignored = ignored.map(|services| Ignored { field: "services", count: services.iter().count() });
     let id = if is_no_id(&id) { Cow::Borrowed("") } else { id };
@@ -71,7 +73,8 @@ pub(super) fn component<'t>(
         return None;
     };
     let given_id = context.plain(map.get("id"));
-    let (id, name) = (context.id(&given_id, &position), context.plain(map.get("displayName")));
+    let id = context.id(&given_id, &position);
+    let name = context.plain(map.get("displayName"));
     let mut reader = Reader { context, position: &position, id, name, problems, is_lenient: false };
 
     let id = reader.id(&map, &given_id);

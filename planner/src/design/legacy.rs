@@ -28,7 +28,9 @@ pub(super) fn read<'t>(
     problems: &mut Problems,
 ) -> Design<'t> {
     let text = |key| map.get(key).and_then(|node| scalar(node, source)).unwrap_or_default();
-    let (id, name, version) = (text("patternID"), text("name"), text("version"));
+    let id = text("patternID");
+    let name = text("name");
+    let version = text("version");
     let id = if is_no_id(&id) { text("id") } else { id };
     let id = if is_no_id(&id) { Cow::Borrowed("") } else { id };
     let ignored = map.get("components").and_then(Node::as_list).filter(|components| !components.is_empty());

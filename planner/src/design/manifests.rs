@@ -121,7 +121,8 @@ impl<'t> Reader<'_, 't> {
             };
             Field::new(Location { keys, at: node.map(|node| node.at) }, text)
         };
-        let (kind, api_version) = (map.remove("kind"), map.remove("apiVersion"));
+        let kind = map.remove("kind");
+        let api_version = map.remove("apiVersion");
         for (key, node) in [("kind", &kind), ("apiVersion", &api_version)] {
             if let Some(node) = node.as_ref().filter(|node| !node.is_null() && node.as_str().is_none()) {
                 let message = format!("`{key}` is {}; it must be a string", node.value.type_name());
@@ -156,7 +157,8 @@ impl<'t> Reader<'_, 't> {
     fn identify(&self, objects: &mut [Component<'t>]) {
         let scopes = identity::Scopes::of(objects.iter());
         for object in objects {
-            let (group, kind) = (identity::group(&object.api_version), &*object.kind);
+            let group = identity::group(&object.api_version);
+            let kind = &*object.kind;
             let given = identity::namespace(object);
             let namespace = match kinds::is_cluster_scoped(group, kind) || scopes.is_cluster_scoped(group, kind) {
                 true => "",

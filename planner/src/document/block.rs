@@ -216,7 +216,8 @@ impl<'t> Reader<'t, '_> {
 
     /// Reads a block scalar after `|`, `|-`, `>` or `>-`.
     fn block_scalar(&mut self, column: usize) -> Result<()> {
-        let (header, folds) = (self.pos, self.peek() == Some(b'>'));
+        let header = self.pos;
+        let folds = self.peek() == Some(b'>');
         self.pos += 1;
         let clipped = self.peek() == Some(b'-');
         self.pos += usize::from(clipped);
@@ -225,12 +226,14 @@ impl<'t> Reader<'t, '_> {
         }
         let first = self.pos;
         self.blanks();
-        let (indent, at) = (self.pos - first, At::new(self.pos));
+        let indent = self.pos - first;
+        let at = At::new(self.pos);
         if indent <= self.open.last().ok_or(Other)?.column || is_blank(self.peek()) {
             return Err(Other);
         }
         let mut out = String::new();
-        let (mut breaks, mut may_fold) = (0, false);
+        let mut breaks = 0;
+        let mut may_fold = false;
         self.pos = first;
         while self.pos < self.bytes.len() {
             let start = self.pos;
@@ -256,7 +259,8 @@ impl<'t> Reader<'t, '_> {
                         false => out.extend(std::iter::repeat_n('\n', breaks)),
                     }
                     out.push_str(line);
-                    (breaks, may_fold) = (1, is_foldable);
+                    breaks = 1;
+                    may_fold = is_foldable;
                 }
             }
             self.pos += 1;
@@ -279,7 +283,9 @@ impl<'t> Reader<'t, '_> {
         self.pos += 1;
         let start = self.pos;
         // What comes before `from` is in `out`.
-        let (mut out, mut from, mut is_one_line) = (String::new(), start, true);
+        let mut out = String::new();
+        let mut from = start;
+        let mut is_one_line = true;
         loop {
             self.pos = self.run(&QUOTED);
             let part = &self.text[from..self.pos];
@@ -339,7 +345,8 @@ impl<'t> Reader<'t, '_> {
     /// Moves from the end of a line to the content of the next, if that is indented at least `by` more than the innermost map or
     /// list. Returns the number of empty lines in between.
     fn continuation(&mut self, by: usize) -> Option<usize> {
-        let (least, before) = (self.open.last()?.column + by, self.pos);
+        let least = self.open.last()?.column + by;
+        let before = self.pos;
         self.blanks();
         let mut empty = 0;
         while self.peek() == Some(b'\n') {
@@ -664,7 +671,8 @@ mod tests {
 
     fn agree_on_designs(folder: &str) {
         let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
-        let (mut here, mut all) = (0, 0);
+        let mut here = 0;
+        let mut all = 0;
         for file in std::fs::read_dir(folder).expect("the folder is there") {
             let text = std::fs::read_to_string(file.expect("a file").path()).expect("text");
             here += usize::from(agree(&text));
@@ -690,7 +698,8 @@ mod tests {
     #[ignore = "needs the public corpus, in the folder that SWITCHYARD_CORPUS names"]
     fn large_manifests_of_the_corpus_are_read_here() {
         let corpus = std::env::var("SWITCHYARD_CORPUS").expect("SWITCHYARD_CORPUS names the folder of the corpus");
-        let (mut paths, mut large) = (vec![std::path::Path::new(&corpus).join("manifests")], 0);
+        let mut paths = vec![std::path::Path::new(&corpus).join("manifests")];
+        let mut large = 0;
         while let Some(path) = paths.pop() {
             if let Ok(entries) = std::fs::read_dir(&path) {
                 paths.extend(entries.map(|entry| entry.expect("a file").path()));

@@ -204,7 +204,8 @@ impl<'t, 'l> Builder<'t, 'l> {
             if self.allows_repeats && node.same_as(&self.entries[first + earlier].node) {
                 continue;
             }
-            let (earlier, at) = (self.places[first + earlier], self.places[first + second]);
+            let earlier = self.places[first + earlier];
+            let at = self.places[first + second];
             let field = path.clone().key(key);
             let message = format!("the key {} appears twice; remove one of the two", quoted(key));
             let problem = Problem::new(Kind::DuplicateKey, field, at, message).repeats(earlier);

@@ -21,7 +21,8 @@ const BLANKS: [char; 4] = [' ', '\t', '\r', '\n'];
 impl Flow {
     /// Returns the reason why the scalar at `source[start..end]` is refused, if it is.
     pub(super) fn objection(self, source: &str, start: usize, end: usize) -> Option<&'static str> {
-        let (before, rest) = (source.get(..start)?, source.get(end..)?);
+        let before = source.get(..start)?;
+        let rest = source.get(end..)?;
         let written = source.get(start..end)?;
         if self.plain && self.tagged && written.is_empty() {
             return Some("inside brackets, a tag needs a value");

@@ -160,7 +160,10 @@ fn json_values(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut next = Some(0_usize);
     std::iter::from_fn(move || {
         let start = next.take()?;
-        let (mut depth, mut in_string, mut escaped, mut is_complete) = (0_usize, false, false, false);
+        let mut depth = 0_usize;
+        let mut in_string = false;
+        let mut escaped = false;
+        let mut is_complete = false;
         for (at, byte) in (start..).zip(text[start..].bytes()) {
             match byte {
                 _ if escaped => escaped = false,

@@ -205,7 +205,8 @@ impl<'t> Map<'t> {
     /// Does the same as [`Self::same_as`], but ignores some keys.
     pub fn same_except(&self, other: &Map<'_>, keys: &[&str]) -> bool {
         let counts = |entry: &&Entry<'_>| !keys.contains(&entry.key.as_ref());
-        let (mut ours, mut theirs) = (self.0.iter().filter(counts), other.0.iter().filter(counts));
+        let mut ours = self.0.iter().filter(counts);
+        let mut theirs = other.0.iter().filter(counts);
         loop {
             match (ours.next(), theirs.next()) {
                 (None, None) => return true,

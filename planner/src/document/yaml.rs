@@ -130,7 +130,8 @@ impl<'t> Reader<'t, '_> {
             let at = at(&span.start);
             match event {
                 Event::Scalar(text, style, anchor, tag) => {
-                    let (key, mut text) = (self.builder.key_is_due(), keep(text));
+                    let key = self.builder.key_is_due();
+                    let mut text = keep(text);
                     if key && style == ScalarStyle::Plain && tag.is_none() && text == MERGE {
                         // A quoted `<<` is an ordinary key. Maps that contain both are not distinguished.
                         let merges = &mut self.open.last_mut().expect("a key is inside a map").merges;

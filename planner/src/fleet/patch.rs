@@ -90,7 +90,8 @@ impl Patches<'_> {
         problems: &mut Problems,
         budget: &Budget,
     ) -> Result<(), Spent> {
-        let (group, given) = (manifest::group(&component.api_version), manifest::namespace(component));
+        let group = manifest::group(&component.api_version);
+        let given = manifest::namespace(component);
         let namespace = Some(given.as_deref().unwrap_or(default_namespace))
             .filter(|_| !manifest::is_cluster_scoped(group, &component.kind));
         for (Patch { target, field, merge: patch, bytes, .. }, has_hit, near) in

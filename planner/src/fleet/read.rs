@@ -118,7 +118,8 @@ impl Reader<'_> {
         let field = name.or_else(|| {
             self.refuse(cluster, "a cluster needs a `name`: that of a context, or a pattern such as \"prod-*\"")
         })?;
-        let (name, position) = (self.text(&field, MAX_NAME)?, self.fleet.entries.len());
+        let name = self.text(&field, MAX_NAME)?;
+        let position = self.fleet.entries.len();
         if let Some(earlier) = self.fleet.position(name).map(|ix| quoted(&self.fleet.entries[ix].name)) {
             return self.refuse(
                 &field,
@@ -200,7 +201,8 @@ impl Reader<'_> {
                 "a patch needs `target` and `merge`, as in {target: Deployment/web, merge: {spec: {replicas: 6}}}",
             );
         };
-        let (at, text) = (target.0.at, self.text(&target, MAX_TEXT)?);
+        let at = target.0.at;
+        let text = self.text(&target, MAX_TEXT)?;
         let target = Target::parse(text).or_else(|| {
             self.refuse(&target, format!("{} is no object; write KIND/NAMESPACE/NAME or KIND/NAME", quoted(text)))
         });
@@ -219,7 +221,8 @@ impl Reader<'_> {
 
     /// Returns the values of a map that may have only these keys.
     fn fields<'n, const N: usize>(&mut self, field: &Field<'n>, keys: [&str; N]) -> Option<[Option<Field<'n>>; N]> {
-        let (map, known) = (field.0.as_map(), keys.map(|it| format!("`{it}`")).join(", "));
+        let map = field.0.as_map();
+        let known = keys.map(|it| format!("`{it}`")).join(", ");
         let map = map.or_else(|| self.wrong(field, &format!("a map with {known}")))?;
         for it in map.iter().filter(|it| !keys.contains(&it.key.as_ref())) {
             let why = Subcode::UnknownKey.message(format_args!("{}; the keys here are {known}", quoted(&it.key)));

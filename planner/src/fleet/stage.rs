@@ -36,7 +36,8 @@ impl Amount {
 impl Stage {
     pub(super) fn with(&self, clusters: Vec<String>) -> v1::PlannedStage {
         let all = u32::try_from(clusters.len()).unwrap_or(u32::MAX);
-        let (at_once, max_failures) = (self.at_once.of(all).max(1), self.max_failures.of(all));
+        let at_once = self.at_once.of(all).max(1);
+        let max_failures = self.max_failures.of(all);
         v1::PlannedStage { clusters, at_once, max_failures, ..self.settings.clone() }
     }
 }

@@ -90,9 +90,13 @@ impl Trial<'_> {
 fn knots(graph: &Graph) -> Vec<u32> {
     const NONE: u32 = u32::MAX;
     let size = graph.len();
-    let (mut number, mut low, mut knot) = (vec![NONE; size], vec![0; size], vec![NONE; size]);
-    let (mut open, mut path): (Vec<u32>, Vec<(u32, usize)>) = (Vec::new(), Vec::new());
-    let (mut numbers, mut knots) = (0, 0);
+    let mut number = vec![NONE; size];
+    let mut low = vec![0; size];
+    let mut knot = vec![NONE; size];
+    let mut open: Vec<u32> = Vec::new();
+    let mut path: Vec<(u32, usize)> = Vec::new();
+    let mut numbers = 0;
+    let mut knots = 0;
     for start in 0..size as u32 {
         if number[start as usize] != NONE {
             continue;

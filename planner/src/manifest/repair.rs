@@ -78,7 +78,8 @@ impl Findings {
     /// Removes the items of a list that have no effect because another has the same `keys`.
     fn repeats(&mut self, holder: &mut Map<'_>, list: &str, keys: &[&str], here: &dyn Fn() -> Path) {
         let Some(Node { value: Value::List(items), .. }) = holder.get_mut(list) else { return };
-        let (mut last, mut dropped) = (HashMap::new(), Vec::new());
+        let mut last = HashMap::new();
+        let mut dropped = Vec::new();
         for (index, item) in items.iter().enumerate().filter(|_| items.len() > 1) {
             let part = |ix: usize| match item.get(keys.get(ix..=ix)?).map(|node| &node.value) {
                 Some(Value::String(text) | Value::Number(text)) => Some(text.as_ref()),
@@ -86,7 +87,8 @@ impl Findings {
             };
             let Some(key) = part(0) else { continue };
             let Some(earlier) = last.insert((key, part(1).unwrap_or("TCP")), index) else { continue };
-            let (path, name) = (here().key(list).index(index), keys[0]);
+            let path = here().key(list).index(index);
+            let name = keys[0];
             let uses_it = |it: &Node<'_>| {
                 it.get(&["value"]).and_then(Node::as_str).is_some_and(|text| text.contains(&format!("$({key})")))
             };

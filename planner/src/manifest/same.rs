@@ -11,7 +11,8 @@ pub(crate) fn is_same_object(one: &Map<'_>, other: &Map<'_>) -> bool {
         _ => true,
     };
     let none = Map::default();
-    let (ours, theirs) = (one.get("metadata").and_then(Node::as_map), other.get("metadata").and_then(Node::as_map));
+    let ours = one.get("metadata").and_then(Node::as_map);
+    let theirs = other.get("metadata").and_then(Node::as_map);
     same_entries(one, other, |entry| entry.key != "metadata")
         && same_entries(ours.unwrap_or(&none), theirs.unwrap_or(&none), of_metadata)
 }
@@ -26,7 +27,8 @@ fn same_entries(one: &Map<'_>, other: &Map<'_>, counts: fn(&Entry<'_>) -> bool) 
     if one.0.len().abs_diff(other.0.len()) > 4 {
         return false;
     }
-    let (one, other) = (sorted(one, counts), sorted(other, counts));
+    let one = sorted(one, counts);
+    let other = sorted(other, counts);
     one.len() == other.len() && one.iter().zip(other).all(|(a, b)| a.key == b.key && same(&a.node, &b.node))
 }
 

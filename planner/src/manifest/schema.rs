@@ -164,7 +164,8 @@ impl Walk {
         // An API server may keep or drop the fields of a map that declares none.
         let known = properties.filter(|_| others.is_none() && !is_set(schema, "x-kubernetes-preserve-unknown-fields"));
         for entry in map.iter().filter(|entry| !entry.node.is_null()) {
-            let (key, here) = (entry.key.as_ref(), &|| here().key(&entry.key));
+            let key = entry.key.as_ref();
+            let here = &|| here().key(&entry.key);
             let of_entry = match key {
                 "apiVersion" | "kind" if is_object => continue,
                 "metadata" if is_object => BUILT_IN.get("meta.v1.ObjectMeta"),
@@ -228,7 +229,8 @@ fn names<'n>(schema: &'n Node<'_>, key: &str) -> impl Iterator<Item = &'n str> {
 
 /// Returns the name that is within a slip of the hand of `wrong`, whatever their case.
 fn nearest<'n>(wrong: &str, names: impl Iterator<Item = &'n str>) -> Option<&'n str> {
-    let (wrong, reach) = (wrong.to_lowercase(), (wrong.len() / 4).clamp(1, 3));
+    let reach = (wrong.len() / 4).clamp(1, 3);
+    let wrong = wrong.to_lowercase();
     let names = names.filter(|name| name.len().abs_diff(wrong.len()) <= reach);
     let distances = names.map(|name| (strsim::osa_distance(&wrong, &name.to_lowercase()), name));
     distances.min().filter(|(distance, _)| *distance <= reach).map(|(_, name)| name)

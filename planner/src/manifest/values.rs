@@ -361,7 +361,8 @@ fn is_port_name(name: &str) -> bool {
 
 /// Reports whether a text is base64 as Go reads it, which ignores line breaks.
 pub(super) fn is_base64(text: &str) -> bool {
-    let (mut digits, mut padding) = (0_usize, 0_usize);
+    let mut digits = 0_usize;
+    let mut padding = 0_usize;
     for byte in text.bytes() {
         match byte {
             b'\r' | b'\n' => {}

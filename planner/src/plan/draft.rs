@@ -83,7 +83,8 @@ impl<'t, 'r> Drafts<'t, 'r> {
         budget: &Budget,
     ) -> Result<(), Spent> {
         budget.spend(components.left().saturating_mul(ENTRY))?;
-        let (mut near, mut told) = (registries.near_misses(), Told::default());
+        let mut near = registries.near_misses();
+        let mut told = Told::default();
         let mut ids: HashMap<Cow<'t, str>, (Cow<'t, str>, At)> = HashMap::with_capacity(components.left());
         // Reported once it is known which of them are copies.
         let mut twins: Vec<(usize, Problem)> = Vec::new();
@@ -323,7 +324,8 @@ impl Draft<'_, '_> {
         }
         let Component { depends_on, configuration, .. } = &self.component;
         let other = &first.component;
-        let (names, others) = (depends_on.iter().map(|d| &d.name), other.depends_on.iter().map(|d| &d.name));
+        let names = depends_on.iter().map(|d| &d.name);
+        let others = other.depends_on.iter().map(|d| &d.name);
         // An adapter also receives the rest of the entry, in which a copy has its own id and its own place in the drawing.
         const OWN: [&str; 2] = ["id", "styles"];
         let is_direct = self.route == Route::Direct;

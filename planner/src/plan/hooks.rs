@@ -46,7 +46,8 @@ pub(super) fn take<'t, 'r>(
         return Ok(taken);
     }
     let drafts = std::mem::take(semantic);
-    let (mut stays, mut numbers) = (Vec::new(), Vec::new());
+    let mut stays = Vec::new();
+    let mut numbers = Vec::new();
     for (mut draft, number) in drafts.into_iter().zip(0..) {
         numbers.push(semantic.len() as u32);
         let Some(hook) = manifests::role(&draft.component).hook() else {

@@ -47,7 +47,8 @@ impl<'t> Read<'t> {
     pub(super) fn of_design(text: &'t str, origins: Origins, limits: &Limits, budget: &Budget) -> Self {
         let text = Text::new(text);
         let (node, problems, doubt) = document::read_within(text, limits, budget);
-        let (problems, doubts) = (problems.into(), doubt.into_iter().collect());
+        let problems = problems.into();
+        let doubts = doubt.into_iter().collect();
         Self { content: Content::Design(node), problems, doubts, text: Some(text), origins }
     }
 
@@ -57,7 +58,8 @@ impl<'t> Read<'t> {
         if text.len() > limits.bytes {
             return Ok(Self::of_design(text, Origins::default(), limits, budget));
         }
-        let (before, mut stream) = (budget.mark(), Stream::default());
+        let before = budget.mark();
+        let mut stream = Stream::default();
         stream.read(text, 0..text.len(), foreign::is_manifest, limits, budget)?;
         let is_blank = stream.documents.is_empty() && stream.problems.is_empty();
         if stream.documents.iter().any(foreign::is_manifest) || (is_blank && !wishes.name.is_empty()) {
@@ -68,7 +70,8 @@ impl<'t> Read<'t> {
 
     /// Reads files. They are a design if only one of them has content, and that is no manifest.
     pub(super) fn of_files(joined: &'t mut Joined, limits: &Limits, budget: &Budget) -> Result<Self, Spent> {
-        let (text, origins) = (joined.text.as_str(), std::mem::take(&mut joined.origins));
+        let text = joined.text.as_str();
+        let origins = std::mem::take(&mut joined.origins);
         let before = budget.mark();
         let mut stream = Stream { problems: std::mem::take(&mut joined.problems), ..Stream::default() };
         let are_decoded = stream.problems.is_empty();
@@ -85,7 +88,8 @@ impl<'t> Read<'t> {
             let is_of_tool =
                 |node: &Node<'_>| !foreign::is_design(node) && foreign::of_other_tool(node, &file.name).is_some();
             if !stream.documents.iter().any(|node| foreign::is_manifest(node) || is_of_tool(node)) {
-                let (text, origins) = (&text[file.range.clone()], Origins::one(file.name.clone()));
+                let text = &text[file.range.clone()];
+                let origins = Origins::one(file.name.clone());
                 return Ok(Self::design_in(stream, text, origins, before, limits, budget));
             }
         }

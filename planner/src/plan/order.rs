@@ -155,7 +155,8 @@ fn on_cycle<'d>(declarations: &mut Declarations<'d, '_, '_>, cycle: Cycle) -> Pr
     let Cycle { mut shown, left_out, from, to } = cycle;
     let semantic = declarations.semantic;
     let component = |number: u32| &semantic[number as usize].component;
-    let (mut from, mut to) = (from, to);
+    let mut from = from;
+    let mut to = to;
     if left_out == 0 {
         let first = (0..shown.len()).min_by_key(|&index| &*component(shown[index]).name).unwrap_or_default();
         shown.rotate_left(first);
@@ -252,7 +253,8 @@ fn candidates(semantic: &[Draft<'_, '_>], declared: &Graph) -> Vec<Candidate> {
 }
 
 fn not_kept(semantic: &[Draft<'_, '_>], Candidate { before, after }: Candidate) -> Warning {
-    let (definer, user) = (&semantic[before as usize].component, &semantic[after as usize].component);
+    let definer = &semantic[before as usize].component;
+    let user = &semantic[after as usize].component;
     let message = format!(
         "this component needs {} {}, which is declared to come after it; the declared order is kept, so this component \
          will most likely fail",

@@ -74,7 +74,8 @@ fn with_phases(mut places: Vec<Place>, Edges { declared, implicit }: &Edges) -> 
     for wave in waves {
         let phases: Vec<_> = wave.chunk_by(|one, other| place(one) == place(other)).collect();
         for pair in phases.windows(2) {
-            let (earlier, later) = (pair[0], pair[1]);
+            let earlier = pair[0];
+            let later = pair[1];
             let link = if place(&earlier[0]).1 == Phase::First { earlier[earlier.len() - 1] } else { later[0] };
             connect(earlier, later, link);
         }

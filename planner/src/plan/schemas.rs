@@ -34,13 +34,15 @@ pub(super) fn check(
         for Finding { path, at, message } in
             schemas.check(&component.configuration, &component.api_version, &component.kind)
         {
-            let (position, id) = (&component.position, component.id.to_string());
+            let position = &component.position;
+            let id = component.id.to_string();
             let (field, at) = match path {
                 Some(path) => (position.field(position.layout().configuration).join(&path.to_string()), at),
                 None => (component.path(component.api_version.location), component.at(component.api_version.location)),
             };
+            let field = String::from(field);
             // Values that were added while reading have no position.
-            let (field, at) = (String::from(field), if at == At::START { component.at } else { at });
+            let at = if at == At::START { component.at } else { at };
             if known.contains(&(id.clone(), field.clone())) {
                 continue;
             }

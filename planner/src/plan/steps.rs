@@ -47,9 +47,11 @@ pub(super) fn build<'t>(
     let steps = order.into_iter().map(|number| {
         let index = number as usize;
         let draft = drafts[index].take().expect("an order holds every number once");
-        let (before, earlier) = (declared.before(number), implicit.before(number));
+        let before = declared.before(number);
+        let earlier = implicit.before(number);
         budget.spend(before.iter().chain(earlier).map(|&number| TEXT + ids[number as usize].len()).sum())?;
-        let (depends_on, runs_after) = (named(before), named(earlier));
+        let depends_on = named(before);
+        let runs_after = named(earlier);
         step(draft, depends_on, runs_after, waves[index], marks, charts, budget)
     });
     steps.collect()

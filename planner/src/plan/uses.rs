@@ -41,8 +41,10 @@ fn candidates(semantic: &[Draft<'_, '_>]) -> Vec<Candidate> {
     // By namespace, and by the account if they are bindings.
     let mut groups = BTreeMap::<(&str, Option<&str>), Group>::new();
     for (draft, number) in semantic.iter().zip(0..) {
-        let (group, kind) = (manifest::group(&draft.component.api_version), &*draft.component.kind);
-        let (object, namespace) = (&draft.component.configuration, draft.namespace.as_deref().unwrap_or_default());
+        let group = manifest::group(&draft.component.api_version);
+        let kind = &*draft.component.kind;
+        let object = &draft.component.configuration;
+        let namespace = draft.namespace.as_deref().unwrap_or_default();
         if let Some(kind) = Kind::of(group, kind) {
             named.entry((kind, kind.namespace(namespace), &*draft.name)).or_insert(number);
         }

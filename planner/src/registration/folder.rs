@@ -69,7 +69,8 @@ pub(super) fn store(folder: &Path, sent: &Sent) -> Result<(), Declined> {
 
 /// Returns the limit that keeps another kind out of a file with these entries.
 fn reached_limit(folder: &Path, entries: &[Document]) -> io::Result<Option<String>> {
-    let (mut files, mut bytes) = (0, 0);
+    let mut files = 0;
+    let mut bytes = 0;
     for file in fs::read_dir(folder)? {
         let file = file?;
         files += usize::from(file.file_name().as_encoded_bytes().ends_with(b".json"));
@@ -110,7 +111,8 @@ mod tests {
     #[test]
     fn limits_keep_new_entries_out_and_let_an_adapter_move() {
         let folder = tempfile::tempdir().unwrap();
-        let (folder, kinds) = (folder.path(), (0..MAX_KINDS).map(kind).collect::<Vec<_>>());
+        let folder = folder.path();
+        let kinds = (0..MAX_KINDS).map(kind).collect::<Vec<_>>();
         let full = Document::new(("../m", "1"), Source::Registration, None, "", &kinds);
         export::write(&folder.join(file_name("../m", "1")), &[full]).unwrap();
         assert!(stored(folder, "1", MAX_KINDS, 1).unwrap_err().contains("500 kinds"));

@@ -66,7 +66,8 @@ pub(super) fn read(body: &[u8], peer: IpAddr, allowed: &[AddressPattern]) -> Res
 fn permitted(host: String, port: u16, peer: IpAddr, allowed: &[AddressPattern]) -> Result<Address, Declined> {
     let is_allowed = |host: &str| allowed.iter().any(|pattern| pattern.matches(host, port));
     let host = if host == "localhost" && !is_allowed(&host) { peer.to_canonical().to_string() } else { host };
-    let (is_allowed, address) = (is_allowed(&host), Address::At { host, port });
+    let is_allowed = is_allowed(&host);
+    let address = Address::At { host, port };
     let why = format!(
         "the address {address} may not be registered; add it to the planner's --register-allow, or set the adapter's SERVICE_ADDR"
     );

@@ -40,7 +40,8 @@ impl Document {
             |it| json!({"name": it.name, "kind": it.kind, "updated_at": updated, "metadata": address(&it.address)}),
         );
         let components = kinds.iter().map(|kind| Component { component: kind.clone() }).collect();
-        let (model, registrant) = (json!({"version": version}), registrant.unwrap_or_default());
+        let model = json!({"version": version});
+        let registrant = registrant.unwrap_or_default();
         Self { name: name.into(), model, source, registrant, metadata: Map::new(), components }
     }
 

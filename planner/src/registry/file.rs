@@ -142,9 +142,12 @@ impl Paths {
 }
 
 pub(super) fn read_all(paths: &Paths) -> Result<Read, Error> {
-    let (path, mut entries, mut skipped) = (paths.main(), Entries::default(), Vec::new());
+    let path = paths.main();
+    let mut entries = Entries::default();
+    let mut skipped = Vec::new();
     if paths.registry.is_none() {
-        (entries.whole, entries.files) = (Form::builtin(), vec![FileName::default()]);
+        entries.whole = Form::builtin();
+        entries.files = vec![FileName::default()];
     }
     for file in paths.files()? {
         let folder = file != path;

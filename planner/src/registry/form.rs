@@ -97,7 +97,9 @@ fn model(fields: &Fields<'_, '_>, of_chart: &[&str]) -> Result<Model, Error> {
         None => None,
         Some(chart) => {
             chart.known(of_chart)?;
-            let (url, version, namespace) = (chart.text("url")?, chart.text("version")?, chart.text("namespace")?);
+            let url = chart.text("url")?;
+            let version = chart.text("version")?;
+            let namespace = chart.text("namespace")?;
             Some(Chart { url, version, namespace })
         }
     };

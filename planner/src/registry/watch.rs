@@ -94,7 +94,8 @@ impl Watch {
         if last.as_ref() == stamp.as_ref().ok() {
             *changes = 0;
         } else {
-            (*last, *changes) = (stamp.as_ref().ok().cloned(), *changes % WHILE_BUSY + 1);
+            *last = stamp.as_ref().ok().cloned();
+            *changes = *changes % WHILE_BUSY + 1;
         }
         if *changes <= 1 {
             self.reload(stamp);
@@ -127,14 +128,16 @@ fn refused(error: &Error) {
 
 /// Reads the registry and logs what it contains.
 fn load(paths: &Paths, default_registrant: Option<&str>) -> Result<Registry, Error> {
-    let (path, file::Read { mut registry, skipped }) = (paths.main(), file::read_all(paths)?);
+    let path = paths.main();
+    let file::Read { mut registry, skipped } = file::read_all(paths)?;
     if let Some(name) = default_registrant {
         registry.set_default(name).map_err(|source| Error::Together { path: path.into(), source })?;
     }
     let (registrants, models) = registry.size();
     tracing::info!(path = %path.display(), registrants, models, "registry loaded");
     if let Some(first) = skipped.first() {
-        let (files, first) = (skipped.len(), first.display().to_string());
+        let files = skipped.len();
+        let first = first.display().to_string();
         tracing::warn!(files, first, "files in the registry folder contain no registry entries");
     }
     // Not an error: a mounted folder may be filled later, and requests may bring their own models.
@@ -169,7 +172,8 @@ mod tests {
     #[test]
     fn a_series_of_changes_is_read_at_its_start_now_and_then_and_at_its_end() {
         let folder = tempfile::tempdir().unwrap();
-        let (mut watch, mut sizes) = (Watch::start(folder.path().into()).unwrap(), Vec::new());
+        let mut watch = Watch::start(folder.path().into()).unwrap();
+        let mut sizes = Vec::new();
         for second in 1..=22 {
             if second <= 20 {
                 std::fs::write(

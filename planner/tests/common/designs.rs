@@ -81,7 +81,8 @@ pub(crate) fn table(table: &str) -> BTreeMap<&str, (&str, String)> {
     let rows = table.lines().filter(|line| !line.starts_with('#') && !line.starts_with("file\t"));
     rows.map(|line| {
         let mut cells = line.split('\t');
-        let (file, checked) = (cells.next().unwrap(), cells.next().unwrap());
+        let file = cells.next().unwrap();
+        let checked = cells.next().unwrap();
         (file, (checked, cells.take(6).collect::<Vec<_>>().join("\t")))
     })
     .collect()
@@ -91,10 +92,12 @@ pub(crate) fn table(table: &str) -> BTreeMap<&str, (&str, String)> {
 /// current answers to a file in the same format.
 pub(crate) fn assert_answers(folder: &Path, expected: &str) {
     let table = table(expected);
-    let (mut wrong, mut written) = (String::new(), String::new());
+    let mut wrong = String::new();
+    let mut written = String::new();
     let files = files(folder);
     for file in &files {
-        let (name, found) = (name(file), row(&fs::read_to_string(file).unwrap()));
+        let name = name(file);
+        let found = row(&fs::read_to_string(file).unwrap());
         writeln!(written, "{name}\t{found}").unwrap();
         match table.get(name.as_str()) {
             Some((_, expected)) if *expected == found => {}

@@ -130,7 +130,8 @@ fn order() -> Vec<Case> {
         }),
         case("1,000 cycles of components with long names", Refused(DESIGN, "form a cycle"), move || {
             let pair = |number: usize| {
-                let (one, other) = (long(2 * number), long(2 * number + 1));
+                let one = long(2 * number);
+                let other = long(2 * number + 1);
                 let on = |name: &str| format!(",\"metadata\":{{\"dependsOn\":[\"{name}\"]}}");
                 [pod(&one, &on(&other)), pod(&other, &on(&one))]
             };

@@ -119,7 +119,8 @@ fn the_installations_registry_decides_and_the_design_stays() {
         planned_with(&text, registries, Operation::Deploy).unwrap().steps
     };
 
-    let (direct, adapted) = (plan_with(None), plan_with(Some(("mesh.example", 10_000))));
+    let direct = plan_with(None);
+    let adapted = plan_with(Some(("mesh.example", 10_000)));
 
     assert!(direct.iter().all(|step| step.route == Route::Direct));
     let moved: Vec<_> = adapted.iter().filter(|step| step.route != Route::Direct).collect();

@@ -436,7 +436,8 @@ fn legacy_designs_keep_their_order_by_key() {
     let plan = with(&own, LEGACY).unwrap();
     assert_eq!(edges(&plan), ["mesh", "grafana < mesh"]);
     assert_eq!(plan.set_aside.iter().map(|drawing| drawing.name.as_str()).collect::<Vec<_>>(), ["note"]);
-    let (mesh, grafana) = (&plan.steps[0], &plan.steps[1]);
+    let mesh = &plan.steps[0];
+    let grafana = &plan.steps[1];
     assert_eq!(mesh.id, "b1f5a8d2-9d39-4d0c-8d20-6a6b7e1d1001");
     assert_eq!((grafana.kind.as_str(), grafana.api_version.as_str()), ("Deployment", "apps/v1"));
     let declaration: Value = serde_json::from_str(&mesh.payload.0).unwrap();

@@ -209,7 +209,8 @@ fn files_as_windows_saves_them_give_the_same_registry() {
 #[test]
 fn model_archives_are_read_alone_and_in_a_folder() {
     let model = |name: &str| json!({"schemaVersion": "models.meshery.io/v1beta1", "name": name, "registrant": {"kind": "github"}, "model": {"version": "1"}});
-    let (dapr, keda) = (model("dapr").to_string(), model("keda").to_string());
+    let dapr = model("dapr").to_string();
+    let keda = model("keda").to_string();
     let component = json!({"component": {"kind": "X", "version": "v1"}, "model": model("dapr")}).to_string();
     let image = build::exported(&[
         ("dapr/1/v1.0.0/model.json", dapr.as_bytes()),

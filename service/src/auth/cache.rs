@@ -60,7 +60,8 @@ impl<T: Clone + Send + Sync + 'static> Cache<T> {
     pub(super) fn new(lifetime: Duration) -> Arc<Self> {
         let state =
             State { grants: Entries(HashMap::new()), denials: Entries(HashMap::new()), pending: HashMap::new() };
-        let (renewals, unknown) = (Semaphore::new(REQUESTS), Semaphore::new(REQUESTS));
+        let renewals = Semaphore::new(REQUESTS);
+        let unknown = Semaphore::new(REQUESTS);
         Arc::new(Self { lifetime, renewals, unknown, state: Mutex::new(state) })
     }
 

@@ -119,7 +119,8 @@ async fn load(context: &str, path: Option<&Path>) -> Result<kube::Client, String
     };
     let explain = |config: &Config, error| match (error, &config.auth_info.exec) {
         (kube::Error::Auth(AuthError::AuthExecStart(error)), Some(exec)) => {
-            let (command, hint) = (exec.command.as_deref().unwrap_or_default(), exec.install_hint.as_deref());
+            let command = exec.command.as_deref().unwrap_or_default();
+            let hint = exec.install_hint.as_deref();
             format!("its exec plugin {command} cannot be started ({}); {}", error.kind(), hint.unwrap_or("install it"))
         }
         (error, _) => describe(&error),

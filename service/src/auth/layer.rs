@@ -76,7 +76,8 @@ where
         let certificate = certificate.and_then(|certificate| ClientCertificate::read(&certificate.0));
         let span = request.extensions().get::<Unparented>().map_or_else(Span::current, |span| span.0.clone());
         let timeout = rpc::timeout(request.headers());
-        let (inner, watch) = (self.inner.clone(), Arc::clone(&self.watch));
+        let inner = self.inner.clone();
+        let watch = Arc::clone(&self.watch);
         Either::Right(Box::pin(async move {
             let credential = Credential { auth, token, certificate };
             let caller = tokio::select! {

@@ -41,7 +41,8 @@ where
         }
         let mut line = String::new();
         self.inner.format_event(context, Writer::new(&mut line), event)?;
-        let (trace_id, span_id) = (span.trace_id(), span.span_id());
+        let trace_id = span.trace_id();
+        let span_id = span.span_id();
         match line.trim_end().strip_suffix('}') {
             Some(object) if self.is_json => {
                 writeln!(writer, r#"{object},"trace_id":"{trace_id}","span_id":"{span_id}"}}"#)

@@ -139,7 +139,8 @@ mod tests {
     fn lines_that_nobody_reads_have_a_bound_and_are_counted() {
         const LIMIT: Duration = Duration::from_secs(120);
         for (length, kept) in [(MOST / 4, 4), (1, MOST / LEAST)] {
-            let ((unblock, blocked), (report, reported)) = (mpsc::channel(), mpsc::channel());
+            let (unblock, blocked) = mpsc::channel();
+            let (report, reported) = mpsc::channel();
             let (mut reader, pipe) = io::pipe().unwrap();
             let mut lines = Lines::new(Blocked(blocked, pipe), move |lost| report.send(lost).unwrap());
             (0..kept + 6).for_each(|_| lines.write_all(&vec![b'x'; length]).unwrap());

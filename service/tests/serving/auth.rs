@@ -316,7 +316,8 @@ async fn a_cached_identity_ends_with_its_token() {
 #[tokio::test]
 async fn after_the_cache_time_only_a_new_answer_gives_access() {
     let setup = start(&["--auth-cache", "20ms"]).await;
-    let (ann, wanted) = (Identity::new("ann".to_owned(), Vec::new()), [deploy("east")]);
+    let ann = Identity::new("ann".to_owned(), Vec::new());
+    let wanted = [deploy("east")];
     let failures = [201, 401, 403, 429, 500].map(Mode::Echoing);
     for mode in failures.into_iter().chain([Mode::Disconnecting, Mode::Revoked]) {
         setup.reviews.set(Mode::Working);
@@ -324,7 +325,8 @@ async fn after_the_cache_time_only_a_new_answer_gives_access() {
         setup.auth.require(&ann, &wanted).await.unwrap();
         setup.reviews.set(mode);
         tokio::time::sleep(Duration::from_millis(20)).await;
-        let (by_token, by_permission) = (setup.who("canary-ann").await, setup.auth.require(&ann, &wanted).await);
+        let by_token = setup.who("canary-ann").await;
+        let by_permission = setup.auth.require(&ann, &wanted).await;
         let status = Status::from(by_permission.unwrap_err());
         if mode == Mode::Revoked {
             assert_eq!((by_token.as_str(), status.code()), ("UNAUTHENTICATED", Code::PermissionDenied));
@@ -339,7 +341,8 @@ async fn after_the_cache_time_only_a_new_answer_gives_access() {
 #[tokio::test]
 async fn a_throttled_review_is_repeated_and_a_failed_authorizer_is_no_denial() {
     let setup = start(&[]).await;
-    let (ann, wanted) = (Identity::new("ann".to_owned(), Vec::new()), [deploy("east")]);
+    let ann = Identity::new("ann".to_owned(), Vec::new());
+    let wanted = [deploy("east")];
     setup.reviews.set(Mode::ThrottlingOnce);
     assert_eq!(setup.who("canary-ann").await, "ann");
     setup.reviews.set(Mode::Failing);
@@ -498,7 +501,8 @@ async fn a_verified_certificate_names_the_caller_unless_there_is_a_token() {
     };
 
     let mutual = start(&["--tls-cert", &certificate, "--tls-key", &key, "--tls-client-ca", &ca]).await;
-    let (id, other) = ("spiffe://example.com/ci", "spiffe://example.com/other");
+    let id = "spiffe://example.com/ci";
+    let other = "spiffe://example.com/other";
     for (client, expected) in [
         (issue(Some("carl"), &["https://example.com"]), identity("carl", &["shop", "system:authenticated"])),
         (issue(Some("carl"), &[id]), identity(id, &["system:authenticated"])),

@@ -83,7 +83,8 @@ async fn call(running: &Running, server: &Authority, identity: Option<(String, S
 
 #[tokio::test]
 async fn a_server_with_a_certificate_is_trusted_by_its_authority_only() {
-    let (authority, files) = (Authority::new(), Files::new());
+    let authority = Authority::new();
+    let files = Files::new();
     files.write(authority.issue(2100), &authority);
     let running = start(&files, false).await;
     assert_eq!(call(&running, &authority, None).await, Ok(()));
@@ -98,7 +99,9 @@ async fn a_server_with_a_certificate_is_trusted_by_its_authority_only() {
 
 #[tokio::test]
 async fn mutual_tls_lets_in_who_shows_a_valid_certificate_of_the_authority_and_nobody_else() {
-    let (servers, clients, files) = (Authority::new(), Authority::new(), Files::new());
+    let servers = Authority::new();
+    let clients = Authority::new();
+    let files = Files::new();
     files.write(servers.issue(2100), &clients);
     let running = start(&files, true).await;
     assert_eq!(call(&running, &servers, Some(clients.issue(2100))).await, Ok(()));
@@ -115,7 +118,9 @@ async fn mutual_tls_lets_in_who_shows_a_valid_certificate_of_the_authority_and_n
 
 #[tokio::test]
 async fn files_that_change_are_used_without_a_restart_unless_they_are_broken() {
-    let (before, after, files) = (Authority::new(), Authority::new(), Files::new());
+    let before = Authority::new();
+    let after = Authority::new();
+    let files = Files::new();
     files.write(before.issue(2100), &before);
     let running = start(&files, true).await;
     assert_eq!(call(&running, &before, Some(before.issue(2100))).await, Ok(()));
@@ -135,7 +140,8 @@ async fn files_that_change_are_used_without_a_restart_unless_they_are_broken() {
 
 #[tokio::test]
 async fn a_client_that_does_not_shake_hands_holds_up_nobody() {
-    let (authority, files) = (Authority::new(), Files::new());
+    let authority = Authority::new();
+    let files = Files::new();
     files.write(authority.issue(2100), &authority);
     let running = start(&files, false).await;
     let mut silent = Vec::new();
@@ -152,7 +158,8 @@ async fn a_client_that_does_not_shake_hands_holds_up_nobody() {
 
 #[tokio::test]
 async fn files_that_cannot_be_used_are_named() {
-    let (authority, files) = (Authority::new(), Files::new());
+    let authority = Authority::new();
+    let files = Files::new();
     let (certificate, key) = authority.issue(2100);
     let good = (certificate.clone(), key.clone());
     let cases = [
@@ -181,7 +188,8 @@ async fn files_that_cannot_be_used_are_named() {
 /// Case 333: every client would reject it, so the program refuses to start.
 #[tokio::test]
 async fn certificate_that_has_expired_is_refused() {
-    let (authority, files) = (Authority::new(), Files::new());
+    let authority = Authority::new();
+    let files = Files::new();
     files.write(authority.issue(2001), &authority);
     let flags = files.flags(false);
     let args = support::args(&flags.iter().map(String::as_str).collect::<Vec<_>>());

@@ -203,7 +203,8 @@ impl Caller {
             Some(Event::StepProgress(step)) => println!("{} waits for {}", name(&step.step_id), step.waiting_for),
             Some(Event::TargetResult(result)) => {
                 let Some(Target::Cluster(place) | Target::AdapterAddress(place)) = &result.target else { return };
-                let (outcome, change) = (result.outcome().as_str_name(), result.change().as_str_name());
+                let outcome = result.outcome().as_str_name();
+                let change = result.change().as_str_name();
                 let why = result.error.as_ref().map_or("", |error| &error.message);
                 println!("{} on {place} {outcome} {change} {why}", name(&result.step_id));
                 result.diff.iter().for_each(|diff| println!("  {}: {} -> {}", diff.path, diff.before, diff.after));

@@ -112,7 +112,8 @@ async fn accept(listener: TcpListener, acceptor: TlsAcceptor, shared: Arc<Shared
     let mut connections = tokio::task::JoinSet::new();
     loop {
         let Ok((stream, _)) = listener.accept().await else { continue };
-        let (acceptor, shared) = (acceptor.clone(), shared.clone());
+        let acceptor = acceptor.clone();
+        let shared = shared.clone();
         connections.spawn(async move {
             // A caller that goes away is part of what is tested.
             let Ok(stream) = acceptor.accept(stream).await else { return };

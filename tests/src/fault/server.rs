@@ -76,7 +76,8 @@ pub(super) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
                 connections.spawn(cut.run_until_cancelled_owned(serving));
             }
             Door::Mute => {
-                let (shared, mut stream) = (shared.clone(), stream);
+                let shared = shared.clone();
+                let mut stream = stream;
                 connections.spawn(async move {
                     tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.ok();
                     shared.change(|state| state.abandoned += 1);

@@ -51,7 +51,8 @@ impl Watcher {
             }
         };
         let received = tokio::time::timeout(START, receiving).await;
-        let (run, due) = (&self.run_id, self.outcome.events.len() as u64 + 1);
+        let run = &self.run_id;
+        let due = self.outcome.events.len() as u64 + 1;
         let Ok(received) = received else {
             bail!("event {due} of run {run} did not come within {START:?}; the last break was {last_break:?}");
         };

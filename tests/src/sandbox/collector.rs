@@ -49,8 +49,10 @@ impl Collector {
         if tools::are_pinned() {
             return Ok(Self(Kind::Jaeger(Jaeger::start().await?)));
         }
-        let ((grpc, grpc_listener), (http, http_listener)) = (listen()?, listen()?);
-        let (spans, stop) = (Spans::default(), CancellationToken::new());
+        let (grpc, grpc_listener) = listen()?;
+        let (http, http_listener) = listen()?;
+        let spans = Spans::default();
+        let stop = CancellationToken::new();
         let serving = stop.clone().run_until_cancelled_owned(serve(spans.clone(), grpc_listener, http_listener));
         // On a thread of its own, since the runtime of the test that starts it ends with that test.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

@@ -34,7 +34,8 @@ impl Etcd {
 
     async fn try_start(tools: &Toolbox, folder: &Folder, otlp: Option<&str>) -> anyhow::Result<Self> {
         let [client, peer] = ports::free()?;
-        let (url, peer) = (format!("http://127.0.0.1:{client}"), format!("http://127.0.0.1:{peer}"));
+        let url = format!("http://127.0.0.1:{client}");
+        let peer = format!("http://127.0.0.1:{peer}");
         let data = folder.path().join("etcd");
         // Data of an earlier attempt, which found a port taken, would name that attempt's ports.
         fs::remove_dir_all(&data).ok();

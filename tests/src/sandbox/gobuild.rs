@@ -45,7 +45,8 @@ impl Recipe {
 
     /// Returns the program's folder in the cache.
     pub(crate) fn entry(&self) -> anyhow::Result<Entry> {
-        let (os, arch) = (env::consts::OS, env::consts::ARCH);
+        let os = env::consts::OS;
+        let arch = env::consts::ARCH;
         Entry::new(self.name, &files(&self.source())?, &format!("{os} {arch} {} {}", self.package, self.ldflags))
     }
 }

@@ -22,7 +22,8 @@ pub(crate) async fn get(url: &str) -> anyhow::Result<Bytes> {
 /// Returns status and body of the response.
 pub(crate) async fn send(request: http::Request<Full<Bytes>>) -> anyhow::Result<(http::StatusCode, Bytes)> {
     // A new client for each request, since a shared one would be tied to the runtime of the first test.
-    let (client, url) = (Client::builder(TokioExecutor::new()).build_http(), request.uri().clone());
+    let client = Client::builder(TokioExecutor::new()).build_http();
+    let url = request.uri().clone();
     let exchange = async {
         let response = client.request(request).await?;
         Ok((response.status(), response.into_body().collect().await?.to_bytes()))

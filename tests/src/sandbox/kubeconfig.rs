@@ -77,7 +77,8 @@ impl fmt::Display for Kubeconfig {
             writeln!(f, "- name: {context}")?;
             match credential {
                 Credential::Certificate(Identity { certificate, key }) => {
-                    let (certificate, key) = (BASE64_STANDARD.encode(certificate), BASE64_STANDARD.encode(key));
+                    let certificate = BASE64_STANDARD.encode(certificate);
+                    let key = BASE64_STANDARD.encode(key);
                     writeln!(f, "  user:\n    client-certificate-data: {certificate}\n    client-key-data: {key}")?;
                 }
                 Credential::Token(token) => writeln!(f, "  user:\n    token: {token}")?,

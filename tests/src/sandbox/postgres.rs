@@ -131,8 +131,9 @@ impl Postgres {
 
     /// Returns the URL of the database with this name, whether or not it exists.
     pub fn url(&self, database: &str) -> String {
+        let password = Self::PASSWORD;
         // The parameter `host` replaces the host, which a URL with a user must have.
-        let (password, socket) = (Self::PASSWORD, self.folder.path().display());
+        let socket = self.folder.path().display();
         format!("postgres://{USER}:{password}@localhost:{}/{database}?host={socket}", self.port.unwrap_or(5432))
     }
 
@@ -223,7 +224,8 @@ impl Postgres {
         command.args(
             self.port.iter().flat_map(|port| ["--listen_addresses=127.0.0.1".to_owned(), format!("--port={port}")]),
         );
-        let (url, log) = (self.url("postgres"), self.folder.path().join("log"));
+        let url = self.url("postgres");
+        let log = self.folder.path().join("log");
         self.server = Some(Process::start_as(unprivileged(), "postgres", &command, &log)?);
         let deadline = Instant::now() + START;
         loop {

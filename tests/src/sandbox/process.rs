@@ -150,7 +150,8 @@ impl Process {
 
     /// Waits until the process has ended, and returns its resource usage. After `limit` it is killed.
     pub async fn ended_by_itself(mut self, limit: Duration) -> anyhow::Result<Ended> {
-        let (name, pid) = (self.name.clone(), self.pid());
+        let name = self.name.clone();
+        let pid = self.pid();
         let waiting = tokio::task::spawn_blocking(move || {
             // The resource usage is only available when the process is reaped.
             let usage = self.child.wait4().with_context(|| format!("failed to wait for {}", self.name))?;

@@ -151,7 +151,8 @@ async fn what_is_made_to_grow_is_refused_before_it_has_grown() {
 async fn plans_that_never_end_leave_room_for_others() {
     let mut victim = Victim::start(&["--max-held-bytes", "64MiB"]).await;
     let mut open = Vec::new();
-    let (mut sent, mut refused) = (0, 0);
+    let mut sent = 0;
+    let mut refused = 0;
     for _ in 0..12 {
         let header = PlanHeader { step_count: 100_000, ..header() };
         let steps = (0..20).map(|number| PlanStep {

@@ -84,7 +84,8 @@ fn modules(krate: &str) -> PathsByModule {
 
 fn parse_modules(krate: &str) -> PathsByModule {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(krate).join("src");
-    let (mut modules, mut open) = (BTreeMap::new(), vec![(String::new(), folder.join("lib.rs"))]);
+    let mut modules = BTreeMap::new();
+    let mut open = vec![(String::new(), folder.join("lib.rs"))];
     while let Some((module, file)) = open.pop() {
         let file = syn::parse_file(&fs::read_to_string(&file).unwrap()).unwrap();
         for item in &file.items {
@@ -141,7 +142,8 @@ fn uses(modules: &BTreeMap<String, BTreeSet<String>>) -> Uses {
 /// Returns the modules that `outer` or a module within it uses, directly or through others. Using a module counts as using all
 /// within it, since these may add methods to its types.
 fn reached<'a>(uses: &'a Uses, outer: &'a str) -> BTreeSet<&'a str> {
-    let (mut reached, mut open) = (BTreeSet::new(), vec![outer]);
+    let mut reached = BTreeSet::new();
+    let mut open = vec![outer];
     while let Some(next) = open.pop() {
         let used = uses.iter().filter(|(module, _)| is_within(module, next)).flat_map(|(_, used)| used);
         open.extend(used.map(String::as_str).filter(|used| reached.insert(*used)));

@@ -191,7 +191,8 @@ async fn config_maps(cluster: &Cluster, namespace: &str) -> Api<ConfigMap> {
 
 /// Returns kind and namespace of the Leases and revisions of a deployment, such as `Lease kube-system`, sorted.
 async fn records(cluster: &Cluster, name: &str) -> Vec<String> {
-    let (api, mut found) = (crate::deletion::Api::of(cluster).await, Vec::new());
+    let api = crate::deletion::Api::of(cluster).await;
+    let mut found = Vec::new();
     let start = crate::deletion::lease(&switchyard_proto::derived::id(name, ""))["metadata"]["name"].clone();
     for (kind, path) in [("Lease", "/apis/coordination.k8s.io/v1/leases"), ("Secret", "/api/v1/secrets")] {
         let path = format!("{path}?labelSelector=app.kubernetes.io/managed-by=switchyard");
@@ -253,7 +254,8 @@ async fn equal_diffs_of_two_clusters_are_shown_once_and_an_instance_is_a_second_
     let user = User::new(&control_plane.kubeconfig().to_string());
     user.write("a.yaml", &config_map("one", "a"));
     let both = format!("--name copies --context {}", names.join(","));
-    let (prod, staging) = (format!("{both} -n command-prod"), format!("{both} -n command-staging --instance staging"));
+    let prod = format!("{both} -n command-prod");
+    let staging = format!("{both} -n command-staging --instance staging");
     for copy in [&prod, &staging] {
         user.run(&format!("switchyard deploy -f a.yaml {copy} --create-namespace -y")).await.ends(0, &["2 created"]);
     }

@@ -150,7 +150,8 @@ kind: Namespace
 metadata: {name: shop}
 ";
     let _turn = crate::world::heavy().await;
-    let (folder, out) = (Folder::new("compare-apps")?, Folder::new("compare-out")?);
+    let folder = Folder::new("compare-apps")?;
+    let out = Folder::new("compare-out")?;
     std::fs::create_dir_all(folder.path().join("shop/setup"))?;
     folder.write("shop/objects.yaml", OBJECTS)?;
     folder.write("shop/setup/all.yaml", SETUP)?;

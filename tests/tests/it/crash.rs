@@ -51,7 +51,8 @@ fn versions(space: &str) -> [Design; 2] {
          [{{name: v1, served: true, storage: true, schema: {{openAPIV3Schema: {{type: object, \
          x-kubernetes-preserve-unknown-fields: true}}}}}}]}}}}"
     );
-    let (gadget, gadgets) = (format!("{group}/v1"), format!("gadgets.{group}"));
+    let gadget = format!("{group}/v1");
+    let gadgets = format!("gadgets.{group}");
     let config_map = ("v1", "ConfigMap");
     let add = |design: Design, name: &str, kind: (&str, &str), depends_on: &[&str], content: &str| {
         let configuration = format!("{{metadata: {{namespace: {space}}}, {content}}}");
@@ -137,7 +138,8 @@ impl Trial {
         let mut dice = Dice(seed);
         let mut executor = Program::Executor.prepare().start().await.unwrap();
         for (number, (plan, (wanted, requests))) in self.plans.iter().zip(&self.wanted).enumerate() {
-            let (request, is_after) = (dice.below(*requests), dice.percent(50));
+            let request = dice.below(*requests);
+            let is_after = dice.percent(50);
             let side = if is_after { "after" } else { "before" };
             let about = format!("seed {seed}, run {number}, killed {side} request {request} of about {requests}");
             self.run_and_kill(&mut executor, plan, request, is_after).await;

@@ -105,7 +105,8 @@ pub(crate) fn text(value: &Value) -> &str {
 }
 
 pub(crate) fn path(object: &Value) -> String {
-    let (version, metadata) = (text(&object["apiVersion"]), &object["metadata"]);
+    let version = text(&object["apiVersion"]);
+    let metadata = &object["metadata"];
     let root = if version.contains('/') { "apis" } else { "api" };
     let namespace = metadata["namespace"].as_str().map(|it| format!("/namespaces/{it}")).unwrap_or_default();
     let kind = text(&object["kind"]).to_lowercase();
@@ -134,7 +135,8 @@ pub(crate) fn object(kind: &str, name: &str, group: &str) -> Value {
     };
     object.as_object_mut().unwrap().entry("apiVersion").or_insert("v1".into());
     let name = if kind == "CustomResourceDefinition" { &format!("widgets.{group}.example") } else { name };
-    (object["kind"], object["metadata"]) = (kind.into(), json!({"name": name}));
+    object["kind"] = kind.into();
+    object["metadata"] = json!({"name": name});
     object
 }
 
@@ -153,7 +155,8 @@ pub(crate) fn with(object: &Value, keys: &str, value: impl Into<Value>) -> Value
 /// Returns a design. Beside its own fields, an object may have the `id` and `dependsOn` of its component.
 pub(crate) fn design(id: &str, objects: &[&Value]) -> Value {
     let components = objects.iter().map(|object| {
-        let (mut rest, name) = (object.as_object().unwrap().clone(), &object["metadata"]["name"]);
+        let mut rest = object.as_object().unwrap().clone();
+        let name = &object["metadata"]["name"];
         json!({
             "id": rest.remove("id").unwrap_or(name.clone()), "displayName": name, "model": {"name": "kubernetes"},
             "component": {"kind": rest.remove("kind"), "version": rest.remove("apiVersion")},

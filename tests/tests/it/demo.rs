@@ -246,7 +246,8 @@ async fn interrupted(mut demo: Demo, places: &'static [&'static str]) -> (Demo, 
     let mut child = demo.command.stderr(Stdio::inherit()).spawn().unwrap();
     let lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let reading = tokio::task::spawn_blocking(move || {
-        let (mut text, mut places) = (String::new(), places.iter().peekable());
+        let mut text = String::new();
+        let mut places = places.iter().peekable();
         for line in lines {
             let line = line.unwrap();
             if places.next_if(|place| line.contains(**place)).is_some() {

@@ -260,7 +260,8 @@ struct Hanging {
 
 impl Hanging {
     async fn begin(stand: &Stand, test: &str) -> Self {
-        let (namespace, release) = (namespace(test).await, unique("hangs"));
+        let namespace = namespace(test).await;
+        let release = unique("hangs");
         let chart = Chart::new(&release).endless_hook();
         let url = stand.registry.push(&chart).await.expect("the registry takes a chart");
         let design = Design::new().needs("m", "a", &namespace, &[]).config_map("b", &namespace, &["a"]);

@@ -26,7 +26,8 @@ fn definition(group: &str) -> String {
 async fn every_component_is_answered_and_nothing_changes() {
     let pair = Pair::shared().await;
     let tag = uuid::Uuid::new_v4().simple().to_string()[..8].to_owned();
-    let (group, namespace) = (format!("d{tag}.example"), format!("dry-{tag}"));
+    let group = format!("d{tag}.example");
+    let namespace = format!("dry-{tag}");
     let existing = pair.world.east().namespace_for("dry").await.unwrap();
     let client = pair.client().await;
     let before = Design::new().config_map(&format!("kept-{tag}"), &existing, &[]);
@@ -140,7 +141,8 @@ async fn every_component_is_answered_and_nothing_changes() {
 async fn objects_of_a_definition_of_the_design_are_checked_against_its_schema() {
     let pair = Pair::shared().await;
     let tag = uuid::Uuid::new_v4().simple().to_string()[..8].to_owned();
-    let (group, namespace) = (format!("s{tag}.example"), format!("schema-{tag}"));
+    let group = format!("s{tag}.example");
+    let namespace = format!("schema-{tag}");
     let schema = "{type: object, properties: {spec: {type: object, required: [size], properties: {size: {type: integer, maximum: 9}, \
                   level: {type: integer, default: 3}, tags: {type: array, items: {type: string}, x-kubernetes-list-type: set}}}}}";
     let definition = format!(

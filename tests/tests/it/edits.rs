@@ -65,7 +65,8 @@ async fn object_equals_a_fresh_deployment_after_a_success_and_what_it_was_after_
 impl Place {
     /// Returns the kinds that were rolled back.
     async fn play(&self, seed: u64) -> anyhow::Result<Vec<&'static str>> {
-        let (mut dice, tag) = (Dice(seed), format!("edits-{seed}"));
+        let mut dice = Dice(seed);
+        let tag = format!("edits-{seed}");
         let mut deployed = Version::draw(&mut dice);
         let mut rolled_back = Vec::new();
         self.deploy(&tag, &deployed).await?;

@@ -33,7 +33,8 @@ impl Place {
     }
 
     async fn send(&self, method: &str, content: &str, object: &Value, rest: &str, body: &Value) -> Option<Value> {
-        let (version, metadata) = (text(&object["apiVersion"]), &object["metadata"]);
+        let version = text(&object["apiVersion"]);
+        let metadata = &object["metadata"];
         let root = if version.contains('/') { "apis" } else { "api" };
         let namespace = metadata["namespace"].as_str().map(|it| format!("/namespaces/{it}")).unwrap_or_default();
         let name = if method == "POST" { String::new() } else { format!("/{}", text(&metadata["name"])) };
@@ -83,7 +84,8 @@ fn force(options: &mut RunOptions) {
 /// Checks that the dry run, the comparison and the run agree on the change of an object, and returns the results of the dry run
 /// and of the run.
 async fn agreed(request: &Request, object: &Value, change: Change) -> [TargetResult; 2] {
-    let (world, name) = (World::shared().await, text(&object["metadata"]["name"]));
+    let world = World::shared().await;
+    let name = text(&object["metadata"]["name"]);
     let dry = world.run(request.dry()).await.target(name, "main").unwrap().clone();
     assert_eq!(dry.change(), change, "dry run: {dry:#?}");
     let client = world.client().await;

@@ -49,8 +49,8 @@ async fn programs_start_as_in_the_overlay_and_serve_what_dashboard_and_alerts_qu
     let readme = read("k8s/README.md");
     assert!(readme.contains(&format!("secret generic {SECRET} --from-file=key=")) && readme.contains("-literal=url="));
     let planner = secrets.start(Program::Planner, &planner).await;
-    let (first, second) =
-        (secrets.start(Program::Executor, &executor).await, secrets.start(Program::Executor, &executor).await);
+    let first = secrets.start(Program::Executor, &executor).await;
+    let second = secrets.start(Program::Executor, &executor).await;
     // Some metrics exist only with TLS and callers.
     apply(cluster, "overlays/production").await;
     let for_teams = secrets.start(Program::Executor, &replicated(&kube, Program::Executor).await).await;
@@ -65,8 +65,9 @@ async fn programs_start_as_in_the_overlay_and_serve_what_dashboard_and_alerts_qu
     assert_eq!(other.list_runs(ListRunsRequest::default()).await.unwrap().into_inner().runs.len(), 1);
 
     // The end of a run or call may be counted after the client has seen it.
-    let (addresses, queries, began) =
-        ([address(&planner), address(&first), address(&for_teams)], queries(), Instant::now());
+    let addresses = [address(&planner), address(&first), address(&for_teams)];
+    let queries = queries();
+    let began = Instant::now();
     loop {
         let metrics = addresses.each_ref().map(|address| get(address, "/metrics")).join("\n");
         let missing: BTreeSet<_> = queries.iter().flat_map(|(query, text)| missing(query, text, &metrics)).collect();
@@ -92,7 +93,8 @@ async fn replicated(kube: &kube::Client, program: Program) -> PodSpec {
     assert!(spread.iter().any(|over| over.topology_key == "kubernetes.io/hostname"), "{spread:?}");
     assert!(spread.iter().all(|over| over.label_selector.as_ref() == Some(&deployment.selector)), "{spread:?}");
 
-    let (container, policy) = (&pod.containers[0], json!(policy.spec));
+    let container = &pod.containers[0];
+    let policy = json!(policy.spec);
     let port = container.ports.iter().flatten().find(|port| port.name.as_deref() == Some("metrics")).unwrap();
     let listen = container.env.iter().flatten().find(|variable| variable.name == "SWITCHYARD_METRICS_LISTEN").unwrap();
     assert_eq!(listen.value, Some(format!("0.0.0.0:{}", port.container_port)));
@@ -107,7 +109,8 @@ async fn replicated(kube: &kube::Client, program: Program) -> PodSpec {
 async fn every_combination_of_the_components_starts_and_passes_its_probes() {
     let Some(postgres) = Postgres::shared().await.unwrap() else { return };
     let secrets = Secrets::new(Sandbox::shared().await.unwrap().east(), postgres).await;
-    let (folder, tools) = (Folder::new("overlay").unwrap(), Toolbox::get(&[Tool::Kubectl]).await.unwrap());
+    let folder = Folder::new("overlay").unwrap();
+    let tools = Toolbox::get(&[Tool::Kubectl]).await.unwrap();
     std::os::unix::fs::symlink(concat!(env!("CARGO_MANIFEST_DIR"), "/../k8s"), folder.path().join("k8s")).unwrap();
     let all = [
         "",
@@ -187,7 +190,8 @@ struct Secrets {
 
 impl Secrets {
     async fn new(cluster: &Cluster, postgres: &Postgres) -> Self {
-        let (files, server) = (Folder::new("secrets").unwrap(), cluster.authority().server(&["localhost"]).unwrap());
+        let files = Folder::new("secrets").unwrap();
+        let server = cluster.authority().server(&["localhost"]).unwrap();
         for (secret, name, text) in [
             (SECRET, "url", postgres.database().await.unwrap()),
             (SECRET, "key", std::fs::read_to_string(KeyFile::random().unwrap().path()).unwrap()),
@@ -203,7 +207,8 @@ impl Secrets {
 
     /// Starts a program with the flags, variables and files of its pod, but on free ports of loopback.
     async fn start(&self, program: Program, pod: &PodSpec) -> Running {
-        let (container, files) = (&pod.containers[0], self.files.path());
+        let container = &pod.containers[0];
+        let files = self.files.path();
         let mounted = |text: &String| {
             container.volume_mounts.iter().flatten().fold(text.clone(), |text, mount| {
                 let volume = pod.volumes.iter().flatten().find(|volume| volume.name == mount.name).unwrap();
@@ -249,7 +254,8 @@ fn queries() -> Vec<(String, String)> {
     let within = |list: &Value, key: &str| -> Vec<Value> {
         list.as_array().unwrap().iter().flat_map(|item| item[key].as_array().unwrap().clone()).collect()
     };
-    let (targets, rules) = (within(&dashboard["panels"], "targets"), within(&alerts["groups"], "rules"));
+    let targets = within(&dashboard["panels"], "targets");
+    let rules = within(&alerts["groups"], "rules");
     assert!(!targets.is_empty() && !rules.is_empty());
     let variables = dashboard["templating"]["list"].as_array().unwrap().iter().filter(|it| it["type"] == "query");
     let texts = (targets.iter().map(|target| (&target["expr"], &target["legendFormat"])))
@@ -309,7 +315,8 @@ async fn earlier_plan_is_deployed_again_as_the_manual_prints_it() {
     let kubeconfig = folder.write("kubeconfig.yaml", &world.control_plane().kubeconfig().to_string()).unwrap();
     let store = format!("sqlite://{}/runs.db", folder.path().display());
     let executor = Program::Executor.prepare().arg("--kubeconfig").arg(kubeconfig).arg("--store").arg(store);
-    let (planner, executor) = (Program::Planner.prepare().start().await.unwrap(), executor.start().await.unwrap());
+    let planner = Program::Planner.prepare().start().await.unwrap();
+    let executor = executor.start().await.unwrap();
     let client = Client::connect(&planner.url(), &executor.url()).await.unwrap();
     let design = Design::new().config_map("old", &namespace, &[]);
     let earlier = client.run(client::deploy(design.text(), &["east"]), Vec::new()).await.unwrap();

@@ -92,7 +92,8 @@ impl Counted {
             .stdin(Stdio::null())
             .output()
             .context("failed to run valgrind")?;
-        let (said, reported) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+        let said = String::from_utf8_lossy(&output.stdout);
+        let reported = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success() && said.contains("1 passed"), "the test did not pass:\n{said}{reported}");
         // `==123== Collected : 12345`
         let collected = reported.lines().find_map(|line| line.split_once("Collected :")?.1.trim().parse().ok());

@@ -101,7 +101,8 @@ async fn server(identity: &Identity, seen: Seen) -> u16 {
     let port = listener.local_addr().unwrap().port();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let (accepting, seen) = (acceptor.accept(stream), seen.clone());
+            let accepting = acceptor.accept(stream);
+            let seen = seen.clone();
             tokio::spawn(async move {
                 let Ok(stream) = accepting.await else { return };
                 let certificate = stream.get_ref().1.peer_certificates().map(|_| "certificate");
@@ -138,7 +139,8 @@ async fn proxy(scheme: Scheme<'_>, to: u16, seen: Seen) -> String {
     let url = format!("{name}://me:p%40ss@{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let (seen, tls) = (seen.clone(), tls.clone());
+            let seen = seen.clone();
+            let tls = tls.clone();
             tokio::spawn(async move {
                 match tls {
                     Some(tls) => tunnel(tls.accept(stream).await?, to, seen).await,
@@ -152,7 +154,8 @@ async fn proxy(scheme: Scheme<'_>, to: u16, seen: Seen) -> String {
 }
 
 async fn tunnel(stream: impl AsyncRead + AsyncWrite + Unpin, to: u16, seen: Seen) -> io::Result<()> {
-    let (mut stream, mut head) = (BufReader::new(stream), String::new());
+    let mut stream = BufReader::new(stream);
+    let mut head = String::new();
     while stream.read_line(&mut head).await? > 2 {}
     if head.starts_with("CONNECT ") && head.contains(&BASE64_STANDARD.encode("me:p@ss")) {
         seen.lock().unwrap().insert("proxy".into());
@@ -170,9 +173,12 @@ async fn socks(mut stream: TcpStream, to: u16, seen: Seen) -> io::Result<()> {
         stream.read_exact(&mut bytes).await?;
         Ok(bytes)
     }
-    let (_version, _methods) = (stream.read_u8().await?, field(&mut stream).await?);
+    let _version = stream.read_u8().await?;
+    let _methods = field(&mut stream).await?;
     stream.write_all(&[5, 2]).await?;
-    let (_version, user, password) = (stream.read_u8().await?, field(&mut stream).await?, field(&mut stream).await?);
+    let _version = stream.read_u8().await?;
+    let user = field(&mut stream).await?;
+    let password = field(&mut stream).await?;
     stream.write_all(&[1, 0]).await?;
     let host = match stream.read_u32().await?.to_be_bytes() {
         [5, 1, 0, 1] => Ipv4Addr::from(stream.read_u32().await?).to_string(),
@@ -197,7 +203,8 @@ fn self_signed(name: &str, until: i32) -> Identity {
 
 /// Returns a user with an X.509 v1 certificate: one without the version field. No client checks its own certificate's signature.
 fn user_of_version_1() -> Value {
-    let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
+    let key = KeyPair::generate().unwrap();
+    let mut params = CertificateParams::default();
     params.serial_number = Some(1_u64.into());
     let mut der = params.self_signed(&key).unwrap().der().to_vec();
     assert_eq!((der[1], der[5], &der[7..12]), (0x82, 0x81, &[0xa0, 3, 2, 1, 2][..]));
@@ -206,7 +213,8 @@ fn user_of_version_1() -> Value {
     let length = u16::try_from(der.len() - 4).unwrap();
     der[2..4].copy_from_slice(&length.to_be_bytes());
     let pem = format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", BASE64_STANDARD.encode(der));
-    let (certificate, key) = (BASE64_STANDARD.encode(pem), BASE64_STANDARD.encode(key.serialize_pem()));
+    let certificate = BASE64_STANDARD.encode(pem);
+    let key = BASE64_STANDARD.encode(key.serialize_pem());
     json!({"client-certificate-data": certificate, "client-key-data": key})
 }
 
@@ -280,9 +288,13 @@ async fn server_sees_of_the_executor_what_it_sees_of_kubectl() {
     let folder = Folder::new("kubeconfigs").unwrap();
     let authority = Authority::new("authority").unwrap();
     let issued = authority.server(&["127.0.0.1", "cluster.invalid"]).unwrap();
-    let (pinned, other) = (self_signed("127.0.0.1", 2999), self_signed("127.0.0.1", 2999));
-    let (expired, misnamed) = (self_signed("127.0.0.1", 2001), self_signed("other.invalid", 2999));
-    let (token, ca, local) = (json!({"token": "t"}), authority.certificate(), "127.0.0.1");
+    let pinned = self_signed("127.0.0.1", 2999);
+    let other = self_signed("127.0.0.1", 2999);
+    let expired = self_signed("127.0.0.1", 2001);
+    let misnamed = self_signed("other.invalid", 2999);
+    let token = json!({"token": "t"});
+    let ca = authority.certificate();
+    let local = "127.0.0.1";
     let file = json!({"tokenFile": folder.write("token", "filed\n").unwrap()});
     let mut wrong_key = user_of_version_1();
     wrong_key["client-key-data"] = user_of_version_1()["client-key-data"].take();
@@ -332,9 +344,11 @@ async fn https_and_socks_proxies_see_of_the_executor_what_they_see_of_kubectl() 
     let tools = Toolbox::get(&[Tool::Kubectl]).await.unwrap();
     let folder = Folder::new("kubeconfigs").unwrap();
     let authority = Authority::new("authority").unwrap();
-    let (local, remote) = ("127.0.0.1", "cluster.invalid");
+    let local = "127.0.0.1";
+    let remote = "cluster.invalid";
     let issued = authority.server(&[local, remote]).unwrap();
-    let (of_local, of_remote) = (authority.server(&[local]).unwrap(), authority.server(&[remote]).unwrap());
+    let of_local = authority.server(&[local]).unwrap();
+    let of_remote = authority.server(&[remote]).unwrap();
     let foreign = Authority::new("other").unwrap().server(&[local]).unwrap();
     let through: &[&str] = &["Bearer t", "proxy"];
     // Name, proxy, host, `tls-server-name`, and what the stand-ins see. Loopback gets `proxy-url`, the other host HTTPS_PROXY.
@@ -400,7 +414,8 @@ async fn replaced_token_is_used_and_an_ignored_namespace_and_a_second_user_are_r
 #[tokio::test]
 async fn one_url_is_two_clusters_only_if_the_certificates_lead_to_two() {
     let world = Sandbox::shared().await.unwrap();
-    let (east, west) = (world.east(), world.west());
+    let east = world.east();
+    let west = world.west();
     let folder = Folder::new("kubeconfigs").unwrap();
     let via = format!("{}\n    proxy-url: {}", east.url(), proxy(Scheme::Http, west.port(), Seen::default()).await);
     let both =

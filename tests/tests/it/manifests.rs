@@ -198,7 +198,8 @@ fn every_source_of_a_copy_is_in_the_context_of_the_images() {
     };
     assert!(!survives("target") && !survives(".git"));
 
-    let (dockerfile, workspace) = (file("k8s/Dockerfile"), file("Cargo.toml"));
+    let dockerfile = file("k8s/Dockerfile");
+    let workspace = file("Cargo.toml");
     let members = workspace.lines().find_map(|line| line.strip_prefix("members = ")).unwrap();
     // `COPY . .` has to bring the whole workspace.
     let mut sources: Vec<&str> = serde_json::from_str(members).unwrap();

@@ -64,7 +64,8 @@ fn value(text: &str, name: &str, labels: &[&str]) -> f64 {
 async fn calls_components_and_requests_are_counted_and_no_label_grows_with_names() {
     let world = Sandbox::shared().await.unwrap();
     let namespace = world.east().namespace_for("metrics").await.unwrap();
-    let (planner, executor) = (start(Program::Planner).await, start(Program::Executor).await);
+    let planner = start(Program::Planner).await;
+    let executor = start(Program::Executor).await;
     let client = Client::connect(&planner.url(), &executor.url()).await.unwrap();
     let deploy = async |number: usize, bad: bool| {
         let names = (0..number).map(|_| format!("n-{}", uuid::Uuid::new_v4()));
@@ -76,7 +77,8 @@ async fn calls_components_and_requests_are_counted_and_no_label_grows_with_names
     };
     assert_eq!(deploy(3, true).await, Verdict::Partial);
 
-    let (of_planner, of_executor) = (address(&planner), address(&executor));
+    let of_planner = address(&planner);
+    let of_executor = address(&executor);
     // The end of a run or call may be counted after the client has seen it.
     let began = std::time::Instant::now();
     let calls = |address: &str| value(&get(address, "/metrics"), "rpc_server_call_duration_seconds_count", &[]);
@@ -119,7 +121,8 @@ async fn clusters_of_the_executors_own_are_distinguished() {
     let kubeconfig = folder.write("kubeconfig.yaml", &world.control_plane().kubeconfig().to_string()).unwrap();
     let executor =
         Program::Executor.prepare().arg("--metrics-listen").arg("127.0.0.1:0").arg("--kubeconfig").arg(&kubeconfig);
-    let (planner, executor) = (Program::Planner.prepare().start().await.unwrap(), executor.start().await.unwrap());
+    let planner = Program::Planner.prepare().start().await.unwrap();
+    let executor = executor.start().await.unwrap();
     let client = Client::connect(&planner.url(), &executor.url()).await.unwrap();
     let name = format!("n-{}", uuid::Uuid::new_v4());
     let request = client::deploy(Design::new().config_map(&name, "default", &[]).text(), &["east", "a-secret-name"]);

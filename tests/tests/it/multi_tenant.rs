@@ -22,12 +22,14 @@ async fn teams_and_auditor_share_the_services_of_the_overlay() {
     apply(cluster, "overlays/multi-tenant").await;
     let stage = Stage::set(cluster).await;
 
-    let (planner, executor) = (stage.start(Program::Planner, true).await, stage.start(Program::Executor, true).await);
+    let planner = stage.start(Program::Planner, true).await;
+    let executor = stage.start(Program::Executor, true).await;
     stage.command_is_held_to_its_callers_rights(&planner, &executor).await;
     stage.grpcurl_calls_as_the_manual_prints_it(&executor).await;
     stage.executor_has_no_further_rights().await;
     // The example clients have no TLS.
-    let (planner, executor) = (stage.start(Program::Planner, false).await, stage.start(Program::Executor, false).await);
+    let planner = stage.start(Program::Planner, false).await;
+    let executor = stage.start(Program::Executor, false).await;
     for language in [Language::Rust].into_iter().chain(Language::OTHERS) {
         stage.client_sends_its_token(language, &planner, &executor).await;
     }
@@ -69,7 +71,8 @@ impl<'a> Stage<'a> {
         let pod = deployments.get(program.name()).await.unwrap().spec.template.spec.unwrap();
         assert_eq!(pod.automount_service_account_token, Some(true));
         let token = self.token("switchyard", pod.service_account_name.as_ref().unwrap(), &[]).await;
-        let (url, authority) = (self.cluster.url(), self.cluster.authority().certificate());
+        let url = self.cluster.url();
+        let authority = self.cluster.authority().certificate();
         let kubeconfig = ["in-cluster", "pod"].iter().fold(Kubeconfig::new(), |kubeconfig, name| {
             kubeconfig.context(name, &url, authority, Credential::Token(token.clone()))
         });

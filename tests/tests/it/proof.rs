@@ -182,7 +182,8 @@ fn differences(before: &Value, after: &Value) -> Vec<String> {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn what_is_proven_the_api_server_would_not_change() {
     let _cores = heavy().await;
-    let (first, objects) = (number("SWITCHYARD_SEED", 1), number("SWITCHYARD_PROOF_OBJECTS", OBJECTS));
+    let first = number("SWITCHYARD_SEED", 1);
+    let objects = number("SWITCHYARD_PROOF_OBJECTS", OBJECTS);
     let control_plane = ControlPlane::builder().start().await.unwrap();
     let server = Server { client: control_plane.first().client().await.unwrap(), namespace: "proof" };
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": server.namespace}});

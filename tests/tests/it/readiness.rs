@@ -171,7 +171,8 @@ async fn component_that_has_to_be_ready_and_is_not_withholds_its_dependents() {
         .config_map("page", &namespace, &["config"]);
     let mut request = waiting(&design, RUNS_OUT);
     let options = request.options.get_or_insert_default();
-    (options.wait_until_ready, options.require_ready) = (false, true);
+    options.wait_until_ready = false;
+    options.require_ready = true;
     let outcome = world.run(request.clone()).await;
 
     let outcomes = ["db", "config", "api", "page"].map(|name| outcome.outcomes()[name]);
@@ -334,7 +335,8 @@ async fn custom_resource_is_ready_when_its_controller_says_so() {
         (format!("{plural}.{group}"), text)
     };
     let version = format!("{group}/v1");
-    let (with, without) = (definition("Engine", "subresources: {status: {}},"), definition("Plain", ""));
+    let with = definition("Engine", "subresources: {status: {}},");
+    let without = definition("Plain", "");
     let own = format!("{{metadata: {{namespace: {namespace}}}}}");
     let crd = ("apiextensions.k8s.io/v1", "CustomResourceDefinition");
     let design = Design::new()

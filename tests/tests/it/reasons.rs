@@ -11,7 +11,8 @@ fn values(name: &str, prefix: &str) -> Vec<(String, String)> {
     let codes = read("proto/switchyard/v1/codes.proto");
     let (_, values) = codes.split_once(&format!("enum {name} {{")).unwrap();
     let (values, _) = values.split_once("\n}").unwrap();
-    let (mut found, mut comment) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut comment = Vec::new();
     for line in values.lines().map(str::trim) {
         if let Some(text) = line.strip_prefix("// ") {
             comment.push(text);
@@ -42,7 +43,8 @@ fn generate(path: &str, start: &str, end: &str, rows: &[String]) {
 
 #[test]
 fn tables_of_failures_follow_the_contract() {
-    let (mut page, mut code) = (Vec::new(), Vec::new());
+    let mut page = Vec::new();
+    let mut code = Vec::new();
     for (name, comment) in values("FailureReason", "FAILURE_REASON_") {
         let (meaning, word, how) = split(&comment, &["Retryable", "Final"]);
         let retry = if word == "Final" { "no" } else { "yes" };

@@ -47,8 +47,10 @@ async fn port(planner: &Running, model: &str, kind: &str) -> u32 {
 
 #[tokio::test]
 async fn registered_adapter_gets_its_component_if_the_executor_allows_it_and_is_named_when_it_has_stopped() {
-    let (folder, adapter) = (Folder::new("registry").unwrap(), Adapter::prepare().start().await.unwrap());
-    let (planner, address) = (planner(&folder).start_serving().await.unwrap(), adapter.address());
+    let folder = Folder::new("registry").unwrap();
+    let adapter = Adapter::prepare().start().await.unwrap();
+    let planner = planner(&folder).start_serving().await.unwrap();
+    let address = adapter.address();
     register(&server(&planner).unwrap(), address, &entity("mesh", "ConfigMap")).await.unwrap();
     listed(&planner, "mesh", |it| !it.is_empty()).await.unwrap();
     let (user, namespace) = User::of(Sandbox::shared().await.unwrap().east(), "registered").await;
@@ -71,9 +73,11 @@ async fn registered_adapter_gets_its_component_if_the_executor_allows_it_and_is_
 
 #[tokio::test]
 async fn replicas_agree_the_latest_address_wins_and_a_restart_loses_nothing() {
-    let (folder, silent) = (Folder::new("registry").unwrap(), TcpListener::bind(at(0)).unwrap());
+    let folder = Folder::new("registry").unwrap();
+    let silent = TcpListener::bind(at(0)).unwrap();
     let planners = [planner(&folder).start_serving().await.unwrap(), planner(&folder).start_serving().await.unwrap()];
-    let (servers, first) = (planners.each_ref().map(|it| server(it).unwrap()), silent.local_addr().unwrap());
+    let servers = planners.each_ref().map(|it| server(it).unwrap());
+    let first = silent.local_addr().unwrap();
     let sent =
         (0..60).map(async |number| register(&servers[number % 2], first, &entity("mesh", &format!("K{number}"))).await);
     futures::future::try_join_all(sent).await.unwrap();
@@ -142,7 +146,8 @@ async fn registration_takes_nothing_from_the_installation() {
 async fn what_cannot_be_registered_is_explained_and_stores_nothing() {
     let folder = Folder::new("registry").unwrap();
     let planner = planner(&folder).start_serving().await.unwrap();
-    let (url, good) = (server(&planner).unwrap() + ROUTE, body(at(1), &entity("mesh", "A")));
+    let url = server(&planner).unwrap() + ROUTE;
+    let good = body(at(1), &entity("mesh", "A"));
     let with = |pointer: &str, value: Value| {
         let mut body = good.clone();
         *body.pointer_mut(pointer).unwrap() = value;

@@ -86,7 +86,8 @@ fn passed_on<H: Message + Default, S: Message + Default>(plan: &PlanParts) -> Pl
 
 #[tokio::test]
 async fn examples_of_the_readmes_deploy() {
-    let (pair, folder) = (Pair::shared().await, Folder::new("examples").unwrap());
+    let pair = Pair::shared().await;
+    let folder = Folder::new("examples").unwrap();
     let roles = [(); 7].map(|()| uuid::Uuid::new_v4().to_string()).map(|id| (object("ClusterRole", &id, ""), id));
     let [a, b, c, d, e, f, g] = roles.each_ref().map(|(role, id)| {
         let file = folder.write(id, &design(id, &[role]).to_string()).unwrap();

@@ -36,9 +36,11 @@ impl Site {
         static PLANE: SharedPlane = SharedPlane::new();
         let builder = CLUSTERS.into_iter().fold(ControlPlane::builder(), |builder, name| builder.cluster(name));
         let plane = PLANE.get(builder.controller_manager()).await;
-        let (mut proxies, mut kubelets) = (Vec::new(), JoinSet::new());
+        let mut proxies = Vec::new();
+        let mut kubelets = JoinSet::new();
         for cluster in plane.clusters() {
-            let (client, namespace) = (cluster.client().await.unwrap(), json!({"metadata": {"name": name}}));
+            let client = cluster.client().await.unwrap();
+            let namespace = json!({"metadata": {"name": name}});
             let request = http::Request::post("/api/v1/namespaces").header("content-type", "application/json");
             client.request::<Value>(request.body(namespace.to_string().into_bytes()).unwrap()).await.unwrap();
             kubelets.spawn(pods::simulate(Api::namespaced(client, name)));
@@ -81,7 +83,8 @@ impl Site {
     async fn contents(&self) -> Vec<String> {
         let mut all = Vec::new();
         for cluster in self.plane.clusters() {
-            let (client, mut found) = (cluster.client().await.unwrap(), Vec::new());
+            let client = cluster.client().await.unwrap();
+            let mut found = Vec::new();
             for (group, plural, field) in [
                 ("api/v1", "configmaps", "/data/mode"),
                 ("apis/apps/v1", "deployments", "/spec/template/spec/containers/0/image"),

@@ -93,7 +93,8 @@ async fn requests_are_in_the_audit_log_the_metrics_and_the_trace() {
     let client = east.client().await.unwrap();
     // A kind that no other test applies, since the counters are those of the whole API server.
     let before = east.metrics().await.unwrap().requests("APPLY", "limitranges");
-    let (trace_id, span_id) = ("5af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331");
+    let trace_id = "5af7651916cd43dd8448eb211c80319c";
+    let span_id = "b7ad6b7169203331";
 
     let request = http::Request::patch(format!("/api/v1/namespaces/{namespace}/limitranges/seen?fieldManager=test"))
         .header("content-type", "application/apply-patch+yaml")
@@ -201,7 +202,8 @@ async fn nothing_is_left_of_a_process_that_was_killed() {
         .stdin(Stdio::null())
         .spawn()
         .unwrap();
-    let (mut pids, mut kubeconfig) = (Vec::new(), PathBuf::new());
+    let mut pids = Vec::new();
+    let mut kubeconfig = PathBuf::new();
     for line in BufReader::new(victim.stdout.take().unwrap()).lines() {
         let line = line.unwrap();
         match line.split_once('=') {

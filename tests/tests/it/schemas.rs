@@ -17,7 +17,8 @@ const TABLE: &str = "planner/src/manifest/schemas.json";
 /// Returns the fields and types of all kinds in an OpenAPI 2 document.
 fn table(document: &Value) -> BTreeMap<String, Value> {
     let definitions = document["definitions"].as_object().unwrap();
-    let (mut table, mut open) = (BTreeMap::new(), Vec::new());
+    let mut table = BTreeMap::new();
+    let mut open = Vec::new();
     for (name, schema) in definitions.iter().filter(|(name, _)| name.starts_with("io.k8s.")) {
         let is_object = schema["properties"]["metadata"]["$ref"].as_str().is_some_and(|it| it.ends_with(".ObjectMeta"));
         if let (true, Some([kind])) =
@@ -81,14 +82,16 @@ async fn table_knows_every_field_of_the_api_server_with_its_type() {
     // A definition may have been renamed, so both tables are walked from the kinds on.
     let mut open: Vec<_> =
         served.iter().filter(|it| it.0.contains(' ')).map(|(key, it)| (key.clone(), it, &ours[key])).collect();
-    let (mut seen, mut wrong) = (Vec::new(), Vec::new());
+    let mut seen = Vec::new();
+    let mut wrong = Vec::new();
     while let Some((path, mut theirs, mut known)) = open.pop() {
         if let (Some(their_name), Some(name)) = (theirs["$ref"].as_str(), known["$ref"].as_str()) {
             if seen.contains(&(their_name, name)) {
                 continue;
             }
             seen.push((their_name, name));
-            (theirs, known) = (&served[their_name], &ours[name]);
+            theirs = &served[their_name];
+            known = &ours[name];
         }
         if known.is_null() || theirs["type"] != known["type"] {
             wrong.push(path);

@@ -48,7 +48,8 @@ impl Store {
     /// Returns `None`, with a message, without PostgreSQL.
     async fn postgres() -> Option<Self> {
         let postgres = Postgres::shared().await.unwrap()?;
-        let (url, folder) = (postgres.database().await.unwrap(), Folder::new("store").unwrap());
+        let url = postgres.database().await.unwrap();
+        let folder = Folder::new("store").unwrap();
         Some(Self { url, postgres: Some(postgres), folder })
     }
 
@@ -168,7 +169,8 @@ async fn a_wrong_key_is_refused_and_a_key_is_rotated() {
         let old = run(&start(&[1]).await, "old").await.summary;
         assert_refused(store.executor(&[2]), "none of the keys").await;
 
-        let (behind, ahead) = (start(&[1, 2]).await, start(&[2, 1]).await);
+        let behind = start(&[1, 2]).await;
+        let ahead = start(&[2, 1]).await;
         let new = run(&ahead, "new").await.summary;
         assert_eq!(get(&behind, &new.run_id).await.unwrap().summary.as_ref(), Some(&new));
         assert_eq!(get(&ahead, &old.run_id).await.unwrap().summary.as_ref(), Some(&old));
@@ -223,7 +225,9 @@ async fn databases_of_every_schema_are_read_and_written() {
             }
             let executor = store.executor(&[FIXTURE_KEY]).arg("--retention=100years").start_serving().await.unwrap();
             let labels = [("request".to_owned(), "fixture".to_owned())].into();
-            let (design_id, cluster, verdict) = ("stored".into(), "east".into(), Verdict::Succeeded.into());
+            let design_id = "stored".into();
+            let cluster = "east".into();
+            let verdict = Verdict::Succeeded.into();
             let ids =
                 list(&executor, ListRunsRequest { design_id, cluster, labels, verdict, ..Default::default() }).await;
             let [id] = &ids[..] else { panic!("{ids:?}") };
@@ -269,8 +273,10 @@ async fn run_that_an_earlier_version_has_left_in_progress_is_understood() {
 /// Kills an executor while the second write of a run with rollback is in flight. The cluster is a context of the executor, so
 /// that the fixture has no credentials.
 async fn write_run_in_progress(path: &Path) {
-    let (store, east) = (Store::sqlite(), Sandbox::shared().await.unwrap().east());
-    let (namespace, proxy) = (east.namespace_for("fixture").await.unwrap(), Proxy::before(east).await.unwrap());
+    let store = Store::sqlite();
+    let east = Sandbox::shared().await.unwrap().east();
+    let namespace = east.namespace_for("fixture").await.unwrap();
+    let proxy = Proxy::before(east).await.unwrap();
     proxy.add(Rule::patch("/configmaps/second", Fault::Hold(Gate::shut())));
     let kubeconfig = store.folder.write("kubeconfig", &proxy.kubeconfig().to_string()).unwrap();
     let mut executor = store.executor(&[FIXTURE_KEY]).arg("--kubeconfig").arg(kubeconfig).start().await.unwrap();

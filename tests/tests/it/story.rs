@@ -68,7 +68,8 @@ async fn log_and_trace_show_what_failed_where_and_why() {
     let failures = named(&lines, "component did not succeed");
     assert_eq!(failures.len(), 2, "{failures:?}");
     let of = |name: &str| *failures.iter().find(|line| line["switchyard.component.name"] == name).unwrap();
-    let (broken, routes) = (of("broken"), of("routes"));
+    let broken = of("broken");
+    let routes = of("routes");
     assert_eq!((&broken["level"], &broken["reason"]), (&"WARN".into(), &"INVALID".into()), "{broken}");
     assert_eq!(broken["k8s.cluster.name"], "east");
     assert!(broken["why"].as_str().unwrap().contains("no such key!"), "{broken}");

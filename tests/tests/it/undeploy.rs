@@ -161,7 +161,8 @@ async fn what_does_not_carry_the_designs_mark_is_left_in_place() {
 async fn definition_and_namespace_with_foreign_contents_are_kept_and_named() {
     let world = World::shared().await;
     let tag = uuid::Uuid::new_v4().simple().to_string()[..8].to_owned();
-    let (group, namespace) = (format!("g{tag}.example"), format!("kept-{tag}"));
+    let group = format!("g{tag}.example");
+    let namespace = format!("kept-{tag}");
     let definition = format!(
         "{{spec: {{group: {group}, scope: Cluster, names: {{plural: gadgets, singular: gadget, kind: Gadget}}, versions: \
          [{{name: v1, served: true, storage: true, schema: {{openAPIV3Schema: {{type: object}}}}}}]}}}}"
@@ -259,8 +260,8 @@ async fn namespace_that_hangs_says_what_it_waits_for() {
     api.create(&PostParams::default(), &stays).await.unwrap();
     let mut request = undeploy(&design);
     let options = request.options.as_mut().unwrap();
-    (options.delete_foreign, options.step_timeout) =
-        (true, Some(prost_types::Duration { seconds: 3 * RUNS_OUT, nanos: 0 }));
+    options.delete_foreign = true;
+    options.step_timeout = Some(prost_types::Duration { seconds: 3 * RUNS_OUT, nanos: 0 });
     let down = world.run(request).await;
     let failure = down.target(&namespace, "main").unwrap().error.clone().unwrap();
     assert_eq!(failure.reason, "FINALIZERS_PENDING", "{failure:?}");

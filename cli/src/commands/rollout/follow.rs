@@ -179,8 +179,9 @@ impl Follower<'_> {
     /// Writes the page of the rollout, and those of its runs that have ended into a folder beside it.
     pub(super) async fn report(&self, file: ReportFile) -> Result<(), Error> {
         let name = format!("{}-runs", file.path.file_stem().unwrap_or_default().display());
-        let (folder, url, mut links) =
-            (file.path.with_file_name(&name), utf8_percent_encode(&name, IN_URL), HashMap::new());
+        let folder = file.path.with_file_name(&name);
+        let url = utf8_percent_encode(&name, IN_URL);
+        let mut links = HashMap::new();
 
         std::fs::create_dir_all(&folder).map_err(|source| Error::Report { path: folder.clone(), source })?;
         for cluster in &self.view.clusters {

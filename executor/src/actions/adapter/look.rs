@@ -197,7 +197,8 @@ impl ByAdapter<'_> {
         is_ok: bool,
     ) -> Seen {
         let subject = self.cx.subject(object, cluster);
-        let (began, deadline) = (Instant::now(), task.order.deadline);
+        let began = Instant::now();
+        let deadline = task.order.deadline;
         loop {
             let look = cluster.look_in_any_version::<Object>(&subject, remove::accept(&subject), deadline).await;
             let object = match look {

@@ -94,7 +94,8 @@ pub(in crate::actions) async fn dry_run(
     marks: Marks,
     before: Option<Value>,
 ) -> Outcome<Rehearsed> {
-    let (cluster, deadline) = (task.cluster, task.order.answer_deadline);
+    let cluster = task.cluster;
+    let deadline = task.order.answer_deadline;
     if !needs_read(task) {
         let outcome = apply::rehearse(cluster, patch, marks, before, deadline).await;
         let after = outcome.result.as_ref().ok().and_then(|it| it.after.as_ref());
@@ -102,7 +103,8 @@ pub(in crate::actions) async fn dry_run(
             return outcome;
         }
     }
-    let (mut last, mut outcome) = (None, failed(classify::changed_meanwhile(&task.subject)));
+    let mut last = None;
+    let mut outcome = failed(classify::changed_meanwhile(&task.subject));
     for _ in 0..TRIES {
         let Adjusted { patch, live, .. } = match Box::pin(to_live(task, patch, true)).await {
             Ok(adjusted) => adjusted,

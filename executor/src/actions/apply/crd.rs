@@ -59,7 +59,8 @@ pub(in crate::actions) async fn loss(task: &Task<'_>, change: Replacement<'_>) -
     if let Some(version) = change.stored_version() {
         return Some(format!("it lacks version {version}, in which objects have been stored"));
     }
-    let (spec, cx) = (&change.live["spec"], task.cx);
+    let spec = &change.live["spec"];
+    let cx = task.cx;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let resource = Resource {
         plural: text(&spec["names"]["plural"]),
@@ -73,7 +74,8 @@ pub(in crate::actions) async fn loss(task: &Task<'_>, change: Replacement<'_>) -
         let kind = Kind { api_version, kind: text(&spec["names"]["kind"]), resource: resource.clone() };
         let check = |object: &Value| {
             let mut fields = change.lost(version, object);
-            let (metadata, plural) = (&Metadata::of(object), &kind.resource.plural);
+            let metadata = &Metadata::of(object);
+            let plural = &kind.resource.plural;
             let live = Live { api_version: &kind.api_version, kind: &kind.kind, plural, metadata };
             // A deployment writes these objects next, and that removes the fields which only the design has set.
             if !cx.state.is_rolling_back() && cx.state.step_of(task.at, live).is_some() {

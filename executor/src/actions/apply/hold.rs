@@ -50,7 +50,8 @@ impl Left {
 
     /// Returns an object as a read has shown it.
     pub(in crate::actions) fn read(task: &Task<'_>, live: &Value, warnings: Vec<String>) -> Self {
-        let (mut applied, mut token) = (unchanged(Metadata::of(live)), String::new());
+        let mut applied = unchanged(Metadata::of(live));
+        let mut token = String::new();
         // Only a run waits for the object, and only the others return a token.
         match task.cx.plan.dry_run {
             true => token = task.cx.token(task.object, Some(live)),
@@ -79,7 +80,9 @@ pub(in crate::actions) async fn look(task: &mut Task<'_>) -> Result<Option<Box<L
         let reads = is_create_only || task.is_unlisted();
         return if reads { Box::pin(read(task, is_create_only)).await } else { Ok(None) };
     };
-    (task.seen, task.signs, task.tracking) = (Some(seen), Some(seen.signs), seen.tracking.clone());
+    task.seen = Some(seen);
+    task.signs = Some(seen.signs);
+    task.tracking = seen.tracking.clone();
     let Signs { is_paused, is_terminating, is_create_only: is_marked, .. } = seen.signs;
     if is_paused || task.policy.is_paused || if is_create_only { is_terminating } else { is_marked } {
         return Box::pin(read(task, true)).await;
@@ -124,7 +127,8 @@ pub(in crate::actions) fn decide(task: &Task<'_>, live: &Value) -> Result<Option
     if !is_paused && !task.policy.is_create_only && mark.is_none() {
         return Ok(None);
     }
-    let (metadata, subject) = (Metadata::of(live), &task.subject);
+    let metadata = Metadata::of(live);
+    let subject = &task.subject;
     if metadata.deletion_timestamp.is_some() {
         return Err(classify::being_deleted(subject));
     }
@@ -137,7 +141,9 @@ pub(in crate::actions) fn decide(task: &Task<'_>, live: &Value) -> Result<Option
         Treatment::Share(_) | Treatment::Refuse(_) => return Ok(None),
     };
     if is_paused {
-        let (api_version, kind, plural) = (subject.api_version, subject.kind, &task.resource.plural);
+        let api_version = subject.api_version;
+        let kind = subject.kind;
+        let plural = &task.resource.plural;
         task.cx.judge(task.at, Some(task.order.step)).paused(Live { api_version, kind, plural, metadata: &metadata });
     }
     let warning = match mark {

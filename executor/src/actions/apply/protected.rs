@@ -22,7 +22,8 @@ use crate::{
 /// Prepares the manifest, with the record of its use in place of the ownership label. No list by that label shows the Namespace, so
 /// it is read. Returns the result if it needs no write.
 pub(in crate::actions) async fn prepare(task: &mut Task<'_>) -> Option<Attempt> {
-    let (cx, options) = (task.cx, task.options());
+    let cx = task.cx;
+    let options = task.options();
     let instance = &cx.state.instance;
     let declared = serde_json::from_slice(&without_records(&task.object.manifest)).ok();
     let mut manifest = without_marks(declared.filter(|_| is_labelled(task.object))?);

@@ -113,7 +113,8 @@ pub(in crate::actions) fn stale_strategy(task: &Task<'_>, live: &Value) -> Optio
 ///
 /// Returns the verdict if that is asked for and not possible.
 pub(super) async fn to_recreate(task: &Task<'_>, immutable: &Failure) -> Result<Option<Value>, Verdict> {
-    let (head, by_run) = (&task.object.head, task.options().recreate_immutable);
+    let head = &task.object.head;
+    let by_run = task.options().recreate_immutable;
     if task.is_of_an_adapter() || !(by_run || task.policy.recreates(head, &Value::Null, false)) {
         return Ok(None);
     }

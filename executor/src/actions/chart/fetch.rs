@@ -81,7 +81,8 @@ pub(super) async fn fetch(helm: &Helm, key: &Key, bounds: Bounds<'_>) -> Result<
     let chart = checked.map_err(|error| refused(secrets.render(&error.to_string().into())))?;
     // Helm ignores `--version` for an archive (case 354).
     let of = |text| version(text).ok_or(text);
-    let (wanted, has) = (key.version.as_str(), chart.about.version.as_str());
+    let wanted = key.version.as_str();
+    let has = chart.about.version.as_str();
     if !wanted.is_empty() && shown.starts_with("https://") && of(wanted) != of(has) {
         return Err(refused(format!("the registry names version {wanted}, but it is {has}")));
     }
@@ -129,7 +130,8 @@ fn of_registry(url: &str, host: &str, login: Login, version: &str) -> Source {
 /// Presents an archive as the only chart of a repository whose index is already cached. Helm takes the URL from that
 /// index, and sends the credentials only to this host.
 fn of_archive(url: &str, host: &str, login: Login) -> Source {
-    let (repositories, index) = ("repositories.yaml", "chart-index.yaml");
+    let repositories = "repositories.yaml";
+    let index = "chart-index.yaml";
     let [user, password] = login.unwrap_or_default();
     let known = serde_json::json!({"repositories": [
         {"name": "chart", "url": host, "username": user, "password": password}

@@ -54,9 +54,10 @@ impl Charts {
         objects: impl Iterator<Item = &'a Object> + Clone,
         what: &str,
     ) -> Result<(), Failed> {
-        let (cluster, deadline) = (task.cluster, task.bounds.deadline);
-        let (judge, deletes_foreign) =
-            (Judge { state: &self.state, at: task.key.cluster, step: None }, self.plan.options.delete_foreign);
+        let cluster = task.cluster;
+        let deadline = task.bounds.deadline;
+        let judge = Judge { state: &self.state, at: task.key.cluster, step: None };
+        let deletes_foreign = self.plan.options.delete_foreign;
         let judge = |object: Live<'_>| match is_of_release(object.metadata, &release.name, &release.namespace) {
             true if judge.is_asked_to_keep(object) => Content::Kept,
             true => Content::NoLoss,

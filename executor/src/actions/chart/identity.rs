@@ -109,7 +109,8 @@ mod tests {
             ("oci://h/charts/app:1.2.3", "oci://h/charts/app@sha256:00", "app"),
             ("https://h/app.tgz", "https://h/app.tgz#x", "app"),
         ] {
-            let (one, other) = (Identity::of(one), Identity::of(other));
+            let one = Identity::of(one);
+            let other = Identity::of(other);
             assert_eq!(one, other);
             assert_eq!((one.name.as_str(), one.mark()), (name, other.mark()));
         }

@@ -36,9 +36,11 @@ pub(super) async fn apply(
 ) -> Result<Applied, Verdict> {
     // A value that was taken from others may have changed since the list, and back.
     if applied.change == Change::Configured && !has_conflicted && has_changed_only_annotations(task, &applied).await {
-        (applied.change, applied.only_records) = (Change::Unchanged, true);
+        applied.change = Change::Unchanged;
+        applied.only_records = true;
     }
-    let (change, only_records) = (applied.change, applied.only_records);
+    let change = applied.change;
+    let only_records = applied.only_records;
     let completed = async {
         let applied = complete_records(task, applied, warnings).await?;
         let applied = settle_with_others(task, applied, warnings).await?;

@@ -76,7 +76,8 @@ impl Writer for Writes {
     }
 
     async fn empty(&mut self, task: &Task<'_>, force: bool, live: Value, edits: Vec<Value>) -> Outcome<Applied> {
-        let (patch, version) = (task.patch(force).await, Metadata::of(&live).resource_version);
+        let patch = task.patch(force).await;
+        let version = Metadata::of(&live).resource_version;
         self.sent += 1;
         if !apply::edit(task.cluster, &patch, edits, &version, task.order.answer_deadline).await {
             return failed(classify::changed_meanwhile(&task.subject));
@@ -88,8 +89,9 @@ impl Writer for Writes {
     async fn recreate(&mut self, task: &Task<'_>, live: Value) -> Outcome<Applied> {
         let Task { cluster, order, .. } = task;
         let uid = Metadata::of(&live).uid;
+        let first_seen = OnceLock::from(uid.clone());
         // A cancel between the two writes would leave no object at all.
-        let (first_seen, never) = (OnceLock::from(uid.clone()), CancellationToken::new());
+        let never = CancellationToken::new();
         let removal = Removal { stop: &never, ..task.removal(&first_seen) };
         let removed = remove::remove(cluster, &removal, None, order.answer_deadline, order.deadline, || {}).await;
         self.sent += removed.sent;
@@ -131,7 +133,9 @@ pub(super) async fn send(task: &Task<'_>, patch: &Patch<'_>) -> Outcome<Applied>
 /// Reads the object, and applies the manifest as it is adjusted to that.
 async fn read_and_send(task: &Task<'_>, patch: &Patch<'_>) -> Outcome<Applied> {
     let changed = || failed(classify::changed_meanwhile(&task.subject));
-    let (mut outcome, mut last, mut overwritten) = (changed(), None, None);
+    let mut outcome = changed();
+    let mut last = None;
+    let mut overwritten = None;
     for _ in 0..TRIES {
         let Adjusted { patch, live, overwrites } = match adjust::to_live(task, patch, overwritten.is_none()).await {
             Ok(adjusted) => adjusted,

@@ -89,7 +89,8 @@ pub(super) async fn deploy(mut task: Task<'_>, schemas: &Schemas) -> Result<Atte
         return Ok(left.into_attempt(&task));
     }
     task.read_former_secrets().await;
-    let (task, mut writes) = (&task, NoWrites::default());
+    let task = &task;
+    let mut writes = NoWrites::default();
     conflict::refuse_unlabelled(task).await?;
     let Sent { outcome: Outcome { result, mut warnings }, shared_with, .. } = match apply(task, &mut writes).await {
         Ok(sent) => sent,

@@ -35,7 +35,8 @@ pub(in crate::actions) async fn send(task: &Task<'_>, force: bool, before: Optio
     let is_ours = |field: &FieldDiff| MARKS.iter().any(|key| field.path == changes::join("metadata.annotations", key));
     // A run knows that only our annotations have changed if it has seen the object before.
     if result.before.is_some() && task.signs.is_some() && result.diff.iter().all(is_ours) {
-        (result.applied.change, result.diff) = (Change::Unchanged, Vec::new());
+        result.applied.change = Change::Unchanged;
+        result.diff = Vec::new();
     }
     outcome
 }

@@ -66,10 +66,12 @@ impl Schemas {
             self.changed.lock().expect("nothing panics while it holds the lock").contains(&(*by, task.at))
         };
         let by = task.object.kind_by.filter(is_changed)?;
-        let (step, deadline) = (&task.cx.plan.steps[by], task.order.answer_deadline);
+        let step = &task.cx.plan.steps[by];
+        let deadline = task.order.answer_deadline;
         let version = task.subject.api_version.rsplit('/').next()?;
         let schema = timeout_at(deadline, self.schema(by, version, step.object_or_hook()?)).await.ok()?.ok()?;
-        let (causes, component) = (judge(schema, task.object, deadline).await?, &step.component.name);
+        let causes = judge(schema, task.object, deadline).await?;
+        let component = &step.component.name;
         Some(match causes.is_empty() {
             true => Ok(format!(
                 "as checked against the schema of component {component}, which the run changes; {NOT_CHECKED}"
@@ -133,7 +135,8 @@ impl Schemas {
             schemas.entry((by, version.to_owned())).or_default().clone()
         };
         let read = || async {
-            let (manifest, version) = (definition.manifest.clone(), version.to_owned());
+            let manifest = definition.manifest.clone();
+            let version = version.to_owned();
             // A schema can be megabytes long.
             let read = tokio::task::spawn_blocking(move || Schema::of(&manifest, &version).map(Arc::new));
             read.await.unwrap_or(Err(Unusable::Unreadable))

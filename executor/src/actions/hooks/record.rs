@@ -60,7 +60,8 @@ impl<'a> HookRunner<'a> {
     /// Returns the record as it was before the run.
     pub(super) async fn stored(self) -> Result<&'a Stored, Verdict> {
         let read = async || {
-            let (stored, cx) = (self.read().await?, &self.direct.cx);
+            let stored = self.read().await?;
+            let cx = &self.direct.cx;
             if cx.earlier.is_of_rollout && self.plan.rolls_back() {
                 cx.recorder
                     .commit(|| Checkpoint::FormerHooks(json!(stored.record()).to_string()))
@@ -73,7 +74,8 @@ impl<'a> HookRunner<'a> {
     }
 
     async fn read(self) -> Result<Stored, Verdict> {
-        let (cluster, name) = (self.direct.cx.cluster(self.at), self.record_name());
+        let cluster = self.direct.cx.cluster(self.at);
+        let name = self.record_name();
         let Place { subject, resource } = self.place(&name);
         let secret: Value = match object::read(cluster, &subject, &resource, "application/json", self.deadline()).await
         {
@@ -84,7 +86,8 @@ impl<'a> HookRunner<'a> {
         };
         let bytes = secret["data"]["record"].as_str().and_then(|text| STANDARD.decode(text).ok());
         bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).map(Stored::There).ok_or_else(|| {
-            let (namespace, cluster) = (subject.namespace, subject.cluster);
+            let namespace = subject.namespace;
+let cluster = subject.cluster;
             let text = format!(
                 "the record of the hooks on cluster {cluster} is damaged; delete it (kubectl delete secret -n {namespace} \
                  {name}), and deploy again"
@@ -94,7 +97,8 @@ impl<'a> HookRunner<'a> {
     }
 
     pub(super) async fn write(self, record: &Record) -> Result<(), Verdict> {
-        let (cx, name) = (&self.direct.cx, self.record_name());
+        let cx = &self.direct.cx;
+        let name = self.record_name();
         let Place { subject, resource } = self.place(&name);
         let manifest = json!({
             "apiVersion": "v1",
@@ -131,8 +135,10 @@ impl<'a> HookRunner<'a> {
         if self.direct.cx.earlier.is_of_rollout {
             self.stored().await?;
         }
-        let (cluster, name) = (self.direct.cx.cluster(self.at), self.record_name());
-        let (place, deadline) = (self.place(&name), Instant::now() + TIMEOUT);
+        let cluster = self.direct.cx.cluster(self.at);
+        let name = self.record_name();
+        let place = self.place(&name);
+        let deadline = Instant::now() + TIMEOUT;
         let was_found = self.state.stored.get().is_some_and(|stored| stored.record().is_some());
         match object::read(cluster, &place.subject, &place.resource, METADATA_ONLY, deadline).await {
             Ok(Found::There(Bare { metadata })) => self.delete(&place, &metadata.uid, b"{}", deadline).await,

@@ -66,7 +66,8 @@ impl Direct {
         reports: UnboundedSender<RecordedHook>,
     ) {
         let due = self.cx.plan.clusters.keys().filter_map(|at| Some((at, self.hooks_on(at).event_at(&moment)?)));
-        let (stop, reports) = (&stop, &reports);
+        let stop = &stop;
+        let reports = &reports;
         join_all(due.map(|(at, event)| Box::pin(self.hooks_on(at).run_all(event, stop, reports)))).await;
     }
 }
@@ -164,8 +165,9 @@ impl HookRunner<'_> {
         let hooks = match self.load(event, stop).await {
             Ok(hooks) => hooks,
             Err(verdict) => {
-                let (id, object, end) =
-                    ("hooks".into(), ObjectId::default(), Some((Attempt::ended(verdict), began.elapsed())));
+                let id = "hooks".into();
+                let object = ObjectId::default();
+                let end = Some((Attempt::ended(verdict), began.elapsed()));
                 reports.send(RecordedHook { cluster: self.at, id, object, event, end }).ok();
                 return;
             }
@@ -180,7 +182,8 @@ impl HookRunner<'_> {
             };
             let Some(failure) = failure else { continue };
             if self.plan.deploys() && matches!(event, Event::PreRollback | Event::PreDelete) {
-                let (name, event) = (&hook.object.head.metadata.name, event.name());
+                let name = &hook.object.head.metadata.name;
+                let event = event.name();
                 let text = format!("the {event} hook {name} did not succeed");
                 self.state.not_to_revert.get_or_init(|| Failure::new(failure.reason, text));
             }

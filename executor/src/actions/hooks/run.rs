@@ -80,8 +80,10 @@ impl Run<'_> {
 
     /// The inner error is why the hook does not run after all. `log` gets what was sent and changed.
     async fn carry_out(&self, log: &mut Attempt) -> Result<Result<Done, &'static str>, Verdict> {
-        let (HookRunner { direct, plan, at, .. }, cluster) = (self.runner, self.cluster());
-        let (cx, object) = (&direct.cx, &self.hook.object);
+        let HookRunner { direct, plan, at, .. } = self.runner;
+        let cluster = self.cluster();
+        let cx = &direct.cx;
+        let object = &self.hook.object;
         let run = format!("{} {} {}", direct.run_id, self.event.name(), self.id);
         if let Some((_, earlier)) = cx.earlier.hooks_done.iter().find(|(on, done)| *on == at && done.run == run) {
             return Ok(Ok(Done::new(v1::Change::Created, Some(earlier.object.clone().into()))));
@@ -131,7 +133,8 @@ impl Run<'_> {
             attempt: self.order.map_or(1, |order| order.attempt),
             lost_since: None,
         };
-        let (metadata, deadline) = (metadata.unwrap_or_default(), Instant::now() + plan.time_of_hook());
+        let metadata = metadata.unwrap_or_default();
+        let deadline = Instant::now() + plan.time_of_hook();
         let applied = match treatment {
             Treatment::Leave(why) => return Ok(Err(why)),
             Treatment::Refuse => return Err(self.refusal(&place.subject, &metadata).await),
@@ -219,7 +222,8 @@ impl Run<'_> {
     }
 
     async fn write(&self, patch: &Patch<'_>, log: &mut Attempt) -> Result<Applied, Verdict> {
-        let (HookRunner { direct, plan, at, .. }, deadline) = (self.runner, self.runner.deadline());
+        let HookRunner { direct, plan, at, .. } = self.runner;
+        let deadline = self.runner.deadline();
         log.sent += 1;
         let mut outcome = apply::apply(self.cluster(), patch, deadline).await;
         // Helm creates hooks without strict validation, and nobody can correct a hook that was recorded for the undeploy.
@@ -256,7 +260,8 @@ impl Run<'_> {
         deadline: Instant,
         log: &mut Attempt,
     ) -> Result<Done, Verdict> {
-        let (HookRunner { direct, at, state, .. }, object) = (self.runner, &self.hook.object);
+        let HookRunner { direct, at, state, .. } = self.runner;
+        let object = &self.hook.object;
         let temporary = || state.temporary.lock().expect("nothing panics while it holds the lock");
         log.changed = Some(applied.change.into());
         self.order.iter().for_each(|order| order.progress.written());
@@ -292,7 +297,8 @@ impl Run<'_> {
     }
 
     async fn until_completed(&self, place: &Place<'_>, applied: &Applied, deadline: Instant) -> Result<(), Verdict> {
-        let (HookRunner { direct, plan, state, .. }, cluster) = (self.runner, self.cluster());
+        let HookRunner { direct, plan, state, .. } = self.runner;
+        let cluster = self.cluster();
         let secrets = || {
             let recorded = state.stored.get().and_then(|it| it.record()).into_iter().flat_map(|it| &it.hooks);
             let recorded = recorded.filter_map(|it| serde_json::from_str(&it.manifest).ok());
@@ -321,8 +327,8 @@ impl Run<'_> {
             return Ok(());
         }
         let Ready { readiness, note, .. } = Ready::masked(report, &secrets());
-        let (hook, note) =
-            (format!("{}, a {} hook,", classify::name(&place.subject), self.event.name()), note.unwrap_or_default());
+        let hook = format!("{}, a {} hook,", classify::name(&place.subject), self.event.name());
+        let note = note.unwrap_or_default();
         let text = match readiness {
             Readiness::Stalled => format!("{hook} {note}"),
             Readiness::Unknown => {
@@ -373,7 +379,8 @@ impl HookRunner<'_> {
     pub(super) async fn delete_temporary(self) -> Vec<String> {
         let objects =
             std::mem::take(&mut *self.state.temporary.lock().expect("nothing panics while it holds the lock"));
-        let (cluster, deadline) = (self.direct.cx.cluster(self.at), Instant::now() + self.plan.time_on_cluster());
+        let cluster = self.direct.cx.cluster(self.at);
+        let deadline = Instant::now() + self.plan.time_on_cluster();
         let mut warnings = Vec::new();
         for ObjectId { api_version, kind, namespace, name, uid, .. } in objects.iter().rev() {
             let subject = Subject::new(&cluster.name, api_version, kind, namespace, name);

@@ -72,7 +72,8 @@ impl HookRunner<'_> {
     }
 
     async fn shows_deployment(self, object: &plan::Direct) -> Result<bool, Verdict> {
-        let (cx, deadline) = (&self.direct.cx, self.deadline());
+        let cx = &self.direct.cx;
+        let deadline = self.deadline();
         let cluster = cx.cluster(self.at);
         let place = match cluster.locate(&cx.subject(object, cluster), deadline).await {
             Ok(place) => place,
@@ -81,8 +82,9 @@ impl HookRunner<'_> {
         };
         match object::read(cluster, &place.subject, &place.resource, METADATA_ONLY, deadline).await {
             Ok(Found::There(Bare { metadata })) => {
-                let (api_version, kind, plural) =
-                    (place.subject.api_version, place.subject.kind, &place.resource.plural);
+                let api_version = place.subject.api_version;
+                let kind = place.subject.kind;
+                let plural = &place.resource.plural;
                 Ok(hooks::shows_deployment(Live { api_version, kind, plural, metadata: &metadata }, &cx.state.instance))
             }
             // The object's own step reports a refusal.

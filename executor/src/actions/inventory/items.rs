@@ -91,7 +91,8 @@ impl<'a> Items<'a> {
     }
 
     fn sort(&mut self, text: &str, is_hashed: bool) -> Option<Item> {
-        let (cx, Kind { api_version, kind, .. }) = (self.prover.cx, &**self.kind);
+        let cx = self.prover.cx;
+        let Kind { api_version, kind, .. } = &**self.kind;
         // Items are parsed one at a time and dropped after the check, because they may hold secrets.
         let object: Value = serde_json::from_str(text).ok()?;
         let Identity { name, namespace, uid, resource_version, .. } = wire::Item::deserialize(&object).ok()?.metadata;
@@ -99,7 +100,8 @@ impl<'a> Items<'a> {
         if object["metadata"]["labels"][DESIGN_LABEL] != cx.plan.design.id {
             return None;
         }
-        let (key, labelled) = ((namespace, name), || Box::new(Labelled::new(self.kind, &object)));
+        let key = (namespace, name);
+        let labelled = || Box::new(Labelled::new(self.kind, &object));
         let Some(step) = self.planned.get(&key) else { return wants_others(&cx.plan).then(|| Item::Other(labelled())) };
         let annotation = object["metadata"]["annotations"][TRACKING].as_str();
         let address = address(api_version, kind, &key.0, &key.1);
@@ -122,7 +124,8 @@ impl<'a> Items<'a> {
             let found = labelled();
             cx.state.used_before(self.at, found.live(), found.relations.uses.clone(), is_held);
         }
-        let (step, seen) = ((*step)?, Seen { namespace: key.0, uid, resource_version, tracking, ..Seen::default() });
+        let step = (*step)?;
+        let seen = Seen { namespace: key.0, uid, resource_version, tracking, ..Seen::default() };
         let has_memory =
             || self.memory.lock().expect("nothing panics while it holds the lock").take(text.len()).is_ok();
         let seen = match cx.plan.undeploys() {

@@ -154,7 +154,8 @@ impl Dropped {
 impl Search<'_> {
     async fn run(mut self, has_met: bool) -> Dropped {
         let Self { cx, inventory, at, deadline, .. } = self;
-        let (plan, past) = (&cx.plan, inventory.past(at));
+        let plan = &cx.plan;
+        let past = inventory.past(at);
         if !inventory.may_be_there(cx, at) && (past.is_none() || !has_met) {
             if past.is_none() {
                 self.dropped.gap("all kinds", "the executor keeps no Leases; PRUNE_DELETE searches without one");
@@ -175,7 +176,8 @@ impl Search<'_> {
         }
         self.list(lists, &unrecorded, plan.prunes() || searches_all).await;
 
-        let (mut dropped, mut uids) = (self.dropped, HashSet::new());
+        let mut dropped = self.dropped;
+        let mut uids = HashSet::new();
         dropped.objects.retain(|it| is_left_over(cx, at, it.live()) && uids.insert(it.metadata.uid.clone()));
         dropped.objects.sort_by_cached_key(|it| it.live().address());
         if searches_all {
@@ -205,7 +207,8 @@ impl Search<'_> {
     async fn list(&mut self, lists: &Lists, unrecorded: &[(String, String)], with_shared: bool) {
         let Self { cx, inventory, at, deadline, ref mut dropped } = *self;
         let user = user_key(&cx.plan.design.id);
-        let (owns, uses) = ((DESIGN_LABEL, cx.plan.design.id.as_str()), (user.as_str(), "true"));
+        let owns = (DESIGN_LABEL, cx.plan.design.id.as_str());
+        let uses = (user.as_str(), "true");
         // Where the record is beside the objects, it names their namespaces, and what the credentials may not list is not theirs.
         let is_scoped = cx.cluster(at).scope.get().is_some();
         let judged = |kind: &(String, String), result: Result<bool, Unlisted>| match result {
@@ -223,7 +226,9 @@ impl Search<'_> {
         if with_shared {
             wanted.extend(lists.kinds.keys().chain(unrecorded).map(|kind| (kind, uses)));
         }
-        let (cluster, namespaces, budget) = (cx.cluster(at), &namespaces(cx, at), &inventory.budget);
+        let cluster = cx.cluster(at);
+        let namespaces = &namespaces(cx, at);
+        let budget = &inventory.budget;
         let requests: Vec<_> = wanted
             .iter()
             .map(|&(kind, label)| Query { cluster, label, namespaces, budget, deadline }.labelled(kind).boxed())
@@ -247,7 +252,8 @@ impl Search<'_> {
 /// Reports whether a labelled object is worth reporting. What controllers make with the labels of another object is not, and
 /// neither is a hook.
 fn is_left_over(cx: &Context, at: ClusterIx, object: Live<'_>) -> bool {
-    let (instance, metadata) = (&cx.state.instance, object.metadata);
+    let instance = &cx.state.instance;
+    let metadata = object.metadata;
     let is_recorded = || Tracking::of(&instance.id, metadata, &object.address()).is_some();
     // It was an ordinary object when it was listed, and the hook may have taken it over since.
     let has_name_of_hook = || {

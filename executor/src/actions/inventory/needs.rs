@@ -92,7 +92,8 @@ async fn note_planned(cx: &Context, at: ClusterIx, deadline: Instant) {
 /// Records what the left-overs need that are going to stay, before anything is deleted.
 pub(in crate::actions) fn note_needs(cx: &Context, at: ClusterIx, objects: &[Labelled]) {
     let waves = waves(&cx.plan.design.id, objects.iter(), &OwnRights::default());
-    let (judge, ordered) = (cx.judge(at, None), waves.into_iter().flat_map(|wave| wave.objects).collect::<Vec<_>>());
+    let judge = cx.judge(at, None);
+    let ordered = waves.into_iter().flat_map(|wave| wave.objects).collect::<Vec<_>>();
     let heads = cx.plan.steps.iter().filter_map(plan::Step::object).map(|it| &it.head);
     let containers: HashSet<_> =
         heads.filter(|it| it.is_namespace() || it.is_definition()).map(|it| &it.metadata.name).collect();

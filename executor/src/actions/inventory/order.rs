@@ -25,7 +25,8 @@ pub(in crate::actions) fn waves<'a>(
     let depths = depths(&components);
     let mut objects: Vec<_> = objects.into_iter().zip(&components).collect();
     objects.sort_by_key(|(_, (component, _))| depths[component.as_str()]);
-    let (mut waves, mut phases) = (BTreeMap::<_, Vec<_>>::new(), HashMap::<&str, Phase>::new());
+    let mut waves = BTreeMap::<_, Vec<_>>::new();
+    let mut phases = HashMap::<&str, Phase>::new();
     for (found, (component, depends_on)) in objects {
         let mut phase = Phase::of(found.live().to_remove(), &found.relations, own);
         let has_operator = found.metadata.finalizers.iter().any(|it| !it.contains("kubernetes.io/"));

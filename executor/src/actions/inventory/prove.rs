@@ -116,7 +116,8 @@ impl Prover<'_> {
         seen: Seen,
         has_memory: impl FnOnce() -> bool,
     ) -> Seen {
-        let (Self { cx, kind: Kind { api_version, kind, resource }, .. }, planned) = (self, step.1);
+        let Self { cx, kind: Kind { api_version, kind, resource }, .. } = self;
+        let planned = step.1;
         let is_proven = self.stamp(step, is_hashed).is_some_and(|stamp| self.proves(stamp, planned, &listed));
         let is_crd = kind::is_definition(api_version, kind);
         let mut seen = Seen {
@@ -136,7 +137,8 @@ impl Prover<'_> {
             is_awaited || (!is_proven && (cx.plan.dry_run || cx.plan.rolls_back() || cx.plan.options.report_diff));
         if is_needed && !is_hashed && has_memory() {
             // Items of a list do not always name their kind.
-            (listed["apiVersion"], listed["kind"]) = (api_version.as_str().into(), kind.as_str().into());
+            listed["apiVersion"] = api_version.as_str().into();
+            listed["kind"] = kind.as_str().into();
             seen.body = listed.to_string().into();
         }
         seen
@@ -157,8 +159,8 @@ impl Prover<'_> {
 
     /// Returns a manifest as it is adjusted to the listed object.
     fn as_it_would_be_sent(&self, planned: &plan::Direct, manifest: Bytes, listed: &Value) -> Bytes {
-        let (mut ignored, is_scaled) =
-            (Policy::of(&planned.manifest).ignored, self.cx.manifests.has_autoscaler(planned));
+        let mut ignored = Policy::of(&planned.manifest).ignored;
+        let is_scaled = self.cx.manifests.has_autoscaler(planned);
         let adjustable = Some(&manifest).filter(|_| is_scaled || !ignored.is_empty());
         let Some(mut adjusted) = adjustable.and_then(|it| serde_json::from_slice::<Value>(it).ok()) else {
             return manifest;

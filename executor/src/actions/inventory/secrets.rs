@@ -17,8 +17,8 @@ impl Inventory {
     /// Reads those that no list has shown, such as Secrets that the run adopts. The first call for a cluster does it.
     pub(in crate::actions) async fn read_secrets(&self, cx: &Context, at: ClusterIx, deadline: Instant) {
         let read_all = async || {
-            let (cluster, resource) =
-                (cx.cluster(at), &Resource { plural: "secrets".into(), namespaced: true, has_status: false });
+            let cluster = cx.cluster(at);
+            let resource = &Resource { plural: "secrets".into(), namespaced: true, has_status: false };
             let mut reads = Vec::new();
             for (ix, step) in cx.plan.steps.iter_enumerated() {
                 let Some(secret) = step.object_or_hook().filter(|it| it.head.is_secret() && it.is_on(at)) else {

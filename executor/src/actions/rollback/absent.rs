@@ -35,7 +35,8 @@ pub(super) struct Lists(Mutex<HashMap<Collection, Option<Names>>>);
 impl Lists {
     /// Reports whether the object is known not to exist.
     pub(super) async fn lack(&self, task: &Task<'_>) -> bool {
-        let (subject, group) = (&task.subject, group(task.subject.api_version));
+        let subject = &task.subject;
+        let group = group(task.subject.api_version);
         // Aggregated API servers, and proxies for tenants, may leave out of a list what they would let the caller read.
         let is_listed_whole = !subject.namespace.is_empty() && (!group.contains('.') || group.ends_with(".k8s.io"));
         if !is_listed_whole || task.cx.plan.steps.len() < MANY {

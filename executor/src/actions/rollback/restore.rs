@@ -80,7 +80,8 @@ async fn try_restore(
         let text = capped(&format!("{name} stays, since the former CRD may destroy data: {loss}"));
         return Err(Verdict::Refused(Failure { retryable: false, ..Failure::new(Reason::Cancelled, text) }));
     }
-    let (manager, mut manifest) = (&task.cx.manager, former_manifest(task, former, &found));
+    let manager = &task.cx.manager;
+    let mut manifest = former_manifest(task, former, &found);
     // The run has not changed them, and an autoscaler may have.
     ignore::adjust(&mut manifest, &found, &task.policy.ignored, manager);
     let patch = Patch {

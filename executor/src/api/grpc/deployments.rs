@@ -50,7 +50,8 @@ impl Deployments {
     ) -> Result<Response<Answers<T>>, Status> {
         check(&filter)?;
         let clusters = self.engine.may_read_clusters(caller.as_deref(), &filter.clusters).await?;
-        let (call, span) = (Arc::new((self.clone(), caller, filter)), Span::current());
+        let call = Arc::new((self.clone(), caller, filter));
+        let span = Span::current();
         let of_cluster = move |cluster: ClusterPermit| {
             let call = call.clone();
             let reading = async move {
@@ -95,7 +96,8 @@ impl DeploymentService for Deployments {
         &self,
         request: Request<v1::ListDeploymentsRequest>,
     ) -> Result<Response<Self::ListDeploymentsStream>, Status> {
-        let (caller, filter) = (caller(&self.engine, &request)?, request.into_inner().filter.unwrap_or_default());
+        let caller = caller(&self.engine, &request)?;
+        let filter = request.into_inner().filter.unwrap_or_default();
         self.answer(caller, filter, |engine, caller, cluster, filter| {
             engine.deployments(caller, cluster, filter).boxed()
         })
@@ -106,7 +108,8 @@ impl DeploymentService for Deployments {
         &self,
         request: Request<v1::GetStatusRequest>,
     ) -> Result<Response<Self::GetStatusStream>, Status> {
-        let (caller, filter) = (caller(&self.engine, &request)?, request.into_inner().filter.unwrap_or_default());
+        let caller = caller(&self.engine, &request)?;
+        let filter = request.into_inner().filter.unwrap_or_default();
         if filter.name.is_empty() {
             return Err(refuse::request("filter.name", "name the deployment, or give the id of its design"));
         }

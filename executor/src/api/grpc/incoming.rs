@@ -127,7 +127,8 @@ impl Incoming {
         mut requests: Streaming<v1::StartRolloutRequest>,
         waiting: Option<Received>,
     ) -> Result<intake::rollout::Request, Status> {
-        let (place, end) = (self.enter(caller)?, Instant::now() + self.timeout);
+        let place = self.enter(caller)?;
+        let end = Instant::now() + self.timeout;
         let mut request = intake::rollout::Request::new(self.engine.budget.clone(), self.max_plan_bytes);
         while let Some(message) = self.next(&place, &mut requests, end, None).await? {
             waiting.iter().for_each(Received::taken_out);

@@ -72,7 +72,8 @@ impl RolloutService for Rollouts {
         &self,
         request: Request<Streaming<v1::StartRolloutRequest>>,
     ) -> Result<Response<v1::StartRolloutResponse>, Status> {
-        let (stored, caller) = (self.stored()?, caller(&self.engine, &request)?);
+        let stored = self.stored()?;
+        let caller = caller(&self.engine, &request)?;
         let (_, mut extensions, requests) = request.into_parts();
         let receiving = self.incoming.receive_rollout(caller.as_deref(), requests, extensions.remove::<Received>());
         let request =
@@ -88,7 +89,8 @@ impl RolloutService for Rollouts {
         &self,
         request: Request<v1::WatchRolloutRequest>,
     ) -> Result<Response<Self::WatchRolloutStream>, Status> {
-        let (engine, caller) = (self.engine.clone(), caller(&self.engine, &request)?);
+        let engine = self.engine.clone();
+        let caller = caller(&self.engine, &request)?;
         let (_, mut extensions, v1::WatchRolloutRequest { rollout_id, after_sequence }) = request.into_parts();
         let (rollout, permissions) = self.stored()?.read(caller.as_deref(), &rollout_id).await?;
         let last = rollout.last_sequence().await?;
@@ -141,7 +143,8 @@ impl RolloutService for Rollouts {
         &self,
         request: Request<v1::ListRolloutsRequest>,
     ) -> Result<Response<v1::ListRolloutsResponse>, Status> {
-        let (caller, request) = (caller(&self.engine, &request)?, request.into_inner());
+        let caller = caller(&self.engine, &request)?;
+        let request = request.into_inner();
         let before = if request.page_token.is_empty() { Ok(i64::MAX) } else { request.page_token.parse() };
         let before =
             before.map_err(|_| refuse::request("page_token", "must be the `next_page_token` of the page before"))?;

@@ -125,7 +125,8 @@ impl Executor {
         let waiting = request.extensions().get::<Received>().cloned();
         let credential = request.extensions().get::<Credential>().cloned();
         let requests = request.into_inner();
-        let (engine, incoming) = (self.engine.clone(), self.incoming.clone());
+        let engine = self.engine.clone();
+        let incoming = self.incoming.clone();
         let preflight = self.ahead.take(&engine, caller.clone());
         let session = Session { engine, incoming, caller, credential, requests, waiting, answers, compares, deadline };
         self.streams.spawn(session.conduct(preflight, unparented).in_current_span());
@@ -154,7 +155,8 @@ impl ExecutorService for Executor {
     }
 
     async fn watch_run(&self, request: Request<v1::WatchRunRequest>) -> Result<Response<Self::WatchRunStream>, Status> {
-        let (engine, caller) = (self.engine.clone(), caller(&self.engine, &request)?);
+        let engine = self.engine.clone();
+        let caller = caller(&self.engine, &request)?;
         let credential = request.extensions().get::<Credential>().cloned();
         let v1::WatchRunRequest { run_id, after_sequence } = request.into_inner();
         let permit = engine.may_read(caller.as_deref(), &run_id).await?.ok_or_else(|| refuse::unknown_run(&run_id))?;

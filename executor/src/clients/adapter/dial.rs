@@ -115,7 +115,8 @@ async fn connect(adapter: &Adapter, greeting: Greeting, deadline: Instant) -> Re
     http.set_nodelay(true);
     let is_plain = adapter.tls.is_none();
     let connector = tower::service_fn(move |uri: http::Uri| {
-        let (http, greeting) = (http.clone(), greeting.clone());
+        let http = http.clone();
+        let greeting = greeting.clone();
         async move {
             let io = http.oneshot(uri).await?.into_inner();
             // Inside TLS the first bytes cannot be seen here. The handshake shows that the server speaks TLS.

@@ -53,9 +53,11 @@ mod tests {
     #[test]
     fn run_leaves_places_to_others_and_a_cluster_to_other_clusters() {
         let helm = Helm::new(None);
-        let (first, second) = (helm.places("", 2), helm.places("", 1));
+        let first = helm.places("", 2);
+        let second = helm.places("", 1);
         let take = |places: &'static Places, cluster| places.take(ClusterIx::from(cluster)).now_or_never();
-        let (first, second): (&'static _, &'static _) = (Box::leak(Box::new(first)), Box::leak(Box::new(second)));
+        let first: &'static _ = Box::leak(Box::new(first));
+        let second: &'static _ = Box::leak(Box::new(second));
         let silent: Vec<_> = (0..20).filter_map(|_| take(first, 0)).collect();
         assert_eq!(silent.len(), OF_CLUSTER);
         let other: Vec<_> = (0..20).filter_map(|_| take(first, 1)).collect();

@@ -129,7 +129,8 @@ impl Intake {
             what: format!("the Secrets of revision {number} are damaged or were replaced; choose another revision"),
         };
         let mut header: v1::PlanHeader = decode("switchyard.v1.PlanHeader", "header", &content.header)?;
-        let (mut decoder, mut all) = (zstd::Decoder::new(&*content.steps).map_err(|_| damaged())?, Vec::new());
+        let mut decoder = zstd::Decoder::new(&*content.steps).map_err(|_| damaged())?;
+        let mut all = Vec::new();
         // Memory is reserved as it is needed, since a few bytes can stand for gigabytes.
         while let read @ 1.. = decoder.by_ref().take(CHUNK).read_to_end(&mut all).map_err(|_| damaged())? {
             self.share.take(read)?;
@@ -142,7 +143,8 @@ impl Intake {
         if header.design.as_ref().is_none_or(|design| crate::plan::design_key(design, "") != design_id) {
             return invalid(FIELD, format!("revision {number} is a plan of another design"));
         }
-        let (mut rest, mut steps) = (&all[..], Vec::new());
+        let mut rest = &all[..];
+        let mut steps = Vec::new();
         while !rest.is_empty() {
             let length = prost::decode_length_delimiter(&mut rest).map_err(|_| damaged())?;
             let bytes = rest.split_off(..length).ok_or_else(damaged)?;
@@ -151,7 +153,8 @@ impl Intake {
             self.share.take(step.encoded_len() + size_of::<Bytes>())?;
             steps.push(Bytes::from(step.encode_to_vec()));
         }
-        (header.clusters, header.step_count) = (clusters, u32::try_from(steps.len()).map_err(|_| damaged())?);
+        header.clusters = clusters;
+        header.step_count = u32::try_from(steps.len()).map_err(|_| damaged())?;
         self.take_again(stored, stored::Head::default(), header, &steps)
     }
 }
@@ -205,8 +208,10 @@ mod tests {
 
     #[test]
     fn revision_that_is_not_the_recorded_one_is_refused() {
-        let (east, west) = (source("east", |_| ()), source("west", |_| ()));
-        let (digest, Content { header, steps }) = (east.digest().unwrap(), east.content().unwrap());
+        let east = source("east", |_| ());
+        let west = source("west", |_| ());
+        let digest = east.digest().unwrap();
+        let Content { header, steps } = east.content().unwrap();
         let with = |steps: Bytes| Content { header: header.clone(), steps };
         assert_invalid(intake().take_revision(&stored("other"), &digest, &with(steps.clone())), FIELD);
         assert_invalid(intake().take_revision(&stored("shop"), &digest, &west.content().unwrap()), FIELD);

@@ -191,8 +191,8 @@ impl Request {
 }
 
 fn variant(Accepted { plan, parts, header, .. }: &Accepted, at: ClusterIx) -> Result<Variant, Error> {
-    let (cluster, is_there) =
-        (plan.clusters[at].clone(), |step: &&crate::plan::Step| step.clusters().binary_search(&at).is_ok());
+    let cluster = plan.clusters[at].clone();
+    let is_there = |step: &&crate::plan::Step| step.clusters().binary_search(&at).is_ok();
     if let Some(step) =
         plan.steps.iter().filter(is_there).find(|step| !step.depends_on.iter().all(|ix| is_there(&&plan.steps[*ix])))
     {

@@ -218,7 +218,8 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
         hooks => options.set_hooks(hooks),
     }
     if let Some(wait) = stored.wait {
-        (options.require_ready, options.wait_until_ready) = (wait, wait);
+        options.require_ready = wait;
+        options.wait_until_ready = wait;
     }
     for manager in &stored.take_over_managers {
         if !options.take_over_managers.contains(manager) {

@@ -381,7 +381,8 @@ fn expectations_are_about_objects_of_the_plan() {
         parts.splice(
             1..1,
             expected.iter().map(|(step, cluster)| {
-                let (step_id, cluster) = ((*step).to_owned(), (*cluster).to_owned());
+                let step_id = (*step).to_owned();
+                let cluster = (*cluster).to_owned();
                 Part::Expect(v1::Expectation { step_id, cluster, observed: "token".into() })
             }),
         );

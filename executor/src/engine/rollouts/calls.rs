@@ -115,7 +115,8 @@ impl Rollouts {
         id: &str,
         order: Order,
     ) -> Result<v1::RolloutInfo, Error> {
-        let (rollout, by) = (self.find(id).await?, callers::name(caller));
+        let rollout = self.find(id).await?;
+        let by = callers::name(caller);
         let setup = rollout.setup().await?;
         let log = rollout.current().await?;
         let stage = log.machine.current();

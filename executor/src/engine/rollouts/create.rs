@@ -96,9 +96,12 @@ impl Rollouts {
 
     /// Returns the clusters of all stages, if the caller may deploy to them and this executor has access to them.
     async fn targets(&self, caller: Option<&Identity>, request: &Request) -> Result<Vec<Target>, Error> {
-        let (mut targets, mut sources, mut unusable) = (Vec::new(), Vec::new(), Vec::new());
+        let mut targets = Vec::new();
+        let mut sources = Vec::new();
+        let mut unusable = Vec::new();
         for name in request.strategy.stages.iter().flat_map(|stage| &stage.clusters) {
-            let (access, variant) = (request.access.get(name), request.planned.get(name).copied().unwrap_or_default());
+            let access = request.access.get(name);
+            let variant = request.planned.get(name).copied().unwrap_or_default();
             let source = setup::source(access);
             let context = permissions::context(name, &source).unwrap_or(UNNAMED).to_owned();
             targets.push(Target {
@@ -152,7 +155,8 @@ fn parts(request: &Request, plans: Vec<Bytes>, setup: &Setup, caller: Option<Sto
 }
 
 fn info(caller: Option<&Identity>, Request { strategy, variants, start, .. }: &Request) -> v1::RolloutInfo {
-    let (header, version) = (&variants[0].template.header, variants[0].deployment.version.clone());
+    let header = &variants[0].template.header;
+    let version = variants[0].deployment.version.clone();
     v1::RolloutInfo {
         rollout_id: uuid::Uuid::new_v4().to_string(),
         design: Some(v1::DesignRef { version, ..header.design.clone().unwrap_or_default() }),

@@ -239,7 +239,9 @@ impl Rollout {
         decide: impl FnOnce(&mut Machine, SystemTime) -> Vec<Entry> + Send,
     ) -> Result<v1::RolloutInfo, store::Error> {
         let is_of_command = self.setup().await?.is_of_command;
-        let (mut log, sent, mut decided) = (self.log.lock().await, Instant::now(), None);
+        let mut log = self.log.lock().await;
+        let sent = Instant::now();
+        let mut decided = None;
         let committing = self.history.store.change_rollout(&self.key, log.rows, |rows| {
             self.add_rows(&mut log, rows)?;
             let mut draft = log.draft.take().unwrap_or_else(|| log.machine.clone());

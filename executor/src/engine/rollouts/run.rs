@@ -58,7 +58,8 @@ pub(super) async fn carry_out(work: &Work<'_>) -> Result<(String, Outcome), Erro
 }
 
 async fn start(work: &Work<'_>) -> Result<Follower, Error> {
-    let (engine, caller) = (work.engine, work.caller().await?);
+    let engine = work.engine;
+    let caller = work.caller().await?;
     // If there is no room for another run, the task waits. Trying to start would count a refusal, and lock the cluster for nothing.
     drop(engine.callers.slot(caller.as_deref())?);
     if engine.runs.room() == 0 {

@@ -77,11 +77,13 @@ impl<'a> Work<'a> {
         began: Instant,
     ) -> Result<Option<Self>, Error> {
         rollout.pause_if_restored().await?;
-        let (setup, ix) = (rollout.setup().await?, task.cluster as usize);
+        let setup = rollout.setup().await?;
+        let ix = task.cluster as usize;
         let machine = &rollout.current().await?.machine;
         let Some(cluster) = machine.clusters.get(ix) else { return Ok(None) };
         let Some(purpose) = cluster.task_with_number(task.number).map(|task| task.purpose) else { return Ok(None) };
-        let (stage, target) = (cluster.stage as usize, &setup.targets[ix]);
+        let stage = cluster.stage as usize;
+        let target = &setup.targets[ix];
         let mut work = Self {
             engine: &rollouts.engine,
             history: &rollouts.history,

@@ -78,7 +78,8 @@ fn is_visible(Run { origin, .. }: &Run, visible: &Visible) -> bool {
 fn fits(run: &Run, request: &v1::ListRunsRequest) -> bool {
     let verdict = request.verdict();
     let v1::ListRunsRequest { design_id, cluster, labels, going_on, name, run_id_prefix, .. } = request;
-    let (info, ended) = (&run.at_start, *run.ended());
+    let info = &run.at_start;
+    let ended = *run.ended();
     (design_id.is_empty() || info.design.as_ref().is_some_and(|design| design.id == *design_id))
         && (name.is_empty() || info.design.as_ref().is_some_and(|design| design.name == *name || design.id == *name))
         && run.id.starts_with(run_id_prefix)

@@ -97,8 +97,11 @@ impl ClusterConfig {
         let AuthInfo { password, token, client_key_data, .. } = &config.auth_info;
         let credentials = [password, token, client_key_data].into_iter().flatten();
         let credentials = Secrets::of_values(credentials.map(|secret| secret.expose_secret()));
-        let (entries, warnings) = (Box::new(entries), Vec::new());
-        let (known_as, caller, proxy) = (None, None, None);
+        let entries = Box::new(entries);
+        let warnings = Vec::new();
+        let known_as = None;
+        let caller = None;
+        let proxy = None;
         Self { config, plugin, reach: Reach::All, credentials, known_as, caller, proxy, entries, warnings }
     }
 
@@ -226,7 +229,8 @@ impl Access {
                 Ok(selected) => selected,
                 Err(error) => return Some(of_context(&error)),
             };
-            let (of_cluster, of_user) = (cluster.cluster.as_ref()?, user.auth_info.as_ref()?);
+            let of_cluster = cluster.cluster.as_ref()?;
+            let of_user = user.auth_info.as_ref()?;
             let files = [
                 ("certificate-authority", &of_cluster.certificate_authority),
                 ("client-certificate", &of_user.client_certificate),

@@ -472,8 +472,8 @@ mod tests {
     #[tokio::test]
     async fn missing_plugin_is_named_with_its_hint_only_to_the_owner_of_the_kubeconfig() {
         let error = async |user| {
-            let (command, install_hint) =
-                (Some("no-such-login".into()), Some("Install it:\n  brew install it\n".into()));
+            let command = Some("no-such-login".into());
+            let install_hint = Some("Install it:\n  brew install it\n".into());
             let exec = ExecConfig { command, install_hint, ..plugin("").exec.clone() };
             Arc::new(Plugin::new(exec, None, user)).answer().await.map(|_| ()).unwrap_err().to_string()
         };

@@ -43,7 +43,8 @@ impl<S: Clone> Spread<S> {
         if let Some(Connection { service, unanswered }) = connections.iter().find(has_room) {
             return (service.clone(), unanswered.clone());
         }
-        let (service, unanswered) = (open(), Arc::new(()));
+        let service = open();
+        let unanswered = Arc::new(());
         connections.push(Connection { service: service.clone(), unanswered: unanswered.clone() });
         (service, unanswered)
     }

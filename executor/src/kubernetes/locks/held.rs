@@ -60,7 +60,9 @@ impl Held {
             Err(lease::Error::Failed(_)) if cluster.given_up().is_none() => State::Unknown,
             Err(_) => return None,
         };
-        let (cluster, claim, fence) = (cluster.clone(), claim.clone(), Arc::new(Fence::open_until(*until)));
+        let cluster = cluster.clone();
+        let claim = claim.clone();
+        let fence = Arc::new(Fence::open_until(*until));
         Some(Self { cluster, claim, fence, lease: Mutex::new(state), is_second, deployments: OnceLock::new() })
     }
 
@@ -105,7 +107,8 @@ impl Held {
     }
 
     fn stale(&self, trouble: &str) -> String {
-        let (cluster, seconds) = (&self.cluster.name, TIMES.held_for.as_secs());
+        let cluster = &self.cluster.name;
+        let seconds = TIMES.held_for.as_secs();
         let why = if trouble.is_empty() { String::new() } else { format!(" ({trouble})") };
         format!(
             "its Lease on cluster {cluster} was not renewed for {seconds} s{why}, so another run may have taken over there"
@@ -154,7 +157,8 @@ impl Held {
 
     pub(super) async fn release(&self, end: Leave, mut deadline: Deadline) {
         let Self { cluster, fence, lease: state, .. } = self;
-        let (mut claim, deployments) = (self.claim.clone(), self.deployments.get());
+        let mut claim = self.claim.clone();
+        let deployments = self.deployments.get();
         claim.record.iter_mut().for_each(|it| it.deployments = deployments.map(|all| deployment::text(all)));
         let end = match (end, deployments.map(Vec::is_empty)) {
             // Another copy stays, or what hides this one.

@@ -50,7 +50,8 @@ impl OnCluster {
         if lock.taken.is_err() && !is_late(lock) {
             return None;
         }
-        let (leases, mut others) = ([lock].into_iter().chain(second), Vec::new());
+        let leases = [lock].into_iter().chain(second);
+        let mut others = Vec::new();
         for taken in passed.into_iter().chain(leases.clone().filter_map(|it| it.taken.as_ref().ok())) {
             let more = taken.deployments_before(&run.design, &run.run);
             if others.is_empty() { others = more } else { deployment::merge(&mut others, more) }
@@ -106,7 +107,8 @@ impl OnCluster {
     fn ended(&self, mut claim: Claim, verdict: Verdict) -> Claim {
         let deployments = self.for_lease(&claim).map(|all| deployment::text(&all));
         if let Some(record) = &mut claim.record {
-            (record.run, record.deployments) = (record.run.ended(verdict), deployments);
+            record.run = record.run.ended(verdict);
+            record.deployments = deployments;
         }
         claim
     }

@@ -230,7 +230,8 @@ async fn basis(
         Box::pin(at_revision::<Value>(cluster, subject, resource, revision, "application/json", deadline)).await;
     Ok(Some(items.into_iter().flatten().find(is_basis).map_or(read, |mut object| {
         // Items of a list do not always name their kind.
-        (object["apiVersion"], object["kind"]) = (after["apiVersion"].clone(), after["kind"].clone());
+        object["apiVersion"] = after["apiVersion"].clone();
+        object["kind"] = after["kind"].clone();
         object
     })))
 }
@@ -300,7 +301,8 @@ fn proof(cluster: &Cluster, what: &Patch<'_>, object: Object<'_>, answered: &Ans
     if metadata.deletion_timestamp.is_some() {
         return Err(classify::being_deleted(subject));
     }
-    let (entries, mut unsure) = (&metadata.managed_fields, false);
+    let entries = &metadata.managed_fields;
+    let mut unsure = false;
     let change = if answered.created {
         Change::Created
     } else {

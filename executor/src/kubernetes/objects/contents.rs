@@ -100,7 +100,8 @@ impl Foreign {
 
     /// Returns what stands against the deletion.
     pub(crate) fn contents(&self) -> Contents {
-        let (count, names) = (self.count_text(), self.names.join(", "));
+        let count = self.count_text();
+        let names = self.names.join(", ");
         let foreign = format!(
             "{count} outside the design, which would go with it: {names}; remove them, or undeploy the whole design and set \
              delete_foreign"

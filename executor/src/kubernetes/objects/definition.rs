@@ -80,7 +80,8 @@ pub(crate) async fn is_served(cluster: &Cluster, listed: &Definition, deadline: 
 async fn until_discovered(cluster: &Cluster, manifest: &[u8], deadline: Instant) {
     let Ok(Definition { spec, .. }) = serde_json::from_slice(manifest) else { return };
     let Some(version) = spec.versions.iter().find(|version| version.served) else { return };
-    let (api_version, now) = (format!("{}/{}", spec.group, version.name), Instant::now());
+    let api_version = format!("{}/{}", spec.group, version.name);
+    let now = Instant::now();
     let end = now + (deadline.saturating_duration_since(now) / 2).min(DISCOVERY_LIMIT);
     while Instant::now() < end && cluster.find(&api_version, &spec.names.kind, Instant::now(), end).await.is_err() {
         sleep(DISCOVERY_PAUSE).await;

@@ -131,7 +131,8 @@ mod tests {
     #[test]
     fn wait_ends_with_its_object_whichever_comes_first() {
         let mut seen = Seen { since: 10, ..Seen::default() };
-        let (mut later, mut other) = (seen.end_of("later", 10).unwrap(), seen.end_of("other", 12).unwrap());
+        let mut later = seen.end_of("later", 10).unwrap();
+        let mut other = seen.end_of("other", 12).unwrap();
         seen.delete("earlier".into());
         seen.delete("later".into());
         assert_eq!(seen.end_of("earlier", 11).unwrap().ended.try_recv(), Ok(()));

@@ -237,7 +237,8 @@ impl Claim {
     }
 
     async fn create(&self, cluster: &Cluster, spec: Value, deadline: &mut Deadline) -> Result<Reply, Error> {
-        let (mut labels, mut annotations) = (json!({ MANAGED_BY.0: MANAGED_BY.1 }), json!({ PURPOSE: self.purpose }));
+        let mut labels = json!({ MANAGED_BY.0: MANAGED_BY.1 });
+        let mut annotations = json!({ PURPOSE: self.purpose });
         if let Some(Record { run, kinds, hooks, is_beside, deployments }) = &self.record {
             annotations[LAST_RUN] = run.to_string().into();
             annotations[KINDS] = kinds.to_string().into();

@@ -194,7 +194,9 @@ pub(super) async fn pages(
     // The page that is awaited, and perhaps the one after it.
     let mut requested = FuturesOrdered::new();
     let (_, mut next) = oneshot::channel();
-    let (mut token, mut due, mut restarts) = (String::new(), Some(String::new()), 0);
+    let mut token = String::new();
+    let mut due = Some(String::new());
+    let mut restarts = 0;
     loop {
         if let Some(token) = due.take() {
             let (page, after) = request(&token);
@@ -272,7 +274,8 @@ pub(super) fn page<'a, T: Deserialize<'a>>(kind: &Kind, reply: &'a Reply) -> Res
 /// Returns all kinds that can be listed and deleted, each in the first version of its group that serves it, and a message for each
 /// part of the API whose kinds are unknown.
 pub(crate) async fn all_kinds(cluster: &Cluster, deadline: Instant) -> (Vec<Kind>, Vec<String>) {
-    let (mut found, mut unknown) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut unknown = Vec::new();
     for path in [aggregated::CORE, aggregated::NAMED] {
         let groups =
             aggregated::read(cluster, path, deadline).await.map_err(|why| unknown.push(why)).unwrap_or_default();

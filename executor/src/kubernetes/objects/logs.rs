@@ -54,15 +54,16 @@ pub(crate) async fn end(
         pods::to_blame(workload, &found).filter(|it| it.has_failed || which == Of::FailedOrRunning)?;
     let name = pod["metadata"]["name"].as_str()?;
     let core = |plural: &str| Resource { plural: plural.into(), namespaced: true, has_status: false };
-    let (subject, resource) = (Subject { api_version: "v1", kind: "Pod", name, ..of.clone() }, core("pods"));
+    let subject = Subject { api_version: "v1", kind: "Pod", name, ..of.clone() };
+    let resource = core("pods");
     let path = format!(
         "{}/log?container={}&tailLines={LINES}&limitBytes={MOST_READ}{}",
         object::path(&subject, &resource),
         utf8_percent_encode(container, NON_ALPHANUMERIC),
         if has_restarted { "&previous=true" } else { "" }
     );
-    let (request, target) =
-        (Request::get(path).body(Body::empty()).ok()?, object::target("GET", &subject, &resource, 1));
+    let request = Request::get(path).body(Body::empty()).ok()?;
+    let target = object::target("GET", &subject, &resource, 1);
     let reply = cluster.send(request, &target, deadline).await.ok().filter(|reply| reply.status == StatusCode::OK)?;
 
     let mut secrets = secrets().and(Secrets::of_value(pod));

@@ -108,7 +108,8 @@ pub(crate) async fn dated(
 
 async fn get(cluster: &Cluster, subject: &Subject<'_>, resource: &Resource) -> Option<Reply> {
     let request = Request::get(object::path(subject, resource)).header(header::ACCEPT, object::METADATA_ONLY);
-    let (request, target) = (request.body(Body::empty()).ok()?, object::target("GET", subject, resource, 1));
+    let request = request.body(Body::empty()).ok()?;
+    let target = object::target("GET", subject, resource, 1);
     cluster.send(request, &target, Instant::now() + PATIENCE).await.ok()
 }
 

@@ -63,7 +63,8 @@ impl Records<'_> {
             Exit::RemoveFields => return self.remove_fields(read).await,
             Exit::Owner(tracking) => (self.instance.manager.clone(), json!({"annotations": {TRACKING: tracking}})),
             Exit::PassTo(User { tracking, component, depends_on }) => {
-                let (key, depends_on) = (user_key(&tracking.id), Some(depends_on).filter(|it| !it.is_empty()));
+                let key = user_key(&tracking.id);
+                let depends_on = Some(depends_on).filter(|it| !it.is_empty());
                 let annotations = json!({&key: null, APPLIED: null, TRACKING: tracking, COMPONENT_ID: component, DEPENDS_ON: depends_on});
                 let labels = json!({&key: null, DESIGN_LABEL: tracking.id});
                 (ownership::manager(&tracking.id), json!({"labels": labels, "annotations": annotations}))

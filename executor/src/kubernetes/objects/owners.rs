@@ -44,13 +44,16 @@ impl<'a> Owners<'a> {
     ///
     /// Returns a message if an owner cannot be read.
     pub(crate) async fn find<T>(&mut self, object: &Metadata, judge: Judge<'_, T>) -> Result<Option<T>, String> {
-        let (mut pending, mut seen) = (object.owner_references.clone(), HashSet::new());
+        let mut pending = object.owner_references.clone();
+        let mut seen = HashSet::new();
         while let Some(owner) = pending.pop() {
             if !seen.insert(owner.uid.clone()) || seen.len() > MOST {
                 continue;
             }
             let OwnerReference { api_version, kind, name, uid } = &owner;
-            let (name, uid, namespace) = (name.clone(), uid.clone(), object.namespace.clone());
+            let name = name.clone();
+            let uid = uid.clone();
+            let namespace = object.namespace.clone();
             let metadata = &Metadata { name, uid, namespace, ..Metadata::default() };
             let mut judged = judge(Live { api_version, kind, plural: "", metadata });
             if judged.is_continue() {
@@ -110,7 +113,9 @@ pub(crate) async fn claims_of(
         false if owner.kind != "Pod" => ControlFlow::Continue(()),
         is_it => ControlFlow::Break(is_it.then_some(())),
     };
-    let (mut owners, mut owned, mut unread) = (Owners::new(cluster, deadline), Vec::new(), None);
+    let mut owners = Owners::new(cluster, deadline);
+    let mut owned = Vec::new();
+    let mut unread = None;
     for claim in claims.items {
         match owners.find(&claim, &judge).await {
             Ok(found) => owned.extend(found.map(|()| format!("{}/{}", claim.namespace, claim.name))),

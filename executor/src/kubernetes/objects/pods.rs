@@ -52,7 +52,8 @@ impl Cluster {
 
     async fn list_pods(&self, namespace: &str, deadline: Instant) -> Listed {
         let resource = Resource { plural: "pods".into(), namespaced: true, has_status: true };
-        let (kind, mut pods) = (Kind { api_version: "v1".into(), kind: "Pod".into(), resource }, Vec::new());
+        let kind = Kind { api_version: "v1".into(), kind: "Pod".into(), resource };
+        let mut pods = Vec::new();
         let keep = |pod: &Value| {
             if !matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed")) {
                 let metadata = Metadata { annotations: Default::default(), ..Metadata::of(pod) };

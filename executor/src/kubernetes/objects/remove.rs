@@ -228,7 +228,8 @@ async fn conclude(
     accepted: impl FnOnce(),
     log: &mut Log,
 ) -> Result<Removed, Verdict> {
-    let (subject, removed) = (&what.subject, Removed::new(Change::Removed, &log.judged.uid));
+    let subject = &what.subject;
+    let removed = Removed::new(Change::Removed, &log.judged.uid);
     let version = match deleted {
         Deleted::Gone => return Ok(Removed { by_answer: true, ..removed }),
         Deleted::Recreated(other) => {
@@ -291,7 +292,8 @@ async fn permit(
             }
             Decision::ListContents => {
                 let found = Box::pin(list_contents(cluster, what, deadline)).await?;
-                (log.left_overs, contents) = (found.named(Content::LeftOver), Some(found.contents()));
+                log.left_overs = found.named(Content::LeftOver);
+                contents = Some(found.contents());
             }
             Decision::Leave(exit, kept) if storing == Storing::Yes => {
                 log.sent += 1;
@@ -312,7 +314,8 @@ fn recreated(uid: &str) -> String {
 
 /// Lists the objects that would be deleted with a Namespace or CRD.
 async fn list_contents(cluster: &Cluster, what: &Removal<'_>, deadline: Instant) -> Result<Foreign, Verdict> {
-    let (subject, deletes_foreign) = (&what.subject, what.judge.deletes_foreign());
+    let subject = &what.subject;
+    let deletes_foreign = what.judge.deletes_foreign();
     let deletes_crd = &|name: &str| what.judge.state.deletes_crd(what.judge.at, name);
     let own = Own { judge: &|object| what.judge.content(object, deletes_foreign), deletes_foreign, deletes_crd };
     let listing = async {

@@ -91,7 +91,8 @@ impl Revisions<'_> {
 
     /// Returns `None` if one of its Secrets is gone or damaged.
     pub(crate) async fn read(&self, revision: &Revision) -> Result<Option<Content>, Failure> {
-        let (mut header, mut steps) = (None, Vec::new());
+        let mut header = None;
+        let mut steps = Vec::new();
         for name in self.names(&revision.digest, revision.parts) {
             let subject = self.subject(&revision.namespace, &name);
             let read =
@@ -112,8 +113,8 @@ impl Revisions<'_> {
     /// Deletes all revisions of the design in a namespace, also those that no record names since a run or a Lease was lost.
     pub(crate) async fn delete_all(&self, namespace: &str) -> Result<(), Failure> {
         let kind = Kind { api_version: "v1".into(), kind: "Secret".into(), resource: secrets() };
-        let (ask, mut names) =
-            (Ask { accept: METADATA_LIST, label: Some((REVISION_OF, self.design)), whole: true }, Vec::new());
+        let ask = Ask { accept: METADATA_LIST, label: Some((REVISION_OF, self.design)), whole: true };
+        let mut names = Vec::new();
         let take = |piece: Piece<'_>| {
             let Piece::Page(reply) = piece else { return Ok(None) };
             let page: List<Item> = listing::page(&kind, reply)?;
@@ -145,7 +146,8 @@ impl Revisions<'_> {
     ) -> Result<(), Failure> {
         let request = request.header(header::CONTENT_TYPE, "application/json").header(header::ACCEPT, METADATA_ONLY);
         let request = request.body(Body::from(body.to_string().into_bytes()));
-        let (request, resource) = (request.map_err(|error| failure(classify::no_path(&error)))?, secrets());
+        let request = request.map_err(|error| failure(classify::no_path(&error)))?;
+        let resource = secrets();
         let reply = self.cluster.send(request, &object::target(method, subject, &resource, 1), self.deadline).await;
         let reply = reply.map_err(|why| failure(classify::unanswered(subject, &why)))?;
         if reply.status.is_success() || reply.status == as_good {

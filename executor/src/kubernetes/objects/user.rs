@@ -21,7 +21,9 @@ impl Cluster {
     /// Returns the run's user; `None` if the API server does not respond, or is older than Kubernetes 1.28.
     pub(crate) async fn user(&self) -> Option<&User> {
         let ask = async || {
-            let (api_version, kind, resource) = ("authentication.k8s.io/v1", "SelfSubjectReview", "selfsubjectreviews");
+            let api_version = "authentication.k8s.io/v1";
+            let kind = "SelfSubjectReview";
+            let resource = "selfsubjectreviews";
             let body = Body::from(json!({"apiVersion": api_version, "kind": kind}).to_string().into_bytes());
             let request = Request::post(format!("/apis/{api_version}/{resource}"));
             let request = request.header(header::CONTENT_TYPE, "application/json").body(body).ok()?;

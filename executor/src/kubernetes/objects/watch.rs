@@ -205,8 +205,10 @@ mod tests {
 
     /// Follows a watch whose openings get `responses`. Returns the last parameter of each opening, and the events.
     async fn followed(start: Start, responses: Vec<(u16, String)>) -> (Vec<String>, Vec<Event<Value>>) {
-        let (asked, mut events) = (Arc::new(Mutex::new(Vec::new())), Vec::new());
-        let (noted, mut responses) = (asked.clone(), responses.into_iter());
+        let asked = Arc::new(Mutex::new(Vec::new()));
+        let mut events = Vec::new();
+        let noted = asked.clone();
+        let mut responses = responses.into_iter();
         let server = tower::service_fn(move |request: Request<Body>| {
             noted.lock().unwrap().push(request.uri().query().unwrap().rsplit('&').next().unwrap().to_owned());
             let (code, body) = responses.next().expect("the watch has ended");

@@ -138,7 +138,8 @@ impl Live<'_> {
     /// Reports whether the object was deployed from the manifest of a hook: as one or, by an earlier release, as an ordinary object.
     pub(crate) fn is_hook(&self) -> bool {
         let is_of_manifest = |id: &str| {
-            let (metadata, group) = (self.metadata, group(self.api_version));
+            let metadata = self.metadata;
+            let group = group(self.api_version);
             // The id has a namespace if the planner did not know that the kind is cluster-scoped.
             id == derived::manifest_id(group, self.kind, &metadata.namespace, &metadata.name)
                 || (id.starts_with(self.kind) && id.ends_with(&format!("/{}", metadata.name)))

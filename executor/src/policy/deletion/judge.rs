@@ -102,7 +102,8 @@ impl Judge<'_> {
         let is_create_only = || {
             self.step.and_then(|it| plan.steps[it].object()).is_some_and(|it| Policy::of(&it.manifest).is_create_only)
         };
-        let (same, occasion) = (&state.same, self.occasion());
+        let same = &state.same;
+        let occasion = self.occasion();
         match decide(object, &Facts { instance, same, occasion, role, unrecorded_user, need, contents }) {
             // A deployment accepts such an object without adopting it.
             Decision::Keep(kept) if kept.reason == KeepReason::NotOurs && is_create_only() => {

@@ -25,7 +25,8 @@ impl Judge<'_> {
     /// Judges a pod or one of its owners. Breaks with `None` if it is going, and continues if that is up to its own owners.
     pub(crate) fn staying(&self, object: Live<'_>) -> ControlFlow<Option<Staying>> {
         let State { plan, instance, .. } = self.state;
-        let (step, uid) = (self.state.step_of(self.at, object), || object.metadata.uid.clone());
+        let step = self.state.step_of(self.at, object);
+        let uid = || object.metadata.uid.clone();
         let state = &self.state.lock()[self.at];
         let is_left_out = plan.partial && step.is_none() && owner(object.metadata, &instance.id) == Owner::Ours;
         if state.gone.contains(&Key::Uid(uid())) || (object.is_terminating() && object.kind != "Pod") {

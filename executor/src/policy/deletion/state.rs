@@ -98,8 +98,15 @@ pub(super) enum Key {
 impl State {
     pub(crate) fn new(plan: Arc<Plan>) -> Self {
         let clusters = Mutex::new(plan.clusters.iter().map(|_| OnCluster::default()).collect());
-        let (steps, recorder, own_rights, is_rolling_back) = Default::default();
-        Self { instance: Instance::of(&plan), plan, clusters, steps, recorder, own_rights, is_rolling_back }
+        Self {
+            instance: Instance::of(&plan),
+            plan,
+            clusters,
+            steps: Default::default(),
+            recorder: Default::default(),
+            own_rights: Default::default(),
+            is_rolling_back: Default::default(),
+        }
     }
 
     /// Records that the run goes back from now on, so that its deletions are those of a rollback.
@@ -160,7 +167,8 @@ impl State {
     /// Records what an object of a deployment used when it was listed. If it `is_held`, the run does not write it, so it goes on to.
     /// A claim keeps the volume that it was bound to in any case.
     pub(crate) fn used_before(&self, at: ClusterIx, object: Live<'_>, uses: Vec<Name>, is_held: bool) {
-        let (state, label) = (&mut self.lock()[at], object.label());
+        let state = &mut self.lock()[at];
+        let label = object.label();
         if is_held || object.kind == "PersistentVolumeClaim" {
             let pods = may_have_pods(object.api_version, object.kind).then(|| Key::PodsOf(object.metadata.uid.clone()));
             let need = Need { by: format!("{label}, which stays as it is"), stay: Stay::Planned };
@@ -274,7 +282,8 @@ impl State {
 
     /// Returns the step that has this object on a cluster.
     pub(crate) fn step_of(&self, at: ClusterIx, object: Live<'_>) -> Option<StepIx> {
-        let (namespace, name) = (&object.metadata.namespace, &object.metadata.name);
+        let namespace = &object.metadata.namespace;
+        let name = &object.metadata.name;
         let is_there =
             |it: &plan::Direct| it.is_on(at) && (namespace.is_empty() || self.plan.namespace_of(it) == namespace);
         self.steps(object, name).find(|(_, it)| it.head.metadata.name == *name && is_there(it)).map(|(ix, _)| ix)

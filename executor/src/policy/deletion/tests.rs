@@ -68,8 +68,8 @@ fn decided(kind: &str, doubts: &[Doubt], contents: Option<&Contents>) -> Decisio
         "labels": {DESIGN_LABEL: either(Doubt::OtherLabel, "b", "a")}, "annotations": annotations,
         "managedFields": [{"manager": either(Doubt::OnlyLabelled, "operator", "switchyard/a"), "operation": "Apply"}],
     }}));
-    let (hold, origins) =
-        (Kept::not_attempted(KeepReason::PruneLimit, ""), [either(Doubt::OtherOrigin, "0f", "").to_owned()].into());
+    let hold = Kept::not_attempted(KeepReason::PruneLimit, "");
+    let origins = [either(Doubt::OtherOrigin, "0f", "").to_owned()].into();
     let role = Role::Dropped {
         is_current: has(Doubt::Current),
         may_be_copy: has(Doubt::UntrackedCopy),

@@ -75,7 +75,8 @@ fn undeploy_removes_the_record_only_if_nothing_of_it_stays() {
         };
         run(default, "a", "").after(Some(&former), &end).map(|it| (it.state, it.revision, it.revisions.len()))
     };
-    let (own, copies) = (Left { of_its_own: true, ..Left::default() }, Left { of_copies: true, ..Left::default() });
+    let own = Left { of_its_own: true, ..Left::default() };
+    let copies = Left { of_copies: true, ..Left::default() };
     assert_eq!(undeploy("a", false, Left::default()), None);
     assert_eq!(undeploy("a", false, copies), None);
     assert_eq!(undeploy("a", false, own), Some((State::Undeployed, 0, 1)));
@@ -147,7 +148,9 @@ proptest! {
         ), 1..40),
         most in 1..6_usize,
     ) {
-        let (mut record, mut applied, mut good) = (None::<Deployment>, "", None);
+        let mut record = None::<Deployment>;
+let mut applied = "";
+let mut good = None;
         for (plan, state) in runs {
             let next = deploy(record.as_ref(), plan, state, most);
             let newest = |it: &Deployment| it.revisions.last().map_or(0, |it| it.number);

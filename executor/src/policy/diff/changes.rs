@@ -69,7 +69,8 @@ impl<'a> Change<'a> {
 
     /// Returns the innermost fields that differ, in the order of their paths.
     pub(crate) fn in_detail(self) -> Vec<Self> {
-        let (mut changes, mut pending) = (Vec::new(), vec![self]);
+        let mut changes = Vec::new();
+        let mut pending = vec![self];
         while let Some(change) = pending.pop() {
             match (change.before, change.after) {
                 (before, after) if before == after => {}
@@ -79,8 +80,10 @@ impl<'a> Change<'a> {
                     keys.sort_unstable();
                     keys.dedup();
                     for key in keys.into_iter().rev().filter(|key| !is_of_the_server(&change.path, key)) {
-                        let (path, path_before) = (join(&change.path, key), join(&change.path_before, key));
-                        let (before, after) = (old.get(key), new.get(key));
+                        let path = join(&change.path, key);
+                        let path_before = join(&change.path_before, key);
+                        let before = old.get(key);
+                        let after = new.get(key);
                         pending.push(Self { path, before, after, path_before, field: key.clone(), ..change });
                     }
                 }
@@ -99,7 +102,8 @@ impl<'a> Change<'a> {
     }
 
     fn of_item(&self, (from, to): lists::Pair, key: Option<Key>) -> Self {
-        let (before, after) = (from.and_then(|ix| self.before?.get(ix)), to.and_then(|ix| self.after?.get(ix)));
+        let before = from.and_then(|ix| self.before?.get(ix));
+        let after = to.and_then(|ix| self.after?.get(ix));
         Self {
             path: format!("{}[{}]", self.path, to.or(from).unwrap_or_default()),
             path_before: from.map(|ix| format!("{}[{ix}]", self.path_before)).unwrap_or_default(),
@@ -139,7 +143,8 @@ pub(crate) fn diff_of(
 
 /// Masks and cuts the first changes, and counts the others.
 pub(crate) fn show(changes: Vec<Change<'_>>, secrets: &Secrets) -> (Vec<FieldDiff>, u32) {
-    let (left_out, mut room) = (changes.len().saturating_sub(MAX_FIELDS) as u32, MAX_ALL_UNIFIED);
+    let left_out = changes.len().saturating_sub(MAX_FIELDS) as u32;
+    let mut room = MAX_ALL_UNIFIED;
     let field = |Change { path, before, after, path_before, field, item, order }: Change<'_>| {
         let is_data = matches!(path.split(['.', '[']).next(), Some("data" | "stringData" | "binaryData"));
         let masking = Masking { secrets, key: &field, is_data };
@@ -154,8 +159,8 @@ pub(crate) fn show(changes: Vec<Change<'_>>, secrets: &Secrets) -> (Vec<FieldDif
         }
         let (unified, lines_left_out) = lines.map(|lines| lines.unified(room.min(MAX_UNIFIED))).unwrap_or_default();
         room -= unified.len();
-        let ([before, after], item) =
-            (shown, item.map(|(key, item)| capped(&name(key, item), MAX_KEY)).unwrap_or_default());
+        let [before, after] = shown;
+        let item = item.map(|(key, item)| capped(&name(key, item), MAX_KEY)).unwrap_or_default();
         FieldDiff { path, before, after, path_before, item, unified, lines_left_out, changed_by: None }
     };
     (changes.into_iter().take(MAX_FIELDS).map(field).collect(), left_out)

@@ -32,7 +32,8 @@ impl Lines {
         let [mut old, new] =
             [old, new].map(|text| mask(text).split_inclusive('\n').map(String::from).collect::<Vec<_>>());
         for (tag, from, to) in ops.iter().map(DiffOp::as_tag_tuple) {
-            let (old, new) = (&mut old[from], &new[to]);
+            let old = &mut old[from];
+            let new = &new[to];
             if matches!(tag, DiffTag::Equal | DiffTag::Replace) && new.iter().any(|line| line.contains(MASK)) {
                 for (ix, line) in old.iter_mut().enumerate() {
                     let next = if tag == DiffTag::Equal { &new[ix] } else { counterpart(line, ix, new) };
@@ -50,13 +51,16 @@ impl Lines {
 
     /// Returns the hunks in at most `room` bytes, and the number of changed lines that did not fit.
     pub(super) fn unified(&self, room: usize) -> (String, u32) {
-        let (mut text, mut left_out, mut is_full) = (String::new(), 0, false);
+        let mut text = String::new();
+        let mut left_out = 0;
+        let mut is_full = false;
         let ends_differ =
             matches!((self.old.last(), self.new.last()), (Some(a), Some(b)) if a.ends_with('\n') != b.ends_with('\n'));
         for hunk in group_diff_ops(self.ops.clone(), CONTEXT) {
             let mut head = format!("{}\n", UnifiedHunkHeader::new(&hunk));
             for (tag, from, to) in hunk.iter().map(DiffOp::as_tag_tuple) {
-                let (old, new) = (&self.old[from], &self.new[to]);
+                let old = &self.old[from];
+                let new = &self.new[to];
                 let sides: &[(char, &[String], &[String])] = match tag {
                     DiffTag::Equal => &[(' ', new, &[])],
                     _ => &[('-', old, new), ('+', new, old)],
@@ -93,7 +97,8 @@ fn counterpart<'a>(line: &str, ix: usize, others: &'a [String]) -> &'a str {
 /// even if no Secret is known to have it.
 fn without_replaced(old: &str, new: &str) -> String {
     let (line, end) = old.strip_suffix('\n').map_or((old, ""), |line| (line, "\n"));
-    let (old_words, new_words): (Vec<_>, Vec<_>) = (words(line).collect(), words(new.trim_end_matches('\n')).collect());
+    let old_words: Vec<_> = words(line).collect();
+    let new_words: Vec<_> = words(new.trim_end_matches('\n')).collect();
     let start = common(old_words.iter(), new_words.iter());
     let same_end = common(old_words[start..].iter().rev(), new_words[start..].iter().rev());
     let [was, is] = [&old_words, &new_words].map(|words| words[start..words.len() - same_end].concat());
@@ -123,8 +128,8 @@ fn shortened(line: &str, ix: usize, others: &[String], is_context: bool) -> Stri
     if line.len() <= 4 * AROUND {
         return line.to_owned();
     }
-    let (chars, other): (Vec<_>, Vec<_>) =
-        (line.chars().collect(), counterpart(line, ix, others).trim_end_matches('\n').chars().collect());
+    let chars: Vec<_> = line.chars().collect();
+    let other: Vec<_> = counterpart(line, ix, others).trim_end_matches('\n').chars().collect();
     let same_start = common(chars.iter(), other.iter());
     let same_end = common(chars[same_start..].iter().rev(), other[same_start..].iter().rev());
     let start = same_start.saturating_sub(AROUND);

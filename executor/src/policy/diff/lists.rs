@@ -115,7 +115,9 @@ fn by_likeness(old: &[Value], new: &[Value]) -> Vec<Pair> {
             best[a][b] = (likeness(a, b) + best[a + 1][b + 1]).max(best[a + 1][b]).max(best[a][b + 1]);
         }
     }
-    let (mut a, mut b, mut pairs) = (0, 0, Vec::new());
+    let mut a = 0;
+    let mut b = 0;
+    let mut pairs = Vec::new();
     while a < old.len() || b < new.len() {
         let pair = if a < old.len() && b < new.len() && best[a][b] == likeness(a, b) + best[a + 1][b + 1] {
             (Some(a), Some(b))
@@ -124,7 +126,8 @@ fn by_likeness(old: &[Value], new: &[Value]) -> Vec<Pair> {
         } else {
             (None, Some(b))
         };
-        (a, b) = (a + usize::from(pair.0.is_some()), b + usize::from(pair.1.is_some()));
+        a += usize::from(pair.0.is_some());
+        b += usize::from(pair.1.is_some());
         pairs.push(pair);
     }
     pairs
@@ -133,7 +136,8 @@ fn by_likeness(old: &[Value], new: &[Value]) -> Vec<Pair> {
 /// Returns the scalars in a value, each with the keys that lead to it. Of a text such as `--level=debug`, the part before `=` counts
 /// as one too.
 fn leaves(value: &Value) -> HashSet<(String, String)> {
-    let (mut leaves, mut open) = (HashSet::new(), vec![(String::new(), value)]);
+    let mut leaves = HashSet::new();
+    let mut open = vec![(String::new(), value)];
     while let Some((path, value)) = open.pop() {
         match value {
             Value::Object(map) => open.extend(map.iter().map(|(key, value)| (format!("{path}/{key}"), value))),

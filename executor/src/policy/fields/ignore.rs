@@ -21,7 +21,9 @@ pub(crate) fn adjust(manifest: &mut Value, live: &Value, ignored: &[Pointer], ma
             let entries = entries(live).filter(|entry| entry.is_applied_by(manager) == is_ours);
             entries.filter_map(|entry| entry.at(&path)).collect::<Vec<_>>()
         };
-        let (ours, theirs, is_in_whole) = (of(true), of(false), whole(live, &path).is_some());
+        let ours = of(true);
+        let theirs = of(false);
+        let is_in_whole = whole(live, &path).is_some();
         let is_declared = pointer.iter().try_fold(&*manifest, step).is_some();
         let value = path::value(live, &path).and_then(|value| match ours.first() {
             Some(ours) => set::part(ours, &theirs, value),

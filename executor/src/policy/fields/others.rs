@@ -76,7 +76,8 @@ impl<'a> Taken<'a> {
     /// Returns the managed fields in which `manager` has the fields of these managers, and alone has the fields `more`.
     pub(crate) fn owners(self, object: &Value, manager: &str, more: Option<&Value>) -> Value {
         let is_merged = |entry: Entry<'_>| self.has_entry(entry) || entry.is_applied_by(manager);
-        let (mut fields, more) = (Fields::new(), more.and_then(Value::as_object));
+        let mut fields = Fields::new();
+        let more = more.and_then(Value::as_object);
         for more in entries(object).filter(|entry| is_merged(*entry)).filter_map(Entry::fields).chain(more) {
             set::unite(&mut fields, more);
         }
@@ -92,7 +93,8 @@ impl<'a> Taken<'a> {
     /// they come from an earlier way of deploying it. The fields at the paths `ignored` are meant to be there.
     pub(crate) fn undeclared(self, object: &Value, manager: &str, ignored: &[Vec<String>]) -> (Vec<Field>, Vec<Field>) {
         let ours = applied_by(object, manager).and_then(Entry::fields);
-        let (mut go, mut stay) = (Vec::new(), Vec::new());
+        let mut go = Vec::new();
+        let mut stay = Vec::new();
         for entry in entries(object).filter(|entry| entry.is_of_object() && !is_of_a_design(entry.manager)) {
             let (name, Some(theirs)) = (entry.manager, entry.fields()) else { continue };
             let mut walk = Walk { ignored, path: Vec::new(), found: Vec::new(), shares: false };

@@ -23,7 +23,8 @@ static NO_PROPERTIES: LazyLock<(u64, u64)> =
 
 /// Returns the JSON with a string in place of each schema. `None` if a schema has a null or a float, which prove nothing.
 pub(crate) fn hashed(json: &str) -> Option<String> {
-    let (mut short, mut rest) = (String::new(), json);
+    let mut short = String::new();
+    let mut rest = json;
     while let Some((before, schema)) = rest.split_once(KEY) {
         let mut values = serde_json::Deserializer::from_str(schema).into_iter();
         let Hashed(hash) = values.next()?.ok()?;

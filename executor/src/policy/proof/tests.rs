@@ -354,7 +354,8 @@ fn converted_values_are_not_proven_if_another_manager_may_own_them_too() {
             let shared = stored_as(key, &sent, &stored).edit(|object| {
                 let entries = object["metadata"]["managedFields"].as_array_mut().unwrap();
                 let mut entry = entries[1].clone();
-                (entry["manager"], entry["apiVersion"]) = (json!("kubectl"), json!(version));
+                entry["manager"] = json!("kubectl");
+                entry["apiVersion"] = json!(version);
                 entries.push(entry);
             });
             assert!(shared.verdict().is_err(), "{key}: {sent}");

@@ -77,7 +77,9 @@ fn members<'a>(
             _ => Level::Below,
         };
         let member = member::of_key_in(&mut buffer, key);
-        let (field, others, held) = (map.field.below(key), below(&map.others, member), object.get(key));
+        let field = map.field.below(key);
+        let others = below(&map.others, member);
+        let held = object.get(key);
         let if_absent = rules.filter(|_| held.is_none() && others.is_empty());
         let Some(fields) = map.fields.get(member).and_then(Value::as_object) else {
             // An empty list that is merged by item has no owner, and a custom resource keeps it. Had it been ours as a whole,

@@ -77,7 +77,8 @@ fn deployment(object: &Value) -> State {
 
 /// Returns the reason to wait while a workload is being scaled down.
 fn surplus(object: &Value) -> Option<String> {
-    let (all, wanted) = (count(object, "status", "replicas", 0), count(object, "spec", "replicas", 1));
+    let all = count(object, "status", "replicas", 0);
+    let wanted = count(object, "spec", "replicas", 1);
     (all > wanted).then(|| format!("it is being scaled down from {all} to {wanted} replicas"))
 }
 

@@ -75,7 +75,8 @@ impl Findings {
 
     /// Notes that the object as a whole works.
     fn works(&mut self) {
-        (self.is_good, self.is_whole) = (true, true);
+        self.is_good = true;
+        self.is_whole = true;
     }
 
     fn note(&mut self, meaning: Meaning, why: String) {
@@ -97,7 +98,8 @@ impl Findings {
         for condition in summary.into_iter().chain(current) {
             let kind = text(&condition["type"]);
             let Some(meaning) = Words::of(kind.rsplit('/').next().unwrap_or(kind)).as_condition() else { continue };
-            let (holds, is_old) = (truth(&condition["status"]), is_behind(condition, generation));
+            let holds = truth(&condition["status"]);
+            let is_old = is_behind(condition, generation);
             let why = format!("{place}{}", explain(condition));
             let is_summary = place.is_empty() && SUMMARIES.iter().any(|it| it.eq_ignore_ascii_case(kind));
             self.is_whole |= is_summary && holds == Some(true) && !is_old;
@@ -135,9 +137,11 @@ impl Findings {
 
     /// Reads the conditions of each parent, listener or other part.
     fn parts(&mut self, object: &Value, generation: i64) {
-        let (named, mut reported) = (list(&object["spec"]["parentRefs"]), Vec::new());
+        let named = list(&object["spec"]["parentRefs"]);
+        let mut reported = Vec::new();
         for (field, part) in status::parts(object) {
-            let (conditions, parent) = (list(&part["conditions"]), &part["parentRef"]);
+            let conditions = list(&part["conditions"]);
+            let parent = &part["parentRef"];
             let is_parent = |it: &Value| is_about(parent, it, object) && it["sectionName"] == parent["sectionName"];
             // Controllers leave behind what they wrote about a parent that the route no longer names.
             let is_left_behind = parent.is_object()
@@ -276,7 +280,8 @@ fn is_earlier(condition: &Value, other: &Value) -> bool {
 
 /// Returns type, status, reason and message of a condition.
 fn explain(condition: &Value) -> String {
-    let (kind, why) = (text(&condition["type"]), describe(condition));
+    let kind = text(&condition["type"]);
+    let why = describe(condition);
     match text(&condition["reason"]).is_empty() && text(&condition["message"]).is_empty() {
         true => why,
         false => format!("its condition {kind} is {} ({why})", text(&condition["status"])),

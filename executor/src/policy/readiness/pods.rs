@@ -27,7 +27,8 @@ pub(crate) fn explain(workload: &Value, pods: &[Value]) -> Option<String> {
     };
     let late = pods.iter().filter(|pod| is_owned(pod, workload)).filter(is_late);
     let explained = late.filter_map(|pod| {
-        let (name, trouble) = (text(&pod["metadata"]["name"]), trouble(pod));
+        let name = text(&pod["metadata"]["name"]);
+let trouble = trouble(pod);
         let is_stuck = is_on_unwanted_revision(pod, workload);
         let why = match is_stuck {
             true => format!(
@@ -123,7 +124,8 @@ pub(super) fn trouble(pod: &Value) -> Option<String> {
 }
 
 fn failure(container: &Value) -> Option<String> {
-    let (name, state) = (text(&container["name"]), &container["state"]);
+    let name = text(&container["name"]);
+    let state = &container["state"];
     let exit = |ended: &Value| {
         let reason = ended["reason"].as_str().map(|reason| format!(" ({reason})")).unwrap_or_default();
         Some(format!("exit code {}{reason}", ended["exitCode"].as_i64()?))
@@ -142,7 +144,8 @@ fn failure(container: &Value) -> Option<String> {
 }
 
 fn delay(container: &Value) -> Option<String> {
-    let (name, state) = (text(&container["name"]), &container["state"]);
+    let name = text(&container["name"]);
+    let state = &container["state"];
     match state["waiting"]["reason"].as_str() {
         Some(reason) => Some(format!("container {name} is waiting: {reason}")),
         None => (state["running"].is_object() && container["ready"] == false)

@@ -121,7 +121,8 @@ fn route_needs_a_status_from_each_of_its_parents() {
         )
     };
     let lacks = |name: &str| State::Progressing(format!("its parent {name} has not reported on it"));
-    let (inner, outer) = (json!({"name": "inner"}), json!({"name": "outer"}));
+    let inner = json!({"name": "inner"});
+    let outer = json!({"name": "outer"});
     assert_eq!(state(json!([inner, outer]), json!([inner])), lacks("outer"));
     assert_eq!(state(json!([inner, outer]), json!([outer, inner])), State::Ready);
     assert_eq!(state(json!([inner]), json!([])), lacks("inner"));
@@ -231,7 +232,8 @@ fn shipped_rules_follow_the_statuses_that_operators_write() {
         [(rollout("Healthy"), "ready"), (rollout("Paused"), "progressing"), (rollout("Degraded"), "stalled")];
     check("argoproj.io/v1alpha1", "Rollout", json!({"replicas": 2}), &rollouts);
 
-    let (otel, collector) = ("opentelemetry.io/v1beta1", "OpenTelemetryCollector");
+    let otel = "opentelemetry.io/v1beta1";
+    let collector = "OpenTelemetryCollector";
     let pods = |count: &str| json!({"scale": {"statusReplicas": count}});
     let collectors = [("0/0", "progressing"), ("1/1", "progressing"), ("2/3", "progressing"), ("2/2", "ready")];
     check(otel, collector, json!({"replicas": 2}), &collectors.map(|(count, wanted)| (pods(count), wanted)));
@@ -271,7 +273,9 @@ fn failure_from_before_the_write_does_not_count() {
             "observedGeneration": observed,
             "conditions": [{"type": "Progressing", "reason": "ProgressDeadlineExceeded", "lastUpdateTime": time}]}})
     };
-    let (before, kept, again) = (deployment(2, "early"), deployment(3, "early"), deployment(3, "late"));
+    let before = deployment(2, "early");
+    let kept = deployment(3, "early");
+    let again = deployment(3, "late");
     assert_eq!(after(&wrote(&before), &[&before, &kept, &again]), ["progressing", "progressing", "stalled"]);
     assert_eq!(after(&Written { is_unchanged: true, ..wrote(&kept) }, &[&kept]), ["stalled"]);
     let [failed, pending] = ["Failed", "Pending"].map(|phase| widget(json!({"phase": phase})));
@@ -292,7 +296,8 @@ fn stalled_object_gets_its_progress_deadline_to_recover_and_at_least_a_minute() 
 
 #[test]
 fn partial_status_counts_at_once_only_if_it_was_there_and_the_spec_is_the_same() {
-    let (silent, synced) = (widget(json!(null)), widget(conditions("Synced=True")));
+    let silent = widget(json!(null));
+    let synced = widget(conditions("Synced=True"));
     let unchanged = |object: &Value| Written { is_unchanged: true, ..wrote(object) };
     assert_eq!(after(&wrote(&silent), &[&silent, &synced]), ["silent", "partial"]);
     assert_eq!(after(&wrote(&synced), &[&synced]), ["outdated"]);
@@ -311,7 +316,9 @@ fn healthy_status_counts_if_it_is_about_what_was_written() {
         ]});
         object
     };
-    let (old, tied, later) = (object(2, "Up", "10:00"), object(2, "Up", "10:05"), object(2, "Up", "10:06"));
+    let old = object(2, "Up", "10:00");
+    let tied = object(2, "Up", "10:05");
+    let later = object(2, "Up", "10:06");
     let listed =
         |written: &Value, listed: Value| after(&Written { listed: Some(listed), ..wrote(written) }, &[written]);
     assert_eq!(after(&wrote(&old), &[&old, &object(2, "Ready", "10:05")]), ["outdated", "ready"]);

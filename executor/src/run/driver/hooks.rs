@@ -36,7 +36,8 @@ impl<F: Actions> Driver<F> {
 
     /// Has the clusters record what later runs need to know of the hooks.
     pub(super) async fn end_hooks(&mut self, controls: &mut mpsc::Receiver<Control>) {
-        let (states, none_left) = (self.account.cluster_states(), self.account.left_overs.none_left());
+        let states = self.account.cluster_states();
+        let none_left = self.account.left_overs.none_left();
         let mut work = pin!(self.actions.clone().end_hooks(states, none_left));
         while !self.abandoned.is_cancelled() {
             tokio::select! {

@@ -22,7 +22,8 @@ impl<F: Actions> Driver<F> {
     /// Records that the run goes back because of a step. No cancel stops it from now on.
     pub(super) fn turn_back(&mut self, failed: StepIx) {
         self.account.rolls_back(failed);
-        (self.stage, self.stop) = (Stage::Reverting, CancellationToken::new());
+        self.stage = Stage::Reverting;
+        self.stop = CancellationToken::new();
     }
 
     /// Begins to revert what the run has changed.
@@ -53,7 +54,8 @@ impl<F: Actions> Driver<F> {
         if stage == Stage::AwaitingRestored {
             resume::keep_deadlines(&mut self.schedule, &self.account.earlier, &self.account.earlier.awaiting_restored);
         }
-        (self.stage, self.finished) = (stage, false);
+        self.stage = stage;
+        self.finished = false;
         self.stop = CancellationToken::new();
         self.timers.clear();
         self.feed(if self.abandoned.is_cancelled() { Event::Cancel } else { Event::Begin });

@@ -177,7 +177,10 @@ struct Seen {
 }
 
 async fn read(mut reader: Reader) -> Seen {
-    let (mut results, mut order, mut summary, mut progress) = (HashMap::new(), Vec::new(), None, Vec::new());
+    let mut results = HashMap::new();
+    let mut order = Vec::new();
+    let mut summary = None;
+    let mut progress = Vec::new();
     while let Some(events) = reader.next().await {
         for event in events {
             assert!(summary.is_none(), "nothing follows the summary");
@@ -423,7 +426,8 @@ async fn many_waits_are_reported_a_few_at_a_time() {
     let script = |_: &str, _, _| (60 * SECOND, Ok(()));
     let (seen, _) = carry_out_within(1_000, plan(&steps.join(";")), script, None).await;
     // At most 20 a second while there are waits to report, and each of the 200 is reported in turn.
-    let (checks, at_once) = (56, 20);
+    let checks = 56;
+    let at_once = 20;
     assert!((1_000..=checks * at_once).contains(&seen.progress.len()), "{}", seen.progress.len());
     let mut targets: HashMap<_, usize> = HashMap::new();
     for (_, progress) in &seen.progress {
@@ -462,7 +466,8 @@ async fn failed_run_is_rolled_back_dependents_first() {
     assert!(undone.contains(&("a", 1)) && !undone.contains(&("a", 0)), "d depends on it, and stays on east");
     assert_eq!(states(&seen), [State::PartlyChanged, State::PartlyChanged, State::RolledBack]);
     let outcomes = ["a", "b", "c", "d", "bad", "never"].map(|name| seen.results[name].outcome());
-    let (succeeded, back) = (Outcome::Succeeded, Outcome::RolledBack);
+    let succeeded = Outcome::Succeeded;
+    let back = Outcome::RolledBack;
     assert_eq!(outcomes, [succeeded, back, back, succeeded, Outcome::Failed, Outcome::Withheld]);
     let because: Vec<_> = seen.summary.rows.iter().map(|row| row.because.as_str()).collect();
     assert_eq!(because[0], "not rolled back, because d, which depends on it, was not rolled back either");

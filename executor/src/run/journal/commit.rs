@@ -154,7 +154,9 @@ impl Journal {
         let Some(pending) = &mut events.pending else { return };
         self.progress.send_modify(|progress| {
             if !progress.closed {
-                (progress.closed, progress.lost, pending.lost) = (true, true, Some(why));
+                progress.closed = true;
+                progress.lost = true;
+                pending.lost = Some(why);
             }
         });
     }
@@ -221,7 +223,8 @@ mod tests {
 
     #[test]
     fn lost_journal_shows_and_stores_nothing_more() {
-        let (journal, why) = (journal(), Lost("taken over".into()));
+        let journal = journal();
+        let why = Lost("taken over".into());
         journal.lose(why.clone());
         assert!(journal.take().is_none());
         assert_eq!(journal.checkpoint(Bytes::new()).now_or_never(), Some(Err(why)));

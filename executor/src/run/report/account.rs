@@ -75,7 +75,8 @@ pub(crate) struct Finished {
 impl Finished {
     /// Returns the summary of the run, without rows and counts.
     fn summary(&self, RunIds { run_id, trace_id }: RunIds) -> v1::RunSummary {
-        let (verdict, cancelled_by) = (self.verdict.into(), self.cancelled_by.into());
+        let verdict = self.verdict.into();
+        let cancelled_by = self.cancelled_by.into();
         v1::RunSummary {
             run_id,
             trace_id,
@@ -227,7 +228,8 @@ impl Account {
     /// Records that the run was cancelled. Only the first cancellation counts.
     pub(crate) fn stopped(&mut self, by: v1::CancelledBy, reason: String) {
         self.recorder.note(|| {
-            let (after, by_first_owner) = (self.journal.appended(), !self.earlier.is_resumed);
+            let after = self.journal.appended();
+            let by_first_owner = !self.earlier.is_resumed;
             Checkpoint::Stopped(checkpoint::Stopped { by: by.into(), reason: reason.clone(), after, by_first_owner })
         });
         self.cancel(by, reason);
@@ -247,7 +249,8 @@ impl Account {
     }
 
     fn stop(&mut self, stop: Stop) {
-        let (by, reason) = (stop.by.as_str_name(), &stop.reason);
+        let by = stop.by.as_str_name();
+        let reason = &stop.reason;
         tracing::info!({ attributes::RUN_ID } = self.ids.run_id, by, reason, "stopping the run");
         self.causes.stop.get_or_insert(stop);
     }
@@ -359,7 +362,8 @@ impl Account {
                 ending = Ending::Indeterminate;
             }
         }
-        let (plan, earlier) = (self.plan.clone(), self.earlier.clone());
+        let plan = self.plan.clone();
+        let earlier = self.earlier.clone();
         let recorded = earlier.steps.get(&ix);
         let step = &plan.steps[ix];
         let outcome = v1::Outcome::from(ending);
@@ -537,7 +541,8 @@ impl Account {
     }
 
     fn marks(&self, verdict: v1::Verdict) -> (Clusters<Option<Mark>>, state::Run) {
-        let (plan, has_succeeded) = (&self.plan, verdict == v1::Verdict::Succeeded);
+        let plan = &self.plan;
+        let has_succeeded = verdict == v1::Verdict::Succeeded;
         let pending = (self.left_overs.prune(plan) == Prune::Pending && !has_succeeded).then(Mark::default);
         let of_left_overs = plan.clusters.iter_enumerated().flat_map(|(at, name)| {
             self.left_overs.marks.get(name).copied().into_iter().chain(pending).map(move |mark| (at, mark))
@@ -553,7 +558,8 @@ impl Account {
     /// Writes the summary, which is the last event. Every step must have ended. `is_first_run` means that the design had no
     /// Lease on any cluster.
     pub(crate) fn run_ended(self, verdict: v1::Verdict, is_first_run: bool, more_warnings: Vec<String>) -> Finished {
-        let (Facts { steps: counts, stopped_by, .. }, elapsed) = (self.facts(), self.elapsed());
+        let Facts { steps: counts, stopped_by, .. } = self.facts();
+        let elapsed = self.elapsed();
         let (marks, run) = self.marks(verdict);
         self.spans.run_ended(verdict, self.causes.stop.as_ref().map(|stop| (stop.by, stop.reason.as_str())));
         let Self { plan, journal, earlier, ids, ended, left_overs, hooks, causes, .. } = self;

@@ -97,7 +97,8 @@ impl Causes {
             let step = &self.plan.steps[ix];
             (step.id.clone(), repeated(&step.component.name))
         };
-        let ((step_id, component), (root_step_id, root_component)) = (name(by), name(root));
+        let (step_id, component) = name(by);
+        let (root_step_id, root_component) = name(root);
         // Short, because any number of steps may repeat it.
         let root_error = self.failures.get(&root).map(|why| v1::Failure {
             reason: why.reason.as_str().into(),
@@ -105,7 +106,8 @@ impl Causes {
             retryable: why.retryable,
             causes: Vec::new(),
         });
-        let (did_not, text) = (self.did_not(root), root_error.as_ref().map_or("", |why| &why.message));
+        let did_not = self.did_not(root);
+        let text = root_error.as_ref().map_or("", |why| &why.message);
         let through = if by == root { String::new() } else { format!("was withheld because {root_component} ") };
         let because = format!("withheld: it depends on {component}, which {through}{did_not}: {text}");
         (v1::Withheld { step_id, component, root_step_id, root_component, root_error }, because)

@@ -63,7 +63,10 @@ impl Hooks {
             Err(_) => v1::Outcome::Failed,
         });
         let last = Some(attempt.result.map_err(|verdict| verdict.failure().clone()));
-        let (sent, warnings, changed, hook) = (attempt.sent, attempt.warnings, attempt.changed, attempt.hook);
+        let sent = attempt.sent;
+        let warnings = attempt.warnings;
+        let changed = attempt.changed;
+        let hook = attempt.hook;
         UnitEnd { sent, elapsed, warnings, last, changed, hook, ..UnitEnd::default() }.fill(&mut result);
         self.running.remove(&cluster);
         self.count(plan, cluster, &result);

@@ -51,7 +51,9 @@ impl LeftOvers {
 
     /// Reports what a search has found.
     pub(super) fn found(&mut self, plan: &Plan, search: Search, journal: &Journal) {
-        (self.is_searched, self.warnings, self.inventories) = (search.is_done, search.warnings, search.inventories);
+        self.is_searched = search.is_done;
+        self.warnings = search.warnings;
+        self.inventories = search.inventories;
         for LeftOver { cluster, object: left, component, fate, kept } in search.found {
             let mut message = v1::LeftOver {
                 object: Some(object(left)),
@@ -63,9 +65,13 @@ impl LeftOvers {
             match fate {
                 Fate::Left => {}
                 Fate::Gone(change) => {
-                    (message.outcome, message.change) = (v1::Outcome::Succeeded.into(), change.into())
+                    message.outcome = v1::Outcome::Succeeded.into();
+                    message.change = change.into();
                 }
-                Fate::Failed(outcome, why) => (message.outcome, message.error) = (outcome.into(), Some(failure(&why))),
+                Fate::Failed(outcome, why) => {
+                    message.outcome = outcome.into();
+                    message.error = Some(failure(&why));
+                }
             }
             self.report(message, kept.as_ref().is_some_and(Kept::is_of_others), journal);
         }
@@ -76,9 +82,11 @@ impl LeftOvers {
     pub(super) fn pruned_earlier(&mut self, pruning: &[v1::LeftOver], doubt: Option<Failure>, journal: &Journal) {
         for mut left_over in pruning.iter().cloned() {
             if let Some(doubt) = &doubt {
-                (left_over.outcome, left_over.error) = (v1::Outcome::Indeterminate.into(), Some(failure(doubt)));
+                left_over.outcome = v1::Outcome::Indeterminate.into();
+                left_over.error = Some(failure(doubt));
             } else {
-                (left_over.outcome, left_over.change) = (v1::Outcome::Succeeded.into(), v1::Change::Removed.into());
+                left_over.outcome = v1::Outcome::Succeeded.into();
+                left_over.change = v1::Change::Removed.into();
             }
             self.report(left_over, false, journal);
         }

@@ -66,7 +66,8 @@ impl Rollback {
             if earlier.rolling_back.is_some() {
                 let text = format!("it is unknown whether it was rolled back: {reason}");
                 result.error = Some(failure(&Failure::new(Reason::AnswerLost, text)));
-                (result.outcome, result.elapsed) = (v1::Outcome::Indeterminate.into(), None);
+                result.outcome = v1::Outcome::Indeterminate.into();
+                result.elapsed = None;
             }
             self.targets.entry(step).or_default().insert(target, result);
         }
@@ -95,7 +96,9 @@ impl Rollback {
             return;
         };
         let mut result = target_result(&self.plan, step, target, outcome.into());
-        (result.attempts, result.elapsed, result.warnings) = (sent, duration(elapsed), warnings);
+        result.attempts = sent;
+        result.elapsed = duration(elapsed);
+        result.warnings = warnings;
         result.kept = kept.as_deref().map(kept_object);
         match last {
             // There was nothing to revert.
@@ -142,7 +145,8 @@ impl Rollback {
     /// Returns the result for a target that was not reverted.
     fn not_reverted(&self, step: StepIx, target: Target, why: &str) -> v1::TargetResult {
         let why = Failure::new(Reason::Cancelled, format!("not rolled back, because {why}"));
-        let (error, elapsed) = (Some(failure(&why)), duration(Duration::ZERO));
+        let error = Some(failure(&why));
+        let elapsed = duration(Duration::ZERO);
         v1::TargetResult { error, elapsed, ..target_result(&self.plan, step, target, v1::Outcome::Cancelled) }
     }
 

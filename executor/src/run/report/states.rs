@@ -51,7 +51,8 @@ impl States {
         let has_succeeded = |result: &&v1::TargetResult| result.outcome() == v1::Outcome::Succeeded;
         let mark = |&at: &ClusterIx| {
             // What an adapter did on a cluster is known from the check there, unless both have failed.
-            let (there, of_adapter) = (find(Some(at)), find(None));
+            let there = find(Some(at));
+            let of_adapter = find(None);
             let result =
                 there.filter(has_succeeded).or(of_adapter.filter(|it| !has_succeeded(it))).or(there).or(of_adapter);
             let Some(result) = result else {

@@ -67,7 +67,9 @@ impl Row {
 /// Returns the summary in as many messages as needed. `of_run` has the fields that do not come from the steps. They go into the
 /// last message, which has `complete` set.
 pub(super) fn summary(plan: &Plan, ended: &Steps<Row>, of_run: v1::RunSummary) -> Vec<v1::RunSummary> {
-    let (mut messages, mut rows, mut size) = (Vec::new(), Vec::new(), 0);
+    let mut messages = Vec::new();
+    let mut rows = Vec::new();
+    let mut size = 0;
     for (step, ended) in plan.steps.iter().zip(ended) {
         let row = v1::SummaryRow {
             step_id: step.id.clone(),
@@ -84,7 +86,9 @@ pub(super) fn summary(plan: &Plan, ended: &Steps<Row>, of_run: v1::RunSummary) -
         };
         size += row.encoded_len() + 8;
         if size > MAX_MESSAGE {
-            let (run_id, trace_id, rows) = (of_run.run_id.clone(), of_run.trace_id.clone(), std::mem::take(&mut rows));
+            let run_id = of_run.run_id.clone();
+            let trace_id = of_run.trace_id.clone();
+            let rows = std::mem::take(&mut rows);
             messages.push(v1::RunSummary { run_id, trace_id, elapsed: of_run.elapsed, rows, ..Default::default() });
             size = row.encoded_len();
         }

@@ -52,7 +52,8 @@ impl Problem {
     }
 
     pub(super) fn on_cluster(cluster: &str, failure: &Failure) -> Self {
-        let (reason, message) = (failure.reason.as_str().into(), failure.message.clone());
+        let reason = failure.reason.as_str().into();
+        let message = failure.message.clone();
         Self { reason, message, target: Some(Target::Cluster(cluster.into())) }
     }
 
@@ -192,7 +193,8 @@ impl Spans {
             return;
         }
         let plan = self.plan.clone();
-        let (step, name) = (&plan.steps[ix], self.name(&plan.steps[ix]));
+        let step = &plan.steps[ix];
+        let name = self.name(&plan.steps[ix]);
         // Dependents are withheld before the step has ended on its other targets.
         self.roots.extend(telemetry::place_of(span).map(|place| (ix, place)));
         self.note(&name, problem);

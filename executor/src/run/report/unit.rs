@@ -45,7 +45,8 @@ pub(crate) struct UnitEnd {
 
 impl UnitEnd {
     pub(super) fn into_results(mut self, plan: &Plan, step: StepIx, target: Target, outcome: v1::Outcome) -> Results {
-        let (mut own, checked) = (target_result(plan, step, target, outcome), std::mem::take(&mut self.checked));
+        let mut own = target_result(plan, step, target, outcome);
+        let checked = std::mem::take(&mut self.checked);
         self.fill(&mut own);
         let checked = checked.into_iter().map(|seen| (Some(seen.cluster), of_checked(plan, step, seen)));
         std::iter::once((target.cluster(), own)).chain(checked).collect()
@@ -54,11 +55,16 @@ impl UnitEnd {
     pub(super) fn fill(self, own: &mut v1::TargetResult) {
         let Self { sent, elapsed, warnings, last, observed, kept, changed, hook, .. } = self;
         own.hook = hook.map(|hook| *hook).or(own.hook.take());
-        (own.attempts, own.elapsed, own.warnings) = (sent, duration(elapsed), warnings);
+        own.attempts = sent;
+        own.elapsed = duration(elapsed);
+        own.warnings = warnings;
         own.kept = kept.as_deref().map(kept_object);
         match last {
             Some(Ok(done)) => set_done(own, done),
-            Some(Err(why)) => (own.error, own.change) = (Some(failure(&why)), changed.unwrap_or_default().into()),
+            Some(Err(why)) => {
+                own.error = Some(failure(&why));
+                own.change = changed.unwrap_or_default().into();
+            }
             None => {}
         }
         if let Some(observed) = observed {

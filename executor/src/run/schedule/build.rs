@@ -22,7 +22,8 @@ impl Schedule {
                 node.depends_on.iter().for_each(|&earlier| schedule.steps[earlier].dependents.push(later));
                 node.uses.iter().for_each(|&earlier| schedule.steps[earlier].users.push(later));
             } else {
-                (step.depends_on, step.unsettled) = (needed().collect(), needed().count() as u32);
+                step.depends_on = needed().collect();
+                step.unsettled = needed().count() as u32;
                 for earlier in needed() {
                     schedule.steps[earlier].dependents.push(later);
                     schedule.follow(earlier, later, Edge::End, |_, _| true);
@@ -123,7 +124,8 @@ impl Schedule {
     /// Makes each unit of `later` wait for that of `earlier` on the same target. If there is none, it waits for those on the targets
     /// that `crosses` accepts beside its own.
     fn follow(&mut self, earlier: StepIx, later: StepIx, edge: Edge, crosses: impl Fn(Target, Target) -> bool) {
-        let (earlier, units) = (self.steps[earlier].units.clone(), &mut self.units);
+        let earlier = self.steps[earlier].units.clone();
+        let units = &mut self.units;
         for follower in self.steps[later].units.clone() {
             let target = units[follower as usize].target;
             let same = find(units, &earlier, target);

@@ -378,7 +378,8 @@ fn unit_whose_time_went_by_while_it_waited_for_its_place_is_not_started_again() 
 /// The last attempt starts when exactly the least time for one is left. No later one is awaited.
 #[test]
 fn last_attempt_has_the_least_time_that_one_needs() {
-    let (now, least) = (Instant::now(), TIMEOUT / 8);
+    let now = Instant::now();
+    let least = TIMEOUT / 8;
     let patience = Patience { budget: 2 * TIMEOUT, tries: 100 };
     let retry = |after| End::Again { after, patience, lost: false };
     let in_time = Some(TIMEOUT - least);
@@ -678,7 +679,8 @@ proptest! {
         let mut endings: BTreeMap<StepIx, Ending> = BTreeMap::new();
         let mut held: BTreeMap<StepIx, StepIx> = BTreeMap::new();
         let mut first_failed = None;
-        let (mut must_stop, mut has_stopped) = (false, false);
+        let mut must_stop = false;
+let mut has_stopped = false;
         let mut cancelled = false;
         let mut finished = false;
         let mut event = Event::Begin;
@@ -742,7 +744,8 @@ proptest! {
                     }
                     Command::Stop { failed } => {
                         prop_assert_eq!((Some(failed), must_stop, has_stopped), (first_failed, true, false));
-                        (has_stopped, cancelled) = (true, true);
+                        has_stopped = true;
+cancelled = true;
                     }
                     Command::Settle { step, ending, would_be_withheld } => {
                         prop_assert!(!preparing.iter().any(|(unit, _)| *unit == step), "it is still being prepared");

@@ -20,7 +20,8 @@ pub(super) fn password(file: &Path, wanted: [&str; 4]) -> Option<String> {
 
 /// Returns the first field without its escapes, and what follows its colon.
 fn field(line: &str) -> (String, Option<&str>) {
-    let (mut text, mut rest) = (String::new(), line.chars());
+    let mut text = String::new();
+    let mut rest = line.chars();
     loop {
         match rest.next() {
             None => return (text, None),

@@ -98,7 +98,8 @@ impl Tls {
 
     /// Returns the configuration for an attempt, or what is wrong with a file.
     pub(super) fn config(&self, attempt: SslMode) -> Result<ClientConfig, String> {
-        let (provider, is_used) = (Arc::new(ring::default_provider()), attempt != SslMode::Disable);
+        let provider = Arc::new(ring::default_provider());
+        let is_used = attempt != SslMode::Disable;
         let verifier = Verifier {
             trusted: if is_used { self.trusted()? } else { Some(Vec::new()) },
             checks_name: self.mode == Mode::VerifyFull,

@@ -9,12 +9,14 @@ async fn ids(store: &Store, request: &v1::ListRunsRequest, visible: Option<&Visi
 #[tokio::test]
 async fn names_prefixes_and_permissions_also_find_the_runs_of_earlier_programs() {
     let files = Files::new();
-    let (store, mut all) = (files.open().await, Vec::new());
+    let store = files.open().await;
+    let mut all = Vec::new();
     for number in 1..=300 {
         let mut run = new_run(&format!("a{}", number * 7919 % 1000));
-        let (id, name) = (format!("d{}", number % 3), format!("d{}", number % 5));
-        (run.info.design, run.info.caller) =
-            (Some(v1::DesignRef { id, name, ..Default::default() }), format!("u{}", number % 7));
+        let id = format!("d{}", number % 3);
+        let name = format!("d{}", number % 5);
+        run.info.design = Some(v1::DesignRef { id, name, ..Default::default() });
+        run.info.caller = format!("u{}", number % 7);
         run.contexts = [number % 11, number % 13].map(|it| format!("c{it}")).into();
         if number % 2 == 0 {
             start(&store, &run).await;
@@ -25,8 +27,10 @@ async fn names_prefixes_and_permissions_also_find_the_runs_of_earlier_programs()
     }
     let some = Visible { caller: "u1".into(), contexts: (0..9).map(|it| format!("c{it}")).collect() };
     for choice in 0..3 * 5 * 2 * 2 {
-        let (name, prefix) = (["", "d1", "d4"][choice % 3], ["", "a", "a1", "%", "a\0"][choice / 3 % 5]);
-        let (visible, skipped) = ([None, Some(&some)][choice / 15 % 2], [0_usize, 100][choice / 30]);
+        let name = ["", "d1", "d4"][choice % 3];
+        let prefix = ["", "a", "a1", "%", "a\0"][choice / 3 % 5];
+        let visible = [None, Some(&some)][choice / 15 % 2];
+        let skipped = [0_usize, 100][choice / 30];
         let before_run_id = skipped.checked_sub(1).map(|it| all[it].info.run_id.clone()).unwrap_or_default();
         let request = v1::ListRunsRequest {
             name: name.into(),
@@ -47,7 +51,8 @@ async fn names_prefixes_and_permissions_also_find_the_runs_of_earlier_programs()
 
 /// Writes the rows that a program of schema 2 has for lists.
 async fn as_schema_2(store: &Store, number: i64, run: &NewRun) {
-    let (id, info) = (&run.info.run_id, hex::encode(run.info.encode_to_vec()));
+    let id = &run.info.run_id;
+    let info = hex::encode(run.info.encode_to_vec());
     let mut session = store.database.transaction().await.unwrap();
     let sql = format!(
         "INSERT OR IGNORE INTO plans VALUES (1, x'00', 0, 0); INSERT INTO runs (id, plan, expires) VALUES ('{id}', 1, 0); \
@@ -63,13 +68,16 @@ async fn as_schema_2(store: &Store, number: i64, run: &NewRun) {
 /// Each run is its kind, its clusters as bits, its namespace, its plan, and whether everything expires after it.
 async fn compare_retention(runs: Vec<(&str, u8, u8, u8, bool)>) {
     let files = Files::new();
-    let (store, mut kept) = (files.open().await, std::collections::BTreeMap::<_, Vec<(u8, String)>>::new());
+    let store = files.open().await;
+    let mut kept = std::collections::BTreeMap::<_, Vec<(u8, String)>>::new();
     for (number, (kind, clusters, namespace, plan, expires)) in runs.into_iter().enumerate() {
         let mut run = new_run(&number.to_string());
         run.info.design = Some(v1::DesignRef { id: "web".into(), ..Default::default() });
         run.info.clusters = [1, 2].iter().filter(|bit| clusters & **bit != 0).map(u8::to_string).collect();
         run.info.set_operation(if kind == "undeploy" { v1::Operation::Undeploy } else { v1::Operation::Deploy });
-        (run.info.dry_run, run.header.partial, run.plan.steps) = (kind == "dry", kind == "partial", vec![plan].into());
+        run.info.dry_run = kind == "dry";
+        run.header.partial = kind == "partial";
+        run.plan.steps = vec![plan].into();
         run.header.options = Some(v1::RunOptions { default_namespace: namespace.to_string(), ..Default::default() });
         let verdict = if kind == "failed" { v1::Verdict::Failed } else { v1::Verdict::Succeeded };
         store.append(&start(&store, &run).await, &ending(batch(1, 1), verdict)).await.unwrap();

@@ -109,7 +109,8 @@ async fn a_key_is_rotated_in_three_steps() {
     let files = Files::new();
     finish(&with_keys(&files, &[1]).await.unwrap(), &new_run("old")).await;
     assert_config(with_keys(&files, &[2]).await, "none of the keys");
-    let (behind, ahead) = (with_keys(&files, &[1, 2]).await.unwrap(), with_keys(&files, &[2, 1]).await.unwrap());
+    let behind = with_keys(&files, &[1, 2]).await.unwrap();
+    let ahead = with_keys(&files, &[2, 1]).await.unwrap();
     finish(&ahead, &new_run("new")).await;
     assert!(behind.plan("new").await.unwrap().is_some() && ahead.plan("old").await.unwrap().is_some());
 
@@ -128,7 +129,8 @@ async fn an_unusable_key_file_is_refused_and_never_replaced() {
     assert!(!files.path("runs.db").exists() && !files.path("absent").exists());
 
     finish(&files.open().await, &new_run("a")).await;
-    let (file, aside) = (files.path("runs.db.key"), files.path("aside"));
+    let file = files.path("runs.db.key");
+    let aside = files.path("aside");
     fs::rename(&file, &aside).unwrap();
     assert_config(Store::open(&files.url(), None).await, "is missing");
     assert!(!file.exists());
@@ -151,7 +153,8 @@ async fn a_newer_schema_is_accepted_if_it_only_adds() {
 #[tokio::test]
 async fn a_file_that_is_no_store_is_left_as_it_is() {
     let files = Files::new();
-    let (store, file) = (files.open().await, files.path("runs.db"));
+    let store = files.open().await;
+    let file = files.path("runs.db");
     sql(&store, "DROP TABLE switchyard_schema").await;
     store.close().await;
     let foreign = fs::read(&file).unwrap();

@@ -68,7 +68,8 @@ impl ExportedModel {
 }
 
 fn entry(group: &Group) -> Model {
-    let ((first, index), all) = (&group[0], || group.iter().map(|(model, _)| model));
+    let (first, index) = &group[0];
+    let all = || group.iter().map(|(model, _)| model);
     // For other registrants, `source_uri` is only where the model was generated from. An import has decided that already.
     let has_charts = |it: &&ExportedModel| match it.source {
         Some(source) => source == Source::Meshery,
@@ -83,7 +84,8 @@ fn entry(group: &Group) -> Model {
     );
     entry.kinds = all().flat_map(|it| &it.kinds).collect::<BTreeSet<_>>().into_iter().cloned().collect();
     entry.updated = all().map(|it| it.updated.as_str()).max().unwrap_or_default().into();
-    (entry.source, entry.file) = (first.source(), first.file.clone());
+    entry.source = first.source();
+    entry.file = first.file.clone();
     entry
 }
 

@@ -32,7 +32,8 @@ async fn collector(statuses: &[u16], tls: Option<ServerConfig>) -> (String, mpsc
     let (received, requests) = mpsc::unbounded_channel();
     let statuses = Arc::new(std::sync::Mutex::new(Vec::from(statuses).into_iter()));
     let service = service_fn(move |request: Request<Incoming>| {
-        let (received, status) = (received.clone(), statuses.lock().unwrap().next().unwrap_or(200));
+        let received = received.clone();
+        let status = statuses.lock().unwrap().next().unwrap_or(200);
         async move {
             let (head, body) = request.into_parts();
             received.send(Request::from_parts(head, body.collect().await.unwrap().to_bytes())).unwrap();
@@ -68,7 +69,8 @@ fn environment(variables: &[(&'static str, &str)]) -> Vec<(&'static str, String)
 async fn log_until(wanted: &str, variables: &[(&'static str, &str)]) -> String {
     let command = support::command("export::child_that_waits_for_its_input", environment(variables));
     let mut child = tokio::process::Command::from(command).stdin(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
-    let (mut stderr, mut log) = (BufReader::new(child.stderr.take().unwrap()), String::new());
+    let mut stderr = BufReader::new(child.stderr.take().unwrap());
+    let mut log = String::new();
     while !log.contains(wanted) {
         let read = timeout(LIMIT, stderr.read_line(&mut log)).await;
         assert!(matches!(read, Ok(Ok(1..))), "no `{wanted}` in\n{log}");
@@ -158,13 +160,15 @@ async fn password_in_the_endpoint_is_refused_and_not_logged() {
 async fn https_verifies_the_collector_and_presents_a_client_certificate() {
     program::install_crypto();
     let issue = |name: &str| rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
-    let (server, client) = (issue("127.0.0.1"), issue("client"));
+    let server = issue("127.0.0.1");
+    let client = issue("client");
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str, text: String| {
         fs::write(folder.path().join(name), text).unwrap();
         folder.path().join(name).display().to_string()
     };
-    let (authority, certificate) = (file("ca", server.cert.pem()), file("cert", client.cert.pem()));
+    let authority = file("ca", server.cert.pem());
+    let certificate = file("cert", client.cert.pem());
     let key = file("key", client.signing_key.serialize_pem());
     let mut clients = RootCertStore::empty();
     clients.add(client.cert.der().clone()).unwrap();

@@ -111,7 +111,8 @@ async fn turn(who: Contestant, application: &Application) -> anyhow::Result<Figu
         None => programs::command().await?,
     };
     let control_plane = ControlPlane::builder().start().await?;
-    let (cluster, home) = (control_plane.first(), Folder::new("compare")?);
+    let cluster = control_plane.first();
+    let home = Folder::new("compare")?;
     let kubeconfig = home.write("kubeconfig", &control_plane.kubeconfig().to_string())?;
     let log = home.path().join("output");
     let run = async |mut command: Command| {
@@ -149,7 +150,8 @@ async fn turn(who: Contestant, application: &Application) -> anyhow::Result<Figu
     let objects = fs::read_to_string(&log)?.lines().filter(|line| line.contains('/') && !line.contains(' ')).count();
     ensure!(objects > 0, "the application has no objects");
 
-    let (before, mut unchanged_seconds) = (patches(cluster).await?, Vec::new());
+    let before = patches(cluster).await?;
+    let mut unchanged_seconds = Vec::new();
     for _ in 0..UNCHANGED {
         unchanged_seconds.push(deploy(false).await.context("the unchanged deployment failed")?);
     }
@@ -211,7 +213,8 @@ fn text(application: &str, samples: &[Sample]) -> String {
         for sample in of(who) {
             let Outcome::Failed(why) = &sample.outcome else { continue };
             // Programs print the reason last.
-            let (first, last) = (why.lines().next().unwrap_or_default(), why.lines().skip(1).last());
+            let first = why.lines().next().unwrap_or_default();
+            let last = why.lines().skip(1).last();
             let last: String = last.unwrap_or_default().trim_start_matches([' ', '|']).chars().take(400).collect();
             writeln!(reasons, "- {who}, round {}: {first} {last}", sample.round + 1).expect("a string grows as needed");
         }

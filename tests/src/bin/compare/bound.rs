@@ -58,7 +58,8 @@ pub(super) struct Seen(Vec<(Trouble, Vec<(f64, f64)>)>);
 /// Samples one run for each case.
 pub(super) async fn watch(floor: &Path) -> anyhow::Result<Seen> {
     let mut planner = Program::Planner.prepare().start().await?;
-    let (planner_pid, planner_url) = (planner.process().id(), planner.url());
+    let planner_pid = planner.process().id();
+    let planner_url = planner.url();
     let tools = Toolbox::pinned(&[]).await?;
     let folder = Folder::new("bound")?;
     let mut seen = Vec::new();

@@ -49,7 +49,8 @@ pub(super) async fn measure(&Args { calls }: &Args) -> anyhow::Result<String> {
     for team in &teams {
         tenants.grant(&team.name, &["deploy", "undeploy", "compare", "get"], &["main"]).await?;
     }
-    let (home, main) = (Proxy::before(cluster).await?, Proxy::before(cluster).await?);
+    let home = Proxy::before(cluster).await?;
+    let main = Proxy::before(cluster).await?;
     let bench = Bench { home, main, teams, folder: Folder::new("compare")?, calls };
     Ok(format!("{}\n{}", bench.reviews().await?, bench.refusals().await?))
 }
@@ -116,7 +117,9 @@ impl Bench {
             let flags = limit.map(|limit| format!("--max-runs-per-caller={limit}"));
             let executor = self.start(flags.into_iter().fold(executor, Preparation::arg)).await?;
             let [busy, other] = self.clients(&executor, &executor).await?;
-            let (gate, mut held, mut refused) = (Gate::shut(), Vec::new(), [0; 2]);
+            let gate = Gate::shut();
+            let mut held = Vec::new();
+            let mut refused = [0; 2];
             self.main.clear();
             self.main.add(Rule::patch("/configmaps/held-", Fault::Hold(gate.clone())));
             let name = |what: &str, call| format!("{what}-{}-{call}", limit.unwrap_or_default());

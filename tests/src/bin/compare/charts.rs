@@ -60,8 +60,10 @@ pub(super) async fn measure(args: &Args, out: &Path) -> anyhow::Result<String> {
 
 /// Installs a chart on a new cluster, and then deploys it again without a change.
 async fn turn(chart: &Path, is_ours: bool, times: &mut Times) -> anyhow::Result<()> {
-    let (command, tools) = (programs::command().await?, Toolbox::get(&[Tool::Helm]).await?);
-    let (helm, home) = (tools.path(Tool::Helm)?, Folder::new("compare")?);
+    let command = programs::command().await?;
+    let tools = Toolbox::get(&[Tool::Helm]).await?;
+    let helm = tools.path(Tool::Helm)?;
+    let home = Folder::new("compare")?;
     let control_plane = ControlPlane::builder().start().await?;
     let kubeconfig = home.write("kubeconfig", &control_plane.kubeconfig().to_string())?;
     let time = async |program: &Path, arguments: &str| {

@@ -18,7 +18,8 @@ const PER_ROUND: usize = 5;
 const CASES: [(&str, &str); 3] = [("created", "a"), ("changed", "b"), ("unchanged", "b")];
 
 pub(super) async fn measure(rounds: usize) -> anyhow::Result<String> {
-    let (command, tools) = (programs::command().await?, Toolbox::pinned(&[Tool::Kubectl]).await?);
+    let command = programs::command().await?;
+    let tools = Toolbox::pinned(&[Tool::Kubectl]).await?;
     let control_plane = ControlPlane::builder().start().await?;
     let folder = Folder::new("compare")?;
     let kubeconfig = folder.write("kubeconfig", &control_plane.kubeconfig().to_string())?;
@@ -50,7 +51,8 @@ pub(super) async fn measure(rounds: usize) -> anyhow::Result<String> {
     let mut table = Table::new(&["one object", "switchyard ms", "kubectl ms", "kubectl's time over ours"]);
     for ((case, _), [ours, theirs]) in CASES.iter().zip(times) {
         let median = |times: Vec<f64>| Spread::of(times).map(|it| it.median).context("--rounds is 0");
-        let (ours, theirs) = (median(ours)?, median(theirs)?);
+        let ours = median(ours)?;
+        let theirs = median(theirs)?;
         table.row([(*case).to_owned(), format!("{ours:.0}"), format!("{theirs:.0}"), format!("{:.2}", theirs / ours)]);
     }
     Ok(table.markdown())

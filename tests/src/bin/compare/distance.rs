@@ -40,7 +40,8 @@ struct Row {
 /// Measures everything and returns it as a table.
 pub(super) async fn measure(rounds: usize, floor: &Path) -> anyhow::Result<String> {
     let mut planner = Program::Planner.prepare().start().await?;
-    let (planner_pid, planner_url) = (planner.process().id(), planner.url());
+    let planner_pid = planner.process().id();
+    let planner_url = planner.url();
     let tools = Toolbox::pinned(&[]).await?;
     let folder = Folder::new("distance")?;
     let null = NullServers::start()?;
@@ -75,7 +76,8 @@ pub(super) async fn measure(rounds: usize, floor: &Path) -> anyhow::Result<Strin
                 let seconds = time(Contestant::Floor, COMPONENTS, cluster, &place, "sweep").await?;
                 eprintln!("{server} {away} ms away: floor with {in_flight} in flight: {seconds:.2} s");
                 if seconds < best {
-                    (best, bound) = (seconds, in_flight);
+                    best = seconds;
+                    bound = in_flight;
                 }
             }
             place.in_flight = bound;

@@ -179,7 +179,8 @@ impl Services {
             "the run did not succeed: {:?}",
             outcome.summary.counts
         );
-        let (results, expected) = (outcome.targets().count(), work.objects * place.clusters.len());
+        let results = outcome.targets().count();
+        let expected = work.objects * place.clusters.len();
         ensure!(results == expected, "only {results} of {expected} results were kept for the caller");
         Ok(peak)
     }
@@ -352,7 +353,8 @@ async fn spans(jaeger: &Jaeger, trace_id: &str, expected: usize) -> anyhow::Resu
             let is_ours = |span: &Span| span.name.starts_with("step object-") || span.name.starts_with("PATCH");
             let now: Vec<_> = trace.spans.into_iter().filter(is_ours).collect();
             if now.len() > spans.len() {
-                (spans, since) = (now, Instant::now());
+                spans = now;
+                since = Instant::now();
             }
         }
     }

@@ -51,8 +51,10 @@ struct Bench {
 }
 
 pub(super) async fn measure(&Args { runs, rounds }: &Args) -> anyhow::Result<String> {
-    let (control_plane, folder) = (ControlPlane::builder().start().await?, Folder::new("compare")?);
-    let (tenants, proxy) = (Tenants::on(control_plane.first()).await?, Proxy::before(control_plane.first()).await?);
+    let control_plane = ControlPlane::builder().start().await?;
+    let folder = Folder::new("compare")?;
+    let tenants = Tenants::on(control_plane.first()).await?;
+    let proxy = Proxy::before(control_plane.first()).await?;
     let mut callers = Vec::new();
     for (name, contexts, _) in CALLERS {
         let caller = tenants.add(name).await?;
@@ -64,10 +66,12 @@ pub(super) async fn measure(&Args { runs, rounds }: &Args) -> anyhow::Result<Str
     let kubeconfig = [("quiet", &proxy), ("paired", &second)].iter().fold(proxy.kubeconfig(), |all, (name, proxy)| {
         all.context(name, &proxy.url(), proxy.authority(), Credential::Token("any".to_owned()))
     });
-    let (kubeconfig, postgres) = (folder.write("kubeconfig", &kubeconfig.to_string())?, Postgres::start().await?);
+    let kubeconfig = folder.write("kubeconfig", &kubeconfig.to_string())?;
+    let postgres = Postgres::start().await?;
     let bench =
         Bench { postgres: postgres.context("this needs PostgreSQL")?, key: KeyFile::random()?, kubeconfig, callers };
-    let (short, long) = (format!("{runs} runs, ms"), format!("{} runs, ms", runs * 10));
+    let short = format!("{runs} runs, ms");
+    let long = format!("{} runs, ms", runs * 10);
     let mut table = Table::new(&["store", "caller", "filter", &short, &long, "ratio"]);
     let sqlite = ["short", "long"].map(|name| format!("sqlite://{}/{name}.db", folder.path().display()));
     for (store, [short, long]) in
@@ -80,7 +84,8 @@ pub(super) async fn measure(&Args { runs, rounds }: &Args) -> anyhow::Result<Str
                 let expected = if name == "sees-all" { Some(of_all) } else { (filter == "none").then_some(unfiltered) };
                 let mut times: [Vec<f64>; 2] = Default::default();
                 for who in (0..rounds).flat_map(|round| [round % 2, 1 - round % 2]) {
-                    let (mut executor, start) = (executors[who].0.with_token(&caller.token).executor(), Instant::now());
+                    let mut executor = executors[who].0.with_token(&caller.token).executor();
+                    let start = Instant::now();
                     let listed = executor.list_runs(request.clone()).await?.into_inner().runs.len();
                     times[who].push(start.elapsed().as_secs_f64() * 1e3);
                     ensure!(
@@ -89,7 +94,8 @@ pub(super) async fn measure(&Args { runs, rounds }: &Args) -> anyhow::Result<Str
                     );
                 }
                 let [short, long] = times;
-                let (short, long) = (median(short)?, median(long)?);
+                let short = median(short)?;
+                let long = median(long)?;
                 let figures = [short, long, long / short].map(|figure| format!("{figure:.2}"));
                 table.row([store, name, filter].map(String::from).into_iter().chain(figures));
             }

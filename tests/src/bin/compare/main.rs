@@ -302,7 +302,8 @@ async fn series(
     let folder = Folder::new("compare")?;
     let kubeconfig = cluster.kubeconfig_admin().to_string();
     let mut planner = Program::Planner.prepare().start().await?;
-    let (planner_pid, planner_url) = (planner.process().id(), planner.url());
+    let planner_pid = planner.process().id();
+    let planner_url = planner.url();
     let place = Place {
         clusters: vec![(cluster.name().to_owned(), folder.write("kubeconfig", &kubeconfig)?, kubeconfig)],
         floor,

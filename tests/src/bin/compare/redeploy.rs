@@ -134,7 +134,8 @@ struct Done {
 /// Measures everything with this number of objects and returns it as a table.
 pub(super) async fn measure(objects: usize, rounds: usize, floor: &Path) -> anyhow::Result<String> {
     let mut planner = Program::Planner.prepare().start().await?;
-    let (planner_pid, planner_url) = (planner.process().id(), planner.url());
+    let planner_pid = planner.process().id();
+    let planner_url = planner.url();
     let tools = Toolbox::pinned(&[]).await?;
     let folder = Folder::new("redeploy")?;
     let control_plane = ControlPlane::builder().start().await?;
@@ -183,7 +184,8 @@ pub(super) async fn measure(objects: usize, rounds: usize, floor: &Path) -> anyh
         }
         let median = |times: Vec<f64>| Spread::of(times).map_or(0.0, |it| it.median);
         let unchanged = in_round.iter().filter(|(act, _)| *act == Act::Unchanged).map(|(_, it)| it.seconds);
-        let (unchanged, floor) = (median(unchanged.collect()), median(floor));
+        let unchanged = median(unchanged.collect());
+        let floor = median(floor);
         for (act, it) in in_round {
             done[act as usize].push(Done { floor, unchanged, ..it });
         }

@@ -26,15 +26,19 @@ pub(super) async fn measure() -> anyhow::Result<String> {
         .arg(folder.path())
         .start_serving()
         .await?;
-    let (client, server, address) =
-        (Client::connect(&planner.url(), &planner.url()).await?, registration::server(&planner)?, closed_address());
+    let client = Client::connect(&planner.url(), &planner.url()).await?;
+    let server = registration::server(&planner)?;
+    let address = closed_address();
     let mut table =
         Table::new(&["registrations", "seconds", "reloads", "plans", "median plan, ms", "slowest plan, ms"]);
     let reloads = || planner.log().matches("registry loaded").count();
     for (name, count) in
         [("none", 0), ("2,700 new", VERSIONS * KINDS), ("the same again", VERSIONS * KINDS), ("none", 0)]
     {
-        let (start, before, server, mut times) = (Instant::now(), reloads(), server.clone(), Vec::new());
+        let start = Instant::now();
+        let before = reloads();
+        let server = server.clone();
+        let mut times = Vec::new();
         let adapter = tokio::spawn(async move {
             for number in 0..count {
                 let model = json!({"name": "istio", "version": format!("1.{}.0", number / KINDS)});

@@ -42,11 +42,12 @@ struct Bench {
 }
 
 pub(super) async fn measure(&Args { clusters, objects, waiting }: &Args) -> anyhow::Result<String> {
-    let (mut postgres, key) = (Postgres::start().await?.context("this needs PostgreSQL")?, KeyFile::random()?);
+    let mut postgres = Postgres::start().await?.context("this needs PostgreSQL")?;
+    let key = KeyFile::random()?;
     postgres.make_durable().await?;
     let mut fleet = Fleet::start(3, fleet::executor(&postgres.database().await?, &key)).await?;
-    let (planner, pids) =
-        (Program::Planner.prepare().start().await?, [0, 1, 2].map(|it| fleet.member(it).process().id()));
+    let planner = Program::Planner.prepare().start().await?;
+    let pids = [0, 1, 2].map(|it| fleet.member(it).process().id());
     let bench = Bench {
         servers: NullServers::start()?,
         client: Client::connect(&planner.url(), &fleet.member(0).url()).await?,
@@ -79,7 +80,8 @@ pub(super) async fn measure(&Args { clusters, objects, waiting }: &Args) -> anyh
         "peak MB",
     ]);
     let runs = || fleet.members().map(|it| it.log().matches("\"run started\"").count()).collect::<Vec<_>>();
-    let (plain, atomic) = (Some(v1::OnFailure::Continue), Some(v1::OnFailure::RollBack));
+    let plain = Some(v1::OnFailure::Continue);
+    let atomic = Some(v1::OnFailure::RollBack);
     for (name, clusters, single) in [
         ("rollout", clusters / 10, None),
         ("rollout", clusters, None),
@@ -110,8 +112,8 @@ impl Bench {
     fn request(&self, (clusters, objects): (u16, u16)) -> (v1::PlanRequest, Vec<v1::ClusterAccess>) {
         let object = |it| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": format!("map-{it}")}, "data": {"text": "a"}});
         let manifests: String = (0..objects).map(|it| format!("---\n{}\n", object(it))).collect();
-        let (name, clusters) =
-            (uuid::Uuid::new_v4().to_string(), Vec::from_iter((0..clusters).map(|it| format!("c{it}"))));
+        let name = uuid::Uuid::new_v4().to_string();
+        let clusters = Vec::from_iter((0..clusters).map(|it| format!("c{it}")));
         let access = clusters
             .iter()
             .map(|it| client::kubeconfig(it, self.servers.kubeconfig(it, self.servers.address())))
@@ -122,7 +124,8 @@ impl Bench {
     async fn run(&self, size: (u16, u16), on_failure: v1::OnFailure) -> anyhow::Result<Duration> {
         let (mut request, access) = self.request(size);
         request.options.get_or_insert_default().set_on_failure(on_failure);
-        let (plan, began) = (self.client.plan(request).await?, Instant::now());
+        let plan = self.client.plan(request).await?;
+        let began = Instant::now();
         let outcome = self.client.execute(plan, access).await?.finish().await?;
         ensure!(
             outcome.verdict() == v1::Verdict::Succeeded,
@@ -139,7 +142,8 @@ impl Bench {
             "{{clusters: [{{name: '*'}}], stages: [{{name: all, approval: {}}}]}}",
             wanted == RolloutState::AwaitingApproval
         );
-        let (mut parts, began) = (rollout::plan(&self.client, request, &fleet).await?, Instant::now());
+        let mut parts = rollout::plan(&self.client, request, &fleet).await?;
+        let began = Instant::now();
         parts.extend(access.into_iter().map(Part::Cluster));
         let mut rollout = Rollout::start(&self.client, parts).await?;
         let state = rollout.rest().await?;

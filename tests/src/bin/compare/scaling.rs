@@ -83,7 +83,8 @@ struct Ground<'a> {
 /// Measures everything in this number of rounds.
 pub(super) async fn measure(rounds: usize, floor: &Path) -> anyhow::Result<Figures> {
     let mut planner = Program::Planner.prepare().start().await?;
-    let (planner_url, planner_pid) = (planner.url(), planner.process().id());
+    let planner_url = planner.url();
+    let planner_pid = planner.process().id();
     let tools = Toolbox::pinned(&[Tool::Jaeger]).await?;
     let jaeger = Jaeger::start().await?;
     let ground = Ground { floor, planner, planner_url, planner_pid, tools, jaeger, folder: Folder::new("scaling")? };

@@ -121,7 +121,8 @@ impl Callers {
         let mut seen = Seen::new();
         let mut round = 0;
         while Instant::now() < self.end {
-            let (first, second) = (2 * round, 2 * round + 1);
+            let first = 2 * round;
+            let second = 2 * round + 1;
             let mut run = async |parts, succeeds, version| {
                 let (id, last) = self.execute(parts, succeeds).await?;
                 self.check(design, version).await.with_context(|| format!("after run {id}"))?;
@@ -191,7 +192,8 @@ impl Callers {
 
     async fn list(&self) -> anyhow::Result<Vec<RunInfo>> {
         let mut executor = self.connect().await?.executor();
-        let (mut runs, mut page_token) = (Vec::new(), String::new());
+        let mut runs = Vec::new();
+        let mut page_token = String::new();
         loop {
             let page =
                 executor.list_runs(ListRunsRequest { page_token, ..ListRunsRequest::default() }).await?.into_inner();

@@ -71,7 +71,8 @@ impl Bench {
         for url in self.stores("deployments").await? {
             executors.push(self.executor(Some(&url)).await?);
         }
-        let (access, cluster) = (self.access(), self.control_plane.first());
+        let access = self.access();
+        let cluster = self.control_plane.first();
         let admin = cluster.client().await?;
         // By executor, then first and unchanged, then round.
         let mut times: [[Vec<f64>; 2]; 3] = Default::default();

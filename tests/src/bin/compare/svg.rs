@@ -117,7 +117,8 @@ impl Panel {
 pub(super) fn draw(panels: &[Panel]) -> String {
     let rows: Vec<&[Panel]> = panels.chunks(2).collect();
     let heights: Vec<f64> = rows.iter().map(|row| row.iter().map(Panel::height).fold(0.0, f64::max)).collect();
-    let (width, height) = (2.0 * WIDTH, heights.iter().sum::<f64>() + 10.0);
+    let width = 2.0 * WIDTH;
+    let height = heights.iter().sum::<f64>() + 10.0;
     let mut out = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" width=\"{width}\" height=\"{height}\" {FONT}>\n\
          <rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n"

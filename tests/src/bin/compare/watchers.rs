@@ -36,16 +36,20 @@ pub(crate) struct Args {
 }
 
 pub(super) async fn measure(&Args { watchers, runs }: &Args) -> anyhow::Result<String> {
-    let (watchers, runs) = (usize::from(watchers), usize::from(runs));
-    let (control_plane, key) = (ControlPlane::builder().start().await?, KeyFile::random()?);
+    let watchers = usize::from(watchers);
+    let runs = usize::from(runs);
+    let control_plane = ControlPlane::builder().start().await?;
+    let key = KeyFile::random()?;
     let postgres = Postgres::start().await?.context("this needs PostgreSQL")?;
     let fleet = Fleet::start(3, fleet::executor(&postgres.database().await?, &key)).await?;
     let urls: Vec<_> = fleet.members().map(|it| it.url()).collect();
     let connections = urls.iter().cycle().take(watchers.div_ceil(PER_CONNECTION).max(runs));
     let clients = try_join_all(connections.map(|url| Client::connect(url, url))).await?;
-    let (proxy, gate) = (Proxy::before(control_plane.first()).await?, Gate::shut());
+    let proxy = Proxy::before(control_plane.first()).await?;
+    let gate = Gate::shut();
     proxy.add(Rule::patch("/configmaps/", Fault::Hold(gate.clone())));
-    let (mut ids, mut executions) = (Vec::new(), Vec::new());
+    let mut ids = Vec::new();
+    let mut executions = Vec::new();
     for (run, client) in clients[..runs].iter().enumerate() {
         let mut execution =
             client.execute(draft(run).seal(), vec![client::kubeconfig("main", proxy.kubeconfig().to_string())]).await?;
@@ -67,7 +71,8 @@ pub(super) async fn measure(&Args { watchers, runs }: &Args) -> anyhow::Result<S
     let reading = tokio::spawn(try_join_all(streams.into_iter().map(|it| events(it.into_inner())).collect::<Vec<_>>()));
     let with = transactions_per_second(&postgres).await?;
     gate.open();
-    let (outcomes, seen) = (try_join_all(executions).await?, tokio::time::timeout(MEASURED * 10, reading).await???);
+    let outcomes = try_join_all(executions).await?;
+    let seen = tokio::time::timeout(MEASURED * 10, reading).await???;
     for (events, outcome) in seen.iter().zip(outcomes.iter().cycle()) {
         ensure!(outcome.verdict() == Verdict::Succeeded, "a run did not succeed: {:?}", outcome.summary);
         ensure!(events.get(1..) == Some(&outcome.events[..]), "a watcher has other events than the caller");
@@ -102,6 +107,7 @@ async fn transactions_per_second(postgres: &Postgres) -> anyhow::Result<f64> {
         let sql = "SELECT sum(xact_commit + xact_rollback) FROM pg_stat_database WHERE datname LIKE 'runs%'";
         anyhow::Ok((postgres.sql(&postgres.url("postgres"), sql).await?.parse::<f64>()?, Instant::now()))
     };
-    let (first, last) = (after(SETTLING).await?, after(MEASURED).await?);
+    let first = after(SETTLING).await?;
+    let last = after(MEASURED).await?;
     Ok((last.0 - first.0) / (last.1 - first.1).as_secs_f64())
 }

@@ -27,7 +27,8 @@ const IN_FLIGHT: usize = 64;
 /// Measures everything and returns it as a table.
 pub(super) async fn measure(rounds: usize, floor: &Path) -> anyhow::Result<String> {
     let mut planner = Program::Planner.prepare().start().await?;
-    let (planner_pid, planner_url) = (planner.process().id(), planner.url());
+    let planner_pid = planner.process().id();
+    let planner_url = planner.url();
     let tools = Toolbox::pinned(&[]).await?;
     let folder = Folder::new("width")?;
     let null = NullServers::start()?;

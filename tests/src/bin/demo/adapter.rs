@@ -114,8 +114,11 @@ async fn provision(request: &ProvisionRequest) -> anyhow::Result<()> {
         let mut kubeconfig = Kubeconfig::from_yaml(kubeconfig).map_err(|_| anyhow!("a kubeconfig is not valid"))?;
         // Any local user can call this port, so only inline credentials are used: no plugin runs and no credential file is read.
         for user in kubeconfig.auth_infos.iter_mut().filter_map(|named| named.auth_info.as_mut()) {
-            (user.exec, user.auth_provider) = (None, None);
-            (user.token_file, user.client_key, user.client_certificate) = (None, None, None);
+            user.exec = None;
+            user.auth_provider = None;
+            user.token_file = None;
+            user.client_key = None;
+            user.client_certificate = None;
         }
         let client =
             Client::try_from(Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?)?;
@@ -131,7 +134,9 @@ async fn write(client: &Client, component: &Value, delete: bool) -> anyhow::Resu
     let text = |path: &str| {
         component.pointer(path).and_then(Value::as_str).with_context(|| format!("the component has no {path}"))
     };
-    let (name, version, kind) = (text("/displayName")?, text("/component/version")?, text("/component/kind")?);
+    let name = text("/displayName")?;
+    let version = text("/component/version")?;
+    let kind = text("/component/kind")?;
     let namespace = text("/configuration/metadata/namespace").unwrap_or("default");
     let (resource, capabilities) = pinned_kind(client, &version.parse::<GroupVersion>()?.with_kind(kind)).await?;
     let api: Api<DynamicObject> = match capabilities.scope {

@@ -35,7 +35,8 @@ pub(crate) async fn show(world: &World, client: &Client, plan: PlanParts, screen
 
 /// Checks that nothing was changed, by the audit logs of the clusters and the adapter's count of calls.
 fn nothing_changed(before: Asked, after: Asked) -> anyhow::Result<String> {
-    let (writes, calls) = (after.writes - before.writes, after.calls - before.calls);
+    let writes = after.writes - before.writes;
+    let calls = after.calls - before.calls;
     if writes > 0 || calls > 0 {
         bail!("the dry run sent {writes} writes to clusters and {calls} calls to the adapter");
     }

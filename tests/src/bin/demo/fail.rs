@@ -84,7 +84,8 @@ impl Failing {
 
 /// Installs a policy that refuses one component, and waits until it is in force.
 async fn refuse(client: Client, component: &Component) -> anyhow::Result<()> {
-    let (kind, name) = (component.kind(), &component.display_name);
+    let kind = component.kind();
+    let name = &component.display_name;
     let policy: ValidatingAdmissionPolicy = serde_json::from_value(json!({
         "metadata": { "name": "switchyard-demo" },
         "spec": {
@@ -129,7 +130,8 @@ pub(crate) fn check(plan: &PlanParts, outcome: &Outcome, failing: Option<&Failin
         None => Verdict::Succeeded,
     };
     if outcome.verdict() != expected {
-        let (expected, actual) = (verdict_word(expected), verdict_word(outcome.verdict()));
+        let expected = verdict_word(expected);
+        let actual = verdict_word(outcome.verdict());
         return Err(format!("unexpected verdict: {actual} instead of {expected}"));
     }
     let Some(Failing { name, .. }) = failing else {

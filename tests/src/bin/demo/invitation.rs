@@ -15,7 +15,8 @@ const REQUEST: &str = "tests/examples/shop-request.json";
 
 /// Prints commands to copy. `run_id` is the run shown before; with `goes_down`, the design is undeployed at the end.
 pub(crate) fn show(world: &World, run_id: &str, goes_down: bool, screen: &mut Screen) -> anyhow::Result<()> {
-    let (planner, executor) = (world.planner.address(), world.executor.address());
+    let planner = world.planner.address();
+    let executor = world.executor.address();
     let write = |name: &str, operation: &str, dry_run: bool| {
         let request = json!({
             "design": {"document": design::TEXT},

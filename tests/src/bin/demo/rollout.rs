@@ -47,7 +47,8 @@ pub(crate) async fn show(screen: &mut Screen) -> anyhow::Result<()> {
     let builder = ControlPlane::builder().toolbox(Toolbox::prebuilt(&Tool::DEMO).await?).controller_manager();
     programs::build_product().await?;
     let starting = CLUSTERS.into_iter().fold(builder, |builder, name| builder.cluster(name)).start();
-    let (plane, mut kubelets) = (wait(screen, "starting three Kubernetes clusters", starting).await??, JoinSet::new());
+    let plane = wait(screen, "starting three Kubernetes clusters", starting).await??;
+    let mut kubelets = JoinSet::new();
     for cluster in plane.clusters() {
         kubelets.spawn(pods::simulate(Api::all(cluster.client().await?)));
     }
@@ -84,8 +85,8 @@ pub(crate) async fn show(screen: &mut Screen) -> anyhow::Result<()> {
             let web = serde_json::to_value(
                 Api::<Deployment>::namespaced(cluster.client().await?, "default").get("web").await?,
             )?;
-            let (image, generation) =
-                (&web["spec"]["template"]["spec"]["containers"][0]["image"], &web["metadata"]["generation"]);
+            let image = &web["spec"]["template"]["spec"]["containers"][0]["image"];
+            let generation = &web["metadata"]["generation"];
             ensure!(image == GOOD, "cluster {} has the image {image}", cluster.name());
             screen.done(format!(
                 "{} has the image {GOOD}, in generation {generation} of its Deployment",

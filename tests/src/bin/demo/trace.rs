@@ -19,7 +19,8 @@ const ARRIVAL: Duration = Duration::from_secs(90);
 /// Prints the trace.
 pub(crate) async fn show(world: &World, plan: &PlanParts, screen: &mut Screen) -> anyhow::Result<()> {
     screen.heading("The trace")?;
-    let (with_servers, with_etcd) = (!world.is_own(), world.ground.etcd_is_traced());
+    let with_servers = !world.is_own();
+    let with_etcd = world.ground.etcd_is_traced();
     let mut trace = world.receiver.trace.clone();
     let arriving = trace.wait_for(|trace| is_whole(trace, plan.steps.len(), with_servers, with_etcd));
     let text = "waiting for the spans; API servers send theirs every five seconds";

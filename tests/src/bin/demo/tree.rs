@@ -117,7 +117,8 @@ impl<'a> Tree<'a> {
         let verb = reads.first().map_or("", |span| verb(span));
         let names: BTreeSet<&str> = reads.iter().map(|span| short_name(span)[verb.len()..].trim_start()).collect();
         let clusters: BTreeSet<&str> = reads.iter().filter_map(|span| span.attribute(CLUSTER)).collect();
-        let (names, clusters) = (Vec::from_iter(names).join(", "), Vec::from_iter(clusters).join(", "));
+        let names = Vec::from_iter(names).join(", ");
+        let clusters = Vec::from_iter(clusters).join(", ");
         let start = reads.iter().map(|span| span.start).min().unwrap_or_default();
         let end = reads.iter().map(|span| span.end).max().unwrap_or_default();
         let took = rounded(std::time::Duration::from_nanos(end.saturating_sub(start)));
@@ -162,7 +163,8 @@ impl<'a> Tree<'a> {
     /// Returns the number of spans below these and their services, or an empty string if there are none.
     fn hidden(&self, spans: &[&'a Span]) -> String {
         let mut todo: Vec<&str> = spans.iter().map(|span| span.id.as_str()).collect();
-        let (mut count, mut services) = (0, BTreeSet::new());
+        let mut count = 0;
+        let mut services = BTreeSet::new();
         while let Some(id) = todo.pop() {
             for span in self.below.get(id).into_iter().flatten() {
                 count += 1;
@@ -218,7 +220,8 @@ mod tests {
     #[test]
     fn what_servers_did_is_counted_except_for_one_example() {
         let ours = "switchyard-executor";
-        let (east, west) = (("k8s.cluster.name", "east"), ("k8s.cluster.name", "west"));
+        let east = ("k8s.cluster.name", "east");
+        let west = ("k8s.cluster.name", "west");
         let spans = vec![
             span("x", "away", ours, "switchyard.v1.ExecutorService/Execute", &[("rpc.method", "Execute")]),
             span("l", "x", ours, "PATCH leases", &[west, (STATUS, "201")]),

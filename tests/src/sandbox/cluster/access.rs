@@ -129,7 +129,8 @@ impl Cluster {
         let attributes = serde_json::json!({"namespace": namespace, "verb": verbs.last(), "group": group, "resource": resources.last()});
         let spec = serde_json::from_value(serde_json::json!({"user": user, "resourceAttributes": attributes}))?;
         let review = k8s_openapi::api::authorization::v1::SubjectAccessReview { spec, ..Default::default() };
-        let (api, since) = (Api::all(self.client().await?), std::time::Instant::now());
+        let api = Api::all(self.client().await?);
+        let since = std::time::Instant::now();
         while !api.create(&PostParams::default(), &review).await?.status.is_some_and(|status| status.allowed) {
             anyhow::ensure!(since.elapsed() < super::START, "the permissions of {user} did not take effect");
             tokio::time::sleep(super::POLL).await;

@@ -74,7 +74,8 @@ async fn takeover_through_an_adapter_names_the_deployment_that_had_the_object() 
     let namespace = namespace("foreign-named").await;
     let other = Design::new().config_map("routes", &namespace, &[]);
     assert_eq!(run(client::deploy(other.text(), &["east", "west"])).await.verdict(), Verdict::Succeeded);
-    let (design, named) = (routes_and_front(&namespace), format!("the deployment Test (design {})", other.id()));
+    let design = routes_and_front(&namespace);
+    let named = format!("the deployment Test (design {})", other.id());
     for (knobs, words) in [(&["--ok-nothing"][..], "has an object of"), (&[], "it belonged to")] {
         let adapter = adapter(knobs).await;
         let options = Some(RunOptions { existing: Existing::TakeOver.into(), ..RunOptions::default() });

@@ -92,7 +92,8 @@ async fn kind_that_one_path_brings_is_there_for_the_other() {
              x-kubernetes-preserve-unknown-fields: true}}}}}}]}}}}"
         )
     };
-    let (ours, theirs) = (format!("ours{id}.example"), format!("theirs{id}.example"));
+    let ours = format!("ours{id}.example");
+    let theirs = format!("theirs{id}.example");
     let crd = ("apiextensions.k8s.io/v1", "CustomResourceDefinition");
     let gadget = format!("{{metadata: {{namespace: {namespace}}}, spec: {{size: 3}}}}");
     let design = Design::new()

@@ -283,7 +283,8 @@ async fn plan_with_an_address_that_is_not_usable_touches_no_cluster() {
         let mut plan = plan.clone();
         for step in &mut plan.steps {
             if let Some(plan_step::Route::Adapter(route)) = &mut step.route {
-                (route.host, route.port) = (host.into(), port);
+                route.host = host.into();
+                route.port = port;
             }
         }
         let refused = match client.execute(plan.resealed(), vec![]).await {

@@ -84,7 +84,8 @@ async fn calls_to_one_address_never_overlap() {
         let names = (0..5).map(|number| format!("{run}-{number}"));
         names.fold(Design::new(), |design, name| design.mesh(&name, CONFIG_MAP, &[], &config_map(&namespace)))
     };
-    let (one, two) = (design("one"), design("two"));
+    let one = design("one");
+    let two = design("two");
     let requests = [deploy(&one, of(&adapter)), deploy(&two, of(&adapter))];
     let (one, two) = tokio::join!(run(requests[0].clone()), run(requests[1].clone()));
     for outcome in [one, two] {
@@ -227,10 +228,12 @@ async fn adapter_is_spoken_to_over_mutual_tls_when_the_executor_is_told_so() {
     let namespace = namespace("tls").await;
     let files = Folder::new("adapter-tls").unwrap();
     let authority = Authority::new("adapters").unwrap();
-    let (server, own) = (authority.server(&["127.0.0.1"]).unwrap(), authority.client("executor", &[]).unwrap());
+    let server = authority.server(&["127.0.0.1"]).unwrap();
+    let own = authority.client("executor", &[]).unwrap();
     let write = |name: &str, text: &str| files.write(name, text).unwrap().display().to_string();
-    let (ca, cert, key) =
-        (write("ca", authority.certificate()), write("cert", &server.certificate), write("key", &server.key));
+    let ca = write("ca", authority.certificate());
+    let cert = write("cert", &server.certificate);
+    let key = write("key", &server.key);
     let adapter =
         super::adapter(&[&format!("--tls-cert={cert}"), &format!("--tls-key={key}"), &format!("--tls-client-ca={ca}")])
             .await;

@@ -58,8 +58,9 @@ async fn bad_tokens_are_refused_before_the_body_is_sent() {
                 println!("{method}, {protocol:?}: a token that is {case}");
                 refused(Call { authorization: header.as_deref(), ..call }.begin().await, UNAUTHENTICATED);
             }
+            let method = &format!("switchyard.v1.{service}/GetCapabilities");
             // So the expired token is refused for its age, and not for its signature.
-            let (method, header) = (&format!("switchyard.v1.{service}/GetCapabilities"), bearer(aged(60)));
+            let header = bearer(aged(60));
             Call { method, authorization: header.as_deref(), ..call }.send(vec![Vec::new()]).await.unwrap();
         }
     }
@@ -149,7 +150,8 @@ async fn client_certificate_names_the_user_and_its_group() {
 
 #[tokio::test]
 async fn caller_is_recorded_and_its_token_is_not() {
-    let (stage, key) = (Stage::set().await, KeyFile::random().unwrap());
+    let stage = Stage::set().await;
+    let key = KeyFile::random().unwrap();
     let collector = Sandbox::shared().await.unwrap().collector();
     let executor = fleet::executor(&format!("sqlite://{}/runs.db", stage.folder.path().display()), &key);
     let executor = stage.start(executor.arg("--log=trace").traced(&collector.otlp_url())).await;

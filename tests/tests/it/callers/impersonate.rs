@@ -62,7 +62,8 @@ async fn executor_acts_as_the_caller() {
     });
     // Continues the last user.
     let kubeconfig = format!("{kubeconfig}    as: somebody\n    as-groups: ['system:masters']\n");
-    let (folder, authority) = (Folder::new("impersonate").unwrap(), Authority::new("charts-ca").unwrap());
+    let folder = Folder::new("impersonate").unwrap();
+    let authority = Authority::new("charts-ca").unwrap();
     let tools = Toolbox::get(&[Tool::Helm]).await.unwrap();
     let executor = Program::Executor
         .prepare()
@@ -74,18 +75,21 @@ async fn executor_acts_as_the_caller() {
         .arg("--helm")
         .arg(tools.path(Tool::Helm).unwrap())
         .env("SSL_CERT_FILE", folder.write("authority.pem", authority.certificate()).unwrap());
-    let (planner, executor) = (Program::Planner.prepare().start().await.unwrap(), executor.start().await.unwrap());
+    let planner = Program::Planner.prepare().start().await.unwrap();
+    let executor = executor.start().await.unwrap();
     let client = Client::connect(&planner.url(), &executor.url()).await.unwrap();
 
     let tenants = Tenants::on(cluster).await.unwrap();
     let team = async |account| {
-        let (tenant, namespace) = (tenants.add(account).await.unwrap(), cluster.namespace_for(account).await.unwrap());
+        let tenant = tenants.add(account).await.unwrap();
+        let namespace = cluster.namespace_for(account).await.unwrap();
         tenants.grant(&tenant.name, &["deploy", "undeploy", "compare"], &[]).await.unwrap();
         cluster.grant_in(&namespace, &tenant.name, &VERBS, "", &["configmaps", "secrets"]).await.unwrap();
         let client = client.with_token(&tenants.token(&tenant, &[]).await.unwrap());
         Team { name: tenant.name, namespace, client }
     };
-    let (shop, bank) = (team("shop").await, team("bank").await);
+    let shop = team("shop").await;
+    let bank = team("bank").await;
 
     audit_log_names_the_caller_and_for_leases_the_executor(cluster, &shop, &authority).await;
     missing_right_fails_the_step_and_the_chart(cluster, &shop, &bank, &authority).await;
@@ -152,7 +156,8 @@ async fn team_gets_nothing_of_what_another_has_read(cluster: &Cluster, team: &Te
         json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})
     };
     let draft = Draft::on(&["main"]);
-    let (own, changed) = (draft.clone().apply("a", &[], &object("canary-4c1")), draft.apply("a", &[], &object("b")));
+    let own = draft.clone().apply("a", &[], &object("canary-4c1"));
+    let changed = draft.apply("a", &[], &object("b"));
     // The second run lists the design's objects.
     for _ in 0..2 {
         let outcome = team.client.execute(own.seal(), vec![]).await.unwrap().finish().await.unwrap();

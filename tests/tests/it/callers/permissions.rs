@@ -72,7 +72,8 @@ async fn caller_at_its_limit_gets_no_other_refused() {
     let tenant = stage.tenant("busy", &["deploy"], &["east"]).await;
     let busy = connect(&executor, &tenant).await;
     let other = connect(&executor, &stage.tenant("other", &["deploy"], &["east"]).await).await;
-    let (gate, drafts) = (Gate::shut(), [(); 3].map(|()| stage.draft(&["east"])));
+    let gate = Gate::shut();
+    let drafts = [(); 3].map(|()| stage.draft(&["east"]));
     let first = stage.hold(&busy, "first", &drafts[0], &gate).await;
     let second = stage.hold(&busy, "second", &drafts[1], &gate).await;
 

@@ -13,8 +13,8 @@ async fn author_cannot_approve_and_needs_the_right_to_deploy_at_each_stage() {
     let executor = stage.start(stage.storing(Program::Executor.prepare())).await;
     let tenant = stage.tenant("author", &["approve"], &[]).await;
     let grant = stage.tenants.grant(&tenant.name, &["deploy"], &[]).await.unwrap();
-    let (lead, viewer) =
-        (stage.tenant("lead", &["approve"], &["east"]).await, stage.tenant("viewer", &["get", "deploy"], &[]).await);
+    let lead = stage.tenant("lead", &["approve"], &["east"]).await;
+    let viewer = stage.tenant("viewer", &["get", "deploy"], &[]).await;
     let author = connect(&executor, &tenant).await;
     let mut rollout = Rollout::start(&author, stage.rollout("east")).await.unwrap();
     let digest = within(rollout.rest()).await.unwrap().stages.remove(0).digest;

@@ -30,9 +30,10 @@ struct Teams {
 
 impl Teams {
     async fn new() -> Self {
-        let (stage, east) = (Stage::set().await, Sandbox::shared().await.unwrap().east());
-        let (executor, tenant) =
-            (stage.start(Program::Executor.prepare()).await, stage.tenant("ci", &["deploy", "undeploy"], &[]).await);
+        let stage = Stage::set().await;
+        let east = Sandbox::shared().await.unwrap().east();
+        let executor = stage.start(Program::Executor.prepare()).await;
+        let tenant = stage.tenant("ci", &["deploy", "undeploy"], &[]).await;
         let namespaces = [east.namespace_for("a").await.unwrap(), east.namespace_for("b").await.unwrap()];
         Self { client: connect(&executor, &tenant).await, stage, executor, tenant, namespaces }
     }
@@ -43,9 +44,11 @@ impl Teams {
 
     fn draft(&self, team: usize, value: &str) -> Draft {
         let mut object = self.stage.config_map(self.id(), "settings");
-        (object["metadata"]["namespace"], object["data"]) = (json!(self.namespaces[team]), json!({"key": value}));
+        object["metadata"]["namespace"] = json!(self.namespaces[team]);
+        object["data"] = json!({"key": value});
         Draft::on(&["east"]).design(self.id()).step_timeout(600_000).apply("settings", &[], &object).options(|it| {
-            (it.default_namespace, it.history_max) = (self.namespaces[team].clone(), 10);
+            it.default_namespace = self.namespaces[team].clone();
+            it.history_max = 10;
             it.set_on_disconnect(OnDisconnect::Continue);
             it.set_on_failure(OnFailure::RollBack);
         })
@@ -78,7 +81,8 @@ impl Teams {
 
 #[tokio::test]
 async fn teams_do_not_block_each_other_unless_they_may_share_objects() {
-    let (teams, gate) = (Teams::new().await, Gate::shut());
+    let teams = Teams::new().await;
+    let gate = Gate::shut();
     let is_blocked =
         async |draft: Draft| refused(run(&teams.client, parts("", &draft)).await, (Code::Aborted, "RUN_CONFLICT"));
     teams.succeeds(&teams.draft(1, "1")).await;
@@ -105,14 +109,16 @@ async fn teams_do_not_block_each_other_unless_they_may_share_objects() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn only_a_run_of_the_same_team_ends_a_run_at_a_handover() {
-    let (teams, key) = (Teams::new().await, KeyFile::random().unwrap());
+    let teams = Teams::new().await;
+    let key = KeyFile::random().unwrap();
     let url = format!("sqlite://{}/runs.db", teams.stage.folder.path().display());
     let mut fleet = Fleet::start(1, teams.stage.checking(fleet::executor(&url, &key))).await.unwrap();
     for (number, other) in ["deploys", "holds the lock", "has the lock first", "undeploys", "follows the same team"]
         .into_iter()
         .enumerate()
     {
-        let (gate, mut theirs) = (Gate::shut(), None);
+        let gate = Gate::shut();
+        let mut theirs = None;
         if other == "has the lock first" {
             theirs = Some(teams.hold(&teams.executor, 1, other, &gate).await);
         }

@@ -47,7 +47,8 @@ impl Stage {
         let request = http::Request::post("/api/v1/namespaces").header("content-type", "application/json");
         sandbox.west().client().await.unwrap().request::<Value>(request.body(namespace).unwrap()).await.unwrap();
         let home = Proxy::before(sandbox.east()).await.unwrap();
-        let (east, west) = (Proxy::before(sandbox.east()).await.unwrap(), Proxy::before(sandbox.west()).await.unwrap());
+        let east = Proxy::before(sandbox.east()).await.unwrap();
+        let west = Proxy::before(sandbox.west()).await.unwrap();
         let credential = Credential::Token("token-of-the-service".to_owned());
         let kubeconfig =
             east.kubeconfig().merge(west.kubeconfig()).context("home", &home.url(), home.authority(), credential);

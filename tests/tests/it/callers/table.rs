@@ -253,7 +253,8 @@ impl Ask {
                     .collect();
             }
             Self::Revision => {
-                let (design_id, namespace) = ("none".to_owned(), "default".to_owned());
+                let design_id = "none".to_owned();
+                let namespace = "default".to_owned();
                 let revision = Some(StoredRevision { design_id, namespace, number: 1, clusters: vec![cluster.into()] });
                 let stored = StoredPlan { revision, dry_run: true, ..Default::default() };
                 ExecuteRequest { part: Some(Part::Stored(stored)) }.encode_to_vec()

@@ -26,7 +26,8 @@ async fn teams_are_apart_without_a_store() {
 
 #[tokio::test]
 async fn teams_are_apart_on_sqlite() {
-    let (stage, key) = (Stage::set().await, KeyFile::random().unwrap());
+    let stage = Stage::set().await;
+    let key = KeyFile::random().unwrap();
     let executor = stage.start(fleet::executor(&sqlite(&stage), &key)).await;
     let (teams, run_id) = keep_apart(&stage, [&executor; 2]).await;
     roll_back(&stage, &executor, &teams, &run_id).await;
@@ -35,8 +36,11 @@ async fn teams_are_apart_on_sqlite() {
 #[tokio::test]
 async fn teams_are_apart_across_executors_on_postgres() {
     let Some(postgres) = Postgres::shared().await.unwrap() else { return };
-    let (stage, key, url) = (Stage::set().await, KeyFile::random().unwrap(), postgres.database().await.unwrap());
-    let (one, two) = (stage.start(fleet::executor(&url, &key)).await, stage.start(fleet::executor(&url, &key)).await);
+    let stage = Stage::set().await;
+    let key = KeyFile::random().unwrap();
+    let url = postgres.database().await.unwrap();
+    let one = stage.start(fleet::executor(&url, &key)).await;
+    let two = stage.start(fleet::executor(&url, &key)).await;
     let (teams, run_id) = keep_apart(&stage, [&one, &two]).await;
     roll_back(&stage, &two, &teams, &run_id).await;
     let dump = postgres.dump(&url).await.unwrap();
@@ -50,10 +54,12 @@ fn sqlite(stage: &Stage) -> String {
 /// Returns the two teams and a run of the first, which the first executor carried out.
 async fn keep_apart(stage: &Stage, executors: [&Running; 2]) -> ([Tenant; 2], String) {
     let teams = [stage.tenant("a", &["deploy"], &["east"]).await, stage.tenant("b", &["deploy"], &["east"]).await];
-    let (a, a_elsewhere) = (connect(executors[0], &teams[0]).await, connect(executors[1], &teams[0]).await);
+    let a = connect(executors[0], &teams[0]).await;
+    let a_elsewhere = connect(executors[1], &teams[0]).await;
     let b = [connect(executors[0], &teams[1]).await, connect(executors[1], &teams[1]).await];
     let older = run(&b[1], parts("older", &stage.draft(&["east"]))).await.unwrap().summary.run_id;
-    let (gate, draft) = (Gate::shut(), stage.draft(&["east"]));
+    let gate = Gate::shut();
+    let draft = stage.draft(&["east"]);
     let (run_id, execution) = stage.hold(&a, "release", &draft, &gate).await;
     let is_hidden = async || {
         for b in &b {
@@ -119,12 +125,15 @@ async fn roll_back(stage: &Stage, executor: &Running, [a, b]: &[Tenant; 2], run_
 
 #[tokio::test]
 async fn takeover_continues_only_the_runs_that_are_still_allowed() {
-    let (stage, key) = (Stage::set().await, KeyFile::random().unwrap());
+    let stage = Stage::set().await;
+    let key = KeyFile::random().unwrap();
     let executor = fleet::with_term(fleet::executor(&sqlite(&stage), &key), 10);
     let mut fleet = Fleet::start(1, stage.checking(executor)).await.unwrap();
-    let (revoked, kept) = (stage.tenant("revoked", &[], &[]).await, stage.tenant("kept", &["deploy"], &["east"]).await);
+    let revoked = stage.tenant("revoked", &[], &[]).await;
+    let kept = stage.tenant("kept", &["deploy"], &["east"]).await;
     let grant = stage.tenants.grant(&revoked.name, &["deploy"], &["east"]).await.unwrap();
-    let (gate, mut runs) = (Gate::shut(), Vec::new());
+    let gate = Gate::shut();
+    let mut runs = Vec::new();
     for (tenant, last) in [(&revoked, "of-revoked"), (&kept, "of-kept")] {
         let draft = stage.draft(&["east"]).options(|options| options.set_on_disconnect(OnDisconnect::Continue));
         let id = draft.design_id().to_owned();
@@ -135,8 +144,8 @@ async fn takeover_continues_only_the_runs_that_are_still_allowed() {
     fleet.restart(0).await.unwrap();
     gate.open();
 
-    let (revoked_client, kept_client) =
-        (connect(fleet.member(0), &revoked).await, connect(fleet.member(0), &kept).await);
+    let revoked_client = connect(fleet.member(0), &revoked).await;
+    let kept_client = connect(fleet.member(0), &kept).await;
     let continued = ended(&kept_client, &runs[1]).await.run.unwrap();
     assert_eq!((continued.verdict(), continued.caller), (Verdict::Succeeded, kept.name));
     let stopped = ended(&revoked_client, &runs[0]).await;

@@ -13,17 +13,19 @@ use crate::command::User;
 
 #[tokio::test]
 async fn watch_of_another_callers_run_ends_with_the_permission() {
-    let (stage, key) = (Stage::set().await, KeyFile::random().unwrap());
+    let stage = Stage::set().await;
+    let key = KeyFile::random().unwrap();
     let postgres = Postgres::shared().await.unwrap();
     let url = match &postgres {
         Some(postgres) => postgres.database().await.unwrap(),
         None => format!("sqlite://{}/runs.db", stage.folder.path().display()),
     };
     let executor = stage.start(fleet::executor(&url, &key).arg("--auth-cache=1s")).await;
-    let (team, auditor) =
-        (stage.tenant("team", &["deploy", "compare"], &[]).await, stage.tenant("auditor", &[], &[]).await);
+    let team = stage.tenant("team", &["deploy", "compare"], &[]).await;
+    let auditor = stage.tenant("auditor", &[], &[]).await;
     let grant = stage.tenants.grant(&auditor.name, &["get"], &["east"]).await.unwrap();
-    let (team, auditor) = (connect(&executor, &team).await, connect(&executor, &auditor).await);
+    let team = connect(&executor, &team).await;
+    let auditor = connect(&executor, &auditor).await;
     let gate = Gate::shut();
     let (run_id, execution) = stage.hold(&team, "", &stage.draft(&["east"]), &gate).await;
     let hidden = run(&team, parts("", &stage.draft(&["east", "west"]).dry_run())).await.unwrap().summary.run_id;
@@ -53,9 +55,10 @@ async fn watch_of_another_callers_run_ends_with_the_permission() {
 async fn revoked_token_ends_a_watch_and_starts_no_run() {
     let stage = Stage::set().await;
     let executor = stage.start(Program::Executor.prepare().arg("--auth-cache=1s")).await;
-    let (owner, leaver) =
-        (stage.tenant("owner", &["deploy"], &[]).await, stage.tenant("leaver", &["deploy", "get"], &[]).await);
-    let (gate, client) = (Gate::shut(), connect(&executor, &leaver).await);
+    let owner = stage.tenant("owner", &["deploy"], &[]).await;
+    let leaver = stage.tenant("leaver", &["deploy", "get"], &[]).await;
+    let gate = Gate::shut();
+    let client = connect(&executor, &leaver).await;
     let (run_id, _execution) = stage.hold(&connect(&executor, &owner).await, "", &stage.draft(&["east"]), &gate).await;
     let request = WatchRunRequest { run_id, after_sequence: 0 };
     let mut events = client.executor().watch_run(request).await.unwrap().into_inner();
@@ -82,8 +85,11 @@ async fn command_goes_on_watching_with_the_new_token_of_its_file() {
     let stage = Stage::set().await;
     let executor = stage.start(Program::Executor.prepare().arg("--auth-cache=1s")).await;
     let owner = connect(&executor, &stage.tenant("owner", &["deploy"], &[]).await).await;
-    let (old, new) = (stage.tenant("old", &["get"], &[]).await, stage.tenant("new", &["get"], &[]).await);
-    let (user, gate, draft) = (User::new(""), Gate::shut(), stage.draft(&["east"]));
+    let old = stage.tenant("old", &["get"], &[]).await;
+    let new = stage.tenant("new", &["get"], &[]).await;
+    let user = User::new("");
+    let gate = Gate::shut();
+    let draft = stage.draft(&["east"]);
     let (run_id, _execution) = stage.hold(&owner, "", &draft, &gate).await;
     user.write("token", &old.token);
     let line = format!("switchyard watch {run_id} --executor {} --token-file token -o json", executor.address());

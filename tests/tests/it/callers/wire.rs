@@ -74,7 +74,8 @@ impl Call<'_> {
             headers.extend(body.trailers().cloned().unwrap_or_default());
             let mut body = body.to_bytes();
             while !body.is_empty() {
-                let (flags, length) = (body.get_u8(), body.get_u32());
+                let flags = body.get_u8();
+                let length = body.get_u32();
                 let frame = body.split_to(length as usize);
                 if flags == 0x80 { headers.extend(web_trailers(&frame)) } else { messages.extend(frame) }
             }

@@ -81,8 +81,8 @@ async fn chart_sees_its_cluster(helm: Tool) {
     ]);
     let installed = case.run("deploy -y --chart chart").await;
     installed.ends(0, &["5 created", &format!("Welcome to {}\\u{{1b}}", case.id)]);
-    let (password, seen) =
-        (case.get("Secret", "password").await.unwrap(), case.get("ConfigMap", "seen").await.unwrap());
+    let password = case.get("Secret", "password").await.unwrap();
+    let seen = case.get("ConfigMap", "seen").await.unwrap();
     let version = case.api.send("GET", "/version", &Value::Null).await.unwrap()["gitVersion"].take();
     assert_eq!(seen["data"]["cluster"], format!("{} false", version.as_str().unwrap()));
     assert_eq!(seen["data"]["release"], format!("{} true false", case.id));
@@ -150,7 +150,8 @@ async fn chart_that_cannot_be_rendered_without_its_cluster_gets_a_warning_about_
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn upgrade_is_told_from_an_install_without_the_lease() {
-    let (mut case, cluster) = (Case::new("chart-no-lease", Tool::Helm).await, World::shared().await.cluster());
+    let mut case = Case::new("chart-no-lease", Tool::Helm).await;
+    let cluster = World::shared().await.cluster();
     let is_upgrade = async |case: &Case, flags: &str| {
         case.user.chart(&[("templates/seen.yaml", SEEN)]);
         case.run(&format!("deploy -y --chart chart -n {} {flags}", case.id)).await.ends(0, &[]);
@@ -191,7 +192,8 @@ async fn values_are_those_that_helm_would_have_and_no_argument_of_it() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_is_downloaded_once() {
-    let (case, cluster) = (Case::new("chart-url", Tool::Helm).await, World::shared().await.cluster());
+    let case = Case::new("chart-url", Tool::Helm).await;
+    let cluster = World::shared().await.cluster();
     let host = Host::start(cluster.authority()).await.unwrap();
     let url = host
         .serve(&Chart::new("remote").config_map("remote", "a").file("templates/NOTES.txt", "From afar"))
@@ -206,7 +208,8 @@ async fn chart_is_downloaded_once() {
 
 #[tokio::test]
 async fn chart_comes_from_a_registry_with_the_login_of_helm() {
-    let (case, cluster) = (Case::new("chart-oci", Tool::Helm).await, World::shared().await.cluster());
+    let case = Case::new("chart-oci", Tool::Helm).await;
+    let cluster = World::shared().await.cluster();
     let registry = Registry::start(cluster.authority(), Some(("me", "canary"))).await.unwrap();
     let chart = |version: &str| Chart::new("remote").version(version).config_map("remote", version);
     let url = registry.push(&chart("1.0.0")).await.unwrap();
@@ -263,7 +266,8 @@ async fn kustomize_folder_is_built() {
 
 async fn release_is_taken_over(helm: Tool) {
     let case = Case::new("from-helm", helm).await;
-    let (dropped, deleted) = (config_map("dropped", "1"), config_map("deleted", "1"));
+    let dropped = config_map("dropped", "1");
+    let deleted = config_map("deleted", "1");
     let mut files = vec![("templates/web.yaml", WEB), ("templates/password.yaml", PASSWORD)];
     files.extend([("templates/dropped.yaml", &*dropped), ("templates/deleted.yaml", &*deleted)]);
     case.user.chart(&files);
@@ -273,7 +277,8 @@ async fn release_is_taken_over(helm: Tool) {
         .await
         .ends(0, &[]);
     case.api.delete(&with(&object("ConfigMap", "deleted", ""), "metadata namespace", &*case.id)).await;
-    let (web, password) = (case.get("Deployment", "web").await.unwrap(), case.get("Secret", "password").await.unwrap());
+    let web = case.get("Deployment", "web").await.unwrap();
+    let password = case.get("Secret", "password").await.unwrap();
     let is_listed = async || case.user.run("helm list --short").await.ends(0, &[]).out.contains(&case.id);
 
     let wrong = config_map("wrong", "1") + "nonsense: 1\n";
@@ -363,7 +368,9 @@ async fn upgrade_is_rendered_during_the_search_unless_a_login_may_be_needed_and_
     // Its upgrades have no objects.
     case.user.write("noting", "#!/bin/sh\ncase $* in *--is-upgrade*) exec touch began; esac\nexec helm \"$@\"\n");
     let line = format!("chmod +x noting; switchyard deploy --dry-run --chart chart --helm ./noting --name {}", case.id);
-    let (proxy, gate, began) = (case.proxy().await, Gate::shut(), case.user.folder.path().join("began"));
+    let proxy = case.proxy().await;
+    let gate = Gate::shut();
+    let began = case.user.folder.path().join("began");
     proxy.add(Rule::get("/replicationcontrollers", Fault::Hold(gate.clone())));
     let (ran, ()) = tokio::join!(case.user.run(&line), async {
         eventually("helm to begin", async || began.exists()).await;
@@ -387,7 +394,8 @@ async fn upgrade_is_rendered_during_the_search_unless_a_login_may_be_needed_and_
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn takeover_that_has_labelled_objects_does_not_claim_to_have_changed_nothing() {
     let case = Case::new("from-helm-halfway", Tool::Helm).await;
-    let (one, two) = (config_map("one", "1"), config_map("two", "1"));
+    let one = config_map("one", "1");
+    let two = config_map("two", "1");
     case.user.chart(&[
         ("templates/one.yaml", &one),
         ("templates/two.yaml", &two),

@@ -72,7 +72,8 @@ fn templates(dice: &mut Dice) -> Vec<(String, String)> {
             EVENTS.iter().filter(|_| dice.percent(15)).chain([event, &EVENTS[(number + 1) % 9]]).copied().collect();
         events.sort_unstable();
         events.dedup();
-        let (name, is_job) = (format!("hook-{}{number}", dice.one_of(&["a", "z"])), dice.percent(35));
+        let name = format!("hook-{}{number}", dice.one_of(&["a", "z"]));
+        let is_job = dice.percent(35);
         texts.push(hook(dice, &name, &events, is_job));
     }
     texts.into_iter().enumerate().map(|(number, text)| (format!("templates/{number}.yaml"), text)).collect()
@@ -95,7 +96,8 @@ async fn run_jobs(cluster: &Cluster) {
 
 /// Returns the version of each object, and the order in which hooks were created and the application was written.
 async fn seen(cluster: &Cluster, namespace: &str) -> (BTreeMap<String, String>, Vec<String>) {
-    let (api, mark) = (Api::of(cluster).await, uuid::Uuid::new_v4().to_string());
+    let api = Api::of(cluster).await;
+    let mark = uuid::Uuid::new_v4().to_string();
     let mut objects = list(&api, &format!("/apis/batch/v1/namespaces/{namespace}/jobs")).await;
     objects.extend(list(&api, &format!("/api/v1/namespaces/{namespace}/configmaps?mark={mark}")).await);
     let version =
@@ -127,8 +129,10 @@ async fn compare(control_plane: &ControlPlane, [theirs, ours]: [&Cluster; 2], se
         user.install(if seed % 2 == 0 { Tool::Helm } else { Tool::Helm3 }, "helm").await;
         let templates = templates(&mut Dice(seed));
         user.chart(&templates.iter().map(|(name, text)| (&**name, &**text)).collect::<Vec<_>>());
-        let (namespace, mut first) = (format!("seed-{seed}"), String::new());
-        let (place, deploy) = (format!("--name shop -n {namespace} --context ours"), "deploy -y --prune --chart chart");
+        let namespace = format!("seed-{seed}");
+        let mut first = String::new();
+        let place = format!("--name shop -n {namespace} --context ours");
+        let deploy = "deploy -y --prune --chart chart";
         for (helm, switchyard, succeeds) in [
             (
                 "install shop chart --create-namespace --set version=1",

@@ -33,7 +33,8 @@ async fn published_applications_deploy_in_one_go_and_leave_nothing() {
     let applications: Vec<_> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
     assert!(!applications.is_empty());
     for (ix, path) in applications.iter().enumerate() {
-        let (name, files) = (format!("--name app-{ix}"), format!("-f '{}'", path.display()));
+        let name = format!("--name app-{ix}");
+        let files = format!("-f '{}'", path.display());
         let validated = user.run(&format!("switchyard validate {name} {files} --strict")).await;
         assert_eq!(validated.code, 0, "{}", validated.err);
         for undeploy in [&files, ""] {
@@ -53,7 +54,8 @@ async fn published_applications_with_hooks_are_upgraded_and_rolled_back() {
     let folder =
         PathBuf::from(std::env::var_os("SWITCHYARD_CORPUS").expect("SWITCHYARD_CORPUS is set")).join("upgrades");
     let control_plane = ControlPlane::builder().controller_manager().scheduler().kwok().start().await.unwrap();
-    let (user, api) = (User::new(&control_plane.kubeconfig().to_string()), Api::of(control_plane.first()).await);
+    let user = User::new(&control_plane.kubeconfig().to_string());
+    let api = Api::of(control_plane.first()).await;
     let nodes = api.send("GET", "/api/v1/nodes", &serde_json::Value::Null).await.unwrap();
     let node = object("Node", nodes["items"][0]["metadata"]["name"].as_str().unwrap(), "");
     api.edit(&node, serde_json::json!({"labels": {"kubernetes.io/os": "linux"}})).await;

@@ -15,7 +15,8 @@ async fn jobs_of_the_manual_work_without_a_warning_on_fresh_runners() {
     let (admin, ns) = User::of(cluster, "ci").await;
     admin.write("rights.yaml", &examples("docs/ci.md", "yaml").concat().replace("shop", &ns));
     admin.run(&format!("switchyard deploy -f rights.yaml --name {ns}-rights -y")).await.ends(0, &["3 created"]);
-    let (api, path) = (Api::of(cluster).await, format!("/api/v1/namespaces/{ns}/serviceaccounts/ci/token"));
+    let api = Api::of(cluster).await;
+    let path = format!("/api/v1/namespaces/{ns}/serviceaccounts/ci/token");
     let token = api.send("POST", &path, &json!({"spec": {}})).await.unwrap();
     let kubeconfig = cluster.kubeconfig_with_token(token["status"]["token"].as_str().unwrap()).to_string();
     let job = async |script: &str, version: &str, manifests: &str| {

@@ -101,7 +101,8 @@ async fn list_has_a_row_for_each_copy_and_for_a_cluster_that_is_down() {
 async fn clash_names_the_other_deployment_and_an_id_is_enough_to_undeploy() {
     let cluster = World::shared().await.cluster();
     let (user, ns) = User::of(cluster, "clash").await;
-    let (id, model) = (uuid::Uuid::new_v4().to_string(), json!({"name": "kubernetes"}));
+    let id = uuid::Uuid::new_v4().to_string();
+    let model = json!({"name": "kubernetes"});
     let component = json!({"id": "one", "displayName": "one", "component": {"kind": "ConfigMap", "version": "v1"}, "model": model,
         "configuration": {"data": {"mode": "a"}}});
     let design = json!({"id": id, "name": ns, "version": "0.3.0", "schemaVersion": "designs.meshery.io/v1beta1", "components": [component]});

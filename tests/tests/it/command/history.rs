@@ -123,8 +123,8 @@ async fn rollback_works_through_an_executor_that_has_a_store() {
     let (user, ns) = User::of(cluster, "command-rollback-server").await;
     let executor = || Program::Executor.prepare().arg("--kubeconfig").arg(user.folder.path().join(".kube/config"));
     let store = format!("sqlite://{}/server.db", user.folder.path().display());
-    let (with, without) =
-        (executor().arg("--store").arg(store).start().await.unwrap(), executor().start().await.unwrap());
+    let with = executor().arg("--store").arg(store).start().await.unwrap();
+    let without = executor().start().await.unwrap();
     let remote = format!("--executor {}", with.address());
     let deploy = format!("switchyard deploy -f a.yaml --name remote -n {ns} --context {} -y {remote}", cluster.name());
     user.write("a.yaml", &config_map("one", "a"));

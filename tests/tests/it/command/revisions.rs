@@ -85,7 +85,8 @@ async fn large_revision_is_split_and_one_that_lacks_a_part_is_refused() {
     assert_eq!(secrets(cluster, &ns).await, 3);
     user.run(&format!("switchyard rollback --name {ns} -y")).await.ends(0, &["3 created"]);
 
-    let (api, id) = (Api::of(cluster).await, derived::id(&ns, ""));
+    let api = Api::of(cluster).await;
+    let id = derived::id(&ns, "");
     let path = "/api/v1/namespaces/kube-system/secrets";
     let all =
         api.send("GET", &format!("{path}?labelSelector=switchyard.dev/revision-of={id}"), &Value::Null).await.unwrap();
@@ -102,7 +103,8 @@ async fn large_revision_is_split_and_one_that_lacks_a_part_is_refused() {
 async fn each_cluster_goes_back_to_its_own_revision_and_has_only_its_own_objects() {
     let control_plane = Sandbox::shared().await.unwrap().control_plane();
     let [east, west] = [0, 1].map(|ix| &control_plane.clusters()[ix]);
-    let (user, ns) = (User::new(&control_plane.kubeconfig().to_string()), "own-revisions");
+    let user = User::new(&control_plane.kubeconfig().to_string());
+    let ns = "own-revisions";
     let both = format!("{},{}", east.name(), west.name());
     let placed = format!("{both} --placement ConfigMap/{ns}/only={}", east.name());
     for (version, contexts) in [("a", &*placed), ("b", east.name()), ("c", &*placed)] {

@@ -52,7 +52,8 @@ async fn reader_needs_no_secrets_and_is_told_what_it_cannot_see() {
     let (admin, ns) = User::of(cluster, "reader").await;
     let reader = member(cluster, &ns, "reader", &["get", "list"], &["configmaps", "leases"]).await;
     let objects = config_map("one", "a") + "---\napiVersion: v1\nkind: Secret\nmetadata: {name: login}\n";
-    let (deploy, status) = (format!("switchyard deploy -f a.yaml --name {ns} -y"), format!("switchyard status {ns}"));
+    let deploy = format!("switchyard deploy -f a.yaml --name {ns} -y");
+    let status = format!("switchyard status {ns}");
     admin.write("a.yaml", &objects);
     admin.run(&deploy).await.ends(0, &[]);
 

@@ -10,7 +10,8 @@ async fn run_is_resumed_over_tls_listed_cancelled_and_watched() {
     let cluster = World::shared().await.cluster();
     let (user, ns) = User::of(cluster, "command-servers").await;
     let authority = Authority::new("services").unwrap();
-    let (server, client) = (authority.server(&["127.0.0.1"]).unwrap(), authority.client("me", &[]).unwrap());
+    let server = authority.server(&["127.0.0.1"]).unwrap();
+    let client = authority.client("me", &[]).unwrap();
     let files = [("ca", authority.certificate()), ("cert", &server.certificate), ("key", &server.key)];
     files
         .iter()

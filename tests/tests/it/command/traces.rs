@@ -9,7 +9,8 @@ use crate::world::LIMIT;
 #[tokio::test]
 async fn command_is_one_trace_over_http_and_a_failed_export_is_only_a_warning() {
     let world = Sandbox::shared().await.unwrap();
-    let (cluster, collector) = (world.east(), world.collector());
+    let cluster = world.east();
+    let collector = world.collector();
     let (user, ns) = User::of(cluster, "command-traces").await;
     user.write("a.yaml", &config_map("one", "a"));
     let deploy = |otlp: &str| {

@@ -41,7 +41,8 @@ async fn refusal_is_json_too_and_advice_names_a_flag() {
 #[tokio::test]
 async fn crashing_container_shows_the_end_of_its_log_without_secrets() {
     let cluster = World::shared().await.cluster();
-    let ((user, ns), api) = (User::of(cluster, "words-crash").await, Api::of(cluster).await);
+    let (user, ns) = User::of(cluster, "words-crash").await;
+    let api = Api::of(cluster).await;
     let secret = "---\napiVersion: v1\nkind: Secret\nmetadata: {name: db}\nstringData: {key: canary-of-the-plan}\n";
     user.write("a.yaml", &format!("{NEVER_READY}{secret}"));
     user.run("switchyard deploy -f a.yaml --name words-crash -y").await.ends(0, &[]);

@@ -50,7 +50,8 @@ impl Case {
 async fn copy_with_another_default_namespace_leaves_the_first_alone() {
     for loses_lease in [false, true] {
         let case = Case::new("copies").await;
-        let (data, role) = (object(PVC, "data", ""), case.cluster_scoped("ClusterRole"));
+        let data = object(PVC, "data", "");
+        let role = case.cluster_scoped("ClusterRole");
         let [prod, staging] = [&case.id, &case.second()].map(|it| case.of(&[&data, &role]).default_namespace(it));
         prod.run(Succeeded).await;
         if loses_lease {
@@ -73,7 +74,8 @@ async fn copy_with_another_default_namespace_leaves_the_first_alone() {
 #[tokio::test]
 async fn instances_have_labels_managers_and_leases_of_their_own() {
     let case = Case::new("instances").await;
-    let (a, b) = (case.object(PVC, "a"), case.object(PVC, "b"));
+    let a = case.object(PVC, "a");
+    let b = case.object(PVC, "b");
     let instance = |name: &str, object: &Value| Request(PlanRequest { instance: name.into(), ..case.of(&[object]).0 });
     case.of(&[&a]).run(Succeeded).await;
     let id = instance("two", &b).prune().expect(Succeeded, &[]).await.started().unwrap().design.clone().unwrap().id;
@@ -91,8 +93,8 @@ async fn instances_have_labels_managers_and_leases_of_their_own() {
 #[tokio::test]
 async fn designs_with_one_name_and_no_id_never_prune_each_other() {
     let case = Case::new("untitled").await;
-    let (space, [a, b, c]) =
-        (case.cluster_scoped("Namespace"), ["a", "b", "c"].map(|name| case.object("ConfigMap", name)));
+    let space = case.cluster_scoped("Namespace");
+    let [a, b, c] = ["a", "b", "c"].map(|name| case.object("ConfigMap", name));
     let untitled =
         |objects: &[&Value]| Request::of(&with(&design(&uuid::Uuid::nil().to_string(), objects), "name", &*case.id));
     untitled(&[&space, &a]).run(Succeeded).await;
@@ -140,8 +142,8 @@ async fn plan_without_steps_prunes_nothing() {
 #[tokio::test]
 async fn working_deployment_stays_while_its_successor_is_stalled() {
     let case = Case::new("stalled").await;
-    let (blue, green) =
-        (case.object("Deployment", "blue"), with(&case.object("Deployment", "green"), "spec replicas", 1));
+    let blue = case.object("Deployment", "blue");
+    let green = with(&case.object("Deployment", "green"), "spec replicas", 1);
     let green = with(&with(&green, "spec progressDeadlineSeconds", 1), "spec template spec nodeSelector no", "node");
     case.of(&[&blue]).run(Succeeded).await;
     let next = case.of(&[&green]).prune().options(|it| it.require_ready = true);
@@ -153,7 +155,8 @@ async fn working_deployment_stays_while_its_successor_is_stalled() {
 #[tokio::test]
 async fn copies_and_objects_that_inherited_the_label_are_foreign() {
     let case = Case::new("restored").await;
-    let (space, data) = (case.cluster_scoped("Namespace"), case.object(PVC, "data"));
+    let space = case.cluster_scoped("Namespace");
+    let data = case.object(PVC, "data");
     let request = case.of(&[&space, &data]).prune();
     request.run(Succeeded).await;
     let backup = Case::new("backup").await;
@@ -173,10 +176,11 @@ async fn copies_and_objects_that_inherited_the_label_are_foreign() {
 #[tokio::test]
 async fn kept_object_keeps_its_namespace_its_crd_and_what_it_depends_on() {
     let case = Case::new("keep").await;
-    let (space, crd, other) =
-        (case.cluster_scoped("Namespace"), case.cluster_scoped(CRD), object("ClusterRole", &case.second(), ""));
-    let (operator, widget) =
-        (case.object("Deployment", "operator"), with(&case.object("Widget", "w"), "dependsOn", ["operator"]));
+    let space = case.cluster_scoped("Namespace");
+    let crd = case.cluster_scoped(CRD);
+    let other = object("ClusterRole", &case.second(), "");
+    let operator = case.object("Deployment", "operator");
+    let widget = with(&case.object("Widget", "w"), "dependsOn", ["operator"]);
     let data = with(&case.object(PVC, "data"), "metadata annotations helm.sh/resource-policy", "keep");
     let all = case.of(&[&space, &crd, &operator, &widget, &data, &other]);
     all.run(Succeeded).await;
@@ -219,11 +223,10 @@ async fn keep_annotation_counts_in_the_design_alone_and_in_a_rollback() {
 #[tokio::test]
 async fn shared_objects_pass_to_the_other_design_which_deletes_them() {
     let case = Case::new("shared").await;
-    let (space, data) = (
-        case.cluster_scoped("Namespace"),
-        with(&case.object(PVC, "data"), "metadata labels", json!({"a": "1", "b": "1"})),
-    );
-    let (own, role) = (case.object("ConfigMap", "own"), object("ClusterRole", &case.second(), ""));
+    let space = case.cluster_scoped("Namespace");
+    let data = with(&case.object(PVC, "data"), "metadata labels", json!({"a": "1", "b": "1"}));
+    let own = case.object("ConfigMap", "own");
+    let role = object("ClusterRole", &case.second(), "");
     let second = |data: &Value| {
         Request::of(&design(&case.second(), &[&space, data, &own])).options(|it| it.set_existing(Existing::Share))
     };
@@ -239,7 +242,8 @@ async fn shared_objects_pass_to_the_other_design_which_deletes_them() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn operator_stays_as_long_as_its_resource_is_terminating() {
     let case = Case::new("finalizer").await;
-    let (crd, operator) = (case.cluster_scoped(CRD), case.object("Deployment", "operator"));
+    let crd = case.cluster_scoped(CRD);
+    let operator = case.object("Deployment", "operator");
     let widget = with(&case.object("Widget", "w"), "metadata finalizers", ["example.com/cleanup"]);
     case.of(&[&crd, &operator, &widget]).run(Succeeded).await;
     let next = case.of(&[&crd]).prune();
@@ -255,8 +259,9 @@ async fn operator_stays_as_long_as_its_resource_is_terminating() {
 #[tokio::test]
 async fn dropped_claim_stays_while_the_plan_mounts_it_and_a_namespace_goes_with_its_contents() {
     let case = Case::new("mounted").await;
-    let (space, data, role) =
-        (case.cluster_scoped("Namespace"), case.object(PVC, "data"), object("ClusterRole", &case.second(), ""));
+    let space = case.cluster_scoped("Namespace");
+    let data = case.object(PVC, "data");
+    let role = object("ClusterRole", &case.second(), "");
     let volumes = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]);
     let web = with(&case.object("Deployment", "web"), "spec template spec volumes", volumes);
     case.of(&[&space, &data, &web]).run(Succeeded).await;
@@ -266,9 +271,12 @@ async fn dropped_claim_stays_while_the_plan_mounts_it_and_a_namespace_goes_with_
 
 #[tokio::test]
 async fn dropped_secret_is_found_or_the_run_says_what_it_could_not_search() {
-    let (world, case) = (World::shared().await, Case::new("search").await);
-    let (map, secret) = (case.object("ConfigMap", "map"), case.object("Secret", "secret"));
-    let (both, next) = (case.of(&[&map, &secret]), case.of(&[&map]));
+    let world = World::shared().await;
+    let case = Case::new("search").await;
+    let map = case.object("ConfigMap", "map");
+    let secret = case.object("Secret", "secret");
+    let both = case.of(&[&map, &secret]);
+    let next = case.of(&[&map]);
     let proxy = Proxy::before(world.cluster()).await.unwrap();
     let pruned = async |kubeconfig: String| {
         world.run_with(next.clone().prune().0, vec![client::kubeconfig("main", kubeconfig)]).await
@@ -305,7 +313,8 @@ async fn namespace_default_is_used_by_many_designs_and_owned_by_none() {
     let case = Case::new("default").await;
     let space = object("Namespace", "default", "");
     let of = |id: &str| Request::of(&design(id, &[&with(&space, "metadata labels", json!({id: "x"}))]));
-    let (first, second) = (&case.second(), &format!("{}-3", case.id));
+    let first = &case.second();
+    let second = &format!("{}-3", case.id);
     for id in [first, second] {
         assert!(of(id).run(Succeeded).await.targets().all(|it| it.warnings.is_empty()));
     }
@@ -340,7 +349,8 @@ async fn what_openshift_puts_into_a_namespace_does_not_keep_it() {
 
 #[tokio::test]
 async fn rollback_ends_a_use_that_was_recorded_without_an_answer() {
-    let (world, case) = (World::shared().await, Case::new("lost-use").await);
+    let world = World::shared().await;
+    let case = Case::new("lost-use").await;
     let data = case.object(PVC, "data");
     case.of(&[&data]).run(Succeeded).await;
     let broken = with(&with(&case.object("ConfigMap", "broken"), "data !", "x"), "dependsOn", ["data"]);
@@ -367,10 +377,12 @@ async fn rollback_ends_a_use_that_was_recorded_without_an_answer() {
 async fn design_with_backends_that_never_run_is_deployed_again_and_removed_whole() {
     let _turn = crate::world::heavy().await;
     let control_plane = switchyard_tests::sandbox::ControlPlane::builder().controller_manager().start().await.unwrap();
-    let (world, cluster) = (World::shared().await, control_plane.first());
+    let world = World::shared().await;
+    let cluster = control_plane.first();
     let access = || vec![client::kubeconfig("main", cluster.kubeconfig_admin().to_string())];
     let backend = json!({"namespace": "shop", "name": "backend"});
-    let (namespace, anchor) = (object("Namespace", "shop", ""), object("ClusterRole", "anchor", ""));
+    let namespace = object("Namespace", "shop", "");
+    let anchor = object("ClusterRole", "anchor", "");
     let settings = with(&object("ConfigMap", "settings", ""), "metadata namespace", "shop");
     let service = json!({"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "metadata": {"name": "v1.a.example"},
         "dependsOn": ["settings"], "spec": {"group": "a.example", "version": "v1", "groupPriorityMinimum": 100, "versionPriority": 100,

@@ -66,24 +66,24 @@ struct History<'a> {
 async fn nothing_is_deleted_that_must_stay_and_the_rest_goes_as_the_dry_run_says() {
     let _turn = heavy().await;
     let control_plane = ControlPlane::builder().controller_manager().start().await.unwrap();
-    let (planner, executor) =
-        (Program::Planner.prepare().start().await.unwrap(), Program::Executor.prepare().start().await.unwrap());
-    let (cluster, client) = (control_plane.first(), &Client::connect(&planner.url(), &executor.url()).await.unwrap());
+    let planner = Program::Planner.prepare().start().await.unwrap();
+    let executor = Program::Executor.prepare().start().await.unwrap();
+    let cluster = control_plane.first();
+    let client = &Client::connect(&planner.url(), &executor.url()).await.unwrap();
     let api = &Api::of(cluster).await;
     let histories = stream::iter(seeds().unwrap_or(0..24)).map(async |seed| {
-        let (designs, model, now, lost_leases, log, fates) = Default::default();
         let mut history = History {
             cluster,
             api,
             client,
             dice: Dice(seed),
             tag: format!("h{seed}"),
-            designs,
-            model,
-            now,
-            lost_leases,
-            log,
-            fates,
+            designs: Default::default(),
+            model: Default::default(),
+            now: Default::default(),
+            lost_leases: Default::default(),
+            log: Default::default(),
+            fates: Default::default(),
         };
         let result = history.play().await;
         if let Err(error) = &result {
@@ -136,7 +136,8 @@ impl History<'_> {
 
     /// Adds, renames, moves, edits or drops a component.
     fn edit(&mut self, who: usize) {
-        let (ix, side) = (self.dice.below(COMPONENTS.len()), self.dice.below(2));
+        let ix = self.dice.below(COMPONENTS.len());
+        let side = self.dice.below(2);
         let edited = match (self.designs[who].remove(&ix), self.dice.below(9)) {
             (None, _) => component(&self.tag, ix),
             (Some(it), 0 | 1) if ix >= 3 => with(&it, "metadata name", format!("{}r", text(&it["metadata"]["name"]))),
@@ -153,8 +154,10 @@ impl History<'_> {
         if objects.is_empty() {
             return;
         }
-        let (object, side) = (self.dice.one_of(&objects), self.dice.below(2));
-        let (metadata, is_namespaced) = (&object["metadata"], object["metadata"]["namespace"].is_string());
+        let object = self.dice.one_of(&objects);
+        let side = self.dice.below(2);
+        let metadata = &object["metadata"];
+        let is_namespaced = object["metadata"]["namespace"].is_string();
         let name = format!("{}c{}", text(&metadata["name"]), self.log.len());
         // A copy is refused if its name is taken or its namespace is missing.
         let create =
@@ -205,8 +208,9 @@ impl History<'_> {
 
     async fn run(&mut self, who: usize, number: usize) -> anyhow::Result<Run> {
         let (name, instance, side) = DEPLOYMENTS[who];
-        let (undeploys, prunes, rolls_back) =
-            (number > 1 && self.dice.percent(35), number > 0 && self.dice.percent(60), self.dice.percent(20));
+        let undeploys = number > 1 && self.dice.percent(35);
+        let prunes = number > 0 && self.dice.percent(60);
+        let rolls_back = self.dice.percent(20);
         let mut objects = self.objects(who);
         if !undeploys && self.dice.percent(if rolls_back { 60 } else { 5 }) {
             let all: Value = objects.iter().map(|it| it["metadata"]["name"].clone()).collect();
@@ -271,7 +275,8 @@ impl History<'_> {
             let notes: Vec<_> = notes.filter(|it| !it.is_empty()).map(|it| format!("{it:.200}")).collect();
             self.log.push(format!("  {name}: {:?} {:?} {notes:?}", outcome.verdict(), super::fates(outcome)));
         }
-        let (before, has_lost_lease) = (self.now.clone(), self.lost_leases.contains(&user.0));
+        let before = self.now.clone();
+        let has_lost_lease = self.lost_leases.contains(&user.0);
         self.settle().await;
         Ok(Run {
             user,

@@ -130,7 +130,8 @@ impl Model {
     }
 
     pub(super) fn check(&self, run: &Run) -> anyhow::Result<()> {
-        let (deleted, alone) = (run.deleted(), BTreeSet::from([run.user.clone()]));
+        let deleted = run.deleted();
+        let alone = BTreeSet::from([run.user.clone()]);
         let is_to_go = |key: &str| run.undeploys || !run.plan.contains_key(key);
         let stays = |key: &&String| run.after.contains_key(*key) && is_to_go(key);
         for &key in &deleted {
@@ -153,7 +154,8 @@ impl Model {
         }
 
         for key in run.before.keys().filter(stays).filter(|key| self.users(key).contains(&run.user)) {
-            let (object, is_asked) = (&run.before[key], run.prunes || run.plan.contains_key(key));
+            let object = &run.before[key];
+            let is_asked = run.prunes || run.plan.contains_key(key);
             let has_contents = run.after.values().chain(run.plan.values()).any(|it| holds(object, it));
             let fate = run.fate(&run.real, key);
             let is_justified = match fate.as_deref() {

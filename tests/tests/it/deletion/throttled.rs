@@ -25,12 +25,14 @@ fn results(outcome: &Outcome) -> BTreeSet<String> {
 /// Deploys, redeploys, prunes and undeploys. In each run the request with this number is throttled. Returns the results, and the
 /// highest number of requests of a run.
 async fn life_cycle(cluster: &Cluster, throttled: Option<u32>) -> (Vec<BTreeSet<String>>, usize) {
-    let (map, secret) = (object("ConfigMap", "map", "default"), object("Secret", "secret", "default"));
+    let map = object("ConfigMap", "map", "default");
+    let secret = object("Secret", "secret", "default");
     let both = Request::of(&design("throttled", &[&map, &secret]));
     let one = Request::of(&design("throttled", &[&map]));
     // The executor has not cached the discovery of a new address.
     let proxy = Proxy::before(cluster).await.unwrap();
-    let (mut all, mut most) = (Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut most = 0;
     for request in [both.clone(), both, one.clone().prune(), one.undeploy()] {
         proxy.clear();
         proxy.forget();

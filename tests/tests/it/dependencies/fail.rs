@@ -79,7 +79,8 @@ async fn hook_that_never_ends_is_bounded_and_does_not_block_the_next_try() {
     // A separate executor, so that the charts of other tests do not delay it.
     let stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
     let namespace = namespace("charts_hook").await;
-    let (name, group) = (unique("hook"), format!("{}.example", unique("g")));
+    let name = unique("hook");
+    let group = format!("{}.example", unique("g"));
     // The kind exists after the first attempt, but that does not replace the rest of the chart.
     let url = stand.registry.push(&Chart::new(&name).endless_hook().widgets(&group)).await.unwrap();
     let widget = format!("{{metadata: {{namespace: {namespace}}}}}");

@@ -13,7 +13,8 @@ use super::*;
 async fn chart_is_installed_once_a_cluster_however_many_need_it() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_once").await;
-    let (tag, group) = (unique("widgets"), format!("{}.example", unique("g")));
+    let tag = unique("widgets");
+    let group = format!("{}.example", unique("g"));
     let widgets = Chart::new(&tag).widgets(&group).config_map("widget-settings", "a");
     let oci = stand.registry.push(&widgets).await.unwrap();
     let host = stand.host().await;
@@ -80,7 +81,8 @@ async fn two_runs_that_need_one_chart_install_it_once() {
         deploy(&design, &["east"], &[("m", &url, "")])
     };
     let (first, second) = tokio::join!(stand.run(request("first")), stand.run(request("second")));
-    let (first, second) = (need(&first, "first", "east"), need(&second, "second", "east"));
+    let first = need(&first, "first", "east");
+    let second = need(&second, "second", "east");
     assert_eq!([first.outcome(), second.outcome()], [Outcome::Succeeded; 2], "{first:#?} {second:#?}");
     let mut changes = [first.change(), second.change()];
     changes.sort();
@@ -158,7 +160,8 @@ async fn upgrade_that_conflicts_with_somebody_else_is_reported() {
 async fn upgrade_leaves_definitions_as_they_are_and_says_so() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_definitions").await;
-    let (name, group) = (unique("definitions"), format!("{}.example", unique("g")));
+    let name = unique("definitions");
+    let group = format!("{}.example", unique("g"));
     let url = stand.registry.push(&Chart::new(&name).widgets(&group)).await.unwrap();
     stand.registry.push(&Chart::new(&name).version("1.1.0").widgets(&group)).await.unwrap();
     let widget = format!("{{metadata: {{namespace: {namespace}}}}}");
@@ -238,7 +241,8 @@ async fn nothing_is_installed_that_is_not_carried_or_not_asked_for() {
 async fn dry_run_asks_what_would_be_installed_and_installs_nothing() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_dry").await;
-    let (name, group) = (unique("widgets"), format!("{}.example", unique("g")));
+    let name = unique("widgets");
+    let group = format!("{}.example", unique("g"));
     let chart = Chart::new(&name).widgets(&group).config_map("settings", "a");
     let url = stand.registry.push(&chart).await.unwrap();
     let broken = Chart::new(&unique("broken")).file("templates/x.yaml", "a: {{ fail `no` }}");
@@ -351,7 +355,9 @@ async fn user_of_one_namespace_installs_a_chart_there_with_helm_at_a_relative_pa
     // By way of `src`, so that the path leads to helm only from the working directory.
     let up = "../".repeat(std::env::current_dir().unwrap().components().count());
     let stand = Stand::with_helm(&format!("src/{up}{}", real_helm().await.display())).await;
-    let (namespace, release, user) = (namespace("charts_tenant").await, unique("tenant"), unique("tenant"));
+    let namespace = namespace("charts_tenant").await;
+    let release = unique("tenant");
+    let user = unique("tenant");
     let east = stand.pair.world.east();
     east.grant_in(&namespace, &user, &["*"], "*", &["*"]).await.unwrap();
     let access = vec![client::kubeconfig("east", east.kubeconfig_for(&user, &[]).unwrap().to_string())];

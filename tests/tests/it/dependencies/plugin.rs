@@ -69,14 +69,16 @@ async fn token_of_a_plugin_serves_helm_and_an_allowed_adapter() {
     accounts.create(&post, &ServiceAccount { metadata, ..ServiceAccount::default() }).await.unwrap();
     let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}});
     let issued: serde_json::Value = accounts.create_subresource("token", "robot", &post, &request).await.unwrap();
-    let (status, user) = (&issued["status"], format!("system:serviceaccount:{namespace}:robot"));
+    let status = &issued["status"];
+    let user = format!("system:serviceaccount:{namespace}:robot");
     chart_and_adapter_work(&namespace, &user, status.clone(), status["token"].as_str().unwrap()).await;
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn certificate_of_a_plugin_serves_helm_and_an_allowed_adapter() {
-    let (namespace, user) = (namespace("charts_certificate").await, unique("plugin"));
+    let namespace = namespace("charts_certificate").await;
+    let user = unique("plugin");
     let identity = Pair::shared().await.world.east().authority().client(&user, &[]).unwrap();
     let status = json!({"clientCertificateData": identity.certificate, "clientKeyData": identity.key});
     chart_and_adapter_work(&namespace, &user, status, identity.key.lines().nth(2).unwrap()).await;

@@ -30,7 +30,8 @@ async fn define(cluster: &Cluster, group: &str) -> CustomResourceDefinition {
     let mut definition = chart::definition(group);
     definition["spec"]["names"]["shortNames"] = json!(["mine"]);
     let name = format!("widgets.{group}");
-    let (params, api) = (PatchParams::apply("somebody"), definitions(cluster).await);
+    let params = PatchParams::apply("somebody");
+    let api = definitions(cluster).await;
     api.patch(&name, &params, &Patch::Apply(&definition)).await.unwrap()
 }
 
@@ -40,7 +41,8 @@ async fn define(cluster: &Cluster, group: &str) -> CustomResourceDefinition {
 async fn definitions_are_no_proof_of_a_chart() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_again").await;
-    let (name, group) = (unique("widgets"), format!("{}.example", unique("g")));
+    let name = unique("widgets");
+    let group = format!("{}.example", unique("g"));
     let url = stand.registry.push(&Chart::new(&name).widgets(&group).config_map("settings", "a")).await.unwrap();
     let request = deploy(&widget("m", &group, &namespace), &["east"], &[("m", &url, "")]);
     for round in 1..=2 {
@@ -59,8 +61,9 @@ async fn definitions_are_no_proof_of_a_chart() {
 async fn definitions_that_are_there_stay_as_they_are() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_defined").await;
-    let (name, group, second) =
-        (unique("widgets"), format!("{}.example", unique("g")), format!("{}.example", unique("h")));
+    let name = unique("widgets");
+    let group = format!("{}.example", unique("g"));
+    let second = format!("{}.example", unique("h"));
     let east = stand.pair.world.east();
     let before = define(east, &group).await;
     let chart = |version: &str, value: &str| {
@@ -90,8 +93,11 @@ async fn definitions_that_are_there_stay_as_they_are() {
 async fn definition_of_another_release_or_of_none_is_reported_by_its_name() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_owned").await;
-    let (other, nobodys, anothers) = (unique("other"), unique("nobodys"), unique("anothers"));
-    let (first, second) = (format!("{}.example", unique("g")), format!("{}.example", unique("h")));
+    let other = unique("other");
+    let nobodys = unique("nobodys");
+    let anothers = unique("anothers");
+    let first = format!("{}.example", unique("g"));
+    let second = format!("{}.example", unique("h"));
     define(stand.pair.world.east(), &first).await;
     install_as(stand, &Chart::new(&other).widgets_of_the_release(&second), &other, &namespace).await;
     let first_url = stand.registry.push(&Chart::new(&nobodys).widgets_of_the_release(&first)).await.unwrap();
@@ -116,7 +122,8 @@ async fn definition_of_another_release_or_of_none_is_reported_by_its_name() {
 async fn release_of_another_chart_under_the_name_is_reported_and_left_as_it_is() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_other").await;
-    let (name, other) = (unique("app"), unique("other"));
+    let name = unique("app");
+    let other = unique("other");
     install_as(stand, &Chart::new(&other).config_map("precious", "a"), &name, &namespace).await;
     let url = stand.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
     let request = deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
@@ -137,7 +144,8 @@ async fn release_of_another_chart_under_the_name_is_reported_and_left_as_it_is()
 async fn release_of_somebody_else_is_neither_upgraded_nor_replaced() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_theirs").await;
-    let (good, bad) = (unique("good"), unique("bad"));
+    let good = unique("good");
+    let bad = unique("bad");
     let chart = |name: &str, version: &str| Chart::new(name).version(version).config_map(name, version);
     install_as(stand, &chart(&good, "1.0.0"), &good, &namespace).await;
     let (path, _folder) = chart(&bad, "1.0.0").endless_hook().package().await.unwrap();
@@ -173,7 +181,8 @@ async fn older_version_is_put_in_place_of_a_newer_one_only_when_it_is_named() {
     let name = unique("back");
     let host = stand.host().await;
     let chart = |version: &str| Chart::new(&name).version(version).config_map("settings", version);
-    let (old, new) = (host.serve(&chart("1.9.0")).await.unwrap(), host.serve(&chart("1.10.0")).await.unwrap());
+    let old = host.serve(&chart("1.9.0")).await.unwrap();
+    let new = host.serve(&chart("1.10.0")).await.unwrap();
     let design = Design::new().needs("m", "a", &namespace, &[]);
     let at = |url: &str, version: &str| deploy(&design, &["east"], &[("m", url, version)]);
     stand.run(at(&new, "")).await;
@@ -206,7 +215,8 @@ async fn release_is_found_again_after_an_upgrade_and_removed() {
         let file = format!("download/{name}-{version}/{name}-{version}.tgz");
         host.answer(&file, chart::Serving::Bytes(std::fs::read(path).unwrap().into()))
     };
-    let (old, new) = (serve("1.0.0").await, serve("1.1.0").await);
+    let old = serve("1.0.0").await;
+    let new = serve("1.1.0").await;
     let design = Design::new().needs("m", "a", &namespace, &[]);
     let at = |url: &str| deploy(&design, &["east"], &[("m", url, "")]);
     stand.run(at(&old)).await;
@@ -269,7 +279,8 @@ async fn chart_for_the_whole_cluster_is_installed_in_one_namespace() {
 async fn what_a_release_has_for_the_whole_cluster_decides_whether_one_is_enough() {
     let stand = Stand::shared().await;
     let namespaces = [namespace("charts_one").await, namespace("charts_two").await];
-    let (narrow, wide) = (unique("narrow"), unique("wide"));
+    let narrow = unique("narrow");
+    let wide = unique("wide");
     let chart = |name: &str| Chart::new(name).config_map(name, "a");
     let wide_chart = chart(&wide).cluster_role(&wide);
     install_as(stand, &wide_chart, "by-somebody", &namespaces[1]).await;
@@ -299,7 +310,8 @@ async fn executors_install_a_chart_once_between_them() {
     let other = other.arg("--helm").arg(real_helm().await).start().await.unwrap();
     let other = Client::connect(&stand.pair.planner.url(), &other.url()).await.unwrap();
     let namespaces = [namespace("charts_pair_a").await, namespace("charts_pair_b").await];
-    let (narrow, wide) = (unique("narrow"), unique("wide"));
+    let narrow = unique("narrow");
+    let wide = unique("wide");
     let narrow_url = stand.registry.push(&Chart::new(&narrow).config_map("narrow", "a")).await.unwrap();
     let wide_chart = Chart::new(&wide).cluster_role(&wide).config_map("wide", "a");
     let wide_url = stand.registry.push(&wide_chart).await.unwrap();

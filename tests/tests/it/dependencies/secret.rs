@@ -17,7 +17,8 @@ const SIGNATURE: &str = "canary-5f1c7d2e";
 
 /// Starts the real helm behind a script that records its input.
 pub(super) async fn watched(folder: &Folder) -> PathBuf {
-    let (log, real) = (folder.path().join("helm.log"), real_helm().await);
+    let log = folder.path().join("helm.log");
+    let real = real_helm().await;
     let script = format!(
         "#!/bin/sh\n{{ echo \"arguments $*\"; env; stat -c 'mode %a %n' . *; }} >> {} 2>/dev/null\nexec {} \"$@\"\n",
         log.display(),
@@ -37,7 +38,8 @@ async fn credentials_reach_helm_in_private_files_that_are_gone_afterwards() {
     let stand = Stand::with_helm(watched(&folder).await.to_str().unwrap()).await;
     let namespace = namespace("charts_secret").await;
     let guarded = Registry::start(&stand.authority, Some(("robot", PASSWORD))).await.unwrap();
-    let (first, second) = (unique("guarded"), unique("basic"));
+    let first = unique("guarded");
+    let second = unique("basic");
     let oci = guarded.push(&Chart::new(&first).config_map("first", "a")).await.unwrap();
     let oci = oci.replace("oci://", &format!("oci://robot:{ENCODED}@"));
     let host = stand.host().await;

@@ -74,7 +74,8 @@ async fn undeploy_removes_a_chart_when_asked_after_the_last_that_needs_it() {
 async fn release_stays_while_its_definitions_hold_objects_of_others() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_foreign").await;
-    let (name, group) = (unique("operator"), format!("{}.example", unique("g")));
+    let name = unique("operator");
+    let group = format!("{}.example", unique("g"));
     let url = stand.registry.push(&Chart::new(&name).widgets_of_the_release(&group)).await.unwrap();
     let without = Chart::new(&name).version("1.1.0").config_map("settings", "a");
     stand.registry.push(&without).await.unwrap();

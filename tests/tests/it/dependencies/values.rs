@@ -46,7 +46,9 @@ async fn result(stand: &Stand, request: PlanRequest) -> (Change, String) {
 async fn only_other_values_cause_an_upgrade(tool: Tool) {
     let _cores = heavy().await;
     let stand = Stand::with_tool(tool).await;
-    let (namespace, name, east) = (namespace("charts_values").await, unique("values"), stand.pair.world.east());
+    let namespace = namespace("charts_values").await;
+    let name = unique("values");
+    let east = stand.pair.world.east();
     let url = stand.registry.push(&chart(&name)).await.unwrap();
     let request = deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
     let upgrade = |values| upgrading(valued(&request, &[values]));
@@ -89,7 +91,9 @@ async fn only_other_values_cause_an_upgrade_with_helm_4() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn values_that_were_set_with_helm_stay_while_the_registry_has_none() {
     let stand = Stand::shared().await;
-    let (namespace, name, east) = (namespace("charts_kept").await, unique("kept"), stand.pair.world.east());
+    let namespace = namespace("charts_kept").await;
+    let name = unique("kept");
+    let east = stand.pair.world.east();
     let url = stand.registry.push(&chart(&name)).await.unwrap();
     stand.registry.push(&chart(&name).version("1.1.0")).await.unwrap();
     let design = Design::new().needs("m", "a", &namespace, &[]);
@@ -107,7 +111,8 @@ async fn values_that_were_set_with_helm_stay_while_the_registry_has_none() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_of_somebody_else_keeps_its_values() {
     let stand = Stand::shared().await;
-    let (namespace, name) = (namespace("charts_theirs").await, unique("theirs"));
+    let namespace = namespace("charts_theirs").await;
+    let name = unique("theirs");
     let url = stand.registry.push(&chart(&name)).await.unwrap();
     install_as(stand, &chart(&name), &name, &namespace).await;
     let request = deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
@@ -122,7 +127,9 @@ async fn release_of_somebody_else_keeps_its_values() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn models_that_share_a_release_must_agree_on_its_values() {
     let stand = Stand::shared().await;
-    let (namespace, name, east) = (namespace("charts_agree").await, unique("agree"), stand.pair.world.east());
+    let namespace = namespace("charts_agree").await;
+    let name = unique("agree");
+    let east = stand.pair.world.east();
     let url = stand.registry.push(&chart(&name)).await.unwrap();
     let design = Design::new().needs("m", "a", &namespace, &[]).needs("n", "b", &namespace, &[]);
     let request = deploy(&design, &["east"], &[("m", &url, ""), ("n", &url, "")]);

@@ -31,7 +31,9 @@ fn removing(request: &PlanRequest) -> PlanRequest {
 async fn life_of_a_release(tool: Tool) {
     let _cores = heavy().await;
     let stand = Stand::with_tool(tool).await;
-    let (namespace, name, east) = (namespace("charts_life").await, unique("life"), stand.pair.world.east());
+    let namespace = namespace("charts_life").await;
+    let name = unique("life");
+    let east = stand.pair.world.east();
     let group = format!("{}.example", unique("g"));
     let url = stand.registry.push(&chart(&name, "1.0.0", "{a: one}").widgets_of_the_release(&group)).await.unwrap();
     stand.registry.push(&chart(&name, "1.1.0", "{a: two}").widgets_of_the_release(&group)).await.unwrap();
@@ -78,7 +80,8 @@ async fn helm_4_installs_upgrades_and_removes_a_chart() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn each_version_changes_and_removes_the_fields_that_the_other_wrote() {
     let _cores = heavy().await;
-    let (mut three, four) = (Stand::with_tool(Tool::Helm3).await, Stand::shared().await);
+    let mut three = Stand::with_tool(Tool::Helm3).await;
+    let four = Stand::shared().await;
     // Both must trust the same registry, since the URL identifies the chart.
     let trusting = Stand::executor(four.pair, &three.folder, &four.authority).await.unwrap();
     three.executor = trusting.arg("--helm").arg(helm_of(Tool::Helm3).await).start().await.unwrap();

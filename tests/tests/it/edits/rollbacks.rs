@@ -59,7 +59,8 @@ async fn stateful_set_whose_pod_stays_on_the_bad_revision_is_reported_as_not_rea
 
     let outcome = atomic(&id, &[&next], 2 * RUNS_OUT.unsigned_abs()).run(Verdict::Failed).await;
 
-    let (result, because) = (outcome.result("web").unwrap(), &row(&outcome, "web").because);
+    let result = outcome.result("web").unwrap();
+    let because = &row(&outcome, "web").because;
     assert_eq!(result.outcome(), Outcome::RolledBack);
     assert!(matches!(result.rolled_back[0].readiness(), Readiness::Progressing | Readiness::Stalled), "{because}");
     assert!(because.split_once("after the rollback").is_some_and(|(_, note)| note.contains("delete")), "{because}");

@@ -38,7 +38,8 @@ fn pick(choice: usize, mut values: Value) -> Value {
 
 fn spec(kind: &str, [a, b, c, d, e, f]: [usize; CHOICES]) -> (&'static str, Value) {
     let labels = json!({"app": kind.to_lowercase()});
-    let (x, y) = (json!({"name": "X", "value": "1"}), json!({"name": "Y", "value": "2"}));
+    let x = json!({"name": "X", "value": "1"});
+    let y = json!({"name": "Y", "value": "2"});
     let template = json!({"metadata": {"labels": labels}, "spec": {
         "serviceAccountName": pick(a, json!(["one", "two"])),
         "containers": [{

@@ -91,7 +91,8 @@ async fn one_api_server_under_two_names_is_refused() {
 #[tokio::test]
 async fn all_unusable_clusters_are_named_in_one_error_and_none_is_touched() {
     let stage = Stage::set("all-bad").await;
-    let (east, west) = (stage.world.east(), stage.world.west());
+    let east = stage.world.east();
+    let west = stage.world.west();
     let gone = Proxy::before(west).await.unwrap();
     gone.close();
     let web_page = Proxy::before(west).await.unwrap();

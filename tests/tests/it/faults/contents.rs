@@ -91,7 +91,8 @@ async fn a_foreign_object_behind_the_first_page_keeps_a_namespace() {
     stream::iter(0..505)
         .map(|ix| marked(&stage, config_map(&name, &format!("own-{ix}"))))
         .for_each_concurrent(16, |object| {
-            let (stage, name) = (&stage, &name);
+            let stage = &stage;
+            let name = &name;
             async move {
                 stage.deployed(&format!("/api/v1/namespaces/{name}/configmaps"), &object).await;
             }
@@ -145,7 +146,8 @@ async fn owned_objects_keep_a_definition() {
     stage.deployed(DEFINITIONS, &widgets).await;
     served(&stage, &group, "widgets").await;
     let mut owner = create_config_map(&stage, &stage.namespace, &stage.config_map("theirs")).await;
-    (owner["apiVersion"], owner["kind"]) = (json!("v1"), json!("ConfigMap"));
+    owner["apiVersion"] = json!("v1");
+    owner["kind"] = json!("ConfigMap");
     let widget = json!({"apiVersion": format!("{group}/v1"), "kind": "Widget", "metadata": {"name": "certificate"}});
     let path = format!("/apis/{group}/v1/namespaces/{}/widgets", stage.namespace);
     stage.create(east, &path, &owned_by(widget, &owner)).await;

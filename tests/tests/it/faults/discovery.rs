@@ -199,7 +199,8 @@ async fn a_definition_that_is_being_deleted_has_failed() {
 async fn a_kind_that_appears_during_the_run_is_found() {
     let stage = Stage::set("kind-late").await;
     let group = own_group(&stage);
-    let (gate, version) = (Gate::shut(), format!("/apis/{group}/v1"));
+    let gate = Gate::shut();
+    let version = format!("/apis/{group}/v1");
     // The kind is missed twice. The third request waits for a slow controller that creates the definition.
     stage.east.add(Rule::get(&version, Fault::Hold(gate.clone())).whole().after(2));
     let draft = Draft::on(&["east"]).apply("template", &[], &stage.config_map("template")).apply(

@@ -98,7 +98,8 @@ async fn a_drain_lets_writes_end_and_tells_the_client() {
 
 #[tokio::test]
 async fn a_drain_lets_a_run_finish() {
-    let (stage, gate) = (Stage::set("drain-finishes").await, Gate::shut());
+    let stage = Stage::set("drain-finishes").await;
+    let gate = Gate::shut();
     let mut program = Program::Executor.prepare().arg("--grace-period=1h").start().await.unwrap();
     let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
     stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())));

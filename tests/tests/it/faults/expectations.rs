@@ -91,7 +91,8 @@ async fn successor_of_an_object_is_not_written() {
     let draft = plan(&stage, "2");
     let approved = observed(&stage.run(&draft.clone().dry_run()).await);
     let path = stage.path("v1/configmaps", "a");
-    let (cluster, collection) = (stage.world.east(), path.trim_end_matches("/a").to_owned());
+    let cluster = stage.world.east();
+    let collection = path.trim_end_matches("/a").to_owned();
     let replace = move || {
         let collection = collection.clone();
         let replaced = async move {

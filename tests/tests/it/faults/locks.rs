@@ -341,7 +341,8 @@ struct Locked {
 
 impl Locked {
     async fn begin(stage: &Stage, client: &client::Client) -> Self {
-        let (gate, design) = (Gate::shut(), design());
+        let gate = Gate::shut();
+        let design = design();
         stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())).times(1));
         let draft = chain(stage, &["east"], 2).design(&design).step_timeout(600_000);
         let mut execution = client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();

@@ -20,7 +20,8 @@ struct Two {
 impl Two {
     async fn designs(test: &str) -> Self {
         let stage = Stage::set(test).await;
-        let (a, b) = (format!("{}-a", stage.namespace), format!("{}-b", stage.namespace));
+        let a = format!("{}-a", stage.namespace);
+        let b = format!("{}-b", stage.namespace);
         Self { stage, a, b }
     }
 
@@ -70,7 +71,8 @@ fn assert_shared(outcome: &switchyard_tests::client::Outcome, with: &str) {
 async fn an_object_of_another_design_is_refused_and_left_as_it_is() {
     let two = Two::designs("owned").await;
     let Two { stage, a, b } = &two;
-    let (first, second) = (two.plan(a, &two.map("first")), two.plan(b, &two.map("second")));
+    let first = two.plan(a, &two.map("first"));
+    let second = two.plan(b, &two.map("second"));
     assert_applied(&stage.run(&first).await, "it", Change::Created);
     assert_eq!(two.patches(), 1);
     for second in [second.clone(), force(second.clone()), second.clone().dry_run(), with(second, Existing::Share)] {

@@ -23,7 +23,8 @@ async fn executor(stage: &Stage, folder: &Folder, contexts: &[(&str, &str)]) -> 
     let of_proxy = stage.east.kubeconfig().to_string();
     let line =
         |name: &str| of_proxy.lines().find(|line| line.trim_start().starts_with(name)).unwrap().trim().to_owned();
-    let (server, authority) = (line("server:"), line("certificate-authority-data:"));
+    let server = line("server:");
+    let authority = line("certificate-authority-data:");
     let mut text =
         format!("apiVersion: v1\nkind: Config\nclusters:\n- {{name: east, cluster: {{{server}, {authority}}}}}\n");
     let each = |list: &str, entry: &dyn Fn(&str, &str) -> String| {
@@ -86,7 +87,8 @@ async fn plugin_that_fails_is_not_quoted() {
 async fn plugin_that_hangs_is_in_nobodys_way() {
     let stage = Stage::set("plugin-hangs").await;
     let folder = Folder::new("plugin-hangs").unwrap();
-    let (hung, made) = (folder.path().join("hung"), folder.path().join("made"));
+    let hung = folder.path().join("hung");
+    let made = folder.path().join("made");
     let hangs = format!("echo $$ >> {}; exec sleep 60", hung.display());
     let contexts = [("hangs", hangs.as_str()), ("good", &makes_tokens(&made, "2999-01-01T00:00:00Z"))];
     let executor = executor(&stage, &folder, &contexts).await;
@@ -116,7 +118,8 @@ async fn plugin_that_hangs_is_in_nobodys_way() {
 async fn credential_of_a_plugin_is_kept_until_it_expires_or_is_rejected() {
     let stage = Stage::set("plugin-kept").await;
     let folder = Folder::new("plugin-kept").unwrap();
-    let (lasting, expired) = (folder.path().join("lasting"), folder.path().join("expired"));
+    let lasting = folder.path().join("lasting");
+    let expired = folder.path().join("expired");
     let contexts = [
         ("lasting", makes_tokens(&lasting, "2999-01-01T00:00:00+02:00")),
         ("expired", makes_tokens(&expired, "2020-01-01T00:00:00Z")),

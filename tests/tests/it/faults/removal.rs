@@ -327,7 +327,8 @@ async fn what_is_made_anew_meanwhile_is_left_in_place() {
     };
     stage.east.forget();
     // One is created again between the read and the DELETE; the other after a DELETE whose answer was lost.
-    let (before, after) = (Gate::shut(), Gate::shut());
+    let before = Gate::shut();
+    let after = Gate::shut();
     stage.east.add(Rule::delete("/configmaps/held", Fault::Hold(before.clone())));
     stage.east.add(Rule::delete("/configmaps/lost", Fault::Lose(Loss::BeforeHeaders)).times(1));
     stage.east.add(Rule::get("/configmaps/lost", Fault::Hold(after.clone())).after(1));
@@ -367,7 +368,8 @@ async fn secret_values_in_what_denies_a_removal_are_masked() {
             "stringData": {"password": value},
         })
     };
-    let (old, new) = ("old-canary&<7f1", "new-canary&<7f1");
+    let old = "old-canary&<7f1";
+    let new = "new-canary&<7f1";
     assert_eq!(
         stage.run(&Draft::on(&["east"]).design(&stage.design_id()).apply("secret", &[], &secret(old))).await.verdict(),
         Verdict::Succeeded

@@ -101,7 +101,8 @@ async fn calls_that_are_cut_and_repeated_are_one_run() {
     let plans = std::env::var("SWITCHYARD_CUTS").map_or(36, |text| text.parse().unwrap());
     let stage = Stage::set_with("repeated", &[]).await;
     let executor = stage.executor.url().trim_start_matches("http://").parse().unwrap();
-    let (mut before_the_run, mut cuts) = (0, 0);
+    let mut before_the_run = 0;
+    let mut cuts = 0;
     for number in 0..plans {
         let name = |part: usize| format!("cut-{number}-{part}");
         let draft = (0..PARTS).fold(Draft::on(&["east", "west"]), |draft, part: usize| {
@@ -351,7 +352,8 @@ async fn runs_are_listed_in_pages_and_shown_one_by_one() {
 async fn reading_from_the_end_of_a_run_ends_with_its_summary() {
     let stage = Stage::set("at-the-end").await;
     let outcome = stage.run(&chain(&stage, &["east"], 1)).await;
-    let (id, last) = (outcome.summary.run_id.clone(), outcome.events.last().unwrap().clone());
+    let id = outcome.summary.run_id.clone();
+    let last = outcome.events.last().unwrap().clone();
     let read = async |after: u64| {
         let request = v1::WatchRunRequest { run_id: id.clone(), after_sequence: after };
         stage.client.executor().watch_run(request).await.map(tonic::Response::into_inner)

@@ -223,7 +223,8 @@ async fn runs_on_one_cluster_share_what_it_is_given_at_once() {
             draft.apply(&name, &[], &stage.config_map(&name))
         })
     };
-    let (first, second) = (held("a"), held("b"));
+    let first = held("a");
+    let second = held("b");
     let quick = Draft::on(&["east"]).apply("quick", &[], &stage.config_map("quick"));
     let begun_later = async {
         stage.east.wait_for(64, Seen::is_write).await.unwrap();

@@ -52,7 +52,9 @@ impl Trap {
 #[tokio::test]
 async fn a_kubeconfig_that_is_broken_or_more_than_data_is_refused_and_nothing_else_used() {
     let stage = Stage::set("kubeconfigs").await;
-    let (in_cluster, proxy, target) = (Trap::set().await, Trap::set().await, Trap::set().await);
+    let in_cluster = Trap::set().await;
+    let proxy = Trap::set().await;
+    let target = Trap::set().await;
     let folder = Folder::new("kubeconfigs").unwrap();
     let marker = folder.path().join("was-run");
     let secret = folder.write("token", "canary-token-of-the-executor").unwrap();
@@ -77,7 +79,8 @@ async fn a_kubeconfig_that_is_broken_or_more_than_data_is_refused_and_nothing_el
     };
     let run =
         format!("{{apiVersion: client.authentication.k8s.io/v1, command: touch, args: ['{}']}}", marker.display());
-    let (secret, good) = (secret.display(), kubeconfig("", ""));
+    let secret = secret.display();
+    let good = kubeconfig("", "");
     let cases = [
         (String::new(), "empty"),
         ("a: [canary-token-of-the-caller".to_owned(), "does not parse"),
@@ -143,7 +146,8 @@ fn reported(outcome: &client::Outcome) -> String {
 #[tokio::test]
 async fn secret_values_in_refusals_are_masked_and_the_rest_is_readable() {
     let stage = Stage::set("quoted").await;
-    let (plain, second) = ("canary-plain-81f", "canary-second-line-of-many-82f");
+    let plain = "canary-plain-81f";
+    let second = "canary-second-line-of-many-82f";
     let encoded = BASE64_STANDARD.encode(plain);
     let secret = json!({
         "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "secret", "namespace": stage.namespace},
@@ -314,7 +318,8 @@ async fn binding_waits_for_the_role_beside_it() {
     let stage = Stage::set("binding").await;
     let east = stage.world.east();
     let account = format!("binder-{}", stage.namespace);
-    let (may, rbac) = (["get", "patch", "create"], "rbac.authorization.k8s.io");
+    let may = ["get", "patch", "create"];
+    let rbac = "rbac.authorization.k8s.io";
     east.grant(&account, &may, "", &["configmaps"]).await.unwrap();
     east.grant(&account, &may, rbac, &["roles", "rolebindings"]).await.unwrap();
     let access = || vec![client::kubeconfig("east", east.kubeconfig_for(&account, &[]).unwrap().to_string())];

@@ -343,7 +343,8 @@ async fn definitions_that_were_listed_ahead_are_listed_again_if_another_run_came
 /// Returns objects with values that an API server drops, completes or respells.
 fn stored_in_another_form(stage: &Stage) -> Vec<Value> {
     let object = |api_version: &str, kind: &str, mut rest: Value| {
-        (rest["apiVersion"], rest["kind"]) = (json!(api_version), json!(kind));
+        rest["apiVersion"] = json!(api_version);
+        rest["kind"] = json!(kind);
         rest["metadata"] = json!({"name": "converted", "namespace": stage.namespace});
         rest
     };

@@ -17,8 +17,10 @@ async fn ignored_field_is_set_at_creation_and_never_again() {
     agreed(&place.request(&[&with(&dropped, "spec replicas", 9)]), &web, Change::Unchanged).await;
 
     // The autoscaler acts between a preview and its run.
-    let (world, web) = (World::shared().await, container(&web, "image", "three"));
-    let (request, client) = (place.request(&[&web]).options(force), world.client().await);
+    let world = World::shared().await;
+    let web = container(&web, "image", "three");
+    let request = place.request(&[&web]).options(force);
+    let client = world.client().await;
     let preview = world.run(request.dry()).await.target("web", "main").unwrap().clone();
     place.scale(&web, 3).await;
     let expected = vec![Expectation { step_id: preview.step_id, cluster: "main".into(), observed: preview.observed }];
@@ -60,7 +62,8 @@ async fn create_only_object_is_never_updated() {
 #[tokio::test]
 async fn paused_object_is_neither_written_nor_deleted() {
     let place = Place::new("paused").await;
-    let (map, other) = (with(&place.object("ConfigMap", "map"), "data a", "1"), place.object("ConfigMap", "other"));
+    let map = with(&place.object("ConfigMap", "map"), "data a", "1");
+    let other = place.object("ConfigMap", "other");
     place.request(&[&map, &other]).run(Verdict::Succeeded).await;
     let pause = |value: Value| json!({"metadata": {"annotations": {"switchyard.dev/apply": value}}});
     place.edit("kubectl-annotate", &map, pause("paused".into())).await;

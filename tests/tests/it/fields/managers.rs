@@ -73,7 +73,8 @@ async fn what_a_former_tool_keeps_is_named_and_goes_when_it_is_taken_over() {
 async fn object_restored_without_managed_fields_is_deployed_and_what_stays_is_named() {
     let place = Place::new("restored").await;
     let map = |data: Value| with(&place.object("ConfigMap", "map"), "data", data);
-    let (first, second) = (map(json!({"a": "1", "old": "1"})), map(json!({"a": "1", "new": "1"})));
+    let first = map(json!({"a": "1", "old": "1"}));
+    let second = map(json!({"a": "1", "new": "1"}));
     place.request(&[&first]).run(Verdict::Succeeded).await;
     place.edit("backup", &first, json!({"metadata": {"managedFields": [{}]}})).await;
     assert_warn(&agreed(&place.request(&[&second]), &first, Change::Configured).await, &["they stay: data.old"]);

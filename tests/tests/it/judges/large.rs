@@ -28,7 +28,8 @@ fn design(objects: &[Value]) -> String {
         .iter()
         .map(|object| {
             let mut configuration = object.as_object().cloned().unwrap();
-            let (version, kind) = (configuration.remove("apiVersion"), configuration.remove("kind"));
+            let version = configuration.remove("apiVersion");
+            let kind = configuration.remove("kind");
             json!({
                 "id": uuid::Uuid::new_v4().to_string(), "displayName": object["metadata"]["name"],
                 "component": {"version": version, "kind": kind}, "modelReference": {"name": "kubernetes"},
@@ -183,14 +184,16 @@ async fn every_kind_comes_out_as_kubectl_makes_it_stays_when_deployed_again_and_
     kubectl(peer, &tools, &folder, &["wait", "--for=condition=Established", "--timeout=120s", "crd", "--all"]);
     kubectl(peer, &tools, &folder, &["apply", "--server-side", "-f", rest.to_str().unwrap()]);
 
-    let (mut known, mut paths) = (BTreeMap::new(), Vec::new());
+    let mut known = BTreeMap::new();
+    let mut paths = Vec::new();
     let looker = pair.client().await.unwrap();
     for object in &all {
         paths.push(path(&looker, object, &mut known).await);
     }
     let deadline = Instant::now() + SETTLED;
     loop {
-        let (mut ours, mut theirs) = (read(pair, &paths).await, read(peer, &paths).await);
+        let mut ours = read(pair, &paths).await;
+        let mut theirs = read(peer, &paths).await;
         ours.values_mut().chain(theirs.values_mut()).for_each(comparable);
         let differs = |path: &&String| ours[*path] != theirs[*path] || ours[*path].is_null();
         let different: Vec<_> = paths.iter().filter(differs).collect();

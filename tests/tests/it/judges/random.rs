@@ -54,7 +54,8 @@ fn draw(dice: &mut Dice, namespace: &str) -> Drawn {
     let count = 4 + dice.below(16);
     let sparse = dice.percent(50);
     let mut design = Design::new().drawing("picture");
-    let (mut components, mut needs) = (Vec::<Component>::new(), Vec::<Vec<usize>>::new());
+    let mut components = Vec::<Component>::new();
+    let mut needs = Vec::<Vec<usize>>::new();
     for index in 0..count {
         let most = if sparse { 1 } else { 3 };
         let needed: Vec<usize> = match index {
@@ -272,7 +273,8 @@ impl<'a> Trial<'a> {
 
     /// Checks that each step starts after the end of those it needs (S7, S20).
     fn assert_order(&self, outcome: &client::Outcome, needs: &[Vec<usize>]) {
-        let (mut started, mut ended) = (BTreeMap::new(), BTreeMap::new());
+        let mut started = BTreeMap::new();
+        let mut ended = BTreeMap::new();
         for event in &outcome.events {
             match &event.event {
                 Some(Event::StepStarted(it)) => {

@@ -97,7 +97,8 @@ async fn goes_up_and_down(control_plane: Builder, version: &str) {
     let control_plane = control_plane.start().await.unwrap();
     let cluster = control_plane.first();
     let tag = uuid::Uuid::new_v4().simple().to_string()[..8].to_owned();
-    let (group, namespace) = (format!("g{tag}.example"), format!("old-{tag}"));
+    let group = format!("g{tag}.example");
+    let namespace = format!("old-{tag}");
     let design = design(&group, &namespace);
     let up = client::deploy(design.text(), &["main"]);
     let down = PlanRequest { operation: Operation::Undeploy.into(), ..up.clone() };

@@ -41,7 +41,8 @@ fn on_main() -> Draft {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_that_is_rolled_back_leaves_every_object_as_it_was() {
     let _cores = heavy().await;
-    let (first, objects) = (number("SWITCHYARD_SEED", 1), number("SWITCHYARD_PROOF_OBJECTS", OBJECTS));
+    let first = number("SWITCHYARD_SEED", 1);
+    let objects = number("SWITCHYARD_PROOF_OBJECTS", OBJECTS);
     let control_plane = ControlPlane::builder().start().await.unwrap();
     let server = Server { client: control_plane.first().client().await.unwrap(), namespace: "reverted" };
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": server.namespace}});
@@ -61,7 +62,8 @@ async fn run_that_is_rolled_back_leaves_every_object_as_it_was() {
     let former = drawn.iter().fold(on_main(), |draft, drawn| draft.apply(&name(drawn), &[], &drawn.object));
     let deployed = run(&former).await;
 
-    let (mut next, mut before) = (on_main(), Vec::new());
+    let mut next = on_main();
+    let mut before = Vec::new();
     for drawn in &drawn {
         let Some(applied) = server.get(&drawn.path).await else { continue };
         let mut history = Vec::new();
@@ -98,13 +100,15 @@ async fn run_that_is_rolled_back_leaves_every_object_as_it_was() {
 
     assert_ne!(outcome.verdict(), Verdict::Succeeded);
     assert_eq!(outcome.outcomes()["wrong"], Outcome::Failed, "{:#?}", outcome.summary.rows);
-    let (mut reverted, mut wrong) = (0, Vec::new());
+    let mut reverted = 0;
+    let mut wrong = Vec::new();
     for (drawn, object, changed, history) in before {
         let result = outcome.result(&name(drawn)).unwrap();
         reverted += usize::from(result.outcome() == Outcome::RolledBack);
         let is_reverted = matches!(result.outcome(), Outcome::RolledBack | Outcome::Succeeded)
             && result.rolled_back.iter().all(|target| target.outcome() == Outcome::Succeeded);
-        let (then, now) = (state(object), state(server.get(&drawn.path).await.unwrap()));
+        let then = state(object);
+        let now = state(server.get(&drawn.path).await.unwrap());
         if !is_reverted || then != now {
             let differs = super::differences(&then, &now);
             wrong.push(format!("{differs:#?}\n{:#?}\n{history:#?}\n{then:#}\n{changed:#}", result.rolled_back));

@@ -38,14 +38,16 @@ async fn set_status(api: &Api<DynamicObject>, name: &str, status: Value) {
 #[tokio::test]
 async fn kinds_without_a_rule_are_judged_by_conventions_and_their_definition() {
     let world = World::shared().await;
-    let (namespace, group) = (world.cluster().namespace_for("conventions").await.unwrap(), new_group());
+    let namespace = world.cluster().namespace_for("conventions").await.unwrap();
+    let group = new_group();
     let column =
         json!({"name": "Ready", "type": "string", "jsonPath": ".status.conditions[?(@.type==\"Lit\")].status"});
     let closed = json!({"openAPIV3Schema": {"type": "object", "properties": {"status": {"type": "object"}}}});
     define(world, &group, "Engine", json!({})).await;
     define(world, &group, "Lamp", json!({"additionalPrinterColumns": [column]})).await;
     define(world, &group, "Note", json!({"schema": closed})).await;
-    let (version, own) = (format!("{group}/v1"), format!("{{metadata: {{namespace: {namespace}}}}}"));
+    let version = format!("{group}/v1");
+    let own = format!("{{metadata: {{namespace: {namespace}}}}}");
     let objects = [("up", "Engine"), ("degraded", "Engine"), ("odd", "Engine"), ("dark", "Lamp"), ("note", "Note")];
     let design =
         objects.iter().fold(Design::new(), |design, (name, kind)| design.component(name, (&version, kind), &[], &own));
@@ -70,9 +72,11 @@ async fn kinds_without_a_rule_are_judged_by_conventions_and_their_definition() {
 #[tokio::test]
 async fn partial_status_counts_only_if_it_lasts() {
     let world = World::shared().await;
-    let (namespace, group) = (world.cluster().namespace_for("partial").await.unwrap(), new_group());
+    let namespace = world.cluster().namespace_for("partial").await.unwrap();
+    let group = new_group();
     define(world, &group, "Engine", json!({})).await;
-    let (version, own) = (format!("{group}/v1"), format!("{{metadata: {{namespace: {namespace}}}}}"));
+    let version = format!("{group}/v1");
+    let own = format!("{{metadata: {{namespace: {namespace}}}}}");
     let kind = (version.as_str(), "Engine");
     let design = Design::new().component("lasting", kind, &[], &own).component("fleeting", kind, &[], &own);
     let proxy = Proxy::before(world.cluster()).await.unwrap();
@@ -110,7 +114,8 @@ async fn configuration_of_known_operators_is_ready_at_once() {
 #[tokio::test]
 async fn status_that_an_edit_left_as_it_was_counts_in_later_runs() {
     let world = World::shared().await;
-    let (namespace, group) = (world.cluster().namespace_for("left-status").await.unwrap(), new_group());
+    let namespace = world.cluster().namespace_for("left-status").await.unwrap();
+    let group = new_group();
     define(world, &group, "Engine", json!({})).await;
     let versions = Design::new();
     let design = |size: u32, label: &str| {
@@ -132,9 +137,11 @@ async fn status_that_an_edit_left_as_it_was_counts_in_later_runs() {
 #[tokio::test]
 async fn status_written_right_after_the_object_counts_in_every_run() {
     let world = World::shared().await;
-    let (namespace, group) = (world.cluster().namespace_for("prompt").await.unwrap(), new_group());
+    let namespace = world.cluster().namespace_for("prompt").await.unwrap();
+    let group = new_group();
     define(world, &group, "Engine", json!({})).await;
-    let (engines, versions) = (api(world.cluster(), &group, "Engine", &namespace).await, Design::new());
+    let engines = api(world.cluster(), &group, "Engine", &namespace).await;
+    let versions = Design::new();
     for size in 1..=4 {
         let own = format!("{{metadata: {{namespace: {namespace}}}, spec: {{size: {size}}}}}");
         let design = versions.next_version().component("engine", (&format!("{group}/v1"), "Engine"), &[], &own);
@@ -151,7 +158,8 @@ async fn status_written_right_after_the_object_counts_in_every_run() {
 #[tokio::test]
 async fn health_rules_of_the_installation_decide() {
     let world = World::shared().await;
-    let ((user, namespace), group) = (User::of(world.cluster(), "rules").await, new_group());
+    let (user, namespace) = User::of(world.cluster(), "rules").await;
+    let group = new_group();
     define(world, &group, "Engine", json!({})).await;
     user.write(
         "engine.yaml",

@@ -21,14 +21,15 @@ fn nowhere(workload: &str) -> String {
 #[tokio::test]
 async fn late_workload_says_why_and_only_then_are_pods_read() {
     let world = World::shared().await;
-    let (namespace, full) =
-        (world.cluster().namespace_for("late").await.unwrap(), world.cluster().namespace_for("quota").await.unwrap());
+    let namespace = world.cluster().namespace_for("late").await.unwrap();
+    let full = world.cluster().namespace_for("quota").await.unwrap();
     let quotas = api(world.cluster(), "", "ResourceQuota", &full).await;
     let quota = json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "none"}, "spec": {"hard": {"pods": "0"}}});
     quotas.patch("none", &PatchParams::apply("test"), &Patch::Apply(quota)).await.unwrap();
     let status = json!({"status": {"hard": {"pods": "0"}, "used": {"pods": "0"}}});
     quotas.patch_status("none", &PatchParams::default(), &Patch::Merge(status)).await.unwrap();
-    let (deployment, set) = (("apps/v1", "Deployment"), ("apps/v1", "StatefulSet"));
+    let deployment = ("apps/v1", "Deployment");
+    let set = ("apps/v1", "StatefulSet");
     let design = Design::new()
         .component("web", deployment, &[], &nowhere(&workload(&namespace, "")))
         .component("api", deployment, &[], &workload(&full, ""))

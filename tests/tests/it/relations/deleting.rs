@@ -17,7 +17,8 @@ async fn old_config_map_is_pruned_once_its_last_pod_has_gone() {
     let case = Case::new("hashed").await;
     let proxy = Proxy::before(case.cluster).await.unwrap();
     case.user.write(".kube/config", &proxy.kubeconfig().to_string());
-    let (web, [old, new]) = (case.object("Deployment", "web"), ["h1", "h2"].map(|it| case.object("ConfigMap", it)));
+    let web = case.object("Deployment", "web");
+    let [old, new] = ["h1", "h2"].map(|it| case.object("ConfigMap", it));
     let first = [&old, &workload(&web, "v1", &[&old])];
     for _ in 0..2 {
         case.run("deploy --wait --prune", &first).await.ends(0, &[]);
@@ -67,7 +68,8 @@ async fn operator_goes_after_its_resource_and_stays_if_that_does_not_go() {
 async fn left_over_resource_keeps_workloads_only_in_the_design_that_has_its_crd() {
     let case = Case::new("left-resource").await;
     let widget = with(&case.object("Widget", "one"), "metadata finalizers", json!([FINALIZER]));
-    let (crd, operator) = (case.crd(json!({})), case.object("Deployment", "operator"));
+    let crd = case.crd(json!({}));
+    let operator = case.object("Deployment", "operator");
     case.run("deploy", &[&crd, &widget, &operator]).await.ends(0, &[]);
     case.run("undeploy", &[&crd, &operator]).await.ends(4, &["STILL_NEEDED", "failed, untouched"]);
     case.run("undeploy", &[&operator]).await.ends(0, &["1 deleted"]);
@@ -142,7 +144,8 @@ async fn undeploy_removes_its_own_rights_last() {
     let binding = with(&case.object("RoleBinding", "ci"), "apiVersion", format!("{RBAC}/v1"));
     let binding = with(&binding, "subjects", json!([{"kind": "ServiceAccount", "name": "ci"}]));
     let binding = with(&binding, "roleRef", json!({"apiGroup": RBAC, "kind": "ClusterRole", "name": "admin"}));
-    let (account, maps) = (case.object("ServiceAccount", "ci"), (0..60).map(|it| format!("c{it}")));
+    let account = case.object("ServiceAccount", "ci");
+    let maps = (0..60).map(|it| format!("c{it}"));
     let maps: Vec<_> = maps.map(|name| case.object("ConfigMap", &name)).collect();
     let all: Vec<_> = [&account, &binding].into_iter().chain(&maps).collect();
     case.run("deploy", &all).await.ends(0, &[]);

@@ -59,8 +59,8 @@ async fn pods_keep_what_they_use_and_each_cluster_ends_as_the_summary_says() {
     let control_plane = builder.controller_manager().kwok().start().await.unwrap();
     let planner = Program::Planner.prepare().start().await.unwrap();
     let executor = Program::Executor.prepare().env("SWITCHYARD_TEST_LEASE_RENEWAL", "1").start().await.unwrap();
-    let (clusters, client) =
-        (control_plane.clusters(), &Client::connect(&planner.url(), &executor.url()).await.unwrap());
+    let clusters = control_plane.clusters();
+    let client = &Client::connect(&planner.url(), &executor.url()).await.unwrap();
     let apis = &join_all(clusters.iter().map(Api::of)).await;
     let class = json!({
         "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "late"},
@@ -71,7 +71,9 @@ async fn pods_keep_what_they_use_and_each_cluster_ends_as_the_summary_says() {
         api.restore(&object(CRD, "", GROUP)).await.unwrap();
     }
     let histories = stream::iter(seeds().unwrap_or(0..16)).map(async |seed| {
-        let (id, log, seen) = (format!("h{seed}"), Vec::new(), Vec::new());
+        let id = format!("h{seed}");
+        let log = Vec::new();
+        let seen = Vec::new();
         let mut history = History { clusters, apis, client, dice: Dice(seed), id: id.clone(), log, seen };
         let result = tokio::select! {
             result = history.play() => result,
@@ -99,7 +101,8 @@ fn placed(namespace: &str, kind: &str, name: &str) -> Value {
 
 /// Plays the operator: clears the widget's finalizer, as long as the operator's Deployment is there.
 async fn operate(apis: &[Api], namespace: &str) {
-    let (widget, operator) = (placed(namespace, "Widget", "widget"), placed(namespace, "Deployment", "operator"));
+    let widget = placed(namespace, "Widget", "widget");
+    let operator = placed(namespace, "Deployment", "operator");
     loop {
         for api in apis {
             if api.get(&widget).await.is_some_and(|it| !lives(&it)) && api.has(&operator).await {
@@ -155,7 +158,8 @@ impl History<'_> {
     }
 
     async fn run(&mut self, plan: &[Value], undeploys: bool, is_first: bool) -> anyhow::Result<()> {
-        let (rolls_back, prunes) = (!undeploys && self.dice.percent(60), self.dice.percent(60));
+        let rolls_back = !undeploys && self.dice.percent(60);
+        let prunes = self.dice.percent(60);
         let mut objects = plan.to_vec();
         if !undeploys && !is_first && self.dice.percent(30) {
             let web = format!("apps/namespaces/{}/Deployment/web", self.id);
@@ -206,8 +210,9 @@ impl History<'_> {
             let state = summary.clusters.iter().find(|it| it.cluster == name).context("no state")?.state();
             self.seen.push(format!("{state:?} {trouble:?}"));
             let must_revert = rolls_back && has_failed && trouble.is_none();
-            let (may_not_know, before, after) =
-                (is_cut_short || trouble == Some(Trouble::Paused), &before[ix], &after[ix]);
+            let may_not_know = is_cut_short || trouble == Some(Trouble::Paused);
+            let before = &before[ix];
+            let after = &after[ix];
             Run { plan: &objects, prunes, must_revert, may_not_know, state, before, after }.check().context(name)?;
         }
         Ok(())
@@ -221,7 +226,9 @@ impl History<'_> {
         at: usize,
         moment: usize,
     ) -> anyhow::Result<(Outcome, bool)> {
-        let (proxy, gate, scope) = (Proxy::before(&self.clusters[at]).await?, Gate::shut(), format!("/{}/", self.id));
+        let proxy = Proxy::before(&self.clusters[at]).await?;
+        let gate = Gate::shut();
+        let scope = format!("/{}/", self.id);
         proxy.add(
             Rule::any(&scope, Fault::Hold(gate.clone())).sparing_locks().after(moment.try_into().unwrap_or(u32::MAX)),
         );

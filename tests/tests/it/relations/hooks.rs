@@ -43,7 +43,8 @@ impl Case {
 #[tokio::test]
 async fn hooks_run_only_where_there_is_a_reason() {
     let case = Case::new("hooks-due").await;
-    let (config, marker) = (case.config("app", "1"), hook(&case.config("marker", "a"), PRE));
+    let config = case.config("app", "1");
+    let marker = hook(&case.config("marker", "a"), PRE);
     let expect = async |arguments: &str, objects: &[&Value], because: Option<&str>| {
         let before = case.api.get(&marker).await.map(|mut it| it["metadata"]["uid"].take());
         let preview = case.run(&format!("deploy --dry-run {arguments}"), objects).await;
@@ -56,7 +57,8 @@ async fn hooks_run_only_where_there_is_a_reason() {
     expect("--prune", &[&config, &marker], None).await;
     case.user.run(&format!("switchyard diff -f app.yaml --name {}", case.id)).await.ends(0, &["nothing to change"]);
     expect("--hooks always", &[&config, &marker], Some("pre-upgrade hook")).await;
-    let (config, more) = (case.config("app", "2"), case.config("more", "1"));
+    let config = case.config("app", "2");
+    let more = case.config("more", "1");
     expect("", &[&config, &more, &marker], Some("an object changes")).await;
     expect("", &[&config, &marker], None).await;
     expect("--prune", &[&config, &marker], Some("an object changes")).await;
@@ -113,7 +115,8 @@ async fn generated_password_outlives_upgrades_and_a_repeated_install() {
 #[tokio::test]
 async fn what_helm_has_installed_is_upgraded() {
     let case = Case::new("hooks-adopt").await;
-    let (config, secret) = (case.config("app", "1"), hook(&case.object("Secret", "key"), "pre-install"));
+    let config = case.config("app", "1");
+    let secret = hook(&case.object("Secret", "key"), "pre-install");
     case.api.restore(&annotated(&config, json!({"meta.helm.sh/release-name": "app"}))).await.unwrap();
     let first = case.api.restore(&secret).await.unwrap();
     let marker = hook(&case.config("marker", "a"), "pre-upgrade");
@@ -248,7 +251,8 @@ async fn waves_and_hooks_of_argo_cd_wait_for_each_other() {
     let configs =
         |number: &str| Vec::from_iter((0..6).map(|ix| wave(&case.config(&format!("w{number}-{ix}"), ""), number)));
     let db = |image| wave(&workload(&case.object("Deployment", "db"), image, &[]), "-1");
-    let (earlier, later) = (configs("-1"), configs("1"));
+    let earlier = configs("-1");
+    let later = configs("1");
     let [before, after, skipped] =
         ["PreSync", "PostSync", "Skip"].map(|it| argo(&case.config(&it.to_lowercase(), ""), it));
     let run = async |arguments: &str, db: &Value| {

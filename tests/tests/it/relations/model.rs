@@ -74,7 +74,8 @@ impl Run<'_> {
         }
         ensure!(after.has("operator") || !after.objects.contains_key("widget"), "the widget has lost its operator");
 
-        let (was, is) = (before.versions(), after.versions());
+        let was = before.versions();
+        let is = after.versions();
         let planned: BTreeSet<_> = self.plan.iter().map(version).collect();
         // A pod that kept an object may have gone by now.
         let may_stay =

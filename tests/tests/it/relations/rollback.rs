@@ -9,7 +9,8 @@ use crate::deletion::{until, with};
 #[tokio::test]
 async fn signal_rolls_an_atomic_run_back() {
     let case = Case::new("signal").await;
-    let (web, config) = (case.object("Deployment", "web"), case.object("ConfigMap", "next"));
+    let web = case.object("Deployment", "web");
+    let config = case.object("ConfigMap", "next");
     case.run("deploy --wait", &[&workload(&web, "v1", &[])]).await.ends(0, &[]);
     let going = case.start("deploy --atomic --timeout 10m", &[&config, &workload(&web, "never", &[&config])]).await;
     case.until_image(&web, "never").await;
@@ -23,8 +24,10 @@ async fn signal_rolls_an_atomic_run_back() {
 #[tokio::test]
 async fn workload_that_cannot_be_reverted_keeps_what_it_mounts() {
     let case = Case::new("unreverted").await;
-    let (web, other) = (case.object("Deployment", "web"), workload(&case.object("Deployment", "other"), "never", &[]));
-    let (config, claim) = (case.object("ConfigMap", "next"), case.object(PVC, "data"));
+    let web = case.object("Deployment", "web");
+    let other = workload(&case.object("Deployment", "other"), "never", &[]);
+    let config = case.object("ConfigMap", "next");
+    let claim = case.object(PVC, "data");
     case.run("deploy --wait", &[&workload(&web, "v1", &[])]).await.ends(0, &[]);
     let next = [&config, &claim, &workload(&web, "v2", &[&config, &claim]), &other];
     let going = case.start("deploy --atomic --timeout 10m", &next).await;

@@ -23,9 +23,11 @@ async fn token_secret_is_written_after_its_account() {
 #[tokio::test]
 async fn workload_is_withheld_if_its_config_map_is_refused_unless_that_is_optional() {
     let case = Case::new("refused-config").await;
-    let (config, web) = (case.object("ConfigMap", "settings"), case.object("Deployment", "web"));
+    let config = case.object("ConfigMap", "settings");
+    let web = case.object("Deployment", "web");
     case.run("deploy", &[&config, &workload(&web, "v1", &[&config])]).await.ends(0, &[]);
-    let (broken, mut next) = (with(&config, "data", json!({"no such key!": ""})), workload(&web, "v2", &[&config]));
+    let broken = with(&config, "data", json!({"no such key!": ""}));
+    let mut next = workload(&web, "v2", &[&config]);
     case.run("deploy", &[&next, &broken]).await.ends(4, &["withheld because of ConfigMap", "failed, untouched"]);
     assert_eq!(image(&case.live(&web).await), "v1");
 
@@ -48,7 +50,8 @@ async fn in_a_meshery_design_a_refused_config_map_withholds_nothing() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn write_waits_for_a_webhook_of_the_same_manifests() {
     let case = Case::new("own-webhook").await;
-    let (service, config) = (case.object("Service", "hook"), case.object("ConfigMap", "checked"));
+    let service = case.object("Service", "hook");
+    let config = case.object("ConfigMap", "checked");
     let proxy = Proxy::before(case.cluster).await.unwrap();
     let message = format!(r#"failed calling webhook "a.test": Post "https://hook.{}.svc:443/": no endpoints"#, case.id);
     let refusal = Canned::refusal(500, "InternalError", &message, json!(null)).retry_after(8);
@@ -91,7 +94,8 @@ async fn owner_of_a_claim_is_recreated_only_by_its_own_annotation() {
     case.run("deploy", &[&crd, &database(1)]).await.ends(0, &[]);
     let uid = case.live(&database(1)).await["metadata"]["uid"].clone();
     let owner = json!([{"apiVersion": database(1)["apiVersion"], "kind": "Widget", "name": "db", "uid": uid}]);
-    let (claim, between) = (case.object(PVC, "data"), case.object("ConfigMap", "between"));
+    let claim = case.object(PVC, "data");
+    let between = case.object("ConfigMap", "between");
     let between = case.api.restore(&with(&between, "metadata ownerReferences", owner.clone())).await.unwrap();
     let via = json!([{"apiVersion": "v1", "kind": "ConfigMap", "name": "between", "uid": between["metadata"]["uid"]}]);
     case.api.restore(&with(&claim, "metadata ownerReferences", via)).await.unwrap();
@@ -118,7 +122,8 @@ async fn renamed_service_gets_its_node_port_in_a_prune() {
     let case = Case::new("node-port").await;
     let service =
         |name, port| with(&case.object("Service", name), "spec", json!({"type": "NodePort", "ports": [port]}));
-    let (config, old) = (case.object("ConfigMap", "c"), service("old", json!({"port": 80})));
+    let config = case.object("ConfigMap", "c");
+    let old = service("old", json!({"port": 80}));
     case.run("deploy", &[&config, &old]).await.ends(0, &[]);
     let port = case.live(&old).await["spec"]["ports"][0]["nodePort"].clone();
     let new = service("new", json!({"port": 80, "nodePort": port}));

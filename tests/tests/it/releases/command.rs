@@ -53,7 +53,8 @@ async fn user(name: &str) -> User {
 
 #[tokio::test]
 async fn subcommands_flags_variables_and_values_are_still_there() {
-    let (user, mut helps) = (User::new(""), BTreeMap::new());
+    let user = User::new("");
+    let mut helps = BTreeMap::new();
     for release in since(FIRST) {
         for line in read(&format!("tests/releases/{release}/switchyard.flags")).lines() {
             let (subcommand, rest) = line.split_at(line.find(" --").expect(line));

@@ -57,7 +57,8 @@ fn move_listed_objects(lease: &mut Value, namespace: &str) {
 impl Stored {
     async fn by(release: &str, id_of_name: fn(&str) -> String) -> Self {
         let cluster = World::shared().await.cluster();
-        let (api, namespace) = (Api::of(cluster).await, cluster.namespace_for("stored").await.unwrap());
+        let api = Api::of(cluster).await;
+        let namespace = cluster.namespace_for("stored").await.unwrap();
         let id = id_of_name(&namespace);
         let file = |name: &str| fixture(name, &namespace, &id);
         let mut objects: Vec<Value> =
@@ -89,7 +90,8 @@ impl Stored {
 async fn deployment_is_found_by_its_name_and_a_later_run_completes_its_record() {
     for release in RELEASES {
         let stored = Stored::by(release, |name| derived::id(name, "")).await;
-        let (name, id) = (&stored.namespace, derived::id(&stored.namespace, ""));
+        let name = &stored.namespace;
+        let id = derived::id(&stored.namespace, "");
         let user = User::new(&World::shared().await.cluster().kubeconfig_admin().to_string());
 
         let status = user.run(&format!("switchyard status {name}")).await;
@@ -216,7 +218,8 @@ const VARYING_IN_A_RECORD: &[&str] = &["run", "time", "caller", "plan", "digest"
 async fn labels_and_annotations_since_format_3_are_still_written() {
     for release in since("b525fc5") {
         let cluster = World::shared().await.cluster();
-        let (api, name) = (Api::of(cluster).await, cluster.namespace_for("format").await.unwrap());
+        let api = Api::of(cluster).await;
+        let name = cluster.namespace_for("format").await.unwrap();
         let design = fixture("design.json", &name, &name).parse().unwrap();
         let request = Request::of(&design).default_namespace(&name).prune();
         // The command, which has written the fixtures, keeps revisions by default.
@@ -253,7 +256,8 @@ async fn labels_and_annotations_since_format_3_are_still_written() {
 async fn shared_object_passes_to_its_user_and_goes_with_it() {
     for release in since("b525fc5") {
         let cluster = World::shared().await.cluster();
-        let (api, name) = (Api::of(cluster).await, cluster.namespace_for("shared").await.unwrap());
+        let api = Api::of(cluster).await;
+        let name = cluster.namespace_for("shared").await.unwrap();
         let shared: Value = fixture(&format!("{release}/shared.json"), &name, &name).parse().unwrap();
         api.restore(&shared).await.unwrap();
         let mut design: Value = fixture("design.json", &name, &name).parse().unwrap();

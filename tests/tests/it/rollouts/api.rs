@@ -41,8 +41,8 @@ pub(super) async fn plan(client: &Client, site: &Site, manifests: String, fleet:
 async fn serve(site: &Site, executor: Preparation) -> (Client, Running, Running) {
     let executor =
         reaching(site, executor).arg(format!("--store=sqlite://{}/server.db", site.user.folder.path().display()));
-    let (planner, executor) =
-        (Program::Planner.prepare().start().await.unwrap(), executor.start_serving().await.unwrap());
+    let planner = Program::Planner.prepare().start().await.unwrap();
+    let executor = executor.start_serving().await.unwrap();
     (Client::connect(&planner.url(), &executor.url()).await.unwrap(), planner, executor)
 }
 
@@ -91,7 +91,8 @@ async fn bad_requests_contact_no_cluster_and_a_repeated_one_starts_nothing() {
 
 #[tokio::test]
 async fn runs_wait_for_a_place_and_are_counted_and_traced() {
-    let (site, collector) = (Site::new("places").await, Collector::start().await.unwrap());
+    let site = Site::new("places").await;
+    let collector = Collector::start().await.unwrap();
     let executor = Program::Executor
         .prepare()
         .arg("--max-runs=1")

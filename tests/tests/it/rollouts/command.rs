@@ -40,7 +40,8 @@ async fn soak_warns_of_a_restart_in_a_pod_whose_owner_cannot_be_read() {
     restart(1).await;
 
     // Only the checks of the soak list all pods. The second one waits for the restart.
-    let (gate, pods) = (Gate::shut(), "/api/v1/namespaces/owner/pods");
+    let gate = Gate::shut();
+    let pods = "/api/v1/namespaces/owner/pods";
     site.proxies[0].forget();
     site.proxies[0].add(Rule::get(pods, Fault::Hold(gate.clone())).whole().after(1));
     let going = site.user.start(&format!("{} --yes", site.line(&web("1"), &fleet(["soak: 3s", "", ""], "")))).await;
@@ -201,7 +202,8 @@ async fn paused_rollout_retries_and_skips_and_waits_for_a_cluster_that_cannot_go
 
 #[tokio::test]
 async fn team_with_one_namespace_soaks_tests_and_rolls_one_stage_back() {
-    let (site, mut kubeconfig) = (Site::new("team").await, Kubeconfig::new());
+    let site = Site::new("team").await;
+    let mut kubeconfig = Kubeconfig::new();
     for cluster in site.plane.clusters() {
         for (group, resources) in [
             ("", &["configmaps", "secrets", "pods"][..]),

@@ -22,10 +22,14 @@ use crate::{
 
 /// Disturbs each phase of one rollout, which fails in its last stage if the seed is even.
 async fn disturb(name: &'static str, seed: u64) {
-    let (_turn, mut dice, fails) = (heavy().await, Dice(seed), seed.is_multiple_of(2));
+    let _turn = heavy().await;
+    let mut dice = Dice(seed);
+    let fails = seed.is_multiple_of(2);
     let Some(mut postgres) = Postgres::start().await.unwrap() else { return };
     postgres.make_durable().await.unwrap();
-    let (site, key, url) = (Site::new(name).await, KeyFile::random().unwrap(), postgres.database().await.unwrap());
+    let site = Site::new(name).await;
+    let key = KeyFile::random().unwrap();
+    let url = postgres.database().await.unwrap();
     site.deploy(&version("1"), "--context a,c").await.ends(0, &[]);
     let mut executors =
         Fleet::start(3, api::reaching(&site, fleet::with_term(fleet::executor(&url, &key), 6))).await.unwrap();

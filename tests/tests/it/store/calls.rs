@@ -59,7 +59,9 @@ async fn events_after(url: &str, run_id: &str, after_sequence: u64) -> Result<Ve
 }
 
 async fn runs_are_listed_by_filters_and_in_pages(stage: &Stage) {
-    let (one, other, urls) = (App::new().await, App::new().await, stage.urls());
+    let one = App::new().await;
+    let other = App::new().await;
+    let urls = stage.urls();
     // Characters that have a meaning in SQL or in its patterns.
     let odd = r#"50%_'; --\ "ü""#;
     let labels = |pairs: &[(&str, &str)]| pairs.iter().map(|&(key, value)| (key.into(), value.into())).collect();
@@ -97,7 +99,8 @@ async fn runs_are_listed_by_filters_and_in_pages(stage: &Stage) {
     ];
     for (filter, wanted) in filters {
         let wanted: Vec<_> = wanted.iter().map(|&number: &usize| ids[number].clone()).collect();
-        let (mut listed, mut page_token) = (Vec::new(), String::new());
+        let mut listed = Vec::new();
+        let mut page_token = String::new();
         // Each page comes from another executor.
         for url in urls.iter().cycle() {
             let (page, next) = list(url, ListRunsRequest { page_size: 2, page_token, ..filter.clone() }).await;
@@ -115,12 +118,14 @@ async fn runs_are_listed_by_filters_and_in_pages(stage: &Stage) {
 }
 
 async fn every_executor_answers_for_a_run_that_has_ended(stage: &Stage, store: Store) {
-    let (app, urls) = (App::new().await, stage.urls());
+    let app = App::new().await;
+    let urls = stage.urls();
     let draft = app.chain(3, "1");
     let outcome = stage.run_at(&urls[0], Start::default(), &draft).await.unwrap();
     check(&outcome);
     assert_eq!(app.values().await, ["1"; 3]);
-    let (id, last) = (&outcome.summary.run_id, outcome.events.len());
+    let id = &outcome.summary.run_id;
+    let last = outcome.events.len();
 
     for url in &urls {
         let got = get(url, id).await.unwrap();
@@ -146,7 +151,9 @@ async fn every_executor_answers_for_a_run_that_has_ended(stage: &Stage, store: S
 }
 
 async fn any_executor_watches_and_cancels_a_run_in_progress(stage: &Stage) {
-    let (app, urls, gate) = (App::new().await, stage.urls(), Gate::shut());
+    let app = App::new().await;
+    let urls = stage.urls();
+    let gate = Gate::shut();
     let path = stage.hold("map-1", &gate);
     let (id, execution) = begin(&urls[0], stage.parts(Start::default(), &app.chain(4, "1"))).await;
     stage.proxies[0].wait_for(1, |seen| seen.is_apply_of(&path)).await.unwrap();
@@ -172,7 +179,8 @@ async fn any_executor_watches_and_cancels_a_run_in_progress(stage: &Stage) {
 }
 
 async fn one_request_id_starts_one_run(stage: &Stage) {
-    let (app, urls) = (App::new().await, stage.urls());
+    let app = App::new().await;
+    let urls = stage.urls();
     let draft = app.chain(3, "1");
     stage.proxies[0].forget();
     let calls = urls.iter().cycle().take(3).map(|url| stage.run_at(url, requested("once"), &draft));
@@ -205,7 +213,8 @@ async fn history_survives_a_restart_if_there_is_a_store(stage: &mut Stage, store
     let history = async |stage: &Stage| {
         stage.client().await.executor().list_runs(ListRunsRequest::default()).await.unwrap().into_inner().runs
     };
-    let (before, count) = (history(stage).await, stage.urls().len());
+    let before = history(stage).await;
+    let count = stage.urls().len();
     (0..count).for_each(|number| stage.fleet.kill(number));
     stage.fleet.restart(0).await.unwrap();
 
@@ -223,7 +232,8 @@ async fn history_survives_a_restart_if_there_is_a_store(stage: &mut Stage, store
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn new_runs_are_refused_while_the_database_is_away() {
     let Some(mut stage) = Stage::set(Store::OwnPostgres, 1, None).await else { return };
-    let (app, url) = (App::new().await, stage.fleet.url());
+    let app = App::new().await;
+    let url = stage.fleet.url();
     let draft = app.chain(2, "1");
     stage.own_postgres.as_mut().unwrap().stop().await.unwrap();
 
@@ -272,7 +282,8 @@ async fn nothing_is_written_unless_the_first_event_is_stored() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_that_had_to_wait_for_the_database_keeps_its_claim() {
     let stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
-    let (app, url) = (App::new().await, stage.fleet.url());
+    let app = App::new().await;
+    let url = stage.fleet.url();
     let other = rusqlite::Connection::open(stage.folder.path().join("runs.db")).unwrap();
     other.execute_batch("BEGIN IMMEDIATE").unwrap();
     let waiting = async {
@@ -280,7 +291,8 @@ async fn run_that_had_to_wait_for_the_database_keeps_its_claim() {
         tokio::time::sleep(Duration::from_secs(TERM - 2)).await;
         other.close().unwrap();
     };
-    let (draft, gate) = (app.chain(2, "1"), Gate::shut());
+    let draft = app.chain(2, "1");
+    let gate = Gate::shut();
     stage.hold("map-0", &gate);
     let ((id, execution), ()) = tokio::join!(begin(&url, stage.parts(Start::default(), &draft)), waiting);
     // Beyond the time for which the first claim would have lasted.

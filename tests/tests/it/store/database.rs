@@ -28,7 +28,8 @@ fn metric(stage: &Stage, name: &str) -> u64 {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn restore_does_not_revive_an_undeploy_that_was_cancelled() {
     let Some(mut stage) = Stage::set(Store::Postgres, 1, Some(TERM)).await else { return };
-    let (app, gate) = (App::new().await, Gate::shut());
+    let app = App::new().await;
+    let gate = Gate::shut();
     stage.run(&app.chain(3, "1")).await;
     stage.proxies[0].add(Rule::delete("/map-0", Fault::Hold(gate.clone())).times(1));
     let (id, _execution) = stage.start(&app.chain(3, "1").undeploy()).await;
@@ -51,7 +52,8 @@ async fn restore_does_not_revive_an_undeploy_that_was_cancelled() {
 #[tokio::test]
 async fn restored_at_ends_earlier_runs_in_doubt_and_spares_later_ones() {
     let Some(mut stage) = Stage::set(Store::Postgres, 1, Some(TERM)).await else { return };
-    let (app, gate) = (App::new().await, Gate::shut());
+    let app = App::new().await;
+    let gate = Gate::shut();
     let draft = app.chain(4, "1").options(|options| options.set_on_failure(OnFailure::RollBack));
     let (id, _execution) = stage.start_until(&draft, "map-1", &gate).await;
     stored(&stage, &id, "map-0").await;
@@ -76,7 +78,8 @@ async fn restored_at_ends_earlier_runs_in_doubt_and_spares_later_ones() {
 #[tokio::test]
 async fn last_three_good_plans_outlast_the_retention_until_the_undeploy() {
     let Some(stage) = Stage::with_flags(Store::Postgres, 1, None, &["--retention=1s"]).await else { return };
-    let (app, mut ids) = (App::new().await, Vec::new());
+    let app = App::new().await;
+    let mut ids = Vec::new();
     for version in ["1", "2", "3", "4", "4"] {
         ids.push(stage.run(&app.chain(1, version)).await.summary.run_id);
     }
@@ -89,7 +92,8 @@ async fn last_three_good_plans_outlast_the_retention_until_the_undeploy() {
 #[tokio::test]
 async fn full_database_is_reported_and_outlasted() {
     let Some(stage) = Stage::with_flags(Store::Postgres, 1, None, METRICS).await else { return };
-    let (app, gate) = (App::new().await, Gate::shut());
+    let app = App::new().await;
+    let gate = Gate::shut();
     let draft = app.chain(3, "1").options(|options| {
         options.set_on_failure(OnFailure::RollBack);
         options.set_on_disconnect(OnDisconnect::Stop);
@@ -128,7 +132,8 @@ async fn read_only_database_is_reported_without_any_run() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn outages_do_not_use_up_the_takeovers() {
     let Some(stage) = Stage::set(Store::OwnPostgres, 2, Some(TERM)).await else { return };
-    let (app, mut gate) = (App::new().await, Gate::shut());
+    let app = App::new().await;
+    let mut gate = Gate::shut();
     let (id, _execution) = stage.start_until(&app.chain(2, "1"), "map-1", &gate).await;
     for outage in 1..=4 {
         gate = Gate::shut();
@@ -146,7 +151,8 @@ async fn outages_do_not_use_up_the_takeovers() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn connections_do_not_pile_up_while_commits_wait_for_a_standby() {
     let Some(stage) = Stage::set(Store::OwnPostgres, 1, None).await else { return };
-    let (app, url) = (App::new().await, stage.fleet.url());
+    let app = App::new().await;
+    let url = stage.fleet.url();
     stage.database().set("synchronous_standby_names", "away").await.unwrap();
     let retry = async |caller: u32| {
         for attempt in 0..3 {
@@ -165,7 +171,9 @@ async fn connections_do_not_pile_up_while_commits_wait_for_a_standby() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_keeps_its_claim_when_connections_fall_silent_and_when_all_writers_wait() {
     let Some(stage) = Stage::set(Store::Relayed, 1, None).await else { return };
-    let (app, gate, client) = (App::new().await, Gate::shut(), stage.client().await);
+    let app = App::new().await;
+    let gate = Gate::shut();
+    let client = stage.client().await;
     let (id, _execution) = stage.start_until(&app.chain(2, "1"), "map-0", &gate).await;
     // The run's own commits wait for this lock too, in the middle of their transaction.
     let locked = stage.sql("BEGIN; LOCK reservations, run_parts IN EXCLUSIVE MODE; SELECT pg_sleep(16); COMMIT");

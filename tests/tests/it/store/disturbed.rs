@@ -366,7 +366,8 @@ fn design(app: &App, version: impl Fn(usize) -> Option<u32>) -> Draft {
 
 /// Returns an object without metadata. Kind 0 is a ConfigMap.
 fn content(kind: usize, version: u32) -> Value {
-    let (text, labels) = (format!("v{version}"), json!({"app": "web"}));
+    let text = format!("v{version}");
+    let labels = json!({"app": "web"});
     match kind % 6 {
         0 => {
             json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"key": text, text.clone(): "only in this version"}})

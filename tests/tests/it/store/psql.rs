@@ -106,7 +106,8 @@ async fn executor_connects_where_psql_does_and_never_less_safely() {
     }
     let [(server, db), (other, read_only)] = &servers[..] else { unreachable!() };
     other.set("default_transaction_read_only", "on").await.unwrap();
-    let (files, key) = (Folder::new("psql").unwrap(), KeyFile::random().unwrap());
+    let files = Folder::new("psql").unwrap();
+    let key = KeyFile::random().unwrap();
     let certificates = write_files(&files, server).await;
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let addresses = [
@@ -116,7 +117,8 @@ async fn executor_connects_where_psql_does_and_never_less_safely() {
         ("{silent}", silent.local_addr().unwrap()),
     ];
 
-    let (mut served, mut wrong) = ("none", Vec::new());
+    let mut served = "none";
+    let mut wrong = Vec::new();
     for (number, &(certificate, row, wanted)) in TABLE.iter().enumerate() {
         if std::mem::replace(&mut served, certificate) != certificate {
             let (_, identity) = certificates.iter().find(|(name, _)| *name == certificate).unwrap();
@@ -132,7 +134,8 @@ async fn executor_connects_where_psql_does_and_never_less_safely() {
             .replace("{login}", LOGIN)
             .replace("{files}", files.path().to_str().unwrap());
         let line = addresses.iter().fold(line, |line, (name, address)| line.replace(name, &address.to_string()));
-        let (mut words, name) = (line.split(' '), format!("row-{number}"));
+        let mut words = line.split(' ');
+        let name = format!("row-{number}");
         let url = words.next().unwrap();
         let mut variables = vec![("HOME", files.path().to_str().unwrap()), ("PGAPPNAME", &name)];
         variables.extend(words.map(|word| word.split_once('=').unwrap()));
@@ -197,20 +200,24 @@ async fn write_files(files: &Folder, server: &Postgres) -> [(&'static str, Ident
 
 /// As `openssl req -x509` makes it: its own authority, with the host only as its CN.
 fn self_signed(until: i32) -> Identity {
-    let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
+    let key = KeyPair::generate().unwrap();
+    let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, "127.0.0.1");
-    (params.is_ca, params.not_after) = (IsCa::Ca(BasicConstraints::Unconstrained), rcgen::date_time_ymd(until, 1, 1));
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.not_after = rcgen::date_time_ymd(until, 1, 1);
     Identity { certificate: params.self_signed(&key).unwrap().pem(), key: key.serialize_pem() }
 }
 
 /// Removes the version from a certificate without extensions, and signs it again.
 fn of_version_1() -> Identity {
-    let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
+    let key = KeyPair::generate().unwrap();
+    let mut params = CertificateParams::default();
     params.serial_number = Some(1_u64.into());
     let der = params.self_signed(&key).unwrap().der().to_vec();
     assert_eq!((der[1], der[5], &der[7..12]), (0x82, 0x81, &[0xa0, 3, 2, 1, 2][..]));
     let end = 7 + usize::from(der[6]);
-    let (signed, algorithm) = ([&[0x30, 0x81, der[6] - 5], &der[12..end]].concat(), &der[end..end + 12]);
+    let signed = [&[0x30, 0x81, der[6] - 5], &der[12..end]].concat();
+    let algorithm = &der[end..end + 12];
     let signature = key.sign(&signed).unwrap();
     let content = [&signed, algorithm, &[3, signature.len() as u8 + 1, 0], &signature].concat();
     let der = BASE64_STANDARD.encode([&[0x30, 0x82], &(content.len() as u16).to_be_bytes(), &content[..]].concat());

@@ -62,7 +62,8 @@ fn hold_deletion(stage: &Stage, name: &str) {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn adapter_call_without_a_result_is_checked_on_the_cluster_and_not_repeated() {
     let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
-    let (app, adapter) = (App::new().await, Adapter::prepare().start().await.unwrap());
+    let app = App::new().await;
+    let adapter = Adapter::prepare().start().await.unwrap();
     let design = design(&app);
     let creation = format!("/api/v1/namespaces/{}/configmaps", app.namespace);
     stage.proxies[0].add(Rule::any(&creation, Fault::Hold(Gate::shut_for_answers())).whole().after(1).times(1));
@@ -92,7 +93,8 @@ async fn adapter_call_without_a_result_is_checked_on_the_cluster_and_not_repeate
 #[tokio::test]
 async fn adapter_call_that_left_no_trace_is_indeterminate() {
     let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
-    let (app, adapter) = (App::new().await, Adapter::prepare().knob("--hang").start().await.unwrap());
+    let app = App::new().await;
+    let adapter = Adapter::prepare().knob("--hang").start().await.unwrap();
     let id = start(&stage, &design(&app), &adapter, Operation::Deploy).await;
     adapter.wait_for(LIMIT, |entry| entry.event == "call").await.unwrap();
     stage.replace_owner(&id).await;

@@ -58,7 +58,8 @@ impl Stage {
 
     pub(super) async fn with_flags(store: Store, executors: usize, term: Option<u64>, flags: &[&str]) -> Option<Self> {
         let [east, west] = clusters().await;
-        let (folder, key) = (Folder::new("store").unwrap(), KeyFile::random().unwrap());
+        let folder = Folder::new("store").unwrap();
+        let key = KeyFile::random().unwrap();
         let mut own_postgres = None;
         let mut shared_postgres = None;
         match store {
@@ -331,7 +332,8 @@ pub(super) fn check(outcome: &Outcome) {
     assert_eq!(count(|event| matches!(event, Event::RunStarted(_))), 1);
     assert_eq!(count(|event| matches!(event, Event::Summary(summary) if summary.complete)), 1);
     assert!(resumed(outcome).is_sorted_by(|a, b| a < b), "{:?}", resumed(outcome));
-    let (started, summary) = (outcome.started().unwrap(), &outcome.summary);
+    let started = outcome.started().unwrap();
+    let summary = &outcome.summary;
     assert_eq!(summary.run_id, started.run_id);
     let steps = started.step_count as usize;
     assert_eq!((outcome.results.len(), summary.rows.len()), (steps, steps), "every step has one result and one row");

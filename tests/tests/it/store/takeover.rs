@@ -204,7 +204,8 @@ async fn cancel_of_a_run_without_an_owner_reaches_its_successor() {
 #[tokio::test]
 async fn run_goes_on_across_a_restart_of_the_database() {
     let Some(mut stage) = Stage::set(Store::OwnPostgres, 2, None).await else { return };
-    let (app, gate) = (App::new().await, Gate::shut());
+    let app = App::new().await;
+    let gate = Gate::shut();
     let (id, execution) = stage.start_until(&app.chain(4, "1"), "map-1", &gate).await;
     let postgres = stage.own_postgres.as_mut().unwrap();
     postgres.stop().await.unwrap();
@@ -311,10 +312,12 @@ async fn step_keeps_its_deadline_across_a_handover() {
 #[tokio::test]
 async fn run_goes_on_in_a_drain_and_is_cancelled_through_another_executor() {
     let mut stage = Stage::with_flags(Store::Sqlite, 2, None, &["--grace-period=1h"]).await.unwrap();
-    let (app, gates) = (App::new().await, [Gate::shut(), Gate::shut()]);
+    let app = App::new().await;
+    let gates = [Gate::shut(), Gate::shut()];
     let draft = app.chain(3, "1").options(|options| options.set_on_disconnect(OnDisconnect::Stop));
     let (id, execution) = stage.start_until(&draft, "map-0", &gates[0]).await;
-    let (path, owner) = (stage.hold("map-1", &gates[1]), stage.fleet.owner(&id).await.unwrap());
+    let path = stage.hold("map-1", &gates[1]);
+    let owner = stage.fleet.owner(&id).await.unwrap();
     stage.fleet.member(owner).process().signal(rustix::process::Signal::TERM);
     eventually("the drain", async || stage.logged("draining") > 0).await;
     gates[0].open();
@@ -366,7 +369,8 @@ async fn without_the_right_to_leases_the_store_shows_that_another_run_came_in_be
 }
 
 async fn is_overtaken(mut stage: Stage) {
-    let (overtaken, compared) = (App::new().await, App::new().await);
+    let overtaken = App::new().await;
+    let compared = App::new().await;
     let mut ids = Vec::new();
     for app in [&overtaken, &compared] {
         let path = stage.hold("map-1", &Gate::shut());
@@ -391,7 +395,8 @@ async fn is_overtaken(mut stage: Stage) {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn cancel_while_the_successor_waits_for_the_lease_comes_before_any_write() {
     let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
-    let (app, gate) = (App::new().await, Gate::shut());
+    let app = App::new().await;
+    let gate = Gate::shut();
     let (id, _execution) = stage.start_until(&app.chain(3, "1"), "map-1", &Gate::shut()).await;
     stage.fleet.kill(0);
     stage.proxies[0].add(Rule::any("/leases", Fault::Hold(gate.clone())));
@@ -436,7 +441,8 @@ async fn successor_holds_the_run_to_what_its_caller_has_observed() {
 #[tokio::test]
 async fn command_goes_on_watching_when_its_executor_is_replaced() {
     let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
-    let (app, user) = (App::new().await, User::new(""));
+    let app = App::new().await;
+    let user = User::new("");
     let (id, _execution) = stage.start_until(&app.chain(3, "1"), "map-1", &Gate::shut()).await;
     let mut watching = user.start(&format!("switchyard watch {id} --executor {} -o json", stage.fleet.url())).await;
     watching.until("runStarted").await;

@@ -99,8 +99,8 @@ async fn failed_write_is_found_with_component_cluster_and_cause() {
         assert_eq!(trace.named(&on_cluster).count(), 1, "{}", trace.tree());
         let is_on_east = |span: &&Span| span.attribute("k8s.cluster.name") == Some("east");
         assert!(red(&trace).iter().all(|it| it.name == "run" || is_on_east(it)), "{:#?}", red(&trace));
-        let (withheld, broken) =
-            (trace.named("step after").next().unwrap(), trace.named("step broken").next().unwrap());
+        let withheld = trace.named("step after").next().unwrap();
+        let broken = trace.named("step broken").next().unwrap();
         assert!(withheld.links.iter().any(|link| link.span_id == broken.id), "{wanted}: {withheld:?}");
         failure.reason.clone()
     };

@@ -84,7 +84,8 @@ fn own_kubeconfig_may_be_a_list_and_its_first_file_wins() {
         path
     };
     let other = kubeconfig("", "").replace("name: c,", "name: d,").replace("127.0.0.1:1", "127.0.0.1:2");
-    let (one, two) = (write("one", kubeconfig("", "")), write("two", other));
+    let one = write("one", kubeconfig("", ""));
+    let two = write("two", other);
     let list = std::env::join_paths([&folder.path().join("missing"), &one, &two]).unwrap();
     let own = read_own(Path::new(&list)).unwrap();
     assert_eq!(own.contexts.iter().map(|context| context.name.as_str()).collect::<Vec<_>>(), ["c", "d"]);

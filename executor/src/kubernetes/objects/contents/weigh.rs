@@ -67,7 +67,8 @@ pub(super) fn some_is_foreign(items: &[Item]) -> bool {
 
 /// Judges one object of a namespace.
 pub(super) fn in_namespace(kind: &Kind, metadata: Metadata, own: &Own<'_>, default_objects: &DefaultObjects) -> Item {
-    let (plural, group) = (kind.resource.plural.as_str(), kind.group());
+    let plural = kind.resource.plural.as_str();
+    let group = kind.group();
     // Events only describe other objects, and expire.
     let no_loss = (plural == "events" && matches!(group, "" | "events.k8s.io"))
         || default_objects.includes(plural, group, &metadata.name)
@@ -304,15 +305,18 @@ mod tests {
     #[test]
     fn owners_in_a_circle_vouch_for_nobody() {
         let maps = kind("v1", "ConfigMap", "configmaps");
-        let (a, b) = (owned("a", &[("v1", "ConfigMap", "b")]), owned("b", &[("v1", "ConfigMap", "a")]));
+        let a = owned("a", &[("v1", "ConfigMap", "b")]);
+        let b = owned("b", &[("v1", "ConfigMap", "a")]);
         assert_eq!(weighed(vec![(&maps, a), (&maps, b)]).count, 2);
     }
 
     #[test]
     fn what_controllers_make_is_nobodys_loss() {
         let of = |name, plural| kind("v1", name, plural);
-        let (maps, secrets) = (of("ConfigMap", "configmaps"), of("Secret", "secrets"));
-        let (accounts, services) = (of("ServiceAccount", "serviceaccounts"), of("Service", "services"));
+        let maps = of("ConfigMap", "configmaps");
+        let secrets = of("Secret", "secrets");
+        let accounts = of("ServiceAccount", "serviceaccounts");
+        let services = of("Service", "services");
         let endpoints = of("Endpoints", "endpoints");
         let token = |account: &str| Metadata {
             annotations: [("kubernetes.io/service-account.name".to_owned(), account.to_owned())].into(),

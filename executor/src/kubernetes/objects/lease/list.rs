@@ -50,7 +50,8 @@ pub(crate) async fn all(cluster: &Cluster, namespaces: &[&str], deadline: Instan
         Err(forbidden @ Unlisted::Forbidden(_)) => forbidden,
         found => return Ok(Records { all: combine(found?), only_in: None }),
     };
-    let (mut found, mut only_in) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut only_in = Vec::new();
     for namespace in namespaces {
         match list(cluster, namespace, deadline).await {
             Err(Unlisted::Forbidden(_)) => continue,
@@ -64,7 +65,8 @@ pub(crate) async fn all(cluster: &Cluster, namespaces: &[&str], deadline: Instan
 async fn list(cluster: &Cluster, namespace: &str, deadline: Instant) -> Result<Vec<Found>, Unlisted> {
     let resource = Resource { plural: "leases".into(), namespaced: true, has_status: false };
     let kind = Kind { api_version: API_VERSION.into(), kind: "Lease".into(), resource };
-    let (ask, mut found) = (Ask { accept: "application/json", label: Some(MANAGED_BY), whole: true }, Vec::new());
+    let ask = Ask { accept: "application/json", label: Some(MANAGED_BY), whole: true };
+    let mut found = Vec::new();
     let take = |piece: Piece<'_>| {
         let Piece::Page(reply) = piece else {
             found.clear();
@@ -75,8 +77,8 @@ async fn list(cluster: &Cluster, namespace: &str, deadline: Instant) -> Result<V
         found.extend(page.items.into_iter().filter_map(|lease| {
             let purpose = lease.metadata.annotations.get(PURPOSE)?;
             let design = purpose.strip_prefix(OF_DESIGN[0])?.strip_suffix(OF_DESIGN[1])?.to_owned();
-            let (is_beside, is_held) =
-                (lease.metadata.labels.contains_key(BESIDE_OBJECTS), left(&lease, reply.date()).is_some());
+            let is_beside = lease.metadata.labels.contains_key(BESIDE_OBJECTS);
+            let is_held = left(&lease, reply.date()).is_some();
             let is_its_lease = lease.metadata.name == name_of(&design);
             is_its_lease.then(|| Found { design, is_beside, is_held, taken: Taken::with_run_in(LAST_RUN, lease) })
         }));

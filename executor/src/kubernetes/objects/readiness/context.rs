@@ -44,7 +44,8 @@ type Once = Arc<OnceCell<Arc<Hints>>>;
 
 /// Returns what the definition of the object's kind tells. It is read once in a run.
 pub(super) async fn hints(cluster: &Cluster, what: &Awaited<'_>, deadline: Instant) -> Arc<Hints> {
-    let (plural, api_version) = (&what.resource.plural, what.subject.api_version);
+    let plural = &what.resource.plural;
+    let api_version = what.subject.api_version;
     let key = [plural.clone(), api_version.to_owned()];
     let once =
         cluster.definitions.0.lock().expect("nothing panics while it holds the lock").entry(key).or_default().clone();
@@ -93,7 +94,8 @@ pub(super) async fn last_state(
     deadline: Instant,
 ) -> Option<Value> {
     let (sender, receiver) = oneshot::channel();
-    let (uid, mut sender) = (seen["metadata"]["uid"].clone(), Some(sender));
+    let uid = seen["metadata"]["uid"].clone();
+    let mut sender = Some(sender);
     let on_event = move |event: Event<Value>| {
         if let Event::Deleted(object) = event
             && let Some(sender) = sender.take_if(|_| object["metadata"]["uid"] == uid)
@@ -147,8 +149,8 @@ pub(in crate::kubernetes::objects) async fn list(
     deadline: Instant,
 ) -> Option<Vec<Value>> {
     let resource = Resource { plural: plural.into(), namespaced: true, has_status: false };
-    let (collection, selector) =
-        (object::collection("v1", &resource, namespace), utf8_percent_encode(selector, NON_ALPHANUMERIC));
+    let collection = object::collection("v1", &resource, namespace);
+    let selector = utf8_percent_encode(selector, NON_ALPHANUMERIC);
     let request = Request::get(format!("{collection}?limit={MOST}&{parameter}={selector}")).body(Body::empty()).ok()?;
     let target = Target { method: "GET", resource: plural, api_version: "v1", kind, namespace, name: "", attempt: 1 };
     let reply = cluster.send(request, &target, deadline).await.ok().filter(|reply| reply.status == StatusCode::OK)?;

@@ -135,7 +135,8 @@ fn what_the_server_and_the_engine_keep_is_not_compared() {
 
 #[test]
 fn values_are_masked_where_they_are_reported() {
-    let (declared, object) = (json!({"spec": {"pin": "canary"}}), json!({"spec": {"pin": "other"}}));
+    let declared = json!({"spec": {"pin": "canary"}});
+    let object = json!({"spec": {"pin": "other"}});
     let diffs = to_diffs(&differences(&declared, &object), &Secrets::of_value(&json!({"password": "canary"})));
     // What stood in the place of a secret value was most likely one too.
     assert_eq!([&diffs[0].before.text, &diffs[0].after.text], ["\"[redacted]\""; 2]);
@@ -223,7 +224,8 @@ proptest! {
 
     #[test]
     fn any_two_values_are_compared(a in tree(), b in tree()) {
-        let (a, b) = (object(a), object(b));
+        let a = object(a);
+let b = object(b);
         let found = differences(&a, &b);
         prop_assert!(found.len() <= MAX_DIFFERENCES);
         if a == b {

@@ -166,7 +166,8 @@ fn of_keyed<'a>(
         }
         let position = positions.get(&keys[ix]).copied().flatten().ok_or(Unproven::Order)?;
         comes_after(&mut last, position)?;
-        let (fields, others) = (members[ix].fields, below(&list.others, members[ix].name));
+        let fields = members[ix].fields;
+        let others = below(&list.others, members[ix].name);
         let object = &object[position];
         pending.push(Part { level: Level::Below, field: list.field, manifest: item, fields, others, object });
     }

@@ -45,7 +45,8 @@ mod tests {
 
     #[test]
     fn call_without_an_answer_leaves_the_result_open() {
-        let (address, why) = ("mesh:1".to_owned(), String::new());
+        let address = "mesh:1".to_owned();
+        let why = String::new();
         let verdict = |error| adapter_did_not_finish(&error, "nothing is there".into());
         let lost = verdict(Error::Lost { address: address.clone(), why: why.clone() });
         assert!(matches!(lost, Verdict::Unknown(failure) if failure.reason == Reason::AnswerLost));

@@ -418,7 +418,8 @@ mod tests {
     #[test]
     fn each_refusal_says_what_happened_and_what_helps() {
         let cause = |reason: &str| format!(r#"{{"causes":[{{"reason":"{reason}"}}]}}"#);
-        let (terminating, owned) = (cause("NamespaceTerminating"), cause("FieldManagerConflict"));
+        let terminating = cause("NamespaceTerminating");
+        let owned = cause("FieldManagerConflict");
         for (code, text, details, said) in [
             (401, "no", "{}", "the credentials are no longer accepted by cluster east"),
             (403, "no rights", "{}", "Deployment shop/web on cluster east is forbidden: no rights"),

@@ -175,7 +175,8 @@ enum Owner {
 
 /// Lets an owner take the run to its end, and returns `past` with all that it did.
 async fn own(case: &Case, owner: Owner, past: &[Act]) -> Vec<Act> {
-    let (plan, journal) = (case.plan(), Journal::new(Budget::new(0).share(0)));
+    let plan = case.plan();
+    let journal = Journal::new(Budget::new(0).share(0));
     events(past).for_each(|event| journal.append(event.clone()));
     let known = journal.last_sequence();
     let earlier = if owner == Owner::First { ResumeState::default() } else { earlier(&plan, past) };
@@ -201,7 +202,8 @@ async fn own(case: &Case, owner: Owner, past: &[Act]) -> Vec<Act> {
         run(account, actions, limits, controls, async |_| Vec::new()).await;
     }
     journal.close();
-    let (mut acts, mut reader) = (Vec::new(), journal.read_all());
+    let mut acts = Vec::new();
+    let mut reader = journal.read_all();
     while let Some(events) = reader.next().await {
         let new = events.iter().map(|it| it.message().unwrap()).filter(|it| it.sequence > known);
         acts.extend(new.map(|it| (it.sequence, Act::Event(it.event.unwrap()))));
@@ -231,8 +233,11 @@ fn written(acts: &[Act]) -> BTreeSet<Object> {
 
 /// Checks the laws that hold for every run, and returns its summary.
 fn checked(acts: &[Act]) -> v1::RunSummary {
-    let (mut seen, mut ended, mut outcomes) = (HashSet::new(), HashMap::new(), HashMap::new());
-    let (mut summary, mut is_reverting) = (None, false);
+    let mut seen = HashSet::new();
+    let mut ended = HashMap::new();
+    let mut outcomes = HashMap::new();
+    let mut summary = None;
+    let mut is_reverting = false;
     for act in acts {
         assert!(summary.is_none(), "nothing follows the summary");
         match act {
@@ -270,7 +275,9 @@ fn checked(acts: &[Act]) -> v1::RunSummary {
 
 /// Checks a run that was continued after `past` against the `undisturbed` one.
 fn check_continued(case: &Case, undisturbed: &[Act], past: &[Act], acts: &[Act]) {
-    let (plan, wanted, summary) = (case.plan(), checked(undisturbed), checked(acts));
+    let plan = case.plan();
+    let wanted = checked(undisturbed);
+    let summary = checked(acts);
     let earlier = earlier(&plan, past);
     for act in &acts[past.len()..] {
         match act {
@@ -330,7 +337,8 @@ async fn check_every_cut(case: &Case, second: prop::sample::Index) {
         }
     }
     let all_recorded = own(case, Owner::Concludes, &undisturbed[..undisturbed.len() - 1]).await;
-    let (summary, wanted) = (checked(&all_recorded), checked(&undisturbed));
+    let summary = checked(&all_recorded);
+    let wanted = checked(&undisturbed);
     assert_eq!((summary.verdict(), summary.cancelled_by()), (wanted.verdict(), wanted.cancelled_by()));
     assert_eq!(summary.rows, wanted.rows);
 }

@@ -38,7 +38,8 @@ pub(crate) fn without_rows(ids: RunIds, journal: &Journal, reason: &str, verdict
 impl Account {
     /// Opens the steps that earlier owners have begun, with the results for their charts.
     pub(crate) fn steps_recorded(&mut self) {
-        let (earlier, (_, before)) = (self.earlier.clone(), self.began);
+        let earlier = self.earlier.clone();
+        let (_, before) = self.began;
         for (&step, &since) in &earlier.begun {
             let began = Instant::now().checked_sub(before.saturating_sub(since)).unwrap_or_else(Instant::now);
             let span = match earlier.steps.contains_key(&step) {
@@ -59,7 +60,8 @@ impl Account {
     }
 
     pub(crate) fn unit_recorded(&mut self, unit: &Ended) {
-        let ((step, target), own) = (unit.at, unit.own());
+        let (step, target) = unit.at;
+        let own = unit.own();
         self.began(step);
         if let Some(object) = own.object.as_ref().filter(|_| own.error.is_none()) {
             self.first_writer(step, target, &object.uid);

@@ -55,7 +55,8 @@ impl Application {
                 part.extend((!part.ends_with('\n')).then_some('\n'));
             }
         }
-        let (forms, rest) = (Folder::new("application")?, namespaces + &others);
+        let forms = Folder::new("application")?;
+        let rest = namespaces + &others;
         forms.write("all.yaml", &[crds.as_str(), &rest].concat())?;
         for folder in ["chart/charts/crds/crds", "chart/templates"] {
             fs::create_dir_all(forms.path().join(folder))?;
