@@ -10,6 +10,7 @@ pub(crate) mod json;
 mod live;
 mod markdown;
 mod models;
+mod results;
 pub(crate) mod rollout;
 mod screen;
 mod summary;

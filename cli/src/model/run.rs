@@ -22,6 +22,8 @@ pub(crate) struct Run<'a> {
     /// The steps of its plan; empty if the plan is not at hand.
     pub(crate) plan: &'a [PlanStep],
     pub(crate) labels: Labels,
+    /// Whether the steps come from a design, and not from manifests.
+    pub(crate) is_of_design: bool,
     /// The first event; the default unless `has_started`.
     pub(crate) started: RunStarted,
     pub(crate) has_started: bool,
@@ -118,6 +120,7 @@ impl<'a> Run<'a> {
             }
             Event::StepResult(result) => {
                 self.steps.push(result);
+                self.is_of_design |= is_of_design(result);
                 let component = self.component(&result.step_id, "");
                 component.result = Some(result);
                 component.state = State::of(result.outcome());
@@ -190,16 +193,6 @@ impl<'a> Run<'a> {
         self.started.dry_run || self.started.comparison
     }
 
-    /// Reports whether the steps come from a design. Those of manifests have an id with their kind, such as `Service/shop/web`.
-    pub(crate) fn is_of_design(&self) -> bool {
-        self.steps.iter().any(|StepResult { step_id, component, .. }| {
-            let Some(component) = component else { return false };
-            let is_of_manifest =
-                component.model == DIRECT && step_id.contains(&component.kind) && step_id.contains('/');
-            !is_of_manifest
-        })
-    }
-
     /// Returns the exit code of a run that deploys or undeploys.
     pub(crate) fn exit(&self, is_interrupted: bool) -> Exit {
         let Some(summary) = self.summary else { return Exit::Indeterminate };
@@ -264,6 +257,13 @@ impl Component<'_> {
             self.state = State::DIFFERS;
         }
     }
+}
+
+/// The step of a manifest has an id with its kind, such as `Service/shop/web`.
+fn is_of_design(StepResult { step_id, component, .. }: &StepResult) -> bool {
+    let Some(component) = component else { return false };
+    let is_of_manifest = component.model == DIRECT && step_id.contains(&component.kind) && step_id.contains('/');
+    !is_of_manifest
 }
 
 fn time(event: &ExecuteResponse) -> Option<Duration> {

@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, HashSet};
 use anstyle::Style;
 use indicatif::ProgressBar;
 use switchyard_proto::v1::{
-    Change, ExecuteResponse, KeptObject, LeftOver, Outcome, PlanStep, Readiness, RunStarted, StepProgress, StepResult,
+    Change, ExecuteResponse, LeftOver, Outcome, PlanStep, Readiness, RunStarted, StepProgress, StepResult,
     TargetResult, execute_response::Event, plan_step::Route, step_progress, target_result::Target,
 };
 
 use super::{
     Screen, changes, json,
-    text::{ALARM, BAD, FAINT, GOOD, WARY, elapsed, escape, paint, words},
+    results::{word, word_of},
+    text::{ALARM, BAD, FAINT, GOOD, WARY, elapsed, escape, paint},
 };
 use crate::{
     args::Format,
@@ -234,27 +235,5 @@ impl<'a> Live<'a> {
             Format::Markdown => self.screen.note(line),
             Format::Text | Format::Json => self.screen.result(line),
         }
-    }
-}
-
-/// Returns what happened to an object or a hook.
-pub(super) fn word_of(result: &TargetResult) -> (Style, String) {
-    match (hook_event(result), result.outcome()) {
-        (Some(_), Outcome::Succeeded) => (GOOD, "ran".into()),
-        (_, outcome) => word(outcome, result.change(), result.kept.as_ref()),
-    }
-}
-
-/// Returns what happened to an object, in a word or two. A left-over that was only reported has no outcome.
-pub(super) fn word(outcome: Outcome, change: Change, kept: Option<&KeptObject>) -> (Style, String) {
-    match (outcome, change) {
-        (Outcome::Succeeded | Outcome::Unspecified | Outcome::Cancelled, _) if kept.is_some() => (WARY, "kept".into()),
-        (Outcome::Unspecified, _) => (WARY, "left over".into()),
-        (Outcome::Succeeded, Change::Removed) => (ALARM, "deleted".into()),
-        (Outcome::Succeeded, Change::Unchanged | Change::Absent) => (FAINT, words(change.as_str_name())),
-        (Outcome::Succeeded, Change::Unspecified) => (GOOD, "succeeded".into()),
-        (Outcome::Succeeded, _) => (GOOD, words(change.as_str_name())),
-        (Outcome::Failed | Outcome::Indeterminate, _) => (BAD, words(outcome.as_str_name())),
-        (Outcome::Withheld | Outcome::Cancelled | Outcome::RolledBack, _) => (WARY, words(outcome.as_str_name())),
     }
 }

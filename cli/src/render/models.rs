@@ -72,7 +72,7 @@ fn deployer(entry: &ListModelsResponse) -> String {
 
 /// Returns the lines of a table with model and targets of each component; none unless the run is that of a design.
 pub(super) fn components(run: &Run<'_>) -> Vec<String> {
-    if !run.is_of_design() {
+    if !run.is_of_design {
         return Vec::new();
     }
     let labels = &run.labels;

@@ -8,8 +8,8 @@ use switchyard_proto::v1::{
 };
 
 use super::{
-    live::word,
     models::components,
+    results::word,
     text::{ALARM, FAINT, GOOD, STRONG, WARY, elapsed, escape, paint, paragraph, some_of, words},
 };
 use crate::model::{

@@ -108,7 +108,6 @@ pub(super) fn of(run: &Run) -> Vec<Table> {
 
 /// Returns a row for each component, in their order.
 pub(super) fn components(run: &Run) -> Vec<Row> {
-    let is_of_design = run.is_of_design();
     let rows = run.components.iter().map(|component| {
         let changes = component.units.iter().map(|(&target, unit)| match unit.result.outcome() {
             _ if run.started.comparison => (State::of_target(unit.result).text, target),
@@ -117,7 +116,7 @@ pub(super) fn components(run: &Run) -> Vec<Row> {
         let took =
             component.result.and_then(|result| Duration::try_from(result.elapsed?).ok()).filter(|took| !took.is_zero());
         let model = match component.result.and_then(|result| result.component.as_ref()) {
-            Some(declared) if is_of_design => {
+            Some(declared) if run.is_of_design => {
                 format!("{} {}", declared.model, declared.model_version).trim().to_owned()
             }
             _ => String::new(),
