@@ -11,6 +11,7 @@ mod registry;
 mod revisions;
 mod rights;
 mod servers;
+mod snapshots;
 mod traces;
 mod words;
 

@@ -1,7 +1,7 @@
 //! Programs written against a release keep working. `tests/releases` has what each release was.
 
 mod command;
-mod recorded;
+pub(crate) mod recorded;
 mod registry;
 mod rollouts;
 mod stored;

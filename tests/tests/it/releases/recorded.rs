@@ -62,7 +62,7 @@ pub(super) fn has(now: &Value, then: &Value, varying: &[&str]) -> bool {
 
 /// Returns the user of the recordings, with the manifests under `name` and a context for each cluster. A stored plan runs
 /// only at the address that it had, so the clusters get those addresses through proxies.
-pub(super) async fn user(name: &str, contexts: &[(&str, &Cluster)]) -> User {
+pub(crate) async fn user(name: &str, contexts: &[(&str, &Cluster)]) -> User {
     let mut user = User::new("");
     let mut kubeconfigs = Vec::new();
     for (context, cluster) in contexts {
@@ -106,7 +106,7 @@ async fn tunnel(port: u16) -> String {
 }
 
 /// Makes a copy of a file the user's store.
-pub(super) fn copy_store(user: &User, file: &str) {
+pub(crate) fn copy_store(user: &User, file: &str) {
     fs::copy(root().join(file), user.folder.path().join(STORE)).unwrap();
 }
 
