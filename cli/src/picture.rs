@@ -162,15 +162,15 @@ mod tests {
     }
 
     proptest! {
-            #[test]
-            fn no_name_leaves_its_label(name in r#"([ -~]|\PC|[\x00-\x1f"\\]){1,30}"#) {
-                let steps = [step("a", "", "", &name)];
-                let mermaid = mermaid(&steps);
-    let dot = dot(&steps);
-                prop_assert_eq!((mermaid.lines().count(), dot.lines().count()), (3, 6));
-                prop_assert_eq!(mermaid.matches('"').count(), 2);
-                prop_assert!(!mermaid.contains(['<', '`', '&', '$', '*']));
-                prop_assert_eq!(dot.replace("\\\\", "").replace("\\\"", "").matches('"').count(), 4);
-            }
+        #[test]
+        fn no_name_leaves_its_label(name in r#"([ -~]|\PC|[\x00-\x1f"\\]){1,30}"#) {
+            let steps = [step("a", "", "", &name)];
+            let mermaid = mermaid(&steps);
+            let dot = dot(&steps);
+            prop_assert_eq!((mermaid.lines().count(), dot.lines().count()), (3, 6));
+            prop_assert_eq!(mermaid.matches('"').count(), 2);
+            prop_assert!(!mermaid.contains(['<', '`', '&', '$', '*']));
+            prop_assert_eq!(dot.replace("\\\\", "").replace("\\\"", "").matches('"').count(), 4);
         }
+    }
 }

@@ -314,11 +314,11 @@ fn in_browser(name: &str, page: &str, script: &str) -> Option<Value> {
 
 /// Returns a page that has `text` wherever a design or a cluster can put some.
 fn page_with(text: &str) -> String {
-    let mut run = Run::new(text, &[text], |it| {
-        it.run_id = text.into();
-        it.trace_id = text.into();
-        it.warnings = strings(&[text]);
-        it.labels.insert(text.into(), text.into());
+    let mut run = Run::new(text, &[text], |started| {
+        started.run_id = text.into();
+        started.trace_id = text.into();
+        started.warnings = strings(&[text]);
+        started.labels.insert(text.into(), text.into());
     });
     let [first, second, third] = [1, 2, 3].map(|ix| format!("{text} {text}{ix}"));
     let kept = Some(KeptObject { reason: text.into(), message: text.into() });

@@ -47,19 +47,7 @@ impl Values {
         for (flag, lines) in
             [("--set", &flags.set), ("--set-string", &flags.set_string), ("--set-file", &flags.set_file)]
         {
-            let wrong = || {
-                Error::Usage(format!(
-                    "{flag} takes KEY=VALUE, with commas between several; write a comma in a value as `\\,`"
-                ))
-            };
-            for assignment in lines
-                .iter()
-                .map(|line| assignments(line))
-                .collect::<Option<Vec<_>>>()
-                .ok_or_else(wrong)?
-                .into_iter()
-                .flatten()
-            {
+            for assignment in assignments_of(flag, lines)? {
                 let (key, argument) = match assignment {
                     Assignment::EmptyList { key } => (key.clone(), format!("--set-json={key}=[]")),
                     Assignment::Value { key, text } if flag == "--set" && is_typed(&text) => {
@@ -68,13 +56,14 @@ impl Values {
                     Assignment::Value { key, text } => {
                         let content =
                             if flag == "--set-file" { input::content(&PathBuf::from(text))? } else { text.into() };
-                        // Shorter texts are also parts of harmless words.
+                        // helm's errors may quote the value. A shorter one is not masked, since it also occurs in harmless words.
                         let secret = str::from_utf8(&content).ok().map(str::trim).filter(|text| text.len() >= 6);
                         values.hidden.extend(secret.map(|secret| (secret.to_owned(), "***".into())));
                         (key.clone(), format!("--set-file={key}={}", store(&content)?))
                     }
                 };
-                // helm takes the flags kind by kind, so it could not tell which value came last.
+                // helm applies all of `--set` before all of `--set-file`, so an earlier value could win. Values that this one
+                // replaces are dropped here.
                 settings.retain(|(earlier, _)| {
                     earlier.strip_prefix(&key).is_none_or(|rest| !(rest.is_empty() || rest.starts_with(['.', '['])))
                 });
@@ -84,6 +73,18 @@ impl Values {
         values.arguments.extend(settings.into_iter().map(|(_, argument)| argument));
         Ok(values)
     }
+}
+
+/// Returns the assignments of all uses of a flag.
+fn assignments_of(flag: &str, lines: &[String]) -> Result<Vec<Assignment>, Error> {
+    let wrong = || {
+        Error::Usage(format!("{flag} takes KEY=VALUE, with commas between several; write a comma in a value as `\\,`"))
+    };
+    let mut all = Vec::new();
+    for line in lines {
+        all.extend(assignments(line).ok_or_else(wrong)?);
+    }
+    Ok(all)
 }
 
 /// Reports whether helm takes a value of `--set` for a boolean, null or an integer. A file could only give it a string.

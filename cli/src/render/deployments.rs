@@ -20,121 +20,143 @@ use crate::model::{
 
 /// Returns a row for each deployment, and for each cluster that cannot be read.
 pub(crate) fn deployments(responses: &[ListDeploymentsResponse]) -> String {
-    let rows = responses.iter().filter(|response| response.warning.is_empty()).map(|response| {
-        let Some(found) = &response.deployment else {
-            return [&response.cluster, "", "", "", "", "cannot be read", "", ""].map(String::from);
-        };
-        let revision = if found.revision == 0 { String::new() } else { found.revision.to_string() };
-        let Deployment { namespace, version, caller, .. } = found.clone();
-        [
-            response.cluster.clone(),
-            namespace,
-            recorded_name(found),
-            version,
-            revision,
-            state(found),
-            time(found.time),
-            caller,
-        ]
-    });
     let head = ["cluster", "namespace", "name", "version", "revision", "state", "updated", "by"];
-    let errors = responses
-        .iter()
-        .filter(|response| !response.error.is_empty())
-        .map(|response| unread(&response.cluster, &response.error));
-    [table(head, rows.map(|row| row.map(or_dash)))].into_iter().chain(errors).collect::<Vec<_>>().join("\n")
+    let rows = without_warnings(responses).map(|response| deployment_row(response).map(or_dash));
+    let mut lines = vec![table(head, rows)];
+    for response in responses.iter().filter(|response| !response.error.is_empty()) {
+        lines.push(unread(&response.cluster, &response.error));
+    }
+    lines.join("\n")
+}
+
+/// A response has a deployment, an error or a warning. The command prints the warnings on standard error.
+fn without_warnings(responses: &[ListDeploymentsResponse]) -> impl Iterator<Item = &ListDeploymentsResponse> {
+    responses.iter().filter(|response| response.warning.is_empty())
+}
+
+fn deployment_row(ListDeploymentsResponse { cluster, deployment, .. }: &ListDeploymentsResponse) -> [String; 8] {
+    let Some(found) = deployment else { return [cluster, "", "", "", "", "cannot be read", "", ""].map(String::from) };
+    let revision = if found.revision == 0 { String::new() } else { found.revision.to_string() };
+    let Deployment { namespace, version, caller, .. } = found.clone();
+    [cluster.clone(), namespace, recorded_name(found), version, revision, state(found), time(found.time), caller]
 }
 
 pub(crate) fn history(responses: &[ListDeploymentsResponse]) -> String {
-    let block = |response: &ListDeploymentsResponse| {
-        let Some(found) = &response.deployment else { return unread(&response.cluster, &response.error) };
-        let rows = found.revisions.iter().enumerate().map(|(ix, revision)| {
-            let same = found.revisions[..ix]
-                .iter()
-                .rfind(|earlier| earlier.digest == revision.digest)
-                .map(|earlier| earlier.number);
-            let notes = [
-                (revision.number == found.revision).then(|| "current".to_owned()),
-                match (revision.is_rollback, same) {
-                    (true, Some(number)) => Some(format!("rollback to {number}")),
-                    (true, None) => Some("rollback".to_owned()),
-                    (false, same) => same.map(|number| format!("same as {number}")),
-                },
-                (revision.number == found.last_good_revision).then(|| "default of rollback".to_owned()),
-            ];
-            let notes = notes.into_iter().flatten().collect::<Vec<_>>().join(", ");
-            let cells = [
-                revision.version.clone(),
-                words(revision.state()).into(),
-                time(revision.time),
-                revision.caller.clone(),
-            ];
-            [revision.number.to_string()].into_iter().chain(cells.map(or_dash)).chain([notes])
+    let mut blocks = Vec::new();
+    for ListDeploymentsResponse { cluster, deployment, error, .. } in without_warnings(responses) {
+        blocks.push(match deployment {
+            Some(found) => format!("{}\n{}", paint(STRONG, &title(found, cluster)), revisions(found)),
+            None => unread(cluster, error),
         });
-        let body = if found.revisions.is_empty() {
-            "no revisions are kept".to_owned()
-        } else {
-            table(["revision", "version", "state", "updated", "by", "note"], rows)
-        };
-        format!("{}\n{body}", paint(STRONG, &title(found, &response.cluster)))
-    };
-    responses.iter().filter(|response| response.warning.is_empty()).map(block).collect::<Vec<_>>().join("\n\n")
+    }
+    blocks.join("\n\n")
+}
+
+fn revisions(deployment: &Deployment) -> String {
+    if deployment.revisions.is_empty() {
+        return "no revisions are kept".to_owned();
+    }
+    let rows = deployment.revisions.iter().enumerate().map(|(ix, revision)| {
+        [
+            revision.number.to_string(),
+            or_dash(revision.version.clone()),
+            words(revision.state()).to_owned(),
+            or_dash(time(revision.time)),
+            or_dash(revision.caller.clone()),
+            note_on_revision(deployment, ix),
+        ]
+    });
+    table(["revision", "version", "state", "updated", "by", "note"], rows)
+}
+
+fn note_on_revision(deployment: &Deployment, ix: usize) -> String {
+    let revision = &deployment.revisions[ix];
+    let mut notes = Vec::new();
+    if revision.number == deployment.revision {
+        notes.push("current".to_owned());
+    }
+    match deployment.revisions[..ix].iter().rfind(|earlier| earlier.digest == revision.digest) {
+        Some(same) if revision.is_rollback => notes.push(format!("rollback to {}", same.number)),
+        Some(same) => notes.push(format!("same as {}", same.number)),
+        None if revision.is_rollback => notes.push("rollback".to_owned()),
+        None => {}
+    }
+    if revision.number == deployment.last_good_revision {
+        notes.push("default of rollback".to_owned());
+    }
+    notes.join(", ")
 }
 
 /// `asked` is the name that the user has given.
 pub(crate) fn status(asked: &str, responses: &[GetStatusResponse]) -> String {
-    let block = |response: &GetStatusResponse| {
-        let mut lines = match &response.deployment {
-            Some(found) => of_deployment(found, response),
-            None if response.error.is_empty() => vec![format!(
-                "{} {}",
-                paint(STRONG, &format!("{asked} on {}:", response.cluster)),
-                paint(BAD, "not deployed")
-            )],
-            None => vec![unread(&response.cluster, &response.error)],
-        };
-        lines.extend(response.warnings.iter().map(|warning| caution(warning)));
-        lines.join("\n")
-    };
-    responses.iter().map(block).collect::<Vec<_>>().join("\n\n")
+    let blocks: Vec<_> = responses.iter().map(|response| status_on_cluster(asked, response)).collect();
+    blocks.join("\n\n")
 }
 
-fn of_deployment(found: &Deployment, status: &GetStatusResponse) -> Vec<String> {
-    let labels =
-        found.labels.iter().collect::<BTreeMap<_, _>>().into_iter().map(|(key, value)| format!("{key}={value}"));
-    let some = |label: &str, text: String| (!text.is_empty()).then(|| format!("{label}{text}"));
-    let run = [some("", state(found)), some("at ", time(found.time)), some("by ", found.caller.clone())];
-    let facts = [
-        some("version ", found.version.clone()),
-        (found.revision > 0).then(|| format!("revision {}", found.revision)),
-        // Without a run, there is no record.
-        (!found.run_id.is_empty()).then(|| run.into_iter().flatten().collect::<Vec<_>>().join(" ")),
-        some("labels ", labels.collect::<Vec<_>>().join(",")),
-    ];
-    let mut lines = vec![paint(STRONG, &title(found, &status.cluster))];
-    lines.extend(
-        some("", facts.into_iter().flatten().collect::<Vec<_>>().join(", ")).map(|facts| paragraph("", &facts, "")),
-    );
+fn status_on_cluster(asked: &str, response: &GetStatusResponse) -> String {
+    let cluster = &response.cluster;
+    let mut lines = Vec::new();
+    if let Some(found) = &response.deployment {
+        lines.push(paint(STRONG, &title(found, cluster)));
+        let facts = facts(found);
+        if !facts.is_empty() {
+            lines.push(paragraph("", &facts, ""));
+        }
+        lines.extend(objects_and_health(response));
+    } else if response.error.is_empty() {
+        lines.push(format!("{} {}", paint(STRONG, &format!("{asked} on {cluster}:")), paint(BAD, "not deployed")));
+    } else {
+        lines.push(unread(cluster, &response.error));
+    }
+    lines.extend(response.warnings.iter().map(|warning| caution(warning)));
+    lines.join("\n")
+}
 
+/// Returns what the cluster has recorded of a deployment, in one line.
+fn facts(deployment: &Deployment) -> String {
+    let mut facts = Vec::new();
+    if !deployment.version.is_empty() {
+        facts.push(format!("version {}", deployment.version));
+    }
+    if deployment.revision > 0 {
+        facts.push(format!("revision {}", deployment.revision));
+    }
+    // A deployment that was found only by the labels of its objects has no last run.
+    if !deployment.run_id.is_empty() {
+        let mut last_run = state(deployment);
+        for (word, value) in [("at", &time(deployment.time)), ("by", &deployment.caller)] {
+            if !value.is_empty() {
+                last_run += &format!(" {word} {value}");
+            }
+        }
+        facts.push(last_run);
+    }
+    if !deployment.labels.is_empty() {
+        let sorted: BTreeMap<_, _> = deployment.labels.iter().collect();
+        let labels: Vec<_> = sorted.into_iter().map(|(key, value)| format!("{key}={value}")).collect();
+        facts.push(format!("labels {}", labels.join(",")));
+    }
+    facts.join(", ")
+}
+
+fn objects_and_health(status: &GetStatusResponse) -> Vec<String> {
     // What needs attention comes last, where it stays on the screen.
     let mut objects: Vec<_> = status.objects.iter().map(|object| (look(object), object)).collect();
     objects.sort_by_key(|((rank, ..), object)| (*rank, !object.changed_by.is_empty()));
-    let mut counts = BTreeMap::<_, usize>::new();
+    let mut lines = Vec::new();
+    let mut by_state = BTreeMap::<_, usize>::new();
     for ((rank, style, word), object) in objects {
-        *counts.entry((rank, word)).or_default() += 1;
-        let start =
-            format!("  {} {}", paint(style, &format!("{word:9}")), escape(&object_label(object.object.as_ref())));
-        let cause = ["not ready now: ", "not known to be ready now: "]
-            .iter()
-            .find_map(|start| object.cause.strip_prefix(start));
-        lines.push(if object.cause.is_empty() {
-            start
+        *by_state.entry((rank, word)).or_default() += 1;
+        let label = escape(&object_label(object.object.as_ref()));
+        let start = format!("  {} {label}", paint(style, &format!("{word:9}")));
+        if object.cause.is_empty() {
+            lines.push(start);
         } else {
-            paragraph(&format!("{start}: "), cause.unwrap_or(&object.cause), "")
-        });
+            lines.push(paragraph(&format!("{start}: "), without_state(&object.cause), ""));
+        }
         lines.extend(object.changed_by.iter().map(change));
     }
-    let mut counts: Vec<_> = counts.into_iter().map(|((_, word), count)| format!("{count} {word}")).collect();
+    let mut counts: Vec<_> = by_state.into_iter().map(|((_, word), count)| format!("{count} {word}")).collect();
     let changed = status.objects.iter().filter(|object| !object.changed_by.is_empty()).count();
     if changed > 0 {
         counts.push(format!("{changed} changed by others"));
@@ -149,6 +171,12 @@ fn of_deployment(found: &Deployment, status: &GetStatusResponse) -> Vec<String> 
     };
     lines.push(format!("{health}: {}", if counts.is_empty() { "no objects".into() } else { counts.join(", ") }));
     lines
+}
+
+/// The line of an object begins with its state, so the cause need not repeat that.
+fn without_state(cause: &str) -> &str {
+    let states = ["not ready now: ", "not known to be ready now: "];
+    states.iter().find_map(|state| cause.strip_prefix(state)).unwrap_or(cause)
 }
 
 /// Returns the place of an object in the list, its style, and the word for its state.

@@ -259,13 +259,13 @@ impl<'a> Prune<'a> {
         let goes = |it: &Live<'_>| {
             matches!(self.cx.judge(at, None).decide(*it, None), Decision::Delete(_) | Decision::ListContents)
         };
-        let left_over = |it: Live<'_>| {
-            let Metadata { namespace, name, uid, resource_version, .. } = it.metadata.clone();
-            let api_version = it.api_version.into();
-            let kind = it.kind.into();
+        let left_over = |live: Live<'_>| {
+            let Metadata { namespace, name, uid, resource_version, .. } = live.metadata.clone();
+            let api_version = live.api_version.into();
+            let kind = live.kind.into();
             v1::LeftOver {
                 object: Some(v1::ObjectRef { api_version, kind, namespace, name, uid, resource_version }),
-                component_id: it.component(&self.cx.plan.design.id).0,
+                component_id: live.component(&self.cx.plan.design.id).0,
                 cluster: self.cx.plan.clusters[at].clone(),
                 ..Default::default()
             }

@@ -38,9 +38,9 @@ impl Status<'_> {
                 pods => pods?,
             };
             for pod in pods.iter() {
-                let it = &pod.metadata;
+                let metadata = &pod.metadata;
                 let restarts = pod.restarts;
-                if restarts == 0 || it.deletion_timestamp.is_some() {
+                if restarts == 0 || metadata.deletion_timestamp.is_some() {
                     continue;
                 }
                 // For credentials that may not read a ReplicaSet: its name is that of its Deployment and a hash.
@@ -48,12 +48,16 @@ impl Status<'_> {
                     let name = owner.rsplit_once('-').unwrap_or_default().0;
                     parents.iter().any(|it| it.kind == "Deployment" && it.namespace == *namespace && it.name == name)
                 };
-                let is_named = it.owner_references.iter().any(|it| it.kind == "ReplicaSet" && is_named(&it.name));
-                let found =
-                    if uids.contains(&it.uid) || is_named { Ok(Some(())) } else { owners.find(it, &judge).await };
+                let is_named =
+                    metadata.owner_references.iter().any(|owner| owner.kind == "ReplicaSet" && is_named(&owner.name));
+                let found = if uids.contains(&metadata.uid) || is_named {
+                    Ok(Some(()))
+                } else {
+                    owners.find(metadata, &judge).await
+                };
                 if found != Ok(None) {
-                    let name = format!("{namespace}/{}", it.name);
-                    seen.pods.push(Pod { name, uid: it.uid.clone(), restarts, owner_error: found.err() });
+                    let name = format!("{namespace}/{}", metadata.name);
+                    seen.pods.push(Pod { name, uid: metadata.uid.clone(), restarts, owner_error: found.err() });
                 }
             }
         }

@@ -129,7 +129,7 @@ async fn include_earlier_owners(task: &Task<'_>, written: &mut Written) {
     {
         // This owner's list was taken after the write.
         written.is_unchanged = false;
-        written.listed = former.and_then(|it| serde_json::from_slice(it).ok());
+        written.listed = former.and_then(|json| serde_json::from_slice(json).ok());
     }
 }
 

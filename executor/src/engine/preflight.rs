@@ -272,27 +272,25 @@ impl Preflight {
                 (check(engine, (name, source), run_id, caller.as_deref(), self.may_give_up).await, None)
             });
             for ((name, _), (checked, list)) in some.iter().zip(join_all(checks).await) {
-                match checked {
-                    // The check may have begun before the secrets were known.
-                    Err(error) => unusable.push(((*name).clone(), secrets.secrets().mask(&error.to_string()))),
-                    Ok(cluster) => {
-                        let at_url = by_server.entry(cluster.server.clone()).or_default();
-                        let deadline = Instant::now() + CHECK_TIMEOUT;
-                        let same = join_all(at_url.iter().map(|known| cluster.is_same_as(known, deadline))).await;
-                        if let Some(ix) = same.iter().position(|same| *same) {
-                            let known = &at_url[ix].name;
-                            unusable.push(((*name).clone(), format!("it is the same API server as cluster {known}")));
-                        } else {
-                            let cluster =
-                                Arc::new(Cluster::new(cluster.redacting(secrets.clone()), engine.rules.clone()));
-                            if let Some(list) = list {
-                                cluster.ahead.set(list);
-                            }
-                            at_url.push(cluster.clone());
-                            clusters.push(cluster);
-                        }
+                let connection = match checked {
+                    Ok(connection) => connection,
+                    Err(error) => {
+                        // The check may have begun before the secrets were known, so it could not mask them.
+                        unusable.push(((*name).clone(), secrets.secrets().mask(&error.to_string())));
+                        continue;
                     }
+                };
+                let at_url = by_server.entry(connection.server.clone()).or_default();
+                if let Some(known) = same_among(&connection, at_url).await {
+                    unusable.push(((*name).clone(), format!("it is the same API server as cluster {}", known.name)));
+                    continue;
                 }
+                let cluster = Arc::new(Cluster::new(connection.redacting(secrets.clone()), engine.rules.clone()));
+                if let Some(list) = list {
+                    cluster.ahead.set(list);
+                }
+                at_url.push(cluster.clone());
+                clusters.push(cluster);
             }
         }
         for ClusterInfo { name, server, .. } in clusters.iter().map(|cluster| info(cluster)) {
@@ -305,6 +303,13 @@ impl Preflight {
         }
         if unusable.is_empty() { Ok(clusters) } else { Err(Error::Unusable(unusable)) }
     }
+}
+
+/// Returns the cluster that has the same API server as a connection. The URL does not tell, since a gateway serves several clusters.
+async fn same_among<'a>(connection: &Connection, at_url: &'a [Arc<Cluster>]) -> Option<&'a Cluster> {
+    let deadline = Instant::now() + CHECK_TIMEOUT;
+    let are_same = join_all(at_url.iter().map(|known| connection.is_same_as(known, deadline))).await;
+    are_same.iter().position(|is_same| *is_same).map(|ix| &*at_url[ix])
 }
 
 /// Adds to each cluster the kubeconfig that adapters receive; an empty one if no adapter is called.

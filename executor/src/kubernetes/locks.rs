@@ -399,7 +399,7 @@ impl Locks {
         let mut found = Vec::new();
         let mut rest = &self.held[..];
         while let [Held { cluster, .. }, ..] = rest {
-            let its = rest.iter().take_while(|it| Arc::ptr_eq(&it.cluster, cluster)).count();
+            let its = rest.iter().take_while(|next| Arc::ptr_eq(&next.cluster, cluster)).count();
             let mut leases = [None, None];
             for Held { claim, lease, .. } in &rest[..its] {
                 if cluster.given_up().is_none()

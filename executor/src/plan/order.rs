@@ -138,9 +138,9 @@ impl Step {
 
     /// Reports whether the step was planned from a manifest. Its id shows that, which no client can drop.
     pub(crate) fn is_manifest(&self) -> bool {
-        self.object().is_some_and(|it| {
-            let head = &it.head;
-            let metadata = &it.head.metadata;
+        self.object().is_some_and(|object| {
+            let head = &object.head;
+            let metadata = &object.head.metadata;
             let namespace = metadata.namespace.as_deref().unwrap_or_default();
             self.id == switchyard_proto::derived::manifest_id(head.group(), &head.kind, namespace, &metadata.name)
         })

@@ -196,43 +196,43 @@ mod tests {
     use super::*;
 
     proptest! {
-            #![proptest_config(ProptestConfig { cases: 2048, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+        #![proptest_config(ProptestConfig { cases: 2048, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
 
-            /// Each run has the version of its hooks, and the state in which it ends; `None` if it is killed.
-            #[test]
-            fn install_is_repeated_until_it_succeeds_and_no_failure_is_forgotten(
-                is_adopted in any::<bool>(),
-                runs in prop::collection::vec((0..2_u8, prop::option::of(select(vec![
-                    DeploymentState::Deployed,
-                    DeploymentState::PartlyChanged,
-                    DeploymentState::RolledBack,
-                    DeploymentState::Untouched,
-                ]))), 1..8),
-            ) {
-                let mut record = None::<Record>;
-    let mut is_there = is_adopted;
-    let mut is_installed = is_adopted;
-                let mut last_success = None;
-                for (version, end) in runs {
-                    let planned = Record { installed: true, digest: version.to_string(), ..Record::default() };
-                    let decision = decide(Facts {
-                        operation: v1::Operation::Deploy,
-                        hooks: v1::Hooks::Unspecified,
-                        is_rollback: false,
-                        record: record.as_ref(),
-                        is_there,
-                        digest: Some(&planned.digest),
-                    });
-                    prop_assert_eq!(decision.installs(), !is_installed);
-                    prop_assert_eq!(decision.runs(), last_success != Some(version));
-                    record = match end {
-                        Some(state) => Record::after(record.as_ref(), &planned, decision, state),
-                        None => Some(Record::unfinished(record.as_ref(), &planned, decision)),
-                    };
-                    is_there |= !matches!(end, Some(DeploymentState::RolledBack | DeploymentState::Untouched));
-                    last_success = (end == Some(DeploymentState::Deployed)).then_some(version);
-                    is_installed |= last_success.is_some();
-                }
+        /// Each run has the version of its hooks, and the state in which it ends; `None` if it is killed.
+        #[test]
+        fn install_is_repeated_until_it_succeeds_and_no_failure_is_forgotten(
+            is_adopted in any::<bool>(),
+            runs in prop::collection::vec((0..2_u8, prop::option::of(select(vec![
+                DeploymentState::Deployed,
+                DeploymentState::PartlyChanged,
+                DeploymentState::RolledBack,
+                DeploymentState::Untouched,
+            ]))), 1..8),
+        ) {
+            let mut record = None::<Record>;
+            let mut is_there = is_adopted;
+            let mut is_installed = is_adopted;
+            let mut last_success = None;
+            for (version, end) in runs {
+                let planned = Record { installed: true, digest: version.to_string(), ..Record::default() };
+                let decision = decide(Facts {
+                    operation: v1::Operation::Deploy,
+                    hooks: v1::Hooks::Unspecified,
+                    is_rollback: false,
+                    record: record.as_ref(),
+                    is_there,
+                    digest: Some(&planned.digest),
+                });
+                prop_assert_eq!(decision.installs(), !is_installed);
+                prop_assert_eq!(decision.runs(), last_success != Some(version));
+                record = match end {
+                    Some(state) => Record::after(record.as_ref(), &planned, decision, state),
+                    None => Some(Record::unfinished(record.as_ref(), &planned, decision)),
+                };
+                is_there |= !matches!(end, Some(DeploymentState::RolledBack | DeploymentState::Untouched));
+                last_success = (end == Some(DeploymentState::Deployed)).then_some(version);
+                is_installed |= last_success.is_some();
             }
         }
+    }
 }

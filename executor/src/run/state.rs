@@ -117,27 +117,27 @@ mod tests {
     }
 
     proptest! {
-            #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
-            #[test]
-            fn run_claims_no_more_than_each_of_its_clusters(
-                marks in prop::collection::vec((any::<bool>(), 0..4_usize), 1..5),
-                is_rolled_back in any::<bool>(),
-            ) {
-                let effects = [Effect::None, Effect::Reverted, Effect::Changed, Effect::Unknown];
-                let mark = |(is_reached, ix): (bool, usize)| Some(Mark { is_reached: is_reached && ix != 1, effect: effects[ix] });
-                let marks = Vec::from_iter(marks.into_iter().map(mark));
-    let run = Run { is_rolled_back, ..ROLLED_BACK };
-                let states: Vec<_> = marks.iter().map(|mark| of_cluster(*mark, run)).collect();
-                let remains = marks.iter().flatten().any(|it| it.effect >= Effect::Changed);
-                match of_run(&marks, run) {
-                    State::Unknown => prop_assert!(states.contains(&State::Unknown)),
-                    _ if states.contains(&State::Unknown) => prop_assert!(false, "{states:?}"),
-                    State::Deployed => prop_assert!(marks.iter().flatten().all(|it| it.is_reached)),
-                    State::RolledBack => prop_assert!(!remains && states.contains(&State::RolledBack)),
-                    State::Untouched => prop_assert!(!remains && !states.contains(&State::RolledBack)),
-                    state => prop_assert!(state == State::PartlyChanged && remains),
-                }
+        #[test]
+        fn run_claims_no_more_than_each_of_its_clusters(
+            marks in prop::collection::vec((any::<bool>(), 0..4_usize), 1..5),
+            is_rolled_back in any::<bool>(),
+        ) {
+            let effects = [Effect::None, Effect::Reverted, Effect::Changed, Effect::Unknown];
+            let mark = |(is_reached, ix): (bool, usize)| Some(Mark { is_reached: is_reached && ix != 1, effect: effects[ix] });
+            let marks = Vec::from_iter(marks.into_iter().map(mark));
+            let run = Run { is_rolled_back, ..ROLLED_BACK };
+            let states: Vec<_> = marks.iter().map(|mark| of_cluster(*mark, run)).collect();
+            let remains = marks.iter().flatten().any(|mark| mark.effect >= Effect::Changed);
+            match of_run(&marks, run) {
+                State::Unknown => prop_assert!(states.contains(&State::Unknown)),
+                _ if states.contains(&State::Unknown) => prop_assert!(false, "{states:?}"),
+                State::Deployed => prop_assert!(marks.iter().flatten().all(|mark| mark.is_reached)),
+                State::RolledBack => prop_assert!(!remains && states.contains(&State::RolledBack)),
+                State::Untouched => prop_assert!(!remains && !states.contains(&State::RolledBack)),
+                state => prop_assert!(state == State::PartlyChanged && remains),
             }
         }
+    }
 }

@@ -222,7 +222,7 @@ impl Reader<'_> {
     /// Returns the values of a map that may have only these keys.
     fn fields<'n, const N: usize>(&mut self, field: &Field<'n>, keys: [&str; N]) -> Option<[Option<Field<'n>>; N]> {
         let map = field.0.as_map();
-        let known = keys.map(|it| format!("`{it}`")).join(", ");
+        let known = keys.map(|name| format!("`{name}`")).join(", ");
         let map = map.or_else(|| self.wrong(field, &format!("a map with {known}")))?;
         for it in map.iter().filter(|it| !keys.contains(&it.key.as_ref())) {
             let why = Subcode::UnknownKey.message(format_args!("{}; the keys here are {known}", quoted(&it.key)));

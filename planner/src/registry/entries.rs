@@ -252,34 +252,34 @@ mod tests {
     const VERSION: &str = "(v?[0-3](\\.[0-3]){0,2}(-rc)?)?";
 
     proptest! {
-            #![proptest_config(Config { cases: 2_000, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Config::default() })]
+        #![proptest_config(Config { cases: 2_000, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Config::default() })]
 
-            /// Each entry is its version, its kind (empty for all), and its registrant: direct, an adapter in a file, one that has registered.
-            #[test]
-            fn a_component_gets_an_entry_for_its_kind_and_no_registration_beats_a_file(
-                mut listed in prop::collection::vec((VERSION, "[AB]?", 0..3_usize), 1..8),
-                version in VERSION,
-            ) {
-                let at = |port| Registrant { address: Address::At { host: "mesh".into(), port }, ..Registrant::named("r") };
-                let registrants = [Registrant::named("r"), at(1), at(2)];
-                listed.sort_by_key(|it| it.2);
-                let all = listed.iter().map(|(version, kind, who)| Model {
-                    kinds: kind.chars().map(|it| Kind { kind: it.into(), api_version: "v1".into() }).collect(),
-                    source: if *who == 2 { Source::Registration } else { Source::Meshery },
-                    ..Model::new(version.clone(), Some(*who), None, false)
-                });
-                let entries = Entries::new(all.collect(), &registrants);
-                let (model, doubt) = entries.choose(Wanted { model: "m", version: &version, kind: "A", api_version: "v1" }, &registrants).unwrap();
-                let who = model.registrant.unwrap();
-    let is_listed = |it: &String| it.is_empty() || *it == version;
+        /// Each entry is its version, its kind (empty for all), and its registrant: direct, an adapter in a file, one that has registered.
+        #[test]
+        fn a_component_gets_an_entry_for_its_kind_and_no_registration_beats_a_file(
+            mut listed in prop::collection::vec((VERSION, "[AB]?", 0..3_usize), 1..8),
+            version in VERSION,
+        ) {
+            let at = |port| Registrant { address: Address::At { host: "mesh".into(), port }, ..Registrant::named("r") };
+            let registrants = [Registrant::named("r"), at(1), at(2)];
+            listed.sort_by_key(|listing| listing.2);
+            let all = listed.iter().map(|(version, kind, who)| Model {
+                kinds: kind.chars().map(|letter| Kind { kind: letter.into(), api_version: "v1".into() }).collect(),
+                source: if *who == 2 { Source::Registration } else { Source::Meshery },
+                ..Model::new(version.clone(), Some(*who), None, false)
+            });
+            let entries = Entries::new(all.collect(), &registrants);
+            let (model, doubt) = entries.choose(Wanted { model: "m", version: &version, kind: "A", api_version: "v1" }, &registrants).unwrap();
+            let who = model.registrant.unwrap();
+            let is_listed = |listed_kind: &String| listed_kind.is_empty() || *listed_kind == version;
 
-                prop_assert!(who == 0 || doubt == Some(Doubt::OtherKinds) || listed.iter().any(|it| it.2 == who && it.1 != "B"));
-                prop_assert!(is_listed(&model.version) || version.is_empty() || doubt.is_some());
-                for (its, _, other) in listed.iter().filter(|it| it.1 == "A") {
-                    prop_assert!(!(who == 2 && *other < 2 && is_listed(its)));
-                    let distance = |it| Order::of(&version).distance(Order::of(it));
-                    prop_assert!(is_listed(&model.version) || version.is_empty() || distance(&model.version) <= distance(its));
-                }
+            prop_assert!(who == 0 || doubt == Some(Doubt::OtherKinds) || listed.iter().any(|listing| listing.2 == who && listing.1 != "B"));
+            prop_assert!(is_listed(&model.version) || version.is_empty() || doubt.is_some());
+            for (its, _, other) in listed.iter().filter(|listing| listing.1 == "A") {
+                prop_assert!(!(who == 2 && *other < 2 && is_listed(its)));
+                let distance = |other_version| Order::of(&version).distance(Order::of(other_version));
+                prop_assert!(is_listed(&model.version) || version.is_empty() || distance(&model.version) <= distance(its));
             }
         }
+    }
 }

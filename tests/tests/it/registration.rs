@@ -76,7 +76,7 @@ async fn replicas_agree_the_latest_address_wins_and_a_restart_loses_nothing() {
     let folder = Folder::new("registry").unwrap();
     let silent = TcpListener::bind(at(0)).unwrap();
     let planners = [planner(&folder).start_serving().await.unwrap(), planner(&folder).start_serving().await.unwrap()];
-    let servers = planners.each_ref().map(|it| server(it).unwrap());
+    let servers = planners.each_ref().map(|planner| server(planner).unwrap());
     let first = silent.local_addr().unwrap();
     let sent =
         (0..60).map(async |number| register(&servers[number % 2], first, &entity("mesh", &format!("K{number}"))).await);

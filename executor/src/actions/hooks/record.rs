@@ -87,7 +87,7 @@ impl<'a> HookRunner<'a> {
         let bytes = secret["data"]["record"].as_str().and_then(|text| STANDARD.decode(text).ok());
         bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).map(Stored::There).ok_or_else(|| {
             let namespace = subject.namespace;
-let cluster = subject.cluster;
+            let cluster = subject.cluster;
             let text = format!(
                 "the record of the hooks on cluster {cluster} is damaged; delete it (kubectl delete secret -n {namespace} \
                  {name}), and deploy again"

@@ -276,8 +276,11 @@ impl Access {
             Some(own) if self.has_context(context) => {
                 let (entries, warnings) = minify(own, Some(context))?;
                 let cluster_config = self.with_plugin(entries, context).await?;
-                let proxy_url =
-                    cluster_config.entries.clusters.iter().find_map(|it| it.cluster.as_ref()?.proxy_url.as_deref());
+                let proxy_url = cluster_config
+                    .entries
+                    .clusters
+                    .iter()
+                    .find_map(|entry| entry.cluster.as_ref()?.proxy_url.as_deref());
                 let proxy = Proxy::of(&cluster_config.config.cluster_url, proxy_url).map_err(Error::Unusable)?;
                 Ok(ClusterConfig { proxy, warnings, ..cluster_config })
             }

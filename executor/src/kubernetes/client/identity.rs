@@ -16,10 +16,10 @@ impl Connection {
     /// by the client certificate or the TLS server name. If those differ, the UID of `kube-system` decides; without it they count
     /// as two clusters.
     pub(crate) async fn is_same_as(&self, other: &Self, deadline: Instant) -> bool {
-        let route = |it: &Self| {
+        let route = |connection: &Self| {
             (
-                it.cluster_config.config.tls_server_name.clone(),
-                tls::client_certificate(&it.cluster_config.config.auth_info),
+                connection.cluster_config.config.tls_server_name.clone(),
+                tls::client_certificate(&connection.cluster_config.config.auth_info),
             )
         };
         if route(self) == route(other) {

@@ -100,27 +100,27 @@ mod tests {
     }
 
     proptest! {
-            #![proptest_config(Config { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Config::default() })]
+        #![proptest_config(Config { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Config::default() })]
 
-            /// Each later run is its namespace, and whether it takes the shared Lease and the one beside its objects.
-            #[test]
-            fn a_run_is_open_until_another_has_worked_on_its_copy(
-                later in prop::collection::vec(("[abc]", prop::sample::select(vec![(true, true), (true, false), (false, true)])), 0..4),
-                caller in "(team)?",
-            ) {
-                let own = run("own", "a", &caller);
-    let mut shared = Taken::default();
-                take(&mut shared, &own);
-                let mut beside = shared.clone();
-                for (number, (namespace, (takes_shared, takes_beside))) in later.iter().enumerate() {
-                    let other = run(&number.to_string(), namespace, "other");
-                    takes_shared.then(|| take(&mut shared, &other));
-                    (*takes_beside && namespace == "a").then(|| take(&mut beside, &other));
-                }
-                let is_overtaken = later.iter().any(|(namespace, (shared, _))| namespace == "a" || (caller.is_empty() && *shared));
-                prop_assert_eq!(closed(&own, Some(&shared), Some(&beside), false).is_some(), is_overtaken);
+        /// Each later run is its namespace, and whether it takes the shared Lease and the one beside its objects.
+        #[test]
+        fn a_run_is_open_until_another_has_worked_on_its_copy(
+            later in prop::collection::vec(("[abc]", prop::sample::select(vec![(true, true), (true, false), (false, true)])), 0..4),
+            caller in "(team)?",
+        ) {
+            let own = run("own", "a", &caller);
+            let mut shared = Taken::default();
+            take(&mut shared, &own);
+            let mut beside = shared.clone();
+            for (number, (namespace, (takes_shared, takes_beside))) in later.iter().enumerate() {
+                let other = run(&number.to_string(), namespace, "other");
+                takes_shared.then(|| take(&mut shared, &other));
+                (*takes_beside && namespace == "a").then(|| take(&mut beside, &other));
             }
+            let is_overtaken = later.iter().any(|(namespace, (shared, _))| namespace == "a" || (caller.is_empty() && *shared));
+            prop_assert_eq!(closed(&own, Some(&shared), Some(&beside), false).is_some(), is_overtaken);
         }
+    }
 
     #[test]
     fn an_end_in_either_lease_and_a_deleted_lease_close_a_run() {

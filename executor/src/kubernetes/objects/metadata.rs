@@ -64,7 +64,7 @@ impl Records<'_> {
             Exit::Owner(tracking) => (self.instance.manager.clone(), json!({"annotations": {TRACKING: tracking}})),
             Exit::PassTo(User { tracking, component, depends_on }) => {
                 let key = user_key(&tracking.id);
-                let depends_on = Some(depends_on).filter(|it| !it.is_empty());
+                let depends_on = Some(depends_on).filter(|ids| !ids.is_empty());
                 let annotations = json!({&key: null, APPLIED: null, TRACKING: tracking, COMPONENT_ID: component, DEPENDS_ON: depends_on});
                 let labels = json!({&key: null, DESIGN_LABEL: tracking.id});
                 (ownership::manager(&tracking.id), json!({"labels": labels, "annotations": annotations}))

@@ -149,8 +149,8 @@ proptest! {
         most in 1..6_usize,
     ) {
         let mut record = None::<Deployment>;
-let mut applied = "";
-let mut good = None;
+        let mut applied = "";
+        let mut good = None;
         for (plan, state) in runs {
             let next = deploy(record.as_ref(), plan, state, most);
             let newest = |it: &Deployment| it.revisions.last().map_or(0, |it| it.number);

@@ -181,7 +181,7 @@ proptest! {
     #[test]
     fn objects_that_differ_have_changes_whose_values_are_at_their_paths(old in small(), new in small()) {
         let before = json!({"env": old});
-let after = json!({"env": new});
+        let after = json!({"env": new});
         let changes = Change::at("", Some(&before), Some(&after)).in_detail();
         prop_assert_eq!(changes.is_empty(), before == after);
         for change in changes.iter().filter(|change| change.after.is_some()) {

@@ -28,7 +28,7 @@ pub(crate) fn explain(workload: &Value, pods: &[Value]) -> Option<String> {
     let late = pods.iter().filter(|pod| is_owned(pod, workload)).filter(is_late);
     let explained = late.filter_map(|pod| {
         let name = text(&pod["metadata"]["name"]);
-let trouble = trouble(pod);
+        let trouble = trouble(pod);
         let is_stuck = is_on_unwanted_revision(pod, workload);
         let why = match is_stuck {
             true => format!(

@@ -680,7 +680,7 @@ proptest! {
         let mut held: BTreeMap<StepIx, StepIx> = BTreeMap::new();
         let mut first_failed = None;
         let mut must_stop = false;
-let mut has_stopped = false;
+        let mut has_stopped = false;
         let mut cancelled = false;
         let mut finished = false;
         let mut event = Event::Begin;
@@ -745,7 +745,7 @@ let mut has_stopped = false;
                     Command::Stop { failed } => {
                         prop_assert_eq!((Some(failed), must_stop, has_stopped), (first_failed, true, false));
                         has_stopped = true;
-cancelled = true;
+                        cancelled = true;
                     }
                     Command::Settle { step, ending, would_be_withheld } => {
                         prop_assert!(!preparing.iter().any(|(unit, _)| *unit == step), "it is still being prepared");

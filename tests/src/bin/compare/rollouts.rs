@@ -47,7 +47,7 @@ pub(super) async fn measure(&Args { clusters, objects, waiting }: &Args) -> anyh
     postgres.make_durable().await?;
     let mut fleet = Fleet::start(3, fleet::executor(&postgres.database().await?, &key)).await?;
     let planner = Program::Planner.prepare().start().await?;
-    let pids = [0, 1, 2].map(|it| fleet.member(it).process().id());
+    let pids = [0, 1, 2].map(|ix| fleet.member(ix).process().id());
     let bench = Bench {
         servers: NullServers::start()?,
         client: Client::connect(&planner.url(), &fleet.member(0).url()).await?,
@@ -113,7 +113,7 @@ impl Bench {
         let object = |it| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": format!("map-{it}")}, "data": {"text": "a"}});
         let manifests: String = (0..objects).map(|it| format!("---\n{}\n", object(it))).collect();
         let name = uuid::Uuid::new_v4().to_string();
-        let clusters = Vec::from_iter((0..clusters).map(|it| format!("c{it}")));
+        let clusters = Vec::from_iter((0..clusters).map(|number| format!("c{number}")));
         let access = clusters
             .iter()
             .map(|it| client::kubeconfig(it, self.servers.kubeconfig(it, self.servers.address())))

@@ -46,12 +46,14 @@ impl Teams {
         let mut object = self.stage.config_map(self.id(), "settings");
         object["metadata"]["namespace"] = json!(self.namespaces[team]);
         object["data"] = json!({"key": value});
-        Draft::on(&["east"]).design(self.id()).step_timeout(600_000).apply("settings", &[], &object).options(|it| {
-            it.default_namespace = self.namespaces[team].clone();
-            it.history_max = 10;
-            it.set_on_disconnect(OnDisconnect::Continue);
-            it.set_on_failure(OnFailure::RollBack);
-        })
+        Draft::on(&["east"]).design(self.id()).step_timeout(600_000).apply("settings", &[], &object).options(
+            |options| {
+                options.default_namespace = self.namespaces[team].clone();
+                options.history_max = 10;
+                options.set_on_disconnect(OnDisconnect::Continue);
+                options.set_on_failure(OnFailure::RollBack);
+            },
+        )
     }
 
     async fn succeeds(&self, draft: &Draft) {

@@ -18,7 +18,7 @@ async fn old_config_map_is_pruned_once_its_last_pod_has_gone() {
     let proxy = Proxy::before(case.cluster).await.unwrap();
     case.user.write(".kube/config", &proxy.kubeconfig().to_string());
     let web = case.object("Deployment", "web");
-    let [old, new] = ["h1", "h2"].map(|it| case.object("ConfigMap", it));
+    let [old, new] = ["h1", "h2"].map(|name| case.object("ConfigMap", name));
     let first = [&old, &workload(&web, "v1", &[&old])];
     for _ in 0..2 {
         case.run("deploy --wait --prune", &first).await.ends(0, &[]);
@@ -145,7 +145,7 @@ async fn undeploy_removes_its_own_rights_last() {
     let binding = with(&binding, "subjects", json!([{"kind": "ServiceAccount", "name": "ci"}]));
     let binding = with(&binding, "roleRef", json!({"apiGroup": RBAC, "kind": "ClusterRole", "name": "admin"}));
     let account = case.object("ServiceAccount", "ci");
-    let maps = (0..60).map(|it| format!("c{it}"));
+    let maps = (0..60).map(|number| format!("c{number}"));
     let maps: Vec<_> = maps.map(|name| case.object("ConfigMap", &name)).collect();
     let all: Vec<_> = [&account, &binding].into_iter().chain(&maps).collect();
     case.run("deploy", &all).await.ends(0, &[]);

@@ -181,7 +181,9 @@ async fn callers_and_credentials_have_their_own_discovery() {
     let mut askers = BTreeSet::new();
     for source in [Source::Name, of_request("one"), of_request("two")] {
         let cluster_config = access.cluster_config("c", &source).await.unwrap();
-        askers.extend([None, Some(&a), Some(&a), Some(&b)].map(|it| Access::asker("c", &source, &cluster_config, it)));
+        askers.extend(
+            [None, Some(&a), Some(&a), Some(&b)].map(|caller| Access::asker("c", &source, &cluster_config, caller)),
+        );
     }
     assert_eq!(askers.len(), 9);
 }

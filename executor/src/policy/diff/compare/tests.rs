@@ -225,7 +225,7 @@ proptest! {
     #[test]
     fn any_two_values_are_compared(a in tree(), b in tree()) {
         let a = object(a);
-let b = object(b);
+        let b = object(b);
         let found = differences(&a, &b);
         prop_assert!(found.len() <= MAX_DIFFERENCES);
         if a == b {

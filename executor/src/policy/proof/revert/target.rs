@@ -151,21 +151,21 @@ mod tests {
     type Drawn = (Option<i32>, Option<i32>, bool);
 
     proptest! {
-            /// Each field has a value or none, before and now, and is either of others or has no manager.
-            #[test]
-            fn fields_of_others_stay_as_they_are_and_all_others_go_back(
-                drawn in prop::collection::vec((prop::option::of(0..3), prop::option::of(0..3), any::<bool>()), 0..8),
-            ) {
-                let state = |value: fn(&Drawn) -> Option<i32>| {
-                    let present = || drawn.iter().enumerate().filter(|(_, it)| value(it).is_some());
-                    let theirs: Map<_, _> = present().filter(|(_, it)| it.2).map(|(ix, _)| (format!("f:{ix}"), json!({}))).collect();
-                    let theirs = if theirs.is_empty() { Value::Null } else { theirs.into() };
-                    object(present().map(|(ix, it)| (ix.to_string(), value(it))).collect(), Value::Null, theirs)
-                };
-                let before = state(|it| it.0);
-    let now = state(|it| it.1);
+        /// Each field has a value or none, before and now, and is either of others or has no manager.
+        #[test]
+        fn fields_of_others_stay_as_they_are_and_all_others_go_back(
+            drawn in prop::collection::vec((prop::option::of(0..3), prop::option::of(0..3), any::<bool>()), 0..8),
+        ) {
+            let state = |value: fn(&Drawn) -> Option<i32>| {
+                let present = || drawn.iter().enumerate().filter(|(_, field)| value(field).is_some());
+                let theirs: Map<_, _> = present().filter(|(_, field)| field.2).map(|(ix, _)| (format!("f:{ix}"), json!({}))).collect();
+                let theirs = if theirs.is_empty() { Value::Null } else { theirs.into() };
+                object(present().map(|(ix, field)| (ix.to_string(), value(field))).collect(), Value::Null, theirs)
+            };
+            let before = state(|field| field.0);
+            let now = state(|field| field.1);
 
-                prop_assert_eq!(spec(&before, &now, &now), state(|it| if it.2 { it.1 } else { it.0 })["spec"].take());
-            }
+            prop_assert_eq!(spec(&before, &now, &now), state(|field| if field.2 { field.1 } else { field.0 })["spec"].take());
         }
+    }
 }

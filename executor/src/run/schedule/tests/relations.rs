@@ -72,14 +72,14 @@ proptest! {
         fate in prop::collection::vec(any::<u8>(), 1..32),
     ) {
         let now = Instant::now();
-let lanes = both((2, TIMEOUT));
+        let lanes = both((2, TIMEOUT));
         let mut schedule =
             if is_inverse { Schedule::inverse(&nodes, &lanes) } else { Schedule::new(Mode::Execute, &nodes, &lanes) };
         let edges = |node: &Node| [&node.depends_on[..], &node.uses, &node.runs_after, &node.after_write].concat();
         let is_free = |step: usize| edges(&nodes[step]).is_empty() && !nodes.iter().any(|it| edges(it).contains(&step.into()));
         let mut running = Vec::new();
-let mut written = BTreeSet::new();
-let mut ended = BTreeSet::new();
+        let mut written = BTreeSet::new();
+        let mut ended = BTreeSet::new();
         let mut event = Event::Begin;
         'run: for choice in fate.iter().map(|it| usize::from(*it)).cycle() {
             for command in schedule.handle(event, now) {
