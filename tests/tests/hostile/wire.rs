@@ -110,7 +110,7 @@ async fn connections_that_say_nothing_are_closed() {
 async fn connections_have_a_bound() {
     let mut victim = Victim::start(&["--max-connections", "20", "--max-connections-per-peer", "10"]).await;
     let address = victim.address();
-    let held: Vec<_> = (0..10).map(|_| TcpStream::connect(address).unwrap()).collect();
+    let mut held: Vec<_> = (0..10).map(|_| TcpStream::connect(address).unwrap()).collect();
     let is_refused = || {
         let mut more = TcpStream::connect(address).unwrap();
         more.set_read_timeout(Some(LIMIT)).unwrap();
@@ -119,7 +119,16 @@ async fn connections_have_a_bound() {
         assert!(!answered.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock), "it hangs");
         answered.is_err()
     };
-    assert!(is_refused(), "one peer has more than ten connections");
+    let is_open = |connection: &&TcpStream| {
+        connection.set_nonblocking(true).unwrap();
+        connection.peek(&mut [0]).is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
+    };
+    // A connection from the start of the executor may give up its place only now, after some of these were refused.
+    while !is_refused() {
+        assert!(held.iter().filter(is_open).count() < 10, "one peer has more than ten connections");
+        assert!(held.len() < 100, "connections are closed although there are free places");
+        held.push(TcpStream::connect(address).unwrap());
+    }
     drop(held);
     let began = Instant::now();
     while is_refused() {
