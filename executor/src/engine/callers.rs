@@ -123,3 +123,30 @@ pub(super) async fn allowed(
         .map(|(name, _)| name.clone())
         .collect())
 }
+
+#[cfg(test)]
+mod tests {
+    use switchyard_service::auth::AuthArgs;
+
+    use super::*;
+
+    /// The test sends no request, so nothing has to listen there.
+    const KUBECONFIG: &str = "
+clusters: [{name: auth, cluster: {server: 'https://127.0.0.1:1', insecure-skip-tls-verify: true}}]
+users: [{name: auth, user: {}}]
+contexts: [{name: auth, context: {cluster: auth, user: auth}}]
+";
+
+    #[tokio::test]
+    async fn call_without_a_caller_is_allowed_only_without_authentication() {
+        let kubeconfig = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&kubeconfig, KUBECONFIG).unwrap();
+        let mut args = AuthArgs::default();
+        args.auth_cluster = Some("auth".into());
+        let auth = Auth::new(&args, Some(kubeconfig.path())).await.unwrap();
+        let needed = [permissions::on(Verb::Get, "east")];
+
+        assert!(matches!(Callers::new(auth, false, None).require(None, &needed).await, Err(Error::NoCaller)));
+        assert!(Callers::default().require(None, &needed).await.is_ok());
+    }
+}
