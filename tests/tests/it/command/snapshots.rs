@@ -33,8 +33,9 @@ fn without_varying(mut text: String) -> String {
     for (pattern, replacement) in VARYING {
         text = Regex::new(pattern).unwrap().replace_all(&text, replacement).into_owned();
     }
+    // A line on progress appears only if the machine is slow.
+    let mut lines: Vec<_> = text.lines().filter(|line| !line.contains(" on main: waiting for ")).collect();
     // Objects are written concurrently, so their results come in any order.
-    let mut lines: Vec<_> = text.lines().collect();
     for results in lines.chunk_by_mut(|one, next| one.ends_with("0 ms") && next.ends_with("0 ms")) {
         results.sort_unstable();
     }
