@@ -7,7 +7,7 @@ use std::{
     thread,
 };
 
-use crate::sandbox::{Postgres, report};
+use crate::sandbox::{Node, Postgres, report};
 
 /// Something that has to be on the machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,11 +24,24 @@ pub enum Prerequisite {
     Valgrind,
     /// An IPv6 address on loopback.
     Ipv6,
+    /// The rights of root on Linux, with which a real node gets its namespaces and cgroups.
+    Root,
+    /// containerd, a kubelet and the other programs of a real node.
+    Containerd,
 }
 
 impl Prerequisite {
     /// All of them.
-    pub const ALL: [Self; 6] = [Self::Postgres, Self::Chromium, Self::Python, Self::Node, Self::Valgrind, Self::Ipv6];
+    pub const ALL: [Self; 8] = [
+        Self::Postgres,
+        Self::Chromium,
+        Self::Python,
+        Self::Node,
+        Self::Valgrind,
+        Self::Ipv6,
+        Self::Root,
+        Self::Containerd,
+    ];
 
     /// Reports whether this machine has it.
     pub fn is_met(self) -> bool {
@@ -49,6 +62,9 @@ impl Prerequisite {
             }
             Self::Valgrind => succeeds("valgrind", &["--version"]),
             Self::Ipv6 => TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok(),
+            // The root of a container without privileges may not create a mount namespace.
+            Self::Root => rustix::process::geteuid().is_root() && succeeds("unshare", &["--mount", "true"]),
+            Self::Containerd => Node::has_programs(),
         }
     }
 
@@ -65,13 +81,20 @@ impl Prerequisite {
             }
             Self::Valgrind => ("the instruction counts", "valgrind", "apt-get install valgrind"),
             Self::Ipv6 => ("the tests of IPv6 addresses", "IPv6 on loopback", "sysctl net.ipv6.conf.lo.disable_ipv6=0"),
+            Self::Root => ("the tests with real pods", "the rights of root on Linux", "-E cargo test --test node"),
+            Self::Containerd => (
+                "the tests with real pods",
+                "micromamba or conda, and a container runtime",
+                "apt-get install containerd runc containernetworking-plugins busybox-static iptables iproute2 procps",
+            ),
         };
         format!("{tests} need {what}: sudo {command}")
     }
 
-    /// Reports whether `CI` is set and this is a program, which a CI job has to install. It cannot change its network.
+    /// Reports whether `CI` is set and this is a program, which a CI job has to install. It cannot change its network
+    /// or its rights.
     pub fn is_required(self) -> bool {
-        self != Self::Ipv6 && env::var_os("CI").is_some()
+        !matches!(self, Self::Ipv6 | Self::Root) && env::var_os("CI").is_some()
     }
 
     /// Says that the current test is skipped for lack of this.

@@ -15,6 +15,8 @@ use super::{cache::Entry, postgres, progress, tools::Tool};
 type Package = (&'static str, &'static str);
 
 const POSTGRES: Package = ("postgresql=18.6", "hcb5e64f_3");
+const NODE: Package = ("kubernetes-node=1.34.3", "h6950dcc_0");
+pub(crate) const NODE_PROGRAMS: [&str; 2] = ["kubelet", "kube-proxy"];
 
 /// Installs a tool unless it is cached, and returns its path. Returns `None` if conda-forge has no suitable package, or there
 /// is no installer, or installing the package has already failed.
@@ -53,6 +55,11 @@ fn installer() -> Option<&'static str> {
 pub(crate) fn postgres() -> anyhow::Result<PathBuf> {
     // The user that it runs as instead of root cannot read root's home folder.
     environment(POSTGRES, &postgres::PROGRAMS, postgres::unprivileged().is_some())
+}
+
+/// Installs the programs of a node unless they are cached, and returns their folder.
+pub(crate) fn kubelet() -> anyhow::Result<PathBuf> {
+    environment(NODE, &NODE_PROGRAMS, false)
 }
 
 fn environment((package, build): Package, programs: &[&str], for_all_users: bool) -> anyhow::Result<PathBuf> {

@@ -51,5 +51,6 @@ mod story;
 mod trace;
 mod two_designs;
 mod undeploy;
+mod user;
 mod world;
 mod yaml;

@@ -133,7 +133,7 @@ async fn run_in_progress_is_shown_and_a_killed_one_is_not_shown_as_deployed() {
     let list = format!("switchyard list -n {ns}");
     user.run(&list).await.ends(0, &[&format!("{ns} {ns} - - in progress")]);
 
-    going.child.kill().await.unwrap();
+    going.kill().await;
     crate::world::eventually("the Lease to expire", async || {
         tokio::time::sleep(std::time::Duration::from_millis(500)).await;
         user.found(&ns).await[0]["inProgress"].is_null()

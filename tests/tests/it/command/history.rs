@@ -12,7 +12,8 @@ use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 use switchyard_tests::programs::Program;
 
-use super::{LIMIT, NEVER_READY, User, config_map, config_maps};
+use super::{NEVER_READY, User, config_map, config_maps};
+use crate::world::LIMIT;
 use crate::world::{World, eventually};
 
 impl User {
@@ -178,7 +179,7 @@ async fn run_of_a_killed_command_is_ended_by_a_later_one_and_never_continued() {
     let mut going = user.start("switchyard deploy -f a.yaml --name killed --wait --timeout 1h -y").await;
     going.until(&format!("{ns}/one")).await;
     going.until(&format!("Deployment {ns}/web on ")).await;
-    going.child.kill().await.unwrap();
+    going.kill().await;
 
     let begun = Instant::now();
     while !user.ids("--active").await.is_empty() {

@@ -1,0 +1,175 @@
+//! Runs the `switchyard` command as its users do: in a shell, with a home folder of their own.
+
+use std::{process::Stdio, time::Duration};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use switchyard_tests::{
+    programs,
+    sandbox::{Cluster, Folder, Kubeconfig},
+};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    process::{Child, Command},
+};
+
+const LIMIT: Duration = Duration::from_secs(600);
+
+/// A home folder with a kubeconfig in kubectl's default place.
+pub(crate) struct User {
+    /// The home folder, in which all lines run.
+    pub(crate) folder: Folder,
+    variables: Vec<(&'static str, String)>,
+}
+
+/// A command that has ended.
+#[derive(Debug)]
+pub(crate) struct Ran {
+    /// Its exit code.
+    pub(crate) code: i32,
+    /// Its standard output.
+    pub(crate) out: String,
+    /// Its standard error.
+    pub(crate) err: String,
+}
+
+/// A command that is still running. Both of its outputs arrive in one stream.
+pub(crate) struct Going {
+    child: Child,
+    said: Vec<u8>,
+}
+
+impl User {
+    /// Returns a user with this kubeconfig.
+    pub(crate) fn new(kubeconfig: &str) -> Self {
+        let folder = Folder::new("command").unwrap();
+        std::fs::create_dir(folder.path().join(".kube")).unwrap();
+        folder.write(".kube/config", kubeconfig).unwrap();
+        Self { folder, variables: Vec::new() }
+    }
+
+    /// Returns an administrator whose context names a new namespace, and that namespace.
+    pub(crate) async fn of(cluster: &Cluster, test: &str) -> (Self, String) {
+        let namespace = cluster.namespace_for(test).await.unwrap();
+        (Self::in_namespace(&cluster.kubeconfig_admin(), &namespace), namespace)
+    }
+
+    /// Returns a user whose contexts name this namespace.
+    pub(crate) fn in_namespace(kubeconfig: &Kubeconfig, namespace: &str) -> Self {
+        Self::new(&kubeconfig.to_string().replace("  context:\n", &format!("  context:\n    namespace: {namespace}\n")))
+    }
+
+    /// Writes a file into the home folder.
+    pub(crate) fn write(&self, name: &str, text: &str) {
+        self.folder.write(name, text).unwrap();
+    }
+
+    /// Sets a variable for all further lines.
+    pub(crate) fn set(&mut self, variable: &'static str, value: &str) {
+        self.variables.push((variable, value.to_owned()));
+    }
+
+    async fn shell(&self, line: &str) -> Command {
+        let program = programs::command().await.unwrap();
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", line]).current_dir(self.folder.path()).kill_on_drop(true).env_clear();
+        shell.env("HOME", self.folder.path()).env("TERM", "xterm").env("SHELL", "/bin/sh");
+        shell.envs(self.variables.iter().cloned());
+        shell.env("XDG_STATE_HOME", self.folder.path().join("state"));
+        shell.env(
+            "PATH",
+            format!("{}:{}/bin:/usr/bin:/bin", program.parent().unwrap().display(), self.folder.path().display()),
+        );
+        shell
+    }
+
+    /// Runs a line of the shell without a terminal.
+    pub(crate) async fn run(&self, line: &str) -> Ran {
+        let output = self.shell(line).await.stdin(Stdio::null()).output();
+        let output = tokio::time::timeout(LIMIT, output).await.expect(line).unwrap();
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        Ran { code: output.status.code().unwrap(), out: text(output.stdout), err: text(output.stderr) }
+    }
+
+    /// Starts a line of the shell without a terminal.
+    pub(crate) async fn start(&self, line: &str) -> Going {
+        let mut shell = self.shell(&format!("exec {line} 2>&1")).await;
+        Going { child: shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap(), said: Vec::new() }
+    }
+
+    /// Starts a line on a terminal, which script(1) of util-linux provides.
+    pub(crate) async fn on_terminal(&self, line: &str) -> Going {
+        self.start(&format!("script --quiet --return --command 'stty cols 200 rows 50; {line}' /dev/null")).await
+    }
+}
+
+impl Ran {
+    /// Asserts the exit code, and that standard output has these texts. Runs of spaces count as one.
+    #[track_caller]
+    pub(crate) fn ends(&self, code: i32, wanted: &[&str]) -> &Self {
+        assert_eq!(self.code, code, "{}{}", self.out, self.err);
+        assert_has(&self.out, wanted);
+        self
+    }
+
+    /// Asserts that standard error has these texts.
+    #[track_caller]
+    pub(crate) fn notes(&self, wanted: &[&str]) -> &Self {
+        assert_has(&self.err, wanted);
+        self
+    }
+
+    /// Returns the lines of standard output as JSON.
+    pub(crate) fn json(&self) -> Vec<Value> {
+        self.out.lines().map(|line| serde_json::from_str(line).expect(line)).collect()
+    }
+}
+
+#[track_caller]
+fn assert_has(text: &str, wanted: &[&str]) {
+    let plain = anstream::adapter::strip_str(text).to_string();
+    let plain = plain.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ");
+    wanted.iter().for_each(|wanted| assert!(plain.contains(wanted), "no `{wanted}` in\n{text}"));
+}
+
+impl Going {
+    /// Returns the id of its process.
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id().unwrap()
+    }
+
+    /// Waits until the output has this text, and returns all of it so far.
+    pub(crate) async fn until(&mut self, wanted: &str) -> String {
+        loop {
+            let said = String::from_utf8_lossy(&self.said).into_owned();
+            if said.contains(wanted) {
+                return said;
+            }
+            let read = tokio::time::timeout(LIMIT, self.child.stdout.as_mut().unwrap().read_buf(&mut self.said)).await;
+            assert!(matches!(read, Ok(Ok(1..))), "no `{wanted}` in\n{said}");
+        }
+    }
+
+    /// Writes to its standard input.
+    pub(crate) async fn types(&mut self, text: &str) {
+        self.child.stdin.as_mut().unwrap().write_all(text.as_bytes()).await.unwrap();
+    }
+
+    /// Kills it, and waits until it is gone.
+    pub(crate) async fn kill(&mut self) {
+        self.child.kill().await.unwrap();
+    }
+
+    /// Does what Ctrl-C does.
+    pub(crate) fn interrupt(&self) {
+        kill_process(Pid::from_raw(self.pid().cast_signed()).unwrap(), Signal::INT).unwrap();
+    }
+
+    /// Waits until it has ended.
+    pub(crate) async fn end(mut self) -> Ran {
+        let rest = self.child.stdout.as_mut().unwrap().read_to_end(&mut self.said);
+        tokio::time::timeout(LIMIT, rest).await.unwrap().unwrap();
+        let code = self.child.wait().await.unwrap().code().unwrap();
+        Ran { code, out: String::from_utf8_lossy(&self.said).into_owned(), err: String::new() }
+    }
+}

@@ -1,0 +1,10 @@
+//! End-to-end tests with real pods. They have a binary of their own, so that other tests do not delay the pods.
+
+#![expect(clippy::unwrap_used, reason = "in a test a panic is the report")]
+
+mod causes;
+mod objects;
+mod team;
+#[path = "../it/user.rs"]
+#[expect(dead_code, reason = "the other end-to-end tests use the rest")]
+mod user;

@@ -1,0 +1,87 @@
+//! A user of the real node, with a namespace of their own, kubectl and Helm.
+
+use std::{ops::Deref, os::unix::fs::symlink, time::Duration};
+
+use serde_json::Value;
+use switchyard_tests::sandbox::{Kubeconfig, Node, Tool, Toolbox};
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    objects::manifests,
+    user::{Ran, User},
+};
+
+/// Longer than any condition takes, so that one that never holds fails the test.
+const LIMIT: Duration = Duration::from_secs(240);
+
+pub(crate) struct Team {
+    user: User,
+    /// Also the name of the deployment.
+    pub(crate) namespace: String,
+}
+
+impl Team {
+    /// Returns an administrator in a new namespace.
+    pub(crate) async fn new(node: &Node, namespace: &str) -> Self {
+        node.create_namespace(namespace).await.unwrap();
+        Self::with(&node.kubeconfig_admin().unwrap(), namespace).await
+    }
+
+    pub(crate) async fn with(kubeconfig: &Kubeconfig, namespace: &str) -> Self {
+        let user = User::in_namespace(kubeconfig, namespace);
+        let tools = [Tool::Kubectl, Tool::Helm, Tool::Helm3];
+        let toolbox = Toolbox::get(&tools).await.unwrap();
+        let bin = user.folder.path().join("bin");
+        std::fs::create_dir(&bin).unwrap();
+        for tool in tools {
+            symlink(toolbox.path(tool).unwrap(), bin.join(tool.name())).unwrap();
+        }
+        Self { user, namespace: namespace.to_owned() }
+    }
+
+    /// Writes the objects to a file, and returns the line that deploys it.
+    pub(crate) fn deploy_line(&self, objects: &[Value], flags: &str) -> String {
+        self.write("app.yaml", &manifests(objects));
+        format!("switchyard deploy -f app.yaml --name {} --yes {flags}", self.namespace)
+    }
+
+    pub(crate) async fn deploy(&self, objects: &[Value], flags: &str) -> Ran {
+        self.run(&self.deploy_line(objects, flags)).await
+    }
+
+    /// Deploys objects that a test starts from, and waits until they are ready.
+    pub(crate) async fn install(&self, objects: &[Value]) {
+        self.deploy(objects, "--wait --timeout 4m").await.ends(0, &[]);
+    }
+
+    pub(crate) async fn status(&self) -> Ran {
+        self.run(&format!("switchyard status {}", self.namespace)).await
+    }
+
+    /// Runs a line again and again, until its output has all these texts.
+    pub(crate) async fn until(&self, line: &str, wanted: &[&str]) {
+        let deadline = Instant::now() + LIMIT;
+        loop {
+            let said = self.run(line).await.out;
+            if has_all(&said, wanted) {
+                return;
+            }
+            assert!(Instant::now() < deadline, "`{line}` in {} lacks one of {wanted:?}:\n{said}", self.namespace);
+            sleep(Duration::from_secs(2)).await;
+        }
+    }
+}
+
+impl Deref for Team {
+    type Target = User;
+
+    fn deref(&self) -> &User {
+        &self.user
+    }
+}
+
+/// Reports whether `text` has all these texts, however it breaks its lines.
+pub(crate) fn has_all(text: &str, wanted: &[&str]) -> bool {
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    wanted.iter().all(|wanted| text.contains(wanted))
+}
