@@ -246,7 +246,7 @@ pub(crate) struct Run {
     existing: Existing,
     #[command(flatten)]
     hooks: HookFlags,
-    /// Timeout of each step, such as 5m [default: 60s, 5m for a hook, 10m through an adapter]
+    /// Timeout of each step, such as 5m [default: 60s, 5m for a hook, 10m through an adapter and for a workload that makes progress]
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Waiting and failure")]
     timeout: Option<Duration>,
     /// Maximum number of writes in flight per cluster [default: adapted to the cluster]
@@ -514,6 +514,9 @@ pub(crate) struct Rollback {
     /// Wait until objects are ready; what is not fails the run [default: as in that run]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Waiting and failure")]
     wait: Option<bool>,
+    /// Timeout of each step, such as 5m [default: as in that run]
+    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Waiting and failure")]
+    timeout: Option<Duration>,
     /// What the other steps do once one has failed [default: as in that run]
     #[arg(long, value_enum, value_name = "HOW", help_heading = "Waiting and failure")]
     on_failure: Option<OnFailure>,
@@ -678,6 +681,11 @@ impl Filters {
     }
 }
 
+/// The services refuse a timeout that is too long, and name the limit.
+fn step_timeout(timeout: Duration) -> prost_types::Duration {
+    timeout.try_into().unwrap_or(prost_types::Duration { seconds: i64::MAX, nanos: 0 })
+}
+
 impl Rollback {
     /// Returns the part for a run. That an earlier run was allowed to prune, force or recreate does not allow it to this one.
     pub(crate) fn stored(&self, run_id: String) -> v1::StoredPlan {
@@ -698,6 +706,7 @@ impl Rollback {
             report_diff: Some(false),
             revision: None,
             history_max: self.history_max,
+            step_timeout: self.timeout.map(step_timeout),
         }
     }
 }
@@ -796,15 +805,13 @@ impl Run {
             (false, true) => v1::Prune::Never,
             (false, false) => v1::Prune::Report,
         };
-        // The planner refuses a timeout that is too long, and names the limit.
-        let longest = prost_types::Duration { seconds: i64::MAX, nanos: 0 };
         let mut managers = apply.take_over_managers.clone();
         if apply.from_helm && !managers.iter().any(|manager| manager == "helm") {
             managers.push("helm".into());
         }
         request.include_dependencies = apply.include_dependencies || remove.remove_dependencies;
         request.options = Some(RunOptions {
-            step_timeout: self.timeout.map(|timeout| timeout.try_into().unwrap_or(longest)),
+            step_timeout: self.timeout.map(step_timeout),
             max_in_flight: self.max_in_flight.unwrap_or_default(),
             force_conflicts: apply.force_conflicts,
             default_namespace: request.options.take().unwrap_or_default().default_namespace,

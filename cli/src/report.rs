@@ -16,7 +16,7 @@ use crate::{
     model::{
         names::{Label, design_name},
         run::Run,
-        states::{State, Tone, clusters_by_state, state_name},
+        states::{State, Tone, clusters_by_state, state_name, state_of},
     },
     picture::visible,
 };
@@ -38,10 +38,7 @@ pub(crate) fn page(run: &Run, preview: &Run) -> Result<String, askama::Error> {
         nonce: uuid::Uuid::new_v4().simple().to_string(),
         title: title(run),
         verdict: verdict(run),
-        state: run
-            .summary
-            .filter(|summary| summary.verdict() != Verdict::Succeeded)
-            .and_then(|summary| state_name(summary.state())),
+        state: run.summary.filter(|summary| summary.verdict() != Verdict::Succeeded).and_then(state_of),
         facts: facts(run),
         notices: notices(run),
         counts: counts(run),

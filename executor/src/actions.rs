@@ -19,6 +19,7 @@ pub(crate) mod handover;
 mod hook_state;
 mod hooks;
 mod inventory;
+mod last_look;
 mod manifests;
 mod namespaces;
 mod pods;
@@ -28,6 +29,7 @@ mod resumed;
 mod rights;
 mod rollback;
 mod share;
+mod sightings;
 mod soak;
 pub(crate) mod status;
 mod task;
@@ -58,7 +60,7 @@ pub(crate) use self::{
 use crate::{
     kubernetes::{
         client::access::Reader,
-        objects::{Cluster, lease::Inventory, readiness::Report},
+        objects::{Cluster, lease::Inventory, logs, readiness::Report},
     },
     mask::Secrets,
     plan::{
@@ -118,6 +120,18 @@ pub(crate) enum Update {
     Written { step: StepIx, target: Target },
     /// State of what the attempt waits for.
     Waiting { step: StepIx, target: Target, ready: Ready },
+    /// The last look waits until an object whose step has ended is ready again.
+    Recovering(Relapse),
+    /// That has not happened.
+    NoLongerReady(Relapse),
+}
+
+/// An object that was ready, and is not any more.
+#[derive(Debug)]
+pub(crate) struct Relapse {
+    pub(crate) step: StepIx,
+    pub(crate) cluster: ClusterIx,
+    pub(crate) ready: Ready,
 }
 
 /// Reports an attempt's progress to the driver.
@@ -139,6 +153,17 @@ impl Progress {
     pub(crate) fn waiting(&self, ready: Ready) {
         self.updates.send(Update::Waiting { step: self.step, target: self.target, ready }).ok();
     }
+}
+
+/// The place of a unit in a rollback.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reversal {
+    /// It decides whether other writes are admitted, and may refuse them all while it is as the run has left it.
+    First,
+    /// It is restored, in the order of the plan.
+    Restore,
+    /// It is deleted, or is a CRD, whose former schema fits only after its objects are back.
+    Last,
 }
 
 /// Result of an attempt.
@@ -331,7 +356,7 @@ pub(crate) struct Ready {
     pub(crate) readiness: v1::Readiness,
     /// Explanation for people.
     pub(crate) note: Option<String>,
-    /// End of the log of a container that has crashed.
+    /// End of the log of the container that is to blame.
     pub(crate) log: Option<Box<Cause>>,
 }
 
@@ -342,8 +367,23 @@ impl Ready {
     }
 
     /// Masks `secrets` in a report: a controller's message may repeat values of the object.
-    pub(crate) fn masked(Report { readiness, note }: Report, secrets: &Secrets) -> Self {
+    pub(crate) fn masked(Report { readiness, note, .. }: Report, secrets: &Secrets) -> Self {
         Self { readiness, note: note.map(|note| secrets.render(&note)), log: None }
+    }
+
+    /// Does the same for the final report on an object, and adds the log of the container that it blames.
+    async fn with_log(
+        cluster: &Cluster,
+        mut report: Report,
+        secrets: impl Fn() -> Secrets,
+        stop: &CancellationToken,
+    ) -> Self {
+        let log = match report.blamed.take() {
+            Some(blamed) => stop.run_until_cancelled(Box::pin(logs::end(cluster, &blamed, &secrets))).await.flatten(),
+            None => None,
+        };
+        let secrets = if report.note.is_some() { secrets() } else { Secrets::default() };
+        Self { log: log.map(Box::new), ..Self::masked(report, &secrets) }
     }
 }
 
@@ -420,6 +460,16 @@ pub(crate) trait Actions: Send + Sync + 'static {
         ready(Attempt::nothing_to_revert())
     }
 
+    /// Finds out, without changing anything, whether [`roll_back`](Self::roll_back) would leave the object as it is. That is a failure.
+    fn check_rollback(self: Arc<Self>, _: Order) -> impl Future<Output = Attempt> + Send + 'static {
+        ready(Attempt::nothing_to_revert())
+    }
+
+    /// Returns when a rollback deals with a unit that the run has changed.
+    fn reversal(&self, _: StepIx, _: Target) -> Reversal {
+        Reversal::Last
+    }
+
     /// Reports whether the run has created a step's object on some cluster, so that a rollback deletes it.
     fn has_created(&self, _: StepIx) -> bool {
         false
@@ -436,6 +486,15 @@ pub(crate) trait Actions: Send + Sync + 'static {
     /// Waits until what was restored on the order's target is ready.
     fn await_restored(self: Arc<Self>, _: Order) -> impl Future<Output = Attempt> + Send + 'static {
         ready(Attempt::nothing_to_revert())
+    }
+
+    /// Looks once more at the objects that were ready, and reports those that are not any more.
+    fn last_look(
+        self: Arc<Self>,
+        _: CancellationToken,
+        _: mpsc::UnboundedSender<Update>,
+    ) -> impl Future<Output = ()> + Send + 'static {
+        ready(())
     }
 
     /// Cleans up what a unit that succeeded no longer needs.

@@ -13,7 +13,7 @@ mod values;
 mod views;
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     ops::Range,
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
@@ -21,7 +21,7 @@ use std::{
 
 use bytes::Bytes;
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use self::{dictionary::Dictionary, values::Values};
 
@@ -102,6 +102,8 @@ pub(crate) struct OfDesign {
 #[derive(Default)]
 struct Former {
     values: BTreeSet<Vec<u8>>,
+    /// The Secrets themselves, by cluster, namespace and name.
+    secrets: BTreeMap<[String; 3], Value>,
     /// These and the planned ones; `None` if there are new values.
     all: Option<Arc<Secrets>>,
 }
@@ -113,9 +115,14 @@ impl OfDesign {
     }
 
     /// Adds the values that a Secret has in a cluster. Other objects may still repeat them.
-    pub(crate) fn add_former(&self, secret: &Value) {
+    pub(crate) fn add_former(&self, cluster: &str, secret: &Value) {
         let values = Self::values_of(secret);
         let mut former = self.former();
+        let [namespace, name] = ["namespace", "name"].map(|key| secret["metadata"][key].as_str().unwrap_or_default());
+        former.secrets.entry([cluster, namespace, name].map(String::from)).or_insert_with(|| {
+            // Items of a list do not name their kind.
+            json!({"apiVersion": "v1", "kind": "Secret", "metadata": secret["metadata"], "data": secret["data"]})
+        });
         for value in values {
             if former.values.insert(value) {
                 former.all = None;
@@ -123,9 +130,14 @@ impl OfDesign {
         }
     }
 
+    /// Returns the Secret with this cluster, namespace and name as it was first added.
+    pub(crate) fn former_secret(&self, place: [&str; 3]) -> Option<Value> {
+        self.former().secrets.get(&place.map(String::from)).cloned()
+    }
+
     /// Returns the secret values.
     pub(crate) fn secrets(&self) -> Arc<Secrets> {
-        let Former { values, all } = &mut *self.former();
+        let Former { values, all, .. } = &mut *self.former();
         if values.is_empty() {
             return self.planned().clone();
         }

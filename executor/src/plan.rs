@@ -11,6 +11,7 @@ pub(crate) mod target;
 
 use std::{
     collections::{BTreeMap, HashMap},
+    ops::Add,
     time::Duration,
 };
 
@@ -254,8 +255,21 @@ impl Direct {
 /// install whole service meshes, which takes minutes.
 const ON_CLUSTER: Duration = Duration::from_secs(60);
 const THROUGH_ADAPTER: Duration = Duration::from_secs(600);
+/// The most that a workload gets if the plan sets no timeout. Kubernetes gives a Deployment as long to make progress.
+const WHILE_IT_PROGRESSES: Duration = Duration::from_secs(600);
 /// Default time for a hook, as in Helm.
 const OF_HOOK: Duration = Duration::from_secs(300);
+
+/// More time for a workload that makes progress.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Extension;
+
+impl Extension {
+    /// Returns the deadline of a wait that would have ended at `deadline`, and has last seen progress at `progress`.
+    pub(crate) fn of<T: Ord + Copy + Add<Duration, Output = T>>(self, deadline: T, progress: T) -> T {
+        (progress + ON_CLUSTER).clamp(deadline, deadline + WHILE_IT_PROGRESSES.saturating_sub(ON_CLUSTER))
+    }
+}
 
 impl Plan {
     /// Returns the targets of a step. A dry run calls no adapter and asks the clusters instead.
@@ -348,6 +362,11 @@ impl Plan {
     /// Returns how long a step may take on one cluster.
     pub(crate) fn time_on_cluster(&self) -> Duration {
         self.options.step_timeout.unwrap_or(ON_CLUSTER)
+    }
+
+    /// Returns `None` if the user has set the timeout, which then holds.
+    pub(crate) fn extension(&self) -> Option<Extension> {
+        self.options.step_timeout.is_none().then_some(Extension)
     }
 
     /// Returns how long a hook may take on one cluster.

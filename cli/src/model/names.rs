@@ -9,6 +9,9 @@ use switchyard_proto::v1::{
 /// Label of a run of `rollback`. Its value is the id of the run whose plan was deployed, or begins with [`REVISION`].
 pub(crate) const ROLLBACK_TO: &str = "switchyard.dev/rollback-to";
 pub(crate) const REVISION: &str = "revision";
+/// Reasons of the causes that hold the end of a container's log, and why that is not shown.
+pub(crate) const LOG: &str = "ContainerLog";
+pub(crate) const LOG_WITHHELD: &str = "ContainerLogWithheld";
 
 /// What tells an object or a component from the others: many of them share a name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

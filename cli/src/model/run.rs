@@ -35,6 +35,8 @@ pub(crate) struct Run<'a> {
     pub(crate) components: Vec<Component<'a>>,
     /// The results of steps on their targets, in the order of the events.
     pub(crate) targets: Vec<&'a TargetResult>,
+    /// What the last look has found of objects that were ready when their steps ended.
+    pub(crate) relapses: Vec<&'a TargetResult>,
     /// The results of the hooks that are no steps.
     pub(crate) recorded_hooks: Vec<&'a TargetResult>,
     /// The last result of each step, since a rollback gives a second one.
@@ -68,6 +70,15 @@ pub(crate) struct Unit<'a> {
     pub(crate) result: &'a TargetResult,
     /// Time from the first event to the result, if that is known.
     pub(crate) ended: Option<Duration>,
+    /// What the last look has found, if the object has ceased to be ready.
+    relapse: Option<&'a TargetResult>,
+}
+
+impl<'a> Unit<'a> {
+    /// Returns the result that has the last word on readiness.
+    pub(crate) fn latest(&self) -> &'a TargetResult {
+        self.relapse.unwrap_or(self.result)
+    }
 }
 
 impl<'a> Run<'a> {
@@ -111,6 +122,12 @@ impl<'a> Run<'a> {
                 self.targets.push(result);
                 self.add_unit(result, at);
             }
+            Event::NoLongerReady(result) => {
+                self.relapses.push(result);
+                if let Some(unit) = self.component(&result.step_id, "").units.get_mut(target_name(result)) {
+                    unit.relapse = Some(result);
+                }
+            }
             Event::RecordedHook(result) => {
                 // The event without an outcome only says that the hook has begun.
                 if result.outcome() != Outcome::Unspecified {
@@ -126,7 +143,7 @@ impl<'a> Run<'a> {
                 component.state = State::of(result.outcome());
                 // The events of the targets are complete, and these copies may have been cut to fit a message.
                 for result in &result.targets {
-                    component.units.entry(target_name(result)).or_insert(Unit { result, ended: None });
+                    component.units.entry(target_name(result)).or_insert(Unit { result, ended: None, relapse: None });
                 }
             }
             Event::LeftOver(left_over) => self.left_overs.push(left_over),
@@ -149,7 +166,7 @@ impl<'a> Run<'a> {
     }
 
     fn add_unit(&mut self, result: &'a TargetResult, ended: Option<Duration>) {
-        self.component(&result.step_id, "").units.insert(target_name(result), Unit { result, ended });
+        self.component(&result.step_id, "").units.insert(target_name(result), Unit { result, ended, relapse: None });
     }
 
     fn add(&mut self, id: &'a str, label: Label) -> usize {
@@ -240,7 +257,7 @@ impl Component<'_> {
 
     /// Adds what the results on the targets say beyond the outcome of the step.
     fn refine_state(&mut self) {
-        let states = || self.units.values().map(|unit| State::of_target(unit.result));
+        let states = || self.units.values().map(|unit| State::of_target(unit.latest()));
         let hooks = self.units.values().filter(|unit| unit.result.hook.is_some());
         let worst_hook =
             hooks.map(|unit| State::of_target(unit.result)).min_by_key(|state| (state.tone == Tone::Good, state.tone));

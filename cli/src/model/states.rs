@@ -4,6 +4,8 @@ use std::{cmp::Ordering, collections::BTreeMap};
 
 use switchyard_proto::v1::{DeploymentState, Outcome, Readiness, RunSummary, Standing, TargetResult, Verdict};
 
+const STILL_DOWN: &str = "rolled back but not ready";
+
 /// The colour of a state. What needs attention comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Tone {
@@ -100,7 +102,11 @@ pub(crate) fn state_name(state: DeploymentState) -> Option<&'static str> {
 
 /// Returns how a run has ended: whether it has succeeded and, if not, in what state it has left the design.
 pub(crate) fn ending(verdict: Verdict, state: DeploymentState) -> String {
-    match (verdict, state_name(state)) {
+    in_words(verdict, state_name(state))
+}
+
+fn in_words(verdict: Verdict, state: Option<&str>) -> String {
+    match (verdict, state) {
         (Verdict::Succeeded, _) => "succeeded".into(),
         (Verdict::Cancelled, Some(state)) => format!("cancelled, {state}"),
         (Verdict::Partial | Verdict::Failed, Some(state)) => format!("failed, {state}"),
@@ -111,12 +117,30 @@ pub(crate) fn ending(verdict: Verdict, state: DeploymentState) -> String {
     }
 }
 
+/// Returns how a run has ended from its summary, which also knows whether a rollback has brought the former version back to work.
+pub(crate) fn ending_of(summary: &RunSummary) -> String {
+    in_words(summary.verdict(), state_of(summary))
+}
+
+/// Returns the words for the state in which a run has left its design.
+pub(crate) fn state_of(summary: &RunSummary) -> Option<&'static str> {
+    let is_down = summary.clusters.iter().any(|cluster| cluster.not_ready_after_rollback);
+    if is_down && summary.state() == DeploymentState::RolledBack {
+        Some(STILL_DOWN)
+    } else {
+        state_name(summary.state())
+    }
+}
+
 /// Returns the clusters of a run by their states, if the run has several and has not succeeded.
 pub(crate) fn clusters_by_state(summary: &RunSummary) -> BTreeMap<&'static str, Vec<&str>> {
     let mut by_state = BTreeMap::<_, Vec<_>>::new();
     if summary.clusters.len() > 1 && summary.verdict() != Verdict::Succeeded {
         for on_cluster in &summary.clusters {
-            let state = state_name(on_cluster.state()).unwrap_or("state unknown");
+            let state = match on_cluster.state() {
+                DeploymentState::RolledBack if on_cluster.not_ready_after_rollback => STILL_DOWN,
+                state => state_name(state).unwrap_or("state unknown"),
+            };
             by_state.entry(state).or_default().push(on_cluster.cluster.as_str());
         }
     }

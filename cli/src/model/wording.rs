@@ -91,7 +91,7 @@ pub(crate) fn reword(event: &mut Event) {
     match event {
         Event::RunStarted(started) => started.warnings.iter_mut().for_each(text),
         Event::RunResumed(resumed) => resumed.warnings.iter_mut().for_each(text),
-        Event::TargetResult(result) | Event::RecordedHook(result) => target(result),
+        Event::TargetResult(result) | Event::RecordedHook(result) | Event::NoLongerReady(result) => target(result),
         Event::StepResult(result) => {
             result.targets.iter_mut().chain(&mut result.rolled_back).for_each(target);
             result.prerequisites.iter_mut().for_each(chart);

@@ -10,6 +10,7 @@ use switchyard_proto::v1::{
 
 use super::{
     findings::caution,
+    summary::log,
     tables::table,
     text::{BAD, FAINT, GOOD, PLAIN, STRONG, WARY, escape, paint, paragraph},
 };
@@ -154,6 +155,7 @@ fn objects_and_health(status: &GetStatusResponse) -> Vec<String> {
         } else {
             lines.push(paragraph(&format!("{start}: "), without_state(&object.cause), ""));
         }
+        lines.extend(object.container_log.iter().flat_map(log).map(|line| format!("{:10}{line}", "")));
         lines.extend(object.changed_by.iter().map(change));
     }
     let mut counts: Vec<_> = by_state.into_iter().map(|((_, word), count)| format!("{count} {word}")).collect();

@@ -119,6 +119,11 @@ impl<'a> Live<'a> {
                 self.running.remove(&result.step_id);
                 self.target(result, self.word(result));
             }
+            Event::NoLongerReady(result) => {
+                self.running.remove(&result.step_id);
+                let detail = paint(FAINT, &format!("{}  was ready before", target_name(result)));
+                self.line((BAD, "not ready".into()), self.labels.of(&result.step_id), &detail);
+            }
             Event::StepResult(result) => self.step(result),
             Event::LeftOver(left) => self.left_over(left),
             Event::Summary(_) => {}

@@ -14,9 +14,9 @@ use super::{
 };
 use crate::model::{
     changes::without_cluster,
-    names::{object_label, target_name},
+    names::{LOG, LOG_WITHHELD, object_label, target_name},
     run::Run,
-    states::{clusters_by_state, ending, hook_event},
+    states::{clusters_by_state, ending_of, hook_event},
 };
 
 /// Number of names in a line.
@@ -85,7 +85,7 @@ fn why_not_ready(result: &TargetResult) -> Option<&String> {
 
 /// Returns a line for each object and cluster that is not ready, and the log of a container that has crashed.
 fn not_ready(run: &Run<'_>) -> Vec<String> {
-    let deployed = run.targets.iter().map(|result| (*result, "not ready"));
+    let deployed = run.targets.iter().chain(&run.relapses).map(|result| (*result, "not ready"));
     let restored = run.rolled_back().map(|result| (result, "not ready after the rollback"));
     let mut by_step = BTreeMap::<_, Vec<_>>::new();
     for (result, word) in deployed.chain(restored) {
@@ -111,16 +111,23 @@ fn not_ready(run: &Run<'_>) -> Vec<String> {
     lines
 }
 
-fn log(log: &Cause) -> impl Iterator<Item = String> {
+/// Returns the lines for the end of a container's log, or for why that is withheld.
+pub(super) fn log(log: &Cause) -> Vec<String> {
+    if log.reason == LOG_WITHHELD {
+        return vec![paint(FAINT, &escape(&format!("  the log of {} is not shown, since {}", log.field, log.message)))];
+    }
     let lines = log.message.lines().map(|line| format!("  | {}", escape(&line.replace('\t', "    "))));
-    [paint(FAINT, &format!("  end of the log of {}:", log.field))].into_iter().chain(lines)
+    [paint(FAINT, &format!("  end of the log of {}:", escape(&log.field)))].into_iter().chain(lines).collect()
 }
 
 fn failures(run: &Run<'_>) -> Vec<String> {
     let labels = &run.labels;
     let mut lines = Vec::new();
     let mut add = |outcome, label: &str, error: Option<&Failure>, kept: Option<&KeptObject>| {
-        let logs = error.into_iter().flat_map(|error| &error.causes).filter(|cause| cause.reason == "ContainerLog");
+        let logs = error
+            .into_iter()
+            .flat_map(|error| &error.causes)
+            .filter(|cause| [LOG, LOG_WITHHELD].contains(&cause.reason.as_str()));
         let error = error.map(|error| (&error.reason, &error.message));
         if let Some((reason, message)) = error.or(kept.map(|kept| (&kept.reason, &kept.message))) {
             let (style, word) = word(outcome, Change::Unspecified, kept);
@@ -220,7 +227,7 @@ pub(super) fn verdict(run: &Run<'_>) -> String {
         1 => parts.push("1 hook ran".into()),
         hooks => parts.push(format!("{hooks} hooks ran")),
     }
-    let not_ready = run.targets.iter().copied().filter_map(why_not_ready).count();
+    let not_ready = run.targets.iter().chain(&run.relapses).copied().filter_map(why_not_ready).count();
     if not_ready > 0 {
         parts.push(format!("{not_ready} not ready"));
     }
@@ -236,6 +243,6 @@ pub(super) fn verdict(run: &Run<'_>) -> String {
         by => format!("; stopped by: {}", words(&by.as_str_name().replace("_BY", ""))),
     };
     let style = if summary.verdict() == Verdict::Succeeded { GOOD.bold() } else { ALARM };
-    let verdict = paint(style, &ending(summary.verdict(), summary.state()));
+    let verdict = paint(style, &ending_of(summary));
     paragraph(&verdict, &format!(" in {}: {}{stopped}", elapsed(summary.elapsed), parts.join(", ")), "")
 }

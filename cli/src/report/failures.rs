@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use switchyard_proto::v1::{Failure, Outcome};
 
 use crate::model::{
+    names::{LOG, LOG_WITHHELD},
     run::Run,
     states::{State, Tone},
 };
@@ -29,7 +30,10 @@ impl From<&Failure> for Cause {
     fn from(failure: &Failure) -> Self {
         let details = failure.causes.iter().map(|cause| match cause.field.as_str() {
             "" => cause.message.clone(),
-            field if cause.reason == "ContainerLog" => format!("End of the log of {field}:\n{}", cause.message),
+            field if cause.reason == LOG => format!("End of the log of {field}:\n{}", cause.message),
+            field if cause.reason == LOG_WITHHELD => {
+                format!("The log of {field} is not shown, since {}", cause.message)
+            }
             field => format!("{field}: {}", cause.message),
         });
         let reason = failure.reason.clone();
@@ -52,8 +56,8 @@ pub(super) fn of(run: &Run) -> Vec<Failed> {
     for (ix, component) in run.components.iter().enumerate() {
         let mut causes = Vec::new();
         for (&target, unit) in &component.units {
-            let result = unit.result;
-            let state = State::of_target(unit.result);
+            let result = unit.latest();
+            let state = State::of_target(result);
             if state == State::NOT_READY {
                 let reason = "NOT_READY".into();
                 let message = result.warnings.join("; ");

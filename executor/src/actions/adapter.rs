@@ -17,7 +17,7 @@ use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
 use self::{before::Before, judge::Judged};
-use super::{Attempt, Checked, Done, ObjectId, Order, Ready, context::Context};
+use super::{Attempt, Checked, Done, ObjectId, Order, Ready, context::Context, sightings::Sighting};
 use crate::{
     clients::adapter::{Adapters, Call, Error, oam},
     kubernetes::objects::{
@@ -29,7 +29,7 @@ use crate::{
     plan::{self, outcome::UnitOutcome, target::ClusterIx},
     policy::{
         deletion::Live,
-        readiness::Written,
+        readiness::{Written, restarts},
         responses::classify::{self, Verdict},
         resume::{Checkpoint, checkpoint},
     },
@@ -228,9 +228,10 @@ impl ByAdapter<'_> {
         let Ok(place) = cluster.locate(&self.cx.subject(object, cluster), order.deadline).await else { return };
         let Place { subject, resource } = &place;
         let design_id = &self.cx.plan.design.id;
-        let masked = |report| Ready::masked(report, &Secrets::around(&object.manifest, &self.cx.secrets));
-        let show = |report| order.progress.waiting(masked(report));
-        let written = Written { is_unchanged: checked.change == Some(v1::Change::Unchanged), ..Written::default() };
+        let secrets = || Secrets::around(&object.manifest, &self.cx.secrets);
+        let show = |report| order.progress.waiting(Ready::masked(report, &secrets()));
+        let changed = (checked.change != Some(v1::Change::Unchanged)).then(Instant::now);
+        let written = Written { is_unchanged: changed.is_none(), ..Written::default() };
         let is_required = self.cx.plan.options.require_ready;
         let awaited = Awaited {
             is_hook: false,
@@ -239,11 +240,22 @@ impl ByAdapter<'_> {
             design_id,
             written,
             is_required,
+            extension: None,
             last_repair: &|| None,
             report: &show,
         };
         let report = readiness::until_ready(cluster, awaited, &order.stop, order.deadline).await;
-        checked.readiness = Some(masked(report));
+        if report.readiness == v1::Readiness::Ready {
+            let declared = serde_json::from_slice(&object.manifest).unwrap_or_default();
+            let sighting = Sighting {
+                ready: Instant::now(),
+                changed,
+                lacks_probe: restarts::lacks_probe(&declared),
+                is_reported: false,
+            };
+            self.cx.sightings.note((order.step, checked.cluster), sighting);
+        }
+        checked.readiness = Some(Ready::with_log(cluster, report, secrets, &order.stop).await);
     }
 }
 

@@ -11,7 +11,7 @@ use std::{
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::{Order, Site, manifests::Manifests};
+use super::{Order, Site, manifests::Manifests, sightings::Sightings};
 use crate::{
     kubernetes::objects::{Cluster, contents::DefaultObjects},
     mask::{OfDesign, Secrets},
@@ -50,6 +50,7 @@ pub(crate) struct Context {
     pub(super) recorder: Recorder,
     /// When each object was changed, in a run that waits for readiness; `None` for one that was as planned.
     pub(super) changed: Mutex<HashMap<(StepIx, ClusterIx), Option<Instant>>>,
+    pub(super) sightings: Sightings,
     pub(super) has_run_hooks: Clusters<AtomicBool>,
 }
 
@@ -67,6 +68,7 @@ impl Context {
             earlier: Arc::default(),
             recorder: Recorder::default(),
             changed: Mutex::default(),
+            sightings: Sightings::default(),
             has_run_hooks: plan.clusters.iter().map(|_| AtomicBool::new(false)).collect(),
             plan,
             sites,

@@ -137,6 +137,9 @@ impl Deploy {
                 let recorded_use = applied.only_records;
                 let altered = altered(task, &applied, &mut outcome.warnings);
                 let (diff, diff_left_out) = diff::written(task, &applied, &mut outcome.warnings).await;
+                if !task.options().wait_until_ready {
+                    outcome.warnings.extend(wait::stuck_pod(task, &applied).await);
+                }
                 let evidence = if shared_with.is_some() { Evidence::Read } else { Evidence::Written };
                 let done = wait::conclude(task, applied, evidence, shared_with.as_deref()).await;
                 done.map(|done| Done { recorded_use, altered, diff, diff_left_out, ..done })

@@ -4,10 +4,12 @@
 use std::sync::Arc;
 
 use switchyard_service::budget::Budget;
+use tokio::sync::mpsc;
 use tokio::{sync::OnceCell, time::Instant};
+use tokio_util::sync::CancellationToken;
 
 use super::{
-    Attempt, Order,
+    Attempt, Order, Update,
     apply::{crd, protected},
     context::Context,
     expected::{Changed, Expectations},
@@ -16,7 +18,9 @@ use super::{
         Inventory, Seen, deadline_of,
         left_overs::{Dropped, LeftOvers},
     },
+    last_look::LastLook,
     pods,
+    sightings::Sightings,
     task::{Task, absent},
     wait,
 };
@@ -76,6 +80,7 @@ impl Direct {
         self.cx.state.resume(&earlier, recorder.clone());
         self.expected.resume(&earlier, &recorder);
         self.hooks.resume(&earlier);
+        self.cx.sightings = Sightings::recorded(&earlier);
         self.cx.earlier = earlier;
         self.cx.recorder = recorder;
     }
@@ -83,6 +88,25 @@ impl Direct {
     /// Returns the left-overs on a cluster, which are searched for once.
     pub(super) async fn dropped(&self, at: ClusterIx, deadline: Instant) -> &Dropped {
         self.left_overs.on(&self.cx, &self.inventory, at, deadline).await
+    }
+
+    /// Looks once more at the objects on a cluster that were ready, and reports those that are not any more. Returns the first of them.
+    pub(super) async fn last_look(
+        &self,
+        at: ClusterIx,
+        stop: &CancellationToken,
+        updates: &mpsc::UnboundedSender<Update>,
+    ) -> Option<StepIx> {
+        let cx = &self.cx;
+        let waiting = &|relapse| drop(updates.send(Update::Recovering(relapse)));
+        let look = LastLook { cx, budget: &self.inventory.budget, at, stop, waiting };
+        let relapses = look.at_all(&cx.sightings.on(at, cx.state.is_rolling_back())).await;
+        let first = relapses.first().map(|relapse| relapse.step);
+        for relapse in relapses {
+            cx.sightings.reported((relapse.step, at));
+            updates.send(Update::NoLongerReady(relapse)).ok();
+        }
+        first
     }
 
     /// Searches for left-overs and pods before a step removes its object, which one of them may need.

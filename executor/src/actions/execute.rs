@@ -8,13 +8,13 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Actions, Attempt, Moment, Needs, Order, Progress, RecordedHook, Search, adapter::ByAdapter, chart::Charts,
-    delete::Deletions, deploy::Deploy, direct::Direct, ports, prune::Prune, resumed, rights, task::Task,
+    Actions, Attempt, Moment, Needs, Order, Progress, RecordedHook, Reversal, Search, Update, adapter::ByAdapter,
+    chart::Charts, delete::Deletions, deploy::Deploy, direct::Direct, ports, prune::Prune, resumed, rights, task::Task,
 };
 use crate::{
     clients::adapter::Adapters,
     plan::{
-        self, Work,
+        self, Work, kind,
         removal::OwnRights,
         target::{ClusterIx, Clusters, StepIx, Target},
     },
@@ -60,6 +60,13 @@ impl Execute {
             (Work::Direct(object), Target::Cluster(at)) => Some((object, at)),
             (Work::Adapter(_) | Work::Direct(_) | Work::Hook(_), _) => None,
         }
+    }
+
+    /// Does the same for a rollback. The error is why that leaves the object alone.
+    fn revertible(&self, order: &Order) -> Result<(&plan::Direct, ClusterIx), Failure> {
+        let text = "not rolled back: what an adapter has done cannot be reverted";
+        let (object, at) = self.object(order).ok_or_else(|| Failure::new(Reason::Cancelled, text))?;
+        self.direct.hooks.not_to_revert(at).map_or(Ok((object, at)), |failure| Err(failure.clone()))
     }
 
     async fn directly(&self, what: (&plan::Direct, ClusterIx), order: &Order) -> Attempt {
@@ -114,14 +121,30 @@ impl Actions for Execute {
     }
 
     async fn roll_back(self: Arc<Self>, order: Order) -> Attempt {
-        let Some(what) = self.object(&order) else {
-            let text = "not rolled back: what an adapter has done cannot be reverted";
-            return Attempt::ended(Verdict::Refused(Failure::new(Reason::Cancelled, text)));
-        };
-        if let Some(failure) = self.direct.hooks.not_to_revert(what.1) {
-            return Attempt::ended(Verdict::Refused(failure.clone()));
+        match self.revertible(&order) {
+            Ok(what) => Box::pin(self.deploy.formers.roll_back(&self.direct, what, &order)).await,
+            Err(failure) => Attempt::ended(Verdict::Refused(failure)),
         }
-        Box::pin(self.deploy.formers.roll_back(&self.direct, what, &order)).await
+    }
+
+    async fn check_rollback(self: Arc<Self>, order: Order) -> Attempt {
+        match self.revertible(&order) {
+            Ok(what) => Box::pin(self.deploy.formers.check(&self.direct, what, &order)).await,
+            Err(failure) => Attempt::ended(Verdict::Refused(failure)),
+        }
+    }
+
+    fn reversal(&self, step: StepIx, target: Target) -> Reversal {
+        let Some((object, at)) = self.direct.cx.plan.steps[step].object().zip(target.cluster()) else {
+            return Reversal::Last;
+        };
+        if kind::is_admission(&object.head.api_version, &object.head.kind) {
+            Reversal::First
+        } else if object.head.is_definition() || self.deploy.formers.was_absent((step, at)) {
+            Reversal::Last
+        } else {
+            Reversal::Restore
+        }
     }
 
     fn has_created(&self, step: StepIx) -> bool {
@@ -145,6 +168,12 @@ impl Actions for Execute {
     async fn await_restored(self: Arc<Self>, order: Order) -> Attempt {
         let Some(what) = self.object(&order) else { return Attempt::nothing_to_revert() };
         Box::pin(self.deploy.formers.await_restored(&self.direct, what, &order)).await
+    }
+
+    async fn last_look(self: Arc<Self>, stop: CancellationToken, updates: mpsc::UnboundedSender<Update>) {
+        let cx = &self.direct.cx;
+        let reachable = cx.plan.clusters.keys().filter(|at| cx.cluster(*at).may_be_written());
+        join_all(reachable.map(|at| Box::pin(self.direct.last_look(at, &stop, &updates)))).await;
     }
 
     async fn clear_up(self: Arc<Self>, progress: Progress) -> Needs {

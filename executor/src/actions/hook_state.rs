@@ -8,7 +8,7 @@ use super::{ObjectId, namespaces::Namespaces};
 use crate::{
     plan::{
         Plan,
-        target::{ClusterIx, Clusters},
+        target::{ClusterIx, Clusters, StepIx},
     },
     policy::{
         hooks::{Decision, Record},
@@ -35,6 +35,8 @@ pub(super) struct OnCluster {
     pub(super) announced: OnceCell<()>,
     /// Objects of hooks that have succeeded, to be deleted once the others of their event have ended.
     pub(super) temporary: Mutex<Vec<ObjectId>>,
+    /// The first object that the last look before the post hooks has found not ready any more.
+    pub(super) relapsed: OnceCell<Option<StepIx>>,
     /// Why the cluster is not rolled back: a hook before that has failed.
     pub(super) not_to_revert: OnceLock<Failure>,
 }

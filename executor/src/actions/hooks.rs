@@ -25,7 +25,10 @@ use crate::{
     },
     policy::{
         hooks::{Decision, Occasion, Record},
-        responses::classify::Verdict,
+        responses::{
+            classify::Verdict,
+            failure::{Failure, Reason, capped},
+        },
         resume::{Checkpoint, checkpoint},
     },
 };
@@ -112,6 +115,9 @@ impl<'a> HookRunner<'a> {
         let because = decision.because(&hook.events);
         let mut attempt = match decision.event(&hook.events).filter(|_| decision.runs()) {
             None => skipped(because),
+            Some(_) if let Some(refusal) = self.refusal_after_last_look(hook, order).await => {
+                Attempt { hook: Some(Box::default()), ..Attempt::ended(Verdict::Refused(refusal)) }
+            }
             Some(event) => {
                 self.announce(decision).await;
                 let id = &self.plan.steps[order.step].id;
@@ -132,6 +138,24 @@ impl<'a> HookRunner<'a> {
             attempt.warnings.extend(Box::pin(self.delete_temporary()).await);
         }
         attempt
+    }
+
+    /// Returns why a post hook must not run: it relies on the other objects, and one of them has ceased to be ready.
+    async fn refusal_after_last_look(self, hook: &Hook, order: &Order) -> Option<Failure> {
+        if hook.phase() != Phase::Post || !self.plan.options.require_ready || self.plan.dry_run {
+            return None;
+        }
+        let look = || Box::pin(self.direct.last_look(self.at, &order.stop, &order.progress.updates));
+        let relapsed = *self.state.relapsed.get_or_init(look).await;
+        if order.stop.is_cancelled() {
+            return Some(Failure::new(Reason::Cancelled, "the hook was not run, because the run was stopped"));
+        }
+        let component = &self.plan.steps[relapsed?].component.name;
+        let text = format!(
+            "the hook was not run on cluster {}, because {component} is not ready any more",
+            self.cluster_name()
+        );
+        Some(Failure::new(Reason::NotReady, capped(&text)))
     }
 
     async fn end(self, state: DeploymentState, none_left: bool) -> Vec<String> {

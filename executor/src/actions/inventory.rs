@@ -66,7 +66,7 @@ pub(super) struct Inventory {
     /// Set once the Secrets that no list has shown are read.
     secrets_read: Clusters<OnceCell<()>>,
     /// Budget that pages count against while they are read.
-    budget: Budget,
+    pub(super) budget: Budget,
     /// Memory for the objects that are kept.
     memory: Mutex<Share>,
     /// Whether each object gets a token for its state.

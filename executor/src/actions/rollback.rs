@@ -2,8 +2,8 @@
 //!
 //! An object that the run created is deleted, by the rules of an undeploy and with its uid as precondition. An object that
 //! the run changed gets back the values of the fields that the design had applied before, and those of fields that the run
-//! took from others ([`revert`]). That is an apply without force, so what somebody else has changed since is a conflict and
-//! stays. What then still differs is repaired or reported.
+//! took from others ([`revert`]). That is an apply without force, so a field that both the run and somebody else have changed
+//! is a conflict, and the object stays. What then still differs is repaired or reported.
 
 mod absent;
 mod restore;
@@ -47,6 +47,7 @@ use crate::{
         target::{ClusterIx, StepIx, Target},
     },
     policy::{
+        deletion::Live,
         fields,
         ownership::tracking::User,
         proof::revert,
@@ -223,6 +224,7 @@ impl Formers {
         let Some(before) = self.of((order.step, cluster)) else { return Attempt::nothing_to_revert() };
         let may_be_reverted = before.is_inherited && direct.cx.earlier.rolling_back.is_some();
         direct.cx.state.roll_back();
+        direct.cx.sightings.forget((order.step, cluster));
         if let Some(verdict) = without_lock(direct.cx.cluster(cluster), may_be_reverted || order.lost_since.is_some()) {
             return Attempt::ended(verdict);
         }
@@ -250,6 +252,28 @@ impl Formers {
             done.change = v1::Change::Configured;
         }
         attempt
+    }
+
+    /// Fails if [`roll_back`](Self::roll_back) would leave an object as it is, as far as that can be known beforehand.
+    pub(super) async fn check(
+        &self,
+        direct: &Direct,
+        (object, cluster): (&plan::Direct, ClusterIx),
+        order: &Order,
+    ) -> Attempt {
+        let before = self.of((order.step, cluster)).filter(|before| !before.is_shared.load(Ordering::Relaxed));
+        let Some(before) = before.filter(|_| direct.cx.cluster(cluster).may_be_written()) else {
+            return Attempt::nothing_to_revert();
+        };
+        direct.cx.state.roll_back();
+        let act = async |task: Task<'_>| {
+            match before.object.as_ref().and_then(|former| serde_json::from_slice(former).ok()) {
+                Some(former) => restore::check(&task, &former).await?,
+                None => check_deletion(&task).await?,
+            }
+            Ok(Attempt::nothing_to_revert())
+        };
+        direct.attempt((object, cluster), order, act).await
     }
 
     async fn revert(&self, task: &Task<'_>, before: &Before) -> Attempt {
@@ -355,6 +379,14 @@ async fn restore_use(task: &Task<'_>, before: &Value) -> Result<(), Verdict> {
     let user = User::all(&Metadata::of(before), &task.address()).find(|it| it.tracking.id == records.instance.id);
     let Some(now) = records.read().await? else { return Ok(()) };
     records.set_user(&Metadata::of(&now), user.as_ref()).await
+}
+
+/// Fails if an object that the run has created is marked to be kept.
+async fn check_deletion(task: &Task<'_>) -> Result<(), Verdict> {
+    let Some(metadata) = &task.read_metadata().await? else { return Ok(()) };
+    let Subject { api_version, kind, .. } = task.subject;
+    let live = Live { api_version, kind, plural: &task.resource.plural, metadata };
+    if live.is_kept() { Err(refused(Reason::Cancelled, "it is marked to be kept".into())) } else { Ok(()) }
 }
 
 /// Deletes an object that did not exist before the run.

@@ -5,11 +5,16 @@ use std::{
     ops::ControlFlow,
 };
 
+use switchyard_service::status::capped;
+
 use super::status::{ObjectStatus, Status};
 use crate::{
     kubernetes::objects::{lease::list::Recorded, listing::Unlisted, owners::Owners},
     policy::deletion::Live,
-    rollout::soak::{Object, Pod, Seen},
+    rollout::{
+        outcome::MAX_CAUSE,
+        soak::{Object, Pod, Seen},
+    },
 };
 
 impl Status<'_> {
@@ -65,7 +70,16 @@ impl Status<'_> {
     }
 }
 
-fn object(ObjectStatus { object, generation, health, readiness, cause, changed_by, .. }: ObjectStatus) -> Object {
+fn object(
+    ObjectStatus { object, generation, health, readiness, mut cause, log, changed_by, .. }: ObjectStatus,
+) -> Object {
+    // The cause of a cluster's failure is short, and the last words of a container tell most.
+    if let Some(last_line) =
+        log.as_ref().filter(|log| log.reason == "ContainerLog").and_then(|log| log.message.lines().last())
+    {
+        cause =
+            format!("{}; its log ends with: {}", capped(&cause, MAX_CAUSE / 2 - 32), capped(last_line, MAX_CAUSE / 4));
+    }
     let foreign_fields =
         changed_by.iter().flat_map(|(_, paths)| paths).filter(|it| it.starts_with("spec.template.spec.")).count()
             as u64;

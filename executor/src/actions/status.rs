@@ -16,8 +16,10 @@ use super::{ObjectId, inventory::list::Query};
 use crate::{
     kubernetes::objects::{
         Cluster,
+        diagnosis::Blamed,
         lease::{Kinds, list::Recorded},
         listing::{self, Kind, Unlisted},
+        logs,
         object::{self, Found, METADATA_ONLY},
         readiness,
     },
@@ -34,7 +36,7 @@ use crate::{
         proof::DESIGN_LABEL,
         responses::{
             classify::Subject,
-            failure::{Reason, capped},
+            failure::{Cause, Reason, capped},
         },
     },
     wire::Metadata,
@@ -42,6 +44,8 @@ use crate::{
 
 /// Number of kinds, and of objects of one kind, that are read concurrently.
 const AT_ONCE: usize = 16;
+/// Number of objects that get the log of a container.
+const MOST_LOGS: usize = 32;
 
 /// Reads the objects of deployments on one cluster.
 pub(crate) struct Status<'a> {
@@ -69,6 +73,9 @@ pub(crate) struct ObjectStatus {
     pub(crate) changed_by: Vec<(FieldOwner, Vec<String>)>,
     /// The cause until it is masked, with the secrets of the object itself.
     note: Option<(Unmasked, Secrets)>,
+    pub(crate) log: Option<Cause>,
+    /// The container whose log is still to be read.
+    blamed: Option<Box<Blamed>>,
     /// Whether it counts for the health of the deployment.
     pub(super) counts: bool,
     pub(super) generation: u64,
@@ -159,7 +166,7 @@ impl Status<'_> {
             let text = "the cluster's record does not name the objects of the last run, so missing ones and left-overs are not shown";
             warnings.push(text.into());
         }
-        self.mask(deployment, &mut objects).await;
+        self.explain(deployment, &mut objects).await;
         all.extend(objects.iter().filter(|it| it.counts).map(|it| it.health));
         Report { health: health::of_deployment(&all), objects, warnings }
     }
@@ -213,22 +220,29 @@ impl Status<'_> {
         (found.into_iter().flatten().collect(), why.and_then(unlisted))
     }
 
-    /// Masks the causes, which may quote a value of any Secret of the design.
-    async fn mask(&self, deployment: &Deployment, objects: &mut [ObjectStatus]) {
+    /// Adds the causes and the logs. They are masked, since they may quote a value of any Secret of the design.
+    async fn explain(&self, deployment: &Deployment, objects: &mut [ObjectStatus]) {
         if objects.iter().all(|it| it.note.is_none()) {
             return;
         }
         let design = OfDesign::default();
         let query = self.query(&deployment.design, &deployment.namespaces);
         if let Ok(Some(kind)) = query.served(&("v1".into(), "Secret".into())).await {
-            let learn = |text: &str| serde_json::from_str(text).ok().map(|secret| design.add_former(&secret));
+            let learn = |text: &str| {
+                serde_json::from_str(text).ok().map(|secret| design.add_former(&self.cluster.name, &secret))
+            };
             query.objects(&kind, false, learn).await.ok();
         }
+        let mut logs = Vec::new();
         for object in objects {
-            if let Some((note, own)) = object.note.take() {
-                object.cause = capped(&own.and(Secrets::clone(&design.secrets())).render(&note));
+            let Some((note, own)) = object.note.take() else { continue };
+            let secrets = own.and(Secrets::clone(&design.secrets()));
+            object.cause = capped(&secrets.render(&note));
+            if let Some(blamed) = object.blamed.take().filter(|_| logs.len() < MOST_LOGS) {
+                logs.push(async move { object.log = logs::end(self.cluster, &blamed, || secrets).await }.boxed());
             }
         }
+        stream::iter(logs).buffer_unordered(AT_ONCE).count().await;
     }
 }
 
@@ -278,8 +292,13 @@ impl OfKind<'_> {
         let Kind { api_version, kind, resource } = &*self.kind;
         let Metadata { name, namespace, uid, resource_version, deletion_timestamp, .. } = Metadata::of(&object);
         let subject = Subject::new(&cluster.name, api_version, kind, &namespace, &name);
-        let readiness::Report { mut readiness, mut note } =
-            readiness::now(cluster, subject, resource, &object, *deadline).await;
+        let mut report = readiness::of_status(cluster, (&subject, resource), &object, "now", *deadline).await;
+        if report.readiness == Readiness::Ready
+            && let Some((_, of_restarts)) = readiness::of_restarts(cluster, &object, None, "now").await
+        {
+            report = of_restarts;
+        }
+        let readiness::Report { mut readiness, mut note, blamed, .. } = report;
         if deletion_timestamp.is_some() && readiness == Readiness::Ready {
             readiness = Readiness::Progressing;
             note = Some("it is being deleted".into());
@@ -298,6 +317,8 @@ impl OfKind<'_> {
             cause: String::new(),
             changed_by,
             note: note.filter(|_| readiness != Readiness::Ready).map(|note| (note, secrets())),
+            log: None,
+            blamed,
             counts: !left_over,
             generation: object["metadata"]["generation"].as_u64().unwrap_or_default(),
             object: ObjectId {
@@ -326,6 +347,8 @@ impl ObjectStatus {
             cause,
             changed_by,
             note: None,
+            log: None,
+            blamed: None,
             counts,
             generation: 0,
         }

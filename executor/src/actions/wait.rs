@@ -7,26 +7,34 @@ use switchyard_proto::{
     hooks::Phase,
     v1::{Evidence, Readiness},
 };
-use tokio::time::Instant;
+use tokio::time::{Duration, Instant, sleep};
 
 use super::{
     Done, Ready,
     context::Context,
     inventory::{Inventory, Seen},
+    sightings::Sighting,
     task::{Task, done},
 };
 use crate::{
     kubernetes::objects::{
         Change,
         apply::Applied,
-        definition, logs,
+        definition, diagnosis,
         look_back::{self, Dated},
         readiness::{self, Awaited, Report},
     },
     mask::Secrets,
     plan::target::{ClusterIx, StepIx},
-    policy::{fields::Policy, readiness::Written, responses::classify::Verdict},
+    policy::{
+        fields::Policy,
+        readiness::{Written, restarts},
+        responses::classify::Verdict,
+    },
 };
+
+/// Time that a controller gets to observe a write, where the run does not wait for readiness.
+const TO_OBSERVE: Duration = Duration::from_secs(2);
 
 /// Waits until a CRD is served and, if the plan asks for that, until any other object is ready. Returns the step's success.
 /// `shared_with` is the other design that the object belongs to.
@@ -96,21 +104,47 @@ async fn until_ready(task: &Task<'_>, applied: &Applied, design_id: &str) -> Rea
         last_repair: &|| keeps_spec.then(|| last_other_change(cx, task.inventory, task.unit(), began)).flatten(),
         is_required: task.options().require_ready,
         is_hook: false,
+        extension: cx.plan.extension(),
     };
-    let mut ready = masked(readiness::until_ready(cluster, awaited, &order.stop, order.deadline).await);
-    if ready.readiness != Readiness::Ready && !order.stop.is_cancelled() {
-        let object = serde_json::from_slice(&applied.body).unwrap_or_default();
-        let log = Box::pin(logs::end(cluster, (subject, &object), logs::Of::Failed, secrets));
-        ready.log = order.stop.run_until_cancelled(log).await.flatten().map(Box::new);
+    let lacks_probe = awaited.written.object.as_ref().is_some_and(restarts::lacks_probe);
+    let report = readiness::until_ready(cluster, awaited, &order.stop, order.deadline).await;
+    let is_reported = report.readiness != Readiness::Ready;
+    // An object whose status never tells would only make the look after a rollback wait in vain.
+    let is_over = report.readiness == Readiness::Unknown || (is_reported && cx.state.is_rolling_back());
+    if !is_over && readiness::may_relapse(cluster, subject, &task.resource) {
+        let changed = (!keeps_spec).then_some(began);
+        cx.sightings.note(task.unit(), Sighting { ready: Instant::now(), changed, lacks_probe, is_reported });
     }
-    ready
+    Ready::with_log(cluster, report, secrets, &order.stop).await
+}
+
+/// Returns a warning if a StatefulSet was changed, and will never replace a pod of its former version. A run that does not wait would
+/// otherwise seem to have repaired it.
+pub(super) async fn stuck_pod(task: &Task<'_>, applied: &Applied) -> Option<String> {
+    if applied.change != Change::Configured
+        || (task.subject.api_version, task.subject.kind) != ("apps/v1", "StatefulSet")
+    {
+        return None;
+    }
+    let mut set: Value = serde_json::from_slice(&applied.body).ok()?;
+    if set["status"]["readyReplicas"].as_i64().unwrap_or_default() >= set["status"]["replicas"].as_i64()? {
+        return None;
+    }
+    let began = Instant::now();
+    while set["status"]["observedGeneration"] != set["metadata"]["generation"] && began.elapsed() < TO_OBSERVE {
+        sleep(TO_OBSERVE / 20).await;
+        set = task.read().await.ok()??;
+    }
+    let cause = Box::pin(diagnosis::of(task.cluster, &set)).await.filter(|diagnosis| diagnosis.is_stuck)?.cause?;
+    Some(task.secrets(&set).render(&cause.into()))
 }
 
 /// Returns why an object that a comparison has found as planned is not ready, if the plan would wait for it.
 pub(super) async fn not_ready(task: &Task<'_>, object: impl FnOnce() -> Option<Value>) -> Option<String> {
     let object = task.options().wait_until_ready.then(object)??;
-    let now = readiness::now(task.cluster, task.subject.clone(), &task.resource, &object, task.order.answer_deadline);
-    let Report { readiness, note } = Box::pin(now).await;
+    let now =
+        readiness::of_status(task.cluster, (&task.subject, &task.resource), &object, "now", task.order.answer_deadline);
+    let Report { readiness, note, .. } = Box::pin(now).await;
     note.filter(|_| readiness != Readiness::Ready).map(|note| task.secrets(&object).render(&note))
 }
 

@@ -91,6 +91,8 @@ pub(crate) struct Connection {
     claim: OnceLock<Arc<Fence>>,
     /// Why a run that was taken over goes on without this cluster.
     given_up: OnceLock<String>,
+    /// The time that a response of the API server has stated, and when that arrived.
+    clock: OnceLock<(SystemTime, Instant)>,
 }
 
 /// Reason why a cluster cannot be used. The text contains no secrets.
@@ -200,6 +202,7 @@ impl Connection {
             fence: OnceLock::new(),
             claim: OnceLock::new(),
             given_up: OnceLock::new(),
+            clock: OnceLock::new(),
         })
     }
 
@@ -283,6 +286,7 @@ impl Connection {
             fence: OnceLock::new(),
             claim: OnceLock::new(),
             given_up: OnceLock::new(),
+            clock: OnceLock::new(),
         }
     }
 
@@ -319,6 +323,11 @@ impl Connection {
     /// Redacts secrets in a text from the cluster.
     pub(crate) fn render(&self, text: &Unmasked) -> String {
         self.with_issued(self.secrets.secrets()).render(text)
+    }
+
+    /// Returns a Secret of the design as the run has found it on this cluster, if it may have changed since.
+    pub(crate) fn former_secret(&self, namespace: &str, name: &str) -> Option<serde_json::Value> {
+        self.secrets.design.former_secret([&self.name, namespace, name])
     }
 
     /// Returns the secrets to redact in texts about an object, which is JSON.
@@ -508,6 +517,7 @@ impl Connection {
                 }
             })?;
             let (head, body) = response.into_parts();
+            self.learn_time(&head.headers);
             let mut begun = begun.take_if(|_| head.status.is_success());
             let body = body.map_frame(|frame| {
                 if let Some((begun, data)) = begun.take().zip(frame.data_ref()) {
@@ -539,6 +549,20 @@ impl Connection {
             self.discovery.forget(target.api_version);
         }
         result
+    }
+
+    /// Returns the time by the cluster's clock, which the times in its objects are of. It is up to a second behind.
+    pub(crate) fn now(&self) -> SystemTime {
+        self.clock.get().map_or_else(SystemTime::now, |(stated, arrived)| *stated + arrived.elapsed())
+    }
+
+    fn learn_time(&self, headers: &HeaderMap) {
+        let stated = || httpdate::parse_http_date(headers.get(http::header::DATE)?.to_str().ok()?).ok();
+        if self.clock.get().is_none()
+            && let Some(stated) = stated()
+        {
+            self.clock.get_or_init(|| (stated, Instant::now()));
+        }
     }
 
     /// Creates the span of a request to `path`.

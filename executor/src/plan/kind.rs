@@ -20,6 +20,12 @@ pub(crate) fn is_protected(api_version: &str, kind: &str, name: &str) -> bool {
     is_namespace(api_version, kind) && (name == "default" || name.starts_with("kube-"))
 }
 
+/// Reports whether objects of the kind make the API server call a webhook or apply a policy.
+pub(crate) fn is_admission(api_version: &str, kind: &str) -> bool {
+    group(api_version) == "admissionregistration.k8s.io"
+        && (kind.ends_with("Configuration") || kind.ends_with("Binding"))
+}
+
 /// Reports whether the kind is Secret, whose values are all secret.
 pub(crate) fn is_secret(api_version: &str, kind: &str) -> bool {
     (api_version, kind) == ("v1", "Secret")

@@ -59,16 +59,14 @@ pub(crate) struct OwnRights {
 impl Phase {
     pub(crate) fn of(object: Object<'_>, relations: &Relations, own: &OwnRights) -> Self {
         let Object { api_version, kind, name, .. } = object;
-        match (group(api_version), Kind::of(group(api_version), kind)) {
+        match Kind::of(group(api_version), kind) {
             _ if own.include(object) => Self::OwnRights,
             _ if kind::is_namespace(api_version, kind) && own.namespaces.contains(name) => Self::OwnNamespace,
             _ if kind::has_contents(api_version, kind) => Self::Containers,
-            ("admissionregistration.k8s.io", _) if kind.ends_with("Configuration") || kind.ends_with("Binding") => {
-                Self::Admission
-            }
+            _ if kind::is_admission(api_version, kind) => Self::Admission,
             _ if is_custom(api_version) => Self::Custom,
-            (_, Some(Kind::PersistentVolume | Kind::StorageClass)) => Self::Storage,
-            (_, Some(_)) if !relations.is_aggregated => Self::Used,
+            Some(Kind::PersistentVolume | Kind::StorageClass) => Self::Storage,
+            Some(_) if !relations.is_aggregated => Self::Used,
             _ => Self::Main,
         }
     }

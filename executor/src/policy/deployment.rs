@@ -59,6 +59,12 @@ pub(crate) struct Deployment {
     pub(crate) revision: u32,
     pub(crate) attempted: u32,
     pub(crate) revisions: Vec<Revision>,
+    /// Whether a run that has not ended is a rollback.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_rollback: bool,
+    /// The revision that the last run has failed to go back to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) rollback_target: Option<u32>,
 }
 
 /// How a run has ended on a cluster.
@@ -146,6 +152,8 @@ pub(crate) fn add_unrecorded(all: &mut Vec<Deployment>, run: Deployment, undeplo
         }
         return;
     };
+    // A rollback that was killed has not recorded its target. It is the default one, unless the user names it again.
+    known.rollback_target = known.last_good().map(|revision| revision.number).filter(|_| run.is_rollback);
     let Deployment { labels, caller, run: id, time, state, version, namespaces, .. } = run;
     known.labels = labels;
     known.caller = caller;
@@ -181,6 +189,7 @@ impl Deployment {
             version: if version.is_empty() { &plan.design.version } else { version }.clone(),
             plan: plan.id.clone(),
             state: State::Unknown,
+            is_rollback: plan.options.is_rollback,
             ..Self::default()
         }
     }
@@ -211,8 +220,18 @@ impl Deployment {
         let run = self.run.clone();
         let former = former.filter(|it| !it.is_removed);
         let known = former.cloned().unwrap_or_default();
-        let next =
-            Self { serial, labels, caller, run, time: end.time.clone(), state: end.state, attempted: 0, ..known };
+        let next = Self {
+            serial,
+            labels,
+            caller,
+            run,
+            time: end.time.clone(),
+            state: end.state,
+            attempted: 0,
+            is_rollback: false,
+            rollback_target: None,
+            ..known
+        };
         if end.undeploys { self.undeployed(former?, next, end) } else { Some(self.deployed(former, next, end)) }
     }
 
@@ -234,6 +253,9 @@ impl Deployment {
             None if next.plan == self.plan => next.revision,
             None => 0,
         };
+        if self.is_rollback && end.state != State::Deployed {
+            next.rollback_target = revisions::original_of(&next, next.attempted);
+        }
         if !matches!(end.state, State::Untouched | State::RolledBack) {
             next.revision = next.attempted;
             next.plan = self.plan.clone();

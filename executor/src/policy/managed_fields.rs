@@ -194,7 +194,12 @@ impl Entries {
             path.push(member.clone());
             map = below;
         }
-        self.0.iter_mut().for_each(|entry| remove(entry, &path));
+        self.disown(&path);
+    }
+
+    /// Removes the field at a path from all entries.
+    pub(crate) fn disown(&mut self, path: &[String]) {
+        self.0.iter_mut().for_each(|entry| remove(entry, path));
     }
 
     /// Reports whether the object has exactly these entries.

@@ -2,13 +2,17 @@
 //!
 //! An object is ready only on evidence. It is judged by a [rule](rules) for its kind, else by what is known of the
 //! [kinds of Kubernetes](builtin), else by the [conventions] that controllers follow. [`fresh`] discards a status from before
-//! the write, and [`pods`] explains why a workload is late.
+//! the write, [`pods`] and [`cause`] explain why a workload is late, and [`restarts`] finds a crash loop in one that looks ready.
 
 mod builtin;
+pub(crate) mod cause;
+pub(crate) mod containers;
 mod conventions;
 mod fresh;
 mod hints;
+pub(crate) mod log;
 pub(crate) mod pods;
+pub(crate) mod restarts;
 mod rules;
 mod status;
 #[cfg(test)]
@@ -16,14 +20,16 @@ mod tests;
 mod words;
 
 use serde_json::Value;
+use switchyard_proto::references;
 
 use self::rules::Rule;
 pub(crate) use self::{
-    builtin::{expires, has_ended},
+    builtin::{expires, has_ended, pod_counts},
     fresh::{SinceWrite, Written, time_to_recover},
     hints::Hints,
     rules::Rules,
 };
+use crate::plan::kind::group;
 pub(crate) use crate::plan::relations::is_custom;
 
 /// State of readiness of an object.
@@ -68,9 +74,19 @@ impl<'a> Judge<'a> {
         Self { rule, is_custom, has_status, hints: Hints::NONE, must_complete: false }
     }
 
-    /// Returns the judge for the Job or Pod of a hook, which is not done while it runs or is suspended.
-    pub(crate) fn of_hooks() -> Self {
-        Self { rule: None, is_custom: false, has_status: true, hints: Hints::NONE, must_complete: true }
+    /// Returns the judge for a hook that runs to an end. A Job or Pod is not done while it runs or is suspended.
+    pub(crate) fn of_hooks(rules: &'a Rules, api_version: &str, kind: &str) -> Self {
+        let is_custom = is_custom(api_version);
+        let rule = rules.find(api_version, kind).filter(|_| is_custom);
+        Self { rule, is_custom, has_status: !is_custom, hints: Hints::NONE, must_complete: true }
+    }
+
+    /// Reports whether an object of the kind, which is that of this judge, can cease to be ready. A Job that has completed cannot.
+    pub(crate) fn may_relapse(&self, api_version: &str, kind: &str) -> bool {
+        let group = group(api_version);
+        let keeps_pods_running = references::is_workload(group, kind) && group != "batch";
+        let has_backend = (group, kind) == ("apiregistration.k8s.io", "APIService");
+        !self.is_configuration() && (self.is_custom || self.rule.is_some() || keeps_pods_running || has_backend)
     }
 
     /// Reports whether the kind's definition could change a result.

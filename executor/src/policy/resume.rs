@@ -94,6 +94,8 @@ pub(crate) struct ResumeState {
     pub(crate) hooks_done: Vec<(ClusterIx, checkpoint::HookDone)>,
     /// Results of the hooks that are no steps.
     pub(crate) recorded_hooks: Vec<(ClusterIx, v1::TargetResult)>,
+    /// The objects that were reported as no longer ready.
+    pub(crate) relapses: Vec<((StepIx, ClusterIx), v1::TargetResult)>,
     /// Whether a later run may roll this one back.
     pub(crate) is_of_rollout: bool,
     /// Why the run only rolls back the steps that it has [`inherited`].
@@ -259,6 +261,10 @@ impl ResumeState {
                     }
                 }
                 Some(Event::StepResult(result)) => earlier.read_result(&names, result, since)?,
+                Some(Event::NoLongerReady(result)) => {
+                    let unit = (names.step(&result.step_id)?, names.cluster_of(&result)?.ok_or(Error::Event)?);
+                    earlier.relapses.push((unit, result));
+                }
                 Some(Event::LeftOver(left_over)) => earlier.left_overs.push(left_over),
                 Some(Event::RecordedHook(result)) if result.outcome() != v1::Outcome::Unspecified => {
                     earlier.recorded_hooks.push((names.cluster_of(&result)?.ok_or(Error::Event)?, result));

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use switchyard_proto::v1::{self, CancelledBy, Change, DeploymentState, Readiness, Verdict, execute_response::Event};
+use switchyard_service::status::capped;
 
 use super::{purpose::Purpose, soak::Counters};
 
@@ -72,6 +73,10 @@ impl Outcome {
         if purpose == Purpose::RollBack && left != Left::Changed {
             return match first_cause(events, Pass::Rollback) {
                 Some(why) => Self::Failed(format!("after the rollback: {why}"), Left::RolledBack),
+                None if is_not_ready_again(summary) => {
+                    let why = summary.warnings.iter().find(|warning| warning.contains("after the rollback"));
+                    Self::Failed(why.cloned().unwrap_or_default(), Left::RolledBack)
+                }
                 None => Self::Done,
             };
         }
@@ -91,6 +96,12 @@ impl Outcome {
             Purpose::Deploy | Purpose::Soak | Purpose::Test | Purpose::Prune => {
                 if has_succeeded {
                     Self::Done
+                } else if let Some(why) = first_cause(events, Pass::Rollback).filter(|_| is_not_ready_again(summary)) {
+                    let half = MAX_CAUSE / 2;
+                    Self::Failed(
+                        format!("{}; after the rollback: {why}", capped(&why_failed(summary, events), half)),
+                        left,
+                    )
                 } else {
                     Self::Failed(why_failed(summary, events), left)
                 }
@@ -125,10 +136,16 @@ fn is_interrupted(summary: &v1::RunSummary) -> bool {
     }
 }
 
+fn is_not_ready_again(summary: &v1::RunSummary) -> bool {
+    summary.clusters.iter().any(|cluster| cluster.not_ready_after_rollback)
+}
+
 /// Returns the results of one pass, and with either pass those of recorded hooks.
 fn results(events: &[Event], pass: Pass) -> impl Iterator<Item = &v1::TargetResult> {
     events.iter().flat_map(move |event| match event {
-        Event::TargetResult(result) if pass == Pass::Forward => std::slice::from_ref(result),
+        Event::TargetResult(result) | Event::NoLongerReady(result) if pass == Pass::Forward => {
+            std::slice::from_ref(result)
+        }
         Event::StepResult(step) if pass == Pass::Rollback => &step.rolled_back[..],
         Event::RecordedHook(result) => std::slice::from_ref(result),
         _ => &[],

@@ -142,7 +142,13 @@ impl Soak {
         let is_too_early = self.counters.is_none() && objects.iter().any(|object| object.health == Health::Unknown);
         if !is_too_early {
             self.counters.get_or_insert_with(|| Counters::of(seen));
-            if let Some(harm) = self.new_restart(pods).or_else(|| self.harm_to(objects)) {
+            if let Some(restart) = self.new_restart(pods) {
+                // The rollback deletes the pod, so this is the only chance to say why it has crashed.
+                let unhealthy = objects.iter().find(|object| object.health == Health::Unhealthy);
+                let details = unhealthy.map(|object| format!("; {}: {}", object.label, object.cause));
+                return Judgement::Failed(restart + &details.unwrap_or_default());
+            }
+            if let Some(harm) = self.harm_to(objects) {
                 return Judgement::Failed(harm);
             }
         }

@@ -3,13 +3,14 @@
 //! It executes the schedule's commands, feeds results back as events, and reports them. It makes no decisions itself, and never
 //! waits for readers of the journal.
 //!
-//! If a component has failed and the plan asks for it, the same loop then reverts what the run has changed, by a schedule of
-//! the inverse order (L9).
+//! If a component has failed and the plan asks for it, the same loop then reverts what the run has changed, by further
+//! schedules (L9).
 //!
 //! A run that another executor began is first replayed to the schedule from its record, and then goes on like any other.
 
 mod cut_short;
 mod hooks;
+mod last_look;
 mod progress;
 mod roll_back;
 
@@ -33,6 +34,7 @@ use tracing::{Instrument, Span};
 use self::{
     cut_short::CutShort,
     progress::{Phase, Wait},
+    roll_back::{Errand, Passes},
 };
 use crate::{
     actions::{Actions, Attempt, Moment, Need, Needs, Order, Progress, Search, Update},
@@ -41,7 +43,7 @@ use crate::{
         Plan,
         outcome::{Standing, UnitOutcome},
         removal::OwnRights,
-        target::{Clusters, StepIx, Target, Targets},
+        target::{ClusterIx, Clusters, StepIx, Target, Targets},
     },
     policy::{
         deployment::Left,
@@ -119,6 +121,7 @@ pub(crate) async fn run<F: Actions>(
     }
     driver.feed(Event::Begin);
     drive(&mut driver, &mut updated, &mut controls, journal).await;
+    driver.last_look(&mut updated, &mut controls, journal).await;
     if let Some(failed) = driver.account.cause_of_rollback(driver.schedule.failed()) {
         // Without the checkpoint the run has a new owner, which decides for itself.
         let recorder = driver.account.recorder.clone();
@@ -127,10 +130,15 @@ pub(crate) async fn run<F: Actions>(
         }
         driver.turn_back(failed);
         driver.hooks(Moment::BeforeRollback(driver.account.cluster_states()), &mut controls, journal).await;
-        driver.begin_rollback().await;
+        driver.begin_checking().await;
+        drive(&mut driver, &mut updated, &mut controls, journal).await;
+        driver.begin_restoring();
+        drive(&mut driver, &mut updated, &mut controls, journal).await;
+        driver.begin_deleting();
         drive(&mut driver, &mut updated, &mut controls, journal).await;
         if driver.begin_awaiting_restored() {
             drive(&mut driver, &mut updated, &mut controls, journal).await;
+            driver.last_look(&mut updated, &mut controls, journal).await;
         }
         driver.hooks(Moment::AfterRollback(driver.account.cluster_states()), &mut controls, journal).await;
         // After a rollback the plan says nothing about what is left over, so there is no search.
@@ -257,7 +265,9 @@ struct Worked {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Forward,
-    Reverting,
+    Checking,
+    Restoring,
+    Deleting,
     AwaitingRestored,
 }
 
@@ -276,6 +286,8 @@ struct Driver<F> {
     units: HashMap<(StepIx, Target), Unit>,
     /// Units whose charts are being installed.
     preparing: HashMap<(StepIx, Target), Wait>,
+    /// When each object that the last look waits for was last reported.
+    recovering: HashMap<(StepIx, ClusterIx), Instant>,
     /// Stops preparations, and interrupts the waits of attempts.
     stop: CancellationToken,
     /// Cancelled by a command from outside, and not by a failure.
@@ -285,6 +297,7 @@ struct Driver<F> {
     /// Units that the run may have changed; recorded only if it may have to revert them.
     changed: HashSet<(StepIx, Target)>,
     stage: Stage,
+    passes: Passes,
     /// How each step was reverted, while its result waits for the readiness of what was restored.
     reverted: HashMap<StepIx, Ending>,
     finished: bool,
@@ -317,11 +330,13 @@ impl<F: Actions> Driver<F> {
             timers: BinaryHeap::new(),
             units: HashMap::new(),
             preparing: HashMap::new(),
+            recovering: HashMap::new(),
             stop,
             cancelled: CancellationToken::new(),
             abandoned: CancellationToken::new(),
             changed: earlier.changed.clone(),
             stage: Stage::Forward,
+            passes: Passes::default(),
             reverted: HashMap::new(),
             finished: false,
             plan,
@@ -356,10 +371,7 @@ impl<F: Actions> Driver<F> {
                     self.timers.push(Reverse((Instant::from_std(until), step, target)));
                     self.enter(step, target, Phase::Paused);
                 }
-                Command::Keep { step, target, by } if self.is_to_revert(step, target) => {
-                    self.account.rollback.unit_kept(step, target, by);
-                }
-                Command::Keep { .. } => {}
+                Command::Keep { step, target, by } => self.keep(step, target, by),
                 Command::Conclude { step, target, outcome } => self.conclude(step, target, outcome),
                 Command::Settle { step, ending, .. } if self.stage != Stage::Forward => {
                     self.step_reverted(step, ending)
@@ -385,7 +397,9 @@ impl<F: Actions> Driver<F> {
     fn control(&mut self, control: Control) -> Option<Event> {
         match control {
             // A rollback that is cut short would leave the design in a state that nobody asked for.
-            Control::Cancel { .. } if self.stage == Stage::Reverting => return None,
+            Control::Cancel { .. } if matches!(self.stage, Stage::Checking | Stage::Restoring | Stage::Deleting) => {
+                return None;
+            }
             // The other clusters are still waited for.
             Control::Cancel { by: v1::CancelledBy::LockLost, .. } if self.stage == Stage::AwaitingRestored => {
                 return None;
@@ -434,6 +448,18 @@ impl<F: Actions> Driver<F> {
                 self.enter(step, target, Phase::Waiting(ready));
                 None
             }
+            Update::Recovering(relapse) => {
+                self.recovering(relapse);
+                None
+            }
+            Update::NoLongerReady(relapse) if self.stage == Stage::Forward => {
+                self.account.no_longer_ready(relapse);
+                None
+            }
+            Update::NoLongerReady(relapse) => {
+                self.account.not_ready_after_rollback(relapse);
+                None
+            }
         }
     }
 
@@ -465,13 +491,12 @@ impl<F: Actions> Driver<F> {
 
     fn start(&mut self, step: StepIx, target: Target, attempt: u32, answer_deadline: Instant, deadline: Instant) {
         let now = Instant::now();
-        if self.stage != Stage::Forward && !self.is_to_revert(step, target) {
-            return self.nothing_to_revert(step, target);
-        }
-        let span = match self.stage {
-            Stage::Forward => self.account.began(step),
-            Stage::Reverting => self.account.span_of_rollback("roll back", step, target),
-            Stage::AwaitingRestored => self.account.span_of_rollback("wait for restored", step, target),
+        let Some(errand) = self.errand(step, target) else { return self.pass_over(step, target) };
+        let span = match errand {
+            Errand::Attempt => self.account.began(step),
+            Errand::Check => self.account.span_of_rollback("check rollback of", step, target),
+            Errand::Revert => self.account.span_of_rollback("roll back", step, target),
+            Errand::AwaitRestored => self.account.span_of_rollback("wait for restored", step, target),
         };
         let unit = self.units.entry((step, target)).or_insert_with(|| Unit::new(now));
         let lost_since = unit.lost.then_some(unit.started);
@@ -486,14 +511,14 @@ impl<F: Actions> Driver<F> {
         let order = Order { step, target, attempt, lost_since, answer_deadline, deadline, without, progress, stop };
         let actions = self.actions.clone();
         let cut_short = self.cut_short(step, target);
-        let stage = self.stage;
-        let clears_up = stage == Stage::Forward && !self.account.earlier.charts.contains_key(&(step, target));
+        let clears_up = errand == Errand::Attempt && !self.account.earlier.charts.contains_key(&(step, target));
         let work = async move {
             let attempt = async {
-                match stage {
-                    Stage::Forward => actions.clone().attempt(order).await,
-                    Stage::Reverting => actions.clone().roll_back(order).await,
-                    Stage::AwaitingRestored => actions.clone().await_restored(order).await,
+                match errand {
+                    Errand::Attempt => actions.clone().attempt(order).await,
+                    Errand::Check => actions.clone().check_rollback(order).await,
+                    Errand::Revert => actions.clone().roll_back(order).await,
+                    Errand::AwaitRestored => actions.clone().await_restored(order).await,
                 }
             };
             // Pinned here, so that the futures around it do not each hold a copy.
@@ -542,7 +567,7 @@ impl<F: Actions> Driver<F> {
             return Event::Prepared { step, target };
         };
         self.adapt(target, &attempt, began);
-        if self.plan.rolls_back() && attempt.may_have_changed() {
+        if self.stage == Stage::Forward && self.plan.rolls_back() && attempt.may_have_changed() {
             self.changed.insert((step, target));
         }
         // A wait that a cancel has ended proves nothing.
@@ -605,20 +630,16 @@ impl<F: Actions> Driver<F> {
 
     fn conclude(&mut self, step: StepIx, target: Target, outcome: UnitOutcome) {
         let unit = self.units.remove(&(step, target)).map(|it| UnitEnd { elapsed: it.started.elapsed(), ..it.end });
-        if outcome != UnitOutcome::Succeeded && (self.plan.undeploys() || self.stage == Stage::Reverting) {
+        if outcome != UnitOutcome::Succeeded && (self.plan.undeploys() || self.stage == Stage::Deleting) {
             self.actions.not_removed(step, target, unit.as_ref().and_then(|unit| unit.kept.as_deref()));
         }
-        match self.stage {
-            Stage::Forward => {
-                if self.plan.rolls_back() && self.changed.contains(&(step, target)) {
-                    self.account.recorder.note(|| Checkpoint::Changed(checkpoint::Unit::new(step, target)));
-                }
-                self.account.unit_ended(step, target, outcome, unit);
-            }
-            _ if !self.is_to_revert(step, target) => {}
-            Stage::Reverting => self.account.rollback.unit_reverted(step, target, outcome, unit),
-            Stage::AwaitingRestored => self.account.rollback.unit_awaited(step, target, unit),
+        if self.stage != Stage::Forward {
+            return self.unit_reverted(step, target, outcome, unit);
         }
+        if self.plan.rolls_back() && self.changed.contains(&(step, target)) {
+            self.account.recorder.note(|| Checkpoint::Changed(checkpoint::Unit::new(step, target)));
+        }
+        self.account.unit_ended(step, target, outcome, unit);
     }
 }
 

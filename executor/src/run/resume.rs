@@ -66,6 +66,9 @@ pub(crate) fn load(
             earlier.failed = schedule.failed();
         }
     }
+    if plan.options.require_ready && earlier.stopped.is_none() {
+        earlier.failed = earlier.relapses.first().map(|((step, _), _)| *step).or(earlier.failed);
+    }
     Ok(earlier)
 }
 
@@ -116,6 +119,7 @@ pub(super) fn replay(account: &mut Account, lanes: &Lanes, in_flight: &[At], own
             follow(account, &mut schedule, Event::Recorded { step, target, outcome });
         }
     }
+    earlier.relapses.iter().for_each(|(unit, result)| account.take_relapse(*unit, result));
     schedule
 }
 

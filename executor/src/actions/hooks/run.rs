@@ -147,8 +147,9 @@ impl Run<'_> {
                 Applied { change: Change::Created, body, ..unchanged(metadata) }
             }
             Treatment::Replace => {
-                log.sent += 1;
-                self.runner.delete(&place, &metadata.uid, &object.manifest, deadline).await?;
+                // Deleting the object of an earlier run is no attempt at the hook, unless it fails.
+                let deleted = self.runner.delete(&place, &metadata.uid, &object.manifest, deadline).await;
+                deleted.inspect_err(|_| log.sent += 1)?;
                 log.changed = Some(v1::Change::Removed);
                 self.write(&patch, log).await?
             }
@@ -313,6 +314,7 @@ impl Run<'_> {
             written: Written { object: serde_json::from_slice(&applied.body).ok(), listed: None, is_unchanged: false },
             is_required: true,
             is_hook: true,
+            extension: None,
             last_repair: &|| None,
             report: &|report| {
                 let Ready { readiness, note, .. } = Ready::masked(report, &secrets());
@@ -322,10 +324,11 @@ impl Run<'_> {
                     .for_each(|order| order.progress.waiting(Ready { readiness, note: note.clone(), log: None }));
             },
         };
-        let report = readiness::until_ready(cluster, awaited, self.stop, deadline).await;
+        let mut report = readiness::until_ready(cluster, awaited, self.stop, deadline).await;
         if report.readiness == Readiness::Ready {
             return Ok(());
         }
+        let blamed = report.blamed.take();
         let Ready { readiness, note, .. } = Ready::masked(report, &secrets());
         let hook = format!("{}, a {} hook,", classify::name(&place.subject), self.event.name());
         let note = note.unwrap_or_default();
@@ -339,13 +342,15 @@ impl Run<'_> {
                 let text = capped(&format!("{hook} was started, and the run was stopped before it had completed"));
                 return Err(Verdict::Unknown(Failure::new(Reason::Cancelled, text)));
             }
-            _ => format!("{hook} {note}; if it needs more than {:.0?}, raise the timeout", plan.time_of_hook()),
+            _ => format!(
+                "{hook} {note}. It was not stopped, and may still be running; if it needs more than {:.0?}, raise the timeout",
+                plan.time_of_hook()
+            ),
         };
-        let object = serde_json::from_slice(&applied.body).unwrap_or_default();
-        let causes = logs::end(cluster, (&place.subject, &object), logs::Of::FailedOrRunning, secrets)
-            .await
-            .into_iter()
-            .collect();
+        let causes = match blamed {
+            Some(blamed) => logs::end(cluster, &blamed, secrets).await.into_iter().collect(),
+            None => Vec::new(),
+        };
         Err(Verdict::Refused(Failure { causes, ..Failure::new(Reason::HookFailed, capped(&text)) }))
     }
 }

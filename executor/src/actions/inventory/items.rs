@@ -85,7 +85,8 @@ impl<'a> Items<'a> {
             hashed.and_then(|hashed| self.sort(&hashed, true)).filter(is_proven).or_else(|| self.sort(text, false));
         // Other objects may still repeat the values of a Secret that the run changes or no longer has.
         if kind::is_secret(&self.kind.api_version, &self.kind.kind) && !item.as_ref().is_some_and(is_proven) {
-            self.prover.cx.secrets.add_former(&serde_json::from_str(text).unwrap_or_default());
+            let cx = self.prover.cx;
+            cx.secrets.add_former(&cx.plan.clusters[self.at], &serde_json::from_str(text).unwrap_or_default());
         }
         item
     }

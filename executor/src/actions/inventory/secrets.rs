@@ -30,7 +30,7 @@ impl Inventory {
                             object::read(cluster, &cx.subject(secret, cluster), resource, "application/json", deadline)
                                 .await
                     {
-                        cx.secrets.add_former(&found);
+                        cx.secrets.add_former(&cluster.name, &found);
                     }
                 };
                 reads.push(read.boxed());

@@ -10,6 +10,7 @@ use crate::{
         Attempt,
         apply::crd,
         task::{Task, done},
+        wait,
     },
     kubernetes::objects::{
         Change,
@@ -45,6 +46,9 @@ pub(super) async fn object(task: &Task<'_>, before: &Before, former: &Value) -> 
     match try_restore(task, before, former, &mut warnings).await {
         Ok(Some(applied)) => {
             before.restored.get_or_init(|| applied.clone());
+            if !task.options().require_ready {
+                warnings.extend(wait::stuck_pod(task, &applied).await);
+            }
             let subject = Subject { api_version: version(task, former), ..task.subject.clone() };
             Attempt::new(Ok(done(&subject, applied, Evidence::Written)), 1, warnings)
         }
@@ -53,17 +57,33 @@ pub(super) async fn object(task: &Task<'_>, before: &Before, former: &Value) -> 
     }
 }
 
-async fn try_restore(
-    task: &Task<'_>,
-    before: &Before,
-    former: &Value,
-    warnings: &mut Vec<String>,
-) -> Result<Option<Applied>, Verdict> {
-    let Task { cluster, order, resource, .. } = task;
+/// Fails if the object cannot be restored, and changes nothing.
+pub(super) async fn check(task: &Task<'_>, former: &Value) -> Result<(), Verdict> {
+    let Some(Restoration { patch, .. }) = prepare(task, former).await? else { return Ok(()) };
+    match apply::try_out(task.cluster, &patch, task.order.answer_deadline).await {
+        Ok(()) => Ok(()),
+        Err(verdict) => match verdict.failure().reason {
+            // A repair may still succeed, and a webhook may answer again once its own workload is restored.
+            Reason::Invalid | Reason::WebhookUnavailable | Reason::ConversionUnavailable => Ok(()),
+            _ => Err(without_advice(verdict)),
+        },
+    }
+}
+
+/// What restoring an object starts from.
+struct Restoration<'a> {
+    /// The object before the run, with the changes of others since.
+    former: Value,
+    found: Value,
+    patch: Patch<'a>,
+}
+
+/// Reads the object, and returns `None` if nobody has written it since it was `former`.
+async fn prepare<'a>(task: &'a Task<'_>, former: &'a Value) -> Result<Option<Restoration<'a>>, Verdict> {
+    let Task { order, resource, .. } = task;
     let subject = Subject { api_version: version(task, former), ..task.subject.clone() };
     let name = classify::name(&subject);
-    let gone = || refused(Reason::NotFound, format!("{name} was deleted during the run"));
-    let found = read_value(task, &subject).await?.ok_or_else(gone)?;
+    let found = read_value(task, &subject).await?.ok_or_else(|| gone(&subject))?;
     let same = |key: &str| found["metadata"][key] == former["metadata"][key];
     if same("resourceVersion") {
         return Ok(None);
@@ -81,19 +101,49 @@ async fn try_restore(
         return Err(Verdict::Refused(Failure { retryable: false, ..Failure::new(Reason::Cancelled, text) }));
     }
     let manager = &task.cx.manager;
-    let mut manifest = former_manifest(task, former, &found);
+    let former = with_changes_of_others(task, former, &found);
+    let mut manifest = former_manifest(task, &former, &found);
     // The run has not changed them, and an autoscaler may have.
     ignore::adjust(&mut manifest, &found, &task.policy.ignored, manager);
     let patch = Patch {
-        subject: subject.clone(),
+        subject,
         resource,
         manifest: Bytes::from(manifest.to_string()),
-        known_version: found["metadata"]["resourceVersion"].as_str(),
+        known_version: None,
         manager,
         force: false,
         attempt: order.attempt,
         lost_since: order.lost_since,
     };
+    Ok(Some(Restoration { former, found, patch }))
+}
+
+fn with_changes_of_others(task: &Task<'_>, former: &Value, found: &Value) -> Value {
+    let planned = serde_json::from_slice(&task.object.manifest).unwrap_or_default();
+    revert::with_changes_of_others(former, &planned, found, &task.cx.manager)
+}
+
+fn gone(subject: &Subject<'_>) -> Verdict {
+    refused(Reason::NotFound, format!("{} was deleted during the run", classify::name(subject)))
+}
+
+/// No option makes a rollback overwrite the change of somebody else, so a conflict must not name one.
+fn without_advice(verdict: Verdict) -> Verdict {
+    let message =
+        verdict.failure().message.replace(classify::RESOLVE_CONFLICT, "it was changed during the run, and stays");
+    verdict.with_message(message)
+}
+
+async fn try_restore(
+    task: &Task<'_>,
+    before: &Before,
+    former: &Value,
+    warnings: &mut Vec<String>,
+) -> Result<Option<Applied>, Verdict> {
+    let Task { cluster, order, .. } = task;
+    let Some(Restoration { ref former, found, patch }) = prepare(task, former).await? else { return Ok(None) };
+    let patch = Patch { known_version: found["metadata"]["resourceVersion"].as_str(), ..patch };
+    let subject = &patch.subject;
     let mut outcome = apply::apply(cluster, &patch, order.answer_deadline).await;
     warnings.append(&mut outcome.warnings);
     let (change, applied) = match outcome.result {
@@ -101,20 +151,15 @@ async fn try_restore(
         // The former values may contradict a default that the run's values caused. Conflicts are checked before validity, so
         // there are none.
         Err(Verdict::Refused(failure)) if failure.reason == Reason::Invalid => (Change::Unchanged, found.clone()),
-        // No option makes a rollback overwrite the change of somebody else.
-        Err(Verdict::Refused(failure)) => {
-            let message =
-                failure.message.replace(classify::RESOLVE_CONFLICT, "it was changed during the run, and stays");
-            return Err(Verdict::Refused(Failure { message, ..failure }));
-        }
-        Err(verdict) => return Err(verdict),
+        Err(verdict) => return Err(without_advice(verdict)),
     };
-    let (mut now, mut is_repaired) = repair(task, &subject, (former, &found), applied).await?;
+    let (mut now, mut is_repaired) = repair(task, subject, (former, &found), applied).await?;
     // The version that the run wrote may have fields which the former one does not show.
     if let Some(seen) = before.in_planned_version.as_ref().and_then(|it| serde_json::from_slice(it).ok()) {
-        let other = read_value(task, &task.subject).await?.ok_or_else(gone)?;
+        let other = read_value(task, &task.subject).await?.ok_or_else(|| gone(subject))?;
+        let seen = with_changes_of_others(task, &seen, &other);
         is_repaired |= repair(task, &task.subject, (&seen, &other), other.clone()).await?.1;
-        now = read_value(task, &subject).await?.ok_or_else(gone)?;
+        now = read_value(task, subject).await?.ok_or_else(|| gone(subject))?;
     }
     let owners = restore_owners(task, &patch, (former, &found), now.clone()).await;
     warnings.extend(owners.is_none().then(|| OWNERS_STAY.into()));

@@ -213,6 +213,7 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
     options.is_rollback = stored.is_rollback.unwrap_or(options.is_rollback);
     options.report_diff = stored.report_diff.unwrap_or(options.report_diff);
     options.history_max = stored.history_max.unwrap_or(options.history_max);
+    options.step_timeout = stored.step_timeout.or(options.step_timeout);
     match known(stored.hooks, "stored.hooks")? {
         v1::Hooks::Unspecified => {}
         hooks => options.set_hooks(hooks),

@@ -118,6 +118,11 @@ pub(crate) async fn apply(cluster: &Cluster, what: &Patch<'_>, deadline: Instant
     Outcome { result, warnings }
 }
 
+/// Fails if the API server would refuse to apply the object. Nothing is stored.
+pub(crate) async fn try_out(cluster: &Cluster, what: &Patch<'_>, deadline: Instant) -> Result<(), Verdict> {
+    send(cluster, what, Storing::No, deadline).await.map(drop)
+}
+
 /// Sets the managed fields of an object and changes nothing else. Reports whether that succeeded; it does not if the object has
 /// another resource version by now.
 pub(crate) async fn set_owners(

@@ -4,82 +4,77 @@ use http::{Request, StatusCode};
 use kube::client::Body;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
-use switchyard_proto::references::{self, Kind};
 use tokio::time::{Duration, Instant};
 
-use super::{
-    Cluster,
-    object::{self, Found},
-    readiness,
-};
+use super::{Cluster, diagnosis::Blamed, object, pod_secrets};
 use crate::{
     kubernetes::client::discovery::Resource,
     mask::Secrets,
     policy::{
-        readiness::pods::{self, Blamed},
+        readiness::{containers::Container, log},
         responses::{classify::Subject, failure::Cause},
     },
 };
 
 const LINES: usize = 20;
 /// Size of what is read, and of what is shown, in bytes.
-const MOST_READ: usize = 64 * 1024;
+const MOST_READ: usize = 512 * 1024;
 const MOST_SHOWN: usize = 3 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// How a kubelet begins the response for a container that is gone. Its status is 200.
+const GONE: &str = "unable to retrieve container logs for ";
 
-/// Which containers have a log that is worth showing.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Of {
-    Failed,
-    FailedOrRunning,
+/// Returns the last lines of a container's log, without `secrets` and the values of the Secrets that its pod uses, or why they are
+/// withheld. `None` if there are none, or they may not be read.
+pub(crate) async fn end(cluster: &Cluster, blamed: &Blamed, secrets: impl FnOnce() -> Secrets) -> Option<Cause> {
+    let deadline = Instant::now() + TIMEOUT;
+    let pod = &blamed.pod;
+    let container =
+        Container::all(pod).find(|container| container.name() == blamed.container && container.has_run())?;
+    let is_previous = container.has_failed_before();
+    let text = match last_lines(cluster, pod, container.name(), is_previous, deadline).await {
+        Some(text) => text,
+        // The container may have restarted, or have ended again, since its status was read.
+        None => last_lines(cluster, pod, container.name(), !is_previous, deadline).await?,
+    };
+    let field = format!("pod {}, container {}", pod["metadata"]["name"].as_str()?, container.name());
+    Some(match pod_secrets::of(cluster, pod, container.output_since(), deadline).await {
+        Ok(of_pod) => {
+            let message = log::end(&log::lines(&text, &of_pod.and(secrets())), MOST_SHOWN);
+            Cause { field, reason: "ContainerLog".into(), message }
+        }
+        Err(why) => Cause { field, reason: "ContainerLogWithheld".into(), message: why },
+    })
 }
 
-/// Returns the last lines of the log of a workload or Pod, without `secrets` and the values of the Secrets that the pod uses. `None`
-/// if there are none, or they may not be read.
-pub(crate) async fn end(
+/// Returns `None` if the log is empty or cannot be read.
+async fn last_lines(
     cluster: &Cluster,
-    (of, workload): (&Subject<'_>, &Value),
-    which: Of,
-    secrets: impl FnOnce() -> Secrets,
-) -> Option<Cause> {
-    let deadline = Instant::now() + TIMEOUT;
-    let selector = match (of.api_version, of.kind) {
-        ("v1", "Pod") => ["fieldSelector".into(), format!("metadata.name={}", of.name)],
-        ("batch/v1", "Job") => ["labelSelector".into(), format!("job-name={}", of.name)],
-        _ => ["labelSelector".into(), pods::selector(workload)?],
-    };
-    let selector = selector.each_ref().map(String::as_str);
-    let found = readiness::list(cluster, ["Pod", "pods"], of.namespace, selector, deadline).await?;
-    let Blamed { pod, container, has_restarted, .. } =
-        pods::to_blame(workload, &found).filter(|it| it.has_failed || which == Of::FailedOrRunning)?;
-    let name = pod["metadata"]["name"].as_str()?;
-    let core = |plural: &str| Resource { plural: plural.into(), namespaced: true, has_status: false };
-    let subject = Subject { api_version: "v1", kind: "Pod", name, ..of.clone() };
-    let resource = core("pods");
-    let path = format!(
-        "{}/log?container={}&tailLines={LINES}&limitBytes={MOST_READ}{}",
-        object::path(&subject, &resource),
-        utf8_percent_encode(container, NON_ALPHANUMERIC),
-        if has_restarted { "&previous=true" } else { "" }
-    );
-    let request = Request::get(path).body(Body::empty()).ok()?;
-    let target = object::target("GET", &subject, &resource, 1);
-    let reply = cluster.send(request, &target, deadline).await.ok().filter(|reply| reply.status == StatusCode::OK)?;
-
-    let mut secrets = secrets().and(Secrets::of_value(pod));
-    let used = references::of("", "Pod", |key| pod.get(key)).references;
-    for name in used.iter().filter(|it| it.kind == Kind::Secret).map(|it| it.name) {
-        let subject = Subject { kind: "Secret", name, ..subject.clone() };
-        let read = object::read::<Value>(cluster, &subject, &core("secrets"), "application/json", deadline).await;
-        if let Ok(Found::There(secret)) = read {
-            secrets = secrets.and(Secrets::of_value(&secret));
+    pod: &Value,
+    container: &str,
+    is_previous: bool,
+    deadline: Instant,
+) -> Option<String> {
+    let mut lines = LINES;
+    loop {
+        let query = format!("tailLines={lines}&limitBytes={MOST_READ}&previous={is_previous}");
+        let text = read(cluster, pod, container, &query, deadline).await?;
+        // The limit cuts off the end, which is what tells most.
+        if text.len() < MOST_READ || lines == 1 {
+            return Some(text).filter(|text| !text.trim().is_empty());
         }
+        lines /= 2;
     }
-    let log = String::from_utf8_lossy(&reply.body);
-    // A line that was cut may end with a part of a secret value.
-    let whole = if reply.body.len() >= MOST_READ { log.rsplit_once('\n')?.0 } else { &log };
-    let masked = secrets.mask(whole.trim_end());
-    let message = masked[masked.ceil_char_boundary(masked.len().saturating_sub(MOST_SHOWN))..].to_owned();
-    let field = format!("pod {name}, container {container}");
-    (!message.is_empty()).then(|| Cause { field, reason: "ContainerLog".into(), message })
+}
+
+async fn read(cluster: &Cluster, pod: &Value, container: &str, query: &str, deadline: Instant) -> Option<String> {
+    let metadata = &pod["metadata"];
+    let subject = Subject::new(&cluster.name, "v1", "Pod", metadata["namespace"].as_str()?, metadata["name"].as_str()?);
+    let resource = Resource { plural: "pods".into(), namespaced: true, has_status: false };
+    let container = utf8_percent_encode(container, NON_ALPHANUMERIC);
+    let path = format!("{}/log?container={container}&{query}", object::path(&subject, &resource));
+    let request = Request::get(path).body(Body::empty()).ok()?;
+    let reply = cluster.send(request, &object::target("GET", &subject, &resource, 1), deadline).await.ok()?;
+    let text = String::from_utf8_lossy(&reply.body);
+    (reply.status == StatusCode::OK && !text.starts_with(GONE)).then(|| text.into_owned())
 }

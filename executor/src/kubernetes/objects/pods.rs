@@ -27,6 +27,8 @@ pub(crate) struct Pod {
     pub(crate) uses: Vec<Name>,
     /// Restarts of its containers; 0 for a Job's, for which they are retries.
     pub(crate) restarts: u64,
+    /// The whole pod, if there were any.
+    pub(crate) restarted: Option<Value>,
 }
 
 type Listed = Result<Arc<Vec<Pod>>, Unlisted>;
@@ -61,7 +63,8 @@ impl Cluster {
                 let restarts = statuses.into_iter().flatten().flatten().filter_map(|it| it["restartCount"].as_u64());
                 let restarts =
                     restarts.filter(|_| pod["spec"]["restartPolicy"] == "Always").fold(0, u64::saturating_add);
-                pods.push(Pod { metadata, restarts, uses: Relations::of("v1", "Pod", namespace, pod).uses });
+                let restarted = (restarts > 0).then(|| pod.clone());
+                pods.push(Pod { metadata, restarts, restarted, uses: Relations::of("v1", "Pod", namespace, pod).uses });
             }
         };
         listing::each(self, &kind, namespace, deadline, keep).await?;

@@ -45,8 +45,12 @@ impl Deployment {
     }
 
     /// Returns the revision to go back to. After a run that was rolled back, that is the one in place: going further back would
-    /// surprise whoever has not noticed that rollback.
+    /// surprise whoever has not noticed that rollback. After a rollback that has failed, it is the same one again: the newest good
+    /// revision is then the one that the user wants to leave.
     pub(crate) fn last_good(&self) -> Option<&Revision> {
+        if let Some(target) = self.revisions.iter().find(|revision| Some(revision.number) == self.rollback_target) {
+            return Some(target);
+        }
         let unwanted = self.applied().filter(|it| it.number == self.attempted);
         self.revisions.iter().rfind(|it| it.is_good() && unwanted.is_none_or(|unwanted| unwanted.digest != it.digest))
     }
@@ -65,12 +69,22 @@ pub(super) fn add(deployment: &mut Deployment, revision: Revision) -> u32 {
     number
 }
 
-/// Drops revisions until `most` are left: first those that a later one repeats, then the oldest. The newest, the one that is applied
-/// and the newest good one stay, so that failures never use up the way back.
-pub(super) fn limit(Deployment { revisions: all, revision: applied, .. }: &mut Deployment, most: usize) {
+/// Returns the number of the newest good revision that deploys the same as this one, or else its own.
+pub(super) fn original_of(Deployment { revisions, .. }: &Deployment, number: u32) -> Option<u32> {
+    let copy = revisions.iter().find(|revision| revision.number == number)?;
+    Some(revisions.iter().rfind(|revision| revision.is_good() && revision.digest == copy.digest).unwrap_or(copy).number)
+}
+
+/// Drops revisions until `most` are left: first those that a later one repeats, then the oldest. The newest, the one that is applied,
+/// the newest good one and the target of a failed rollback stay, so that failures never use up the way back.
+pub(super) fn limit(
+    Deployment { revisions: all, revision: applied, rollback_target, .. }: &mut Deployment,
+    most: usize,
+) {
     while all.len() > most {
         let needed = [all.last(), all.iter().rfind(|it| it.is_good())].map(|it| it.map_or(0, |it| it.number));
-        let mut spare = all.iter().filter(|it| it.number != *applied && !needed.contains(&it.number));
+        let is_needed = |number| number == *applied || needed.contains(&number) || Some(number) == *rollback_target;
+        let mut spare = all.iter().filter(|revision| !is_needed(revision.number));
         let is_repeated = |it: &&Revision| {
             let replaces = |later: &Revision| later.digest == it.digest && (later.is_good() || !it.is_good());
             all.iter().any(|later| later.number > it.number && replaces(later))

@@ -148,7 +148,7 @@ proptest! {
     ) {
         let secret = |value: &str| repeating(0, value, 0);
         let design = OfDesign::new(vec![secret(&new).to_string().into()]);
-        design.add_former(&secret(&old));
+        design.add_former("east", &secret(&old));
         let before = repeating(ways.0, &old, padding);
         let after = repeating(if ways.2 { ways.0 } else { ways.1 }, &new, padding);
 

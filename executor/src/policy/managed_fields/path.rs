@@ -41,6 +41,18 @@ pub(crate) fn is_in(path: &[String], key: &str) -> bool {
     path.first().and_then(|first| member::key(first)) == Some(key)
 }
 
+/// Replaces or removes the value at a path, if the object has one.
+pub(crate) fn replace(object: &mut Value, path: &[String], value: Option<Value>) {
+    let Some(value) = value else { return drop(remove(object, path)) };
+    let place = path.iter().try_fold(object, |parent, member| match member::key(member) {
+        Some(key) => parent.get_mut(key),
+        None => position(parent.as_array()?, member).and_then(|position| parent.get_mut(position)),
+    });
+    if let Some(place) = place {
+        *place = value;
+    }
+}
+
 /// Removes the value at a path from an object.
 pub(crate) fn remove(value: &mut Value, path: &[String]) -> Option<Value> {
     let (member, rest) = path.split_first()?;

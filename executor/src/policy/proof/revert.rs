@@ -8,11 +8,12 @@
 //! - As a result, and where we owned a map or list as an empty one, we may own more than before. [`owners`] returns the
 //!   managed fields as they were, which the caller sets without changing a value.
 
+mod others;
 mod target;
 
 use serde_json::{Value, json};
 
-pub(crate) use self::target::target;
+pub(crate) use self::{others::with_changes_of_others, target::target};
 use crate::policy::managed_fields::{
     BEFORE_FIRST_APPLY, CLIENT_SIDE, Entries, Entry, Fields, applied_by, entries,
     set::{common, part, sole, unite},

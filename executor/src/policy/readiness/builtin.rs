@@ -3,7 +3,10 @@
 use serde_json::Value;
 
 use super::{
-    State, pods,
+    State,
+    cause::Cause,
+    containers::Container,
+    pods::{Culprit, Role},
     status::{condition, describe, is_behind, list, text},
 };
 use crate::plan::kind::group;
@@ -43,6 +46,20 @@ pub(crate) fn has_ended(object: &Value) -> bool {
 /// Reports whether Kubernetes deletes the object after it has ended.
 pub(crate) fn expires(object: &Value) -> bool {
     is_job(object) && object["spec"]["ttlSecondsAfterFinished"].is_i64()
+}
+
+/// Returns how many pods of a workload are in each stage. Numbers that it has not had before mean progress.
+pub(crate) fn pod_counts(workload: &Value) -> [i64; 7] {
+    const FIELDS: [&str; 7] = [
+        "replicas",
+        "updatedReplicas",
+        "readyReplicas",
+        "availableReplicas",
+        "updatedNumberScheduled",
+        "numberAvailable",
+        "succeeded",
+    ];
+    FIELDS.map(|field| count(workload, "status", field, 0))
 }
 
 fn by_condition(object: &Value, kind: &str, generation: i64) -> Option<State> {
@@ -169,7 +186,8 @@ fn pod(object: &Value) -> State {
         phase => {
             // A pod may recover from a failed image pull or a crash (case 58), so these are reported but not final.
             let phase = if phase.is_empty() { "Pending" } else { phase };
-            State::Progressing(pods::trouble(object).unwrap_or_else(|| format!("the pod is {phase}")))
+            let cause = Cause::of(Culprit { pod: object, role: Role::Late }, Container::to_blame(object), &[]);
+            State::Progressing(cause.text(None).unwrap_or_else(|| format!("the pod is {phase}")))
         }
     }
 }

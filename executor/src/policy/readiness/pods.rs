@@ -1,8 +1,40 @@
-//! Explains why a workload is not ready, from its pods and events.
+//! Which pods belong to a workload and to its present version, and which of them tells most about why it is not ready.
+
+use std::time::SystemTime;
 
 use serde_json::Value;
 
-use super::status::{self, condition, describe, list, text};
+use super::{
+    containers::{Container, Trouble},
+    status::{self, condition, list, text, time},
+};
+
+/// The pods of one workload. A Pod is its own workload.
+pub(crate) struct Pods<'a> {
+    workload: &'a Value,
+    /// The pods that it owns.
+    owned: Vec<&'a Value>,
+    /// The ReplicaSet of a Deployment's present version, if that is known.
+    replica_set: Option<&'a str>,
+}
+
+/// The pod that keeps a workload from being ready.
+#[derive(Clone, Copy)]
+pub(crate) struct Culprit<'a> {
+    pub(crate) pod: &'a Value,
+    pub(crate) role: Role,
+}
+
+/// Ordered by how much such a pod tells about its workload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Role {
+    /// The workload waits until it is gone.
+    ShuttingDown,
+    /// It is of the present version, and is not ready or has not completed.
+    Late,
+    /// It is of another version and not ready, and its StatefulSet will never replace it.
+    Stuck,
+}
 
 /// Returns the label selector for the pods of a workload; `None` for other objects.
 pub(crate) fn selector(workload: &Value) -> Option<String> {
@@ -19,61 +51,13 @@ pub(crate) fn selector(workload: &Value) -> Option<String> {
     Some(labels.iter().map(|(name, value)| format!("{name}={}", text(value))).collect::<Vec<_>>().join(","))
 }
 
-/// Returns what is wrong with the newest pod of the workload that has trouble.
-pub(crate) fn explain(workload: &Value, pods: &[Value]) -> Option<String> {
-    let is_late = |pod: &&Value| {
-        let is_ready = condition(pod, "Ready").is_some_and(|it| it["status"] == "True");
-        !is_ready && pod["status"]["phase"] != "Succeeded" && pod["metadata"]["deletionTimestamp"].is_null()
-    };
-    let late = pods.iter().filter(|pod| is_owned(pod, workload)).filter(is_late);
-    let explained = late.filter_map(|pod| {
-        let name = text(&pod["metadata"]["name"]);
-        let trouble = trouble(pod);
-        let is_stuck = is_on_unwanted_revision(pod, workload);
-        let why = match is_stuck {
-            true => format!(
-                "pod {name} is on a revision that is no longer wanted, and a StatefulSet does not replace a pod that is not \
-                 ready; delete the pod (kubectl delete pod -n {} {name}){}",
-                text(&pod["metadata"]["namespace"]),
-                trouble.map(|why| format!("; its state: {why}")).unwrap_or_default()
-            ),
-            false => format!("pod {name}: {}", trouble?),
-        };
-        Some((is_stuck, text(&pod["metadata"]["creationTimestamp"]), why))
-    });
-    explained.max().map(|(_, _, why)| why)
+pub(crate) fn is_pod(object: &Value) -> bool {
+    object["apiVersion"] == "v1" && object["kind"] == "Pod"
 }
 
-/// The container whose log tells most about a workload.
-pub(crate) struct Blamed<'p> {
-    pub(crate) pod: &'p Value,
-    pub(crate) container: &'p str,
-    /// False if it runs, and has not failed before.
-    pub(crate) has_failed: bool,
-    /// Whether it runs again, so that the log of its failure is the previous one.
-    pub(crate) has_restarted: bool,
-}
-
-/// Returns the newest container of a workload or Pod that has failed and is not ready since, or else the newest that runs.
-pub(crate) fn to_blame<'p>(workload: &Value, pods: &'p [Value]) -> Option<Blamed<'p>> {
-    let is_meant = |pod: &&Value| pod["metadata"]["uid"] == workload["metadata"]["uid"] || is_owned(pod, workload);
-    let containers = pods.iter().filter(is_meant).flat_map(|pod| {
-        let all = list(&pod["status"]["initContainerStatuses"]).iter().chain(list(&pod["status"]["containerStatuses"]));
-        all.map(move |container| (pod, container))
-    });
-    let has_failed = |container: &Value| {
-        let has_error = |state: &&str| container[state]["terminated"]["exitCode"].as_i64().is_some_and(|it| it != 0);
-        ["state", "lastState"].iter().any(has_error) && (container["ready"] != true || workload["kind"] == "Job")
-    };
-    let runs = |container: &Value| container["state"]["running"].is_object();
-    let started = containers.filter(|(_, it)| has_failed(it) || runs(it));
-    let (pod, it) = started.max_by_key(|(pod, it)| (has_failed(it), text(&pod["metadata"]["creationTimestamp"])))?;
-    Some(Blamed {
-        pod,
-        container: text(&it["name"]),
-        has_failed: has_failed(it),
-        has_restarted: has_failed(it) && runs(it),
-    })
+/// Reports whether only its ReplicaSets tell which pods of a workload are of its present version.
+pub(crate) fn needs_replica_sets(workload: &Value) -> bool {
+    workload["kind"] == "Deployment" && !is_updated(workload)
 }
 
 /// Reports whether only events tell why the pods of a workload cannot be created. The others have a condition for that.
@@ -81,76 +65,129 @@ pub(crate) fn needs_events(workload: &Value) -> bool {
     matches!(text(&workload["kind"]), "StatefulSet" | "DaemonSet" | "Job")
 }
 
-/// Returns the message of the latest of the events `FailedCreate`, unless a pod has been created since.
-pub(crate) fn refusal(workload: &Value, pods: &[Value], events: &[Value]) -> Option<String> {
-    let (time, message) = events.iter().map(|it| (text(&it["lastTimestamp"]), text(&it["message"]))).max()?;
-    let is_later = |pod: &Value| is_owned(pod, workload) && text(&pod["metadata"]["creationTimestamp"]) > time;
-    (!pods.iter().any(is_later)).then(|| format!("FailedCreate: {message}"))
+impl<'a> Pods<'a> {
+    /// `pods` and `replica_sets` may include those of other workloads.
+    pub(crate) fn new(
+        workload: &'a Value,
+        pods: impl IntoIterator<Item = &'a Value>,
+        replica_sets: &'a [Value],
+    ) -> Self {
+        let owned = pods.into_iter().filter(|pod| is_owned(pod, workload)).collect();
+        Self { workload, owned, replica_set: newest_replica_set(workload, replica_sets) }
+    }
+
+    /// Returns the pods of the present version that are not being deleted.
+    pub(crate) fn current(&self) -> impl Iterator<Item = &'a Value> {
+        self.owned.iter().copied().filter(|pod| !is_deleted(pod) && self.is_current(pod))
+    }
+
+    /// Returns the pod with the worst trouble, and of those the newest.
+    pub(crate) fn culprit(&self) -> Option<Culprit<'a>> {
+        let culprits = self.owned.iter().filter_map(|&pod| Some(Culprit { pod, role: self.role_of(pod)? }));
+        culprits.max_by_key(|Culprit { pod, role }| (*role, self.trouble_of(pod), created(pod)))
+    }
+
+    /// Returns the message of the latest of the events `FailedCreate`, unless a pod has been created since.
+    pub(crate) fn refusal(&self, events: &[Value]) -> Option<String> {
+        let (time, message) =
+            events.iter().map(|event| (text(&event["lastTimestamp"]), text(&event["message"]))).max()?;
+        (!self.owned.iter().any(|pod| created(pod) > time)).then(|| format!("FailedCreate: {message}"))
+    }
+
+    fn role_of(&self, pod: &Value) -> Option<Role> {
+        let is_ready = condition(pod, "Ready").is_some_and(|ready| ready["status"] == "True");
+        let has_to_complete = self.workload["kind"] == "Job" || is_pod(self.workload);
+        if is_deleted(pod) {
+            Some(Role::ShuttingDown)
+        } else if pod["status"]["phase"] == "Succeeded" || (is_ready && !has_to_complete) {
+            None
+        } else if self.is_current(pod) {
+            Some(Role::Late)
+        } else {
+            (self.workload["kind"] == "StatefulSet").then_some(Role::Stuck)
+        }
+    }
+
+    fn trouble_of(&self, pod: &Value) -> Option<Trouble> {
+        // An evicted pod stays for a long time after it was replaced, and must not hide what is wrong with a newer one.
+        if pod["status"]["phase"] == "Failed" && self.workload["kind"] != "Job" {
+            return Some(Trouble::NotReady);
+        }
+        Container::to_blame(pod).map(Container::trouble)
+    }
+
+    fn is_current(&self, pod: &Value) -> bool {
+        let workload = self.workload;
+        let labels = &pod["metadata"]["labels"];
+        match text(&workload["kind"]) {
+            "StatefulSet" => !is_on_unwanted_revision(pod, workload),
+            _ if is_updated(workload) => true,
+            "Deployment" => self.replica_set.is_none_or(|name| owners(pod).iter().any(|owner| owner["name"] == name)),
+            "DaemonSet" => {
+                let wanted = &workload["metadata"]["annotations"]["deprecated.daemonset.template.generation"];
+                wanted.is_null() || labels["pod-template-generation"] == *wanted
+            }
+            _ => true,
+        }
+    }
+}
+
+impl Culprit<'_> {
+    /// Reports whether the pod is shutting down, and its grace period is not over.
+    pub(super) fn is_in_grace_period(self, now: SystemTime) -> bool {
+        time(&self.pod["metadata"]["deletionTimestamp"]).is_some_and(|end| now <= end)
+    }
+}
+
+fn created(pod: &Value) -> &str {
+    text(&pod["metadata"]["creationTimestamp"])
+}
+
+fn is_deleted(pod: &Value) -> bool {
+    pod["metadata"]["deletionTimestamp"].is_string()
+}
+
+fn owners(object: &Value) -> &[Value] {
+    list(&object["metadata"]["ownerReferences"])
 }
 
 fn is_owned(pod: &Value, workload: &Value) -> bool {
     let metadata = &workload["metadata"];
-    // A Deployment names its ReplicaSets by itself and the hash of the template.
-    let replica_set = format!("{}-{}", text(&metadata["name"]), text(&pod["metadata"]["labels"]["pod-template-hash"]));
-    list(&pod["metadata"]["ownerReferences"]).iter().any(|owner| match workload["kind"] == "Deployment" {
-        true => owner["kind"] == "ReplicaSet" && owner["name"] == replica_set,
-        false => owner["uid"] == metadata["uid"],
-    })
+    if workload["kind"] == "Deployment" {
+        // A Deployment names its ReplicaSets by itself and the hash of the template.
+        let name = format!("{}-{}", text(&metadata["name"]), text(&pod["metadata"]["labels"]["pod-template-hash"]));
+        return owners(pod).iter().any(|owner| owner["kind"] == "ReplicaSet" && owner["name"] == name);
+    }
+    pod["metadata"]["uid"] == metadata["uid"] || owners(pod).iter().any(|owner| owner["uid"] == metadata["uid"])
+}
+
+/// Reports whether the status of a Deployment or DaemonSet says that all its pods are of the present version.
+fn is_updated(workload: &Value) -> bool {
+    let status = &workload["status"];
+    let are_equal = |all: &str, updated: &str| status[all].is_i64() && status[all] == status[updated];
+    !status::is_behind(status, status::generation(workload))
+        && (are_equal("replicas", "updatedReplicas") || are_equal("currentNumberScheduled", "updatedNumberScheduled"))
+}
+
+fn newest_replica_set<'a>(deployment: &'a Value, replica_sets: &'a [Value]) -> Option<&'a str> {
+    let revision =
+        |set: &&Value| text(&set["metadata"]["annotations"]["deployment.kubernetes.io/revision"]).parse::<u64>().ok();
+    let is_its_own = |set: &&Value| owners(set).iter().any(|owner| owner["uid"] == deployment["metadata"]["uid"]);
+    match replica_sets.iter().filter(is_its_own).max_by_key(revision) {
+        Some(newest) => newest["metadata"]["name"].as_str(),
+        // For credentials that may not list ReplicaSets: the controller names the newest in `ReplicaSet "web-5d" is progressing.`
+        None => text(&condition(deployment, "Progressing")?["message"]).split('"').nth(1),
+    }
 }
 
 fn is_on_unwanted_revision(pod: &Value, set: &Value) -> bool {
-    let ordinal = text(&pod["metadata"]["name"]).rsplit('-').next().and_then(|it| it.parse::<i64>().ok());
+    let ordinal = text(&pod["metadata"]["name"]).rsplit('-').next().and_then(|number| number.parse::<i64>().ok());
     let partition = set["spec"]["updateStrategy"]["rollingUpdate"]["partition"].as_i64().unwrap_or_default();
     let wanted = &set["status"]["updateRevision"];
-    set["kind"] == "StatefulSet"
-        && wanted.is_string()
+    wanted.is_string()
         && !status::is_behind(&set["status"], status::generation(set))
         && pod["metadata"]["labels"]["controller-revision-hash"] != *wanted
         && ordinal >= Some(partition)
-}
-
-/// Returns what keeps a pod from being ready, if its status tells.
-pub(super) fn trouble(pod: &Value) -> Option<String> {
-    if let Some(unscheduled) = condition(pod, "PodScheduled").filter(|it| it["status"] == "False") {
-        return Some(describe(unscheduled));
-    }
-    let status = &pod["status"];
-    let containers = || list(&status["initContainerStatuses"]).iter().chain(list(&status["containerStatuses"]));
-    let of_pod = || status["reason"].is_string().then(|| describe(status));
-    // Its containers may all be ready while a readiness gate is not.
-    let of_gate =
-        || condition(pod, "Ready").filter(|it| it["status"] == "False" && it["message"].is_string()).map(describe);
-    containers().find_map(failure).or_else(of_pod).or_else(|| containers().find_map(delay)).or_else(of_gate)
-}
-
-fn failure(container: &Value) -> Option<String> {
-    let name = text(&container["name"]);
-    let state = &container["state"];
-    let exit = |ended: &Value| {
-        let reason = ended["reason"].as_str().map(|reason| format!(" ({reason})")).unwrap_or_default();
-        Some(format!("exit code {}{reason}", ended["exitCode"].as_i64()?))
-    };
-    match state["waiting"]["reason"].as_str() {
-        Some("ContainerCreating" | "PodInitializing") => None,
-        Some(reason) => {
-            Some(match exit(&container["lastState"]["terminated"]).filter(|_| reason == "CrashLoopBackOff") {
-                Some(exit) => format!("container {name} is waiting: {reason}, after {exit}"),
-                None => format!("container {name} is waiting: {}", describe(&state["waiting"])),
-            })
-        }
-        None if state["terminated"]["exitCode"] == 0 => None,
-        None => exit(&state["terminated"]).map(|exit| format!("container {name} ended with {exit}")),
-    }
-}
-
-fn delay(container: &Value) -> Option<String> {
-    let name = text(&container["name"]);
-    let state = &container["state"];
-    match state["waiting"]["reason"].as_str() {
-        Some(reason) => Some(format!("container {name} is waiting: {reason}")),
-        None => (state["running"].is_object() && container["ready"] == false)
-            .then(|| format!("container {name} is running and not ready")),
-    }
 }
 
 #[cfg(test)]
@@ -159,23 +196,43 @@ mod tests {
 
     use super::*;
 
-    fn pod(owner: &str, container: Value) -> Value {
-        json!({"metadata": {"name": "p", "labels": {"pod-template-hash": "h"},
-            "ownerReferences": [{"kind": "ReplicaSet", "name": owner}]}, "status": {"containerStatuses": [container]}})
+    /// Returns a pod of a ReplicaSet such as `web-old`, whose container is in this state.
+    fn pod(replica_set: &str, state: &str) -> Value {
+        let hash = replica_set.rsplit('-').next();
+        let container = json!({"name": "app", "state": {"waiting": {"reason": state}}});
+        json!({"metadata": {"name": replica_set, "labels": {"pod-template-hash": hash},
+            "ownerReferences": [{"kind": "ReplicaSet", "name": replica_set}]}, "status": {"containerStatuses": [container]}})
+    }
+
+    fn replica_set(name: &str, revision: &str) -> Value {
+        json!({"metadata": {"name": name, "ownerReferences": [{"uid": "w"}],
+            "annotations": {"deployment.kubernetes.io/revision": revision}}})
+    }
+
+    fn culprit(web: &Value, pods: &[Value], replica_sets: &[Value]) -> Option<String> {
+        Pods::new(web, pods, replica_sets).culprit().map(|culprit| text(&culprit.pod["metadata"]["name"]).to_owned())
     }
 
     #[test]
-    fn only_the_workloads_own_pods_explain_it() {
+    fn only_the_workloads_own_pods_of_its_present_version_explain_it() {
+        let mut web = json!({"kind": "Deployment", "metadata": {"name": "web", "uid": "w"}});
+        let pods = [pod("web-old", "CrashLoopBackOff"), pod("web-new", "ContainerCreating")];
+        let sets = [replica_set("web-old", "9"), replica_set("web-new", "10")];
+
+        assert_eq!(culprit(&web, &[pod("web-admin-h", "CrashLoopBackOff")], &[]), None);
+        assert_eq!(culprit(&web, &pods, &sets).unwrap(), "web-new");
+        assert_eq!(culprit(&web, &pods, &[]).unwrap(), "web-old", "nothing tells the version");
+        web["status"]["conditions"] =
+            json!([{"type": "Progressing", "message": r#"ReplicaSet "web-new" is progressing."#}]);
+        assert_eq!(culprit(&web, &pods, &[]).unwrap(), "web-new");
+    }
+
+    #[test]
+    fn evicted_pod_does_not_hide_a_crash() {
         let web = json!({"kind": "Deployment", "metadata": {"name": "web"}});
-        let crashing = json!({"name": "app", "state": {"waiting": {"reason": "CrashLoopBackOff"}},
-            "lastState": {"terminated": {"exitCode": 137, "reason": "OOMKilled"}}});
-        assert_eq!(explain(&web, &[pod("web-admin-h", crashing.clone())]), None);
-        let wanted = "pod p: container app is waiting: CrashLoopBackOff, after exit code 137 (OOMKilled)";
-        assert_eq!(explain(&web, &[pod("web-h", crashing)]).unwrap(), wanted);
-        let pulling =
-            json!({"name": "app", "state": {"waiting": {"reason": "ImagePullBackOff", "message": "no such tag"}}});
-        let wanted = "pod p: container app is waiting: ImagePullBackOff: no such tag";
-        assert_eq!(explain(&web, &[pod("web-h", pulling)]).unwrap(), wanted);
+        let mut evicted = pod("web-b", "Error");
+        evicted["status"]["phase"] = "Failed".into();
+        assert_eq!(culprit(&web, &[pod("web-a", "CrashLoopBackOff"), evicted], &[]).unwrap(), "web-a");
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! Reads the parts of a status that all kinds have in common.
 
+use std::time::SystemTime;
+
 use serde_json::Value;
 
 use super::State;
@@ -10,6 +12,10 @@ pub(super) fn list(value: &Value) -> &[Value] {
 
 pub(super) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
+}
+
+pub(super) fn time(value: &Value) -> Option<SystemTime> {
+    humantime::parse_rfc3339(value.as_str()?).ok()
 }
 
 pub(super) fn generation(object: &Value) -> i64 {

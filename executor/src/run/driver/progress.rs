@@ -16,7 +16,7 @@ use crate::{
 /// Interval between two checks for waits to report.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Duration of a wait before it is reported, and between two reports of it.
-const REPORT_EVERY: Duration = Duration::from_secs(5);
+pub(super) const REPORT_EVERY: Duration = Duration::from_secs(5);
 /// Maximum number of waits reported per check.
 const AT_ONCE: usize = 20;
 

@@ -52,6 +52,7 @@ pub(crate) fn fit(event: Event) -> Event {
         }
         Event::TargetResult(_)
         | Event::RecordedHook(_)
+        | Event::NoLongerReady(_)
         | Event::StepStarted(_)
         | Event::StepProgress(_)
         | Event::LeftOver(_)
@@ -77,7 +78,9 @@ pub(crate) fn brief(mut event: Event) -> Event {
         }
     }
     match &mut event {
-        Event::TargetResult(target) | Event::RecordedHook(target) => brief_target(target),
+        Event::TargetResult(target) | Event::RecordedHook(target) | Event::NoLongerReady(target) => {
+            brief_target(target)
+        }
         Event::StepResult(result) => {
             shorten(&mut result.error, MAX_REPEATED);
             result.targets.iter_mut().for_each(brief_target);

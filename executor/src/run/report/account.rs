@@ -1,5 +1,6 @@
 //! The account of one run: records what happens, and writes it to the journal as messages of the contract.
 
+mod relapses;
 mod resumed;
 
 use std::{
@@ -144,6 +145,8 @@ pub(crate) struct Account {
     progress_bytes: usize,
     /// Whether a unit that was cancelled is indeterminate, because an earlier owner may have written it.
     has_doubted: bool,
+    /// The first step that fails the run because its object has ceased to be ready.
+    relapsed: Option<StepIx>,
     causes: Causes,
     states: States,
     pub(crate) left_overs: LeftOvers,
@@ -163,6 +166,7 @@ impl Account {
             writers: HashMap::new(),
             progress_bytes: 0,
             has_doubted: false,
+            relapsed: None,
             causes: Causes::new(plan.clone()),
             states: States::new(&plan),
             left_overs: LeftOvers::new(&earlier),
@@ -460,7 +464,8 @@ impl Account {
     /// Returns the step because of which the run has to be rolled back, if it has to: the one that has `failed` or, after a stop
     /// that counts as a failure, the first that has not reached its goal.
     pub(crate) fn cause_of_rollback(&self, failed: Option<StepIx>) -> Option<StepIx> {
-        let failed = failed.and_then(|step| self.own_failure(step)).filter(|_| self.plan.rolls_back());
+        let failed =
+            self.relapsed.or(failed).and_then(|step| self.own_failure(step)).filter(|_| self.plan.rolls_back());
         let is_short = |row: &Row| {
             row.outcome != v1::Outcome::Succeeded || (self.plan.options.require_ready && is_not_ready(row.readiness))
         };
@@ -562,12 +567,12 @@ impl Account {
         let elapsed = self.elapsed();
         let (marks, run) = self.marks(verdict);
         self.spans.run_ended(verdict, self.causes.stop.as_ref().map(|stop| (stop.by, stop.reason.as_str())));
-        let Self { plan, journal, earlier, ids, ended, left_overs, hooks, causes, .. } = self;
+        let Self { plan, journal, earlier, ids, ended, left_overs, hooks, causes, rollback, .. } = self;
         let cancel_reason = causes.stop.map(|stop| stop.reason).unwrap_or_default();
         let LeftOvers { total, kept, is_searched, mut warnings, .. } = left_overs;
         warnings.splice(..0, hooks.into_warnings(run.is_rolled_back));
         warnings.extend(more_warnings);
-        let (state, clusters) = States::decide(&plan, &marks, run);
+        let (state, clusters) = States::decide(&plan, &marks, run, &rollback.not_ready);
         // A prune or an undeploy does not rely on the absence of a Lease, which may have been lost.
         let may_have_left_overs = !(is_first_run || earlier.is_first_run) || plan.prunes() || plan.undeploys();
         if may_have_left_overs && !is_searched && earlier.reverts.is_none() && plan.options.prune != v1::Prune::Never {

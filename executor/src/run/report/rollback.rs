@@ -1,7 +1,7 @@
 //! Results of reverting what a run has changed.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
     time::Duration,
 };
@@ -19,7 +19,7 @@ use crate::{
     plan::{
         Plan,
         outcome::UnitOutcome,
-        target::{StepIx, Target},
+        target::{ClusterIx, StepIx, Target},
     },
     policy::{
         responses::failure::{Failure, Reason},
@@ -38,6 +38,8 @@ pub(crate) struct Rollback {
     run_id: String,
     /// Why the run is rolled back; empty if it is not.
     pub(super) because: String,
+    /// The clusters on which the former version is not ready again.
+    pub(super) not_ready: BTreeSet<ClusterIx>,
     /// The first result of each step.
     first: HashMap<StepIx, v1::StepResult>,
     /// Results of reverting the steps that are not settled yet.
@@ -46,7 +48,15 @@ pub(crate) struct Rollback {
 
 impl Rollback {
     pub(super) fn new(plan: Arc<Plan>, earlier: Arc<ResumeState>, run_id: String) -> Self {
-        Self { targets: earlier.reverted.clone(), plan, earlier, run_id, because: String::new(), first: HashMap::new() }
+        Self {
+            targets: earlier.reverted.clone(),
+            plan,
+            earlier,
+            run_id,
+            because: String::new(),
+            not_ready: BTreeSet::new(),
+            first: HashMap::new(),
+        }
     }
 
     /// Keeps the result of a step, which is sent again with the result of its rollback.
@@ -54,6 +64,16 @@ impl Rollback {
         // Steps that were never attempted have nothing to revert.
         if self.plan.rolls_back() && !result.targets.is_empty() {
             self.first.insert(step, result.clone());
+        }
+    }
+
+    /// Puts the readiness that the last look has found into the kept result of a step.
+    pub(super) fn correct_readiness(&mut self, step: StepIx, found: &v1::TargetResult) {
+        let targets = self.first.get_mut(&step).into_iter().flat_map(|result| &mut result.targets);
+        for result in targets.filter(|result| result.target == found.target) {
+            result.readiness = found.readiness;
+            result.warnings.extend_from_slice(&found.warnings);
+            result.container_log.clone_from(&found.container_log);
         }
     }
 
@@ -179,6 +199,8 @@ impl Rollback {
                 telemetry::count(&plan.steps[ix], ended.outcome);
             }
         }
+        let not_ready = targets.iter().filter(|(_, result)| is_not_ready(result.readiness()));
+        self.not_ready.extend(not_ready.filter_map(|(target, _)| target.cluster()));
         if let Some(late) = targets.values().find(|target| is_not_ready(target.readiness())) {
             notes.push(format!("after the rollback: {}", late.warnings.last().map_or("not ready", String::as_str)));
         }

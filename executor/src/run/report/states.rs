@@ -1,6 +1,6 @@
 //! Collects what remains of a run's work on each cluster, for the states in its summary.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use prost::Message;
 use switchyard_proto::v1;
@@ -71,6 +71,15 @@ impl States {
         }
     }
 
+    /// Notes that a step has not reached its goal on a cluster after all.
+    pub(super) fn not_reached(&mut self, plan: &Plan, ix: StepIx, at: ClusterIx) {
+        let position = plan.steps[ix].clusters().binary_search(&at).ok();
+        match self.revertible.get_mut(&ix).zip(position) {
+            Some((marks, position)) => marks[position].is_reached = false,
+            None => self.add(at, Mark::default()),
+        }
+    }
+
     /// Takes the results of reverting a step. On those of the `changed` targets that have none, there was nothing to revert.
     pub(super) fn step_reverted(
         &mut self,
@@ -99,24 +108,27 @@ impl States {
         all.settled
     }
 
-    /// Returns the state of the run, and those of its clusters.
+    /// Returns the state of the run, and those of its clusters. On those that are `not_ready`, a rollback has not brought the former
+    /// version back to work.
     pub(super) fn decide(
         plan: &Plan,
         marks: &Clusters<Option<Mark>>,
         run: Run,
+        not_ready: &BTreeSet<ClusterIx>,
     ) -> (v1::DeploymentState, Vec<v1::ClusterState>) {
         if plan.dry_run || plan.tests() {
             return Default::default();
         }
-        let state = |(name, mark): (&String, &Option<Mark>)| v1::ClusterState {
-            cluster: name.clone(),
+        let state = |(at, mark): (ClusterIx, &Option<Mark>)| v1::ClusterState {
+            cluster: plan.clusters[at].clone(),
             state: state::of_cluster(*mark, run).into(),
+            not_ready_after_rollback: not_ready.contains(&at),
         };
-        let mut clusters: Vec<_> = plan.clusters.iter().zip(marks).map(state).collect();
+        let mut clusters: Vec<_> = marks.iter_enumerated().map(state).collect();
         if clusters.iter().map(Message::encoded_len).sum::<usize>() > MAX_STATES {
             let mut counts = HashMap::<i32, usize>::new();
             clusters.iter().for_each(|it| *counts.entry(it.state).or_default() += 1);
-            clusters.sort_by_key(|it| counts[&it.state]);
+            clusters.sort_by_key(|cluster| (!cluster.not_ready_after_rollback, counts[&cluster.state]));
             keep_within(&mut clusters, MAX_STATES);
         }
         (state::of_run(&marks.raw, run), clusters)

@@ -153,6 +153,7 @@ pub(crate) fn object_status(status: ObjectStatus) -> v1::ObjectStatus {
         missing: status.missing,
         left_over: status.left_over,
         cause: status.cause,
+        container_log: status.log.as_ref().map(cause),
         changed_by: status.changed_by.into_iter().take(MANAGERS).map(change).collect(),
     }
 }

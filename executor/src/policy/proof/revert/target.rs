@@ -5,6 +5,7 @@
 
 use serde_json::{Map, Value};
 
+use crate::plan::relations::is_custom;
 use crate::policy::managed_fields::{
     self, Entry, Fields, entries, member,
     set::{Members, below},
@@ -29,6 +30,8 @@ struct States<'a> {
     others_now: Vec<&'a Fields>,
     /// The fields of all managers, which tell how the items of a list are identified.
     all: Vec<&'a Fields>,
+    /// Whether the object is a custom resource, which may have its number of replicas in any field.
+    is_custom: bool,
 }
 
 /// Returns what `now` has to become. `found` is the object before the rollback wrote it. All three are in one version.
@@ -43,6 +46,7 @@ pub(crate) fn target(before: &Value, found: &Value, now: &Value, is_ours: &dyn F
         others_before: of(before, false).collect(),
         others_now: of(now, false).collect(),
         all: [before, found, now].into_iter().flat_map(|object| of(object, true)).collect(),
+        is_custom: is_custom(now["apiVersion"].as_str().unwrap_or_default()),
     };
     let mut target = root.map(&mut Vec::new());
     // The scheduler binds a pod without a manager.
@@ -56,7 +60,7 @@ impl<'a> States<'a> {
     fn below(&self, member: &str, [before, found, now]: [Option<&'a Value>; 3]) -> Self {
         let [others_before, others_now, all] =
             [&self.others_before, &self.others_now, &self.all].map(|fields| below(fields, member));
-        Self { before, found, now, others_before, others_now, all }
+        Self { before, found, now, others_before, others_now, all, is_custom: self.is_custom }
     }
 
     /// `has_parent` is whether the rollback found the map or list that this field is in.
@@ -64,6 +68,7 @@ impl<'a> States<'a> {
         let is_theirs_whole = self.others_now.iter().any(|it| member::is_leaf(it));
         match (self.before, self.now) {
             _ if self.before == self.now || OF_THE_SERVER.contains(&&path[..]) => self.now.cloned(),
+            (_, Some(now)) if now.is_i64() && self.may_be_scaled(path) => Some(now.clone()),
             // The run removes a field of others only together with what it is in.
             (Some(_), None) if has_parent && self.found.is_none() && !self.others_before.is_empty() => None,
             (Some(Value::Object(_)), Some(Value::Object(_))) if !is_theirs_whole => Some(self.map(path)),
@@ -73,6 +78,13 @@ impl<'a> States<'a> {
             (_, Some(now)) if !self.others_now.is_empty() => Some(now.clone()),
             (before, _) => before.cloned(),
         }
+    }
+
+    /// Reports whether somebody may have set the field by scaling, which records no manager for a field that has none.
+    fn may_be_scaled(&self, path: &[&str]) -> bool {
+        let is_scale =
+            path == ["spec", "replicas"] || (self.is_custom && path.starts_with(&["spec"]) && !path.contains(&"[]"));
+        is_scale && self.all.is_empty()
     }
 
     fn map(&self, path: &mut Vec<&'a str>) -> Value {

@@ -1,0 +1,189 @@
+//! Looks once more at the objects that a run has found ready. A workload may have died while the run waited for another, and a run
+//! has succeeded only if all are ready at one moment.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use futures::{FutureExt as _, StreamExt as _, stream};
+use serde_json::Value;
+use switchyard_proto::v1::Readiness;
+use switchyard_service::budget::Budget;
+use tokio::time::{Duration, Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+use super::{Ready, Relapse, context::Context, inventory::list::Query, sightings::Sighting};
+use crate::{
+    kubernetes::objects::{
+        listing::Kind,
+        look::{Place, Unseen},
+        object::{self, Found},
+        readiness::{self, Report},
+    },
+    mask::Secrets,
+    plan::target::{ClusterIx, StepIx},
+    policy::{proof::DESIGN_LABEL, readiness::restarts::Stability, responses::failure::Reason},
+};
+
+const BETWEEN_LOOKS: Duration = Duration::from_secs(2);
+/// Time limit for the reads of one look.
+const LONGEST_LOOK: Duration = Duration::from_secs(30);
+/// Number of kinds, and of objects of one kind, that are looked at concurrently.
+const AT_ONCE: usize = 16;
+/// Number of objects of a kind from which one list is cheaper than reading each.
+const WORTH_A_LIST: usize = 3;
+const WHEN: &str = "any more";
+
+/// Looks at objects on one cluster.
+pub(super) struct LastLook<'a> {
+    pub(super) cx: &'a Context,
+    pub(super) budget: &'a Budget,
+    pub(super) at: ClusterIx,
+    pub(super) stop: &'a CancellationToken,
+    /// Called after each look with what is waited for.
+    pub(super) waiting: &'a (dyn Fn(Relapse) + Send + Sync),
+}
+
+/// What a look has found of an object that is not ready.
+struct Finding {
+    step: StepIx,
+    report: Report,
+    /// Whether waiting cannot help.
+    is_final: bool,
+}
+
+impl LastLook<'_> {
+    /// Waits until the objects of these steps are all ready in one look, and returns those that are not if that does not happen.
+    /// They get time because an autoscaler or a drain makes a healthy workload unready for a while.
+    pub(super) async fn at_all(&self, sightings: &BTreeMap<StepIx, Sighting>) -> Vec<Relapse> {
+        let plan = &self.cx.plan;
+        let Some(mut next_look) = sightings.values().map(Sighting::due).max() else { return Vec::new() };
+        if sightings.values().all(Sighting::is_current) {
+            return Vec::new();
+        }
+        let first_deadline = Instant::now() + plan.time_on_cluster();
+        let mut deadline = first_deadline;
+        let mut findings = Vec::new();
+        while let Some(found) = self.stop.run_until_cancelled(self.look(sightings, next_look)).await {
+            findings = found;
+            let now = Instant::now();
+            if let Some(extension) = plan.extension().filter(|_| findings.iter().all(|one| one.report.is_on_its_way)) {
+                deadline = extension.of(first_deadline, now);
+            }
+            if findings.is_empty() || findings.iter().any(|finding| finding.is_final) || now >= deadline {
+                break;
+            }
+            for Finding { step, report, .. } in &findings {
+                let ready = Ready::masked(report.as_awaited(), &self.secrets(*step));
+                (self.waiting)(Relapse { step: *step, cluster: self.at, ready });
+            }
+            next_look = deadline.min(now + BETWEEN_LOOKS);
+        }
+        let relapses: Vec<_> = findings.into_iter().map(|finding| self.relapse(finding).boxed()).collect();
+        stream::iter(relapses).buffered(AT_ONCE).collect().await
+    }
+
+    async fn relapse(&self, Finding { step, report, .. }: Finding) -> Relapse {
+        let ready = Ready::with_log(self.cx.cluster(self.at), report, || self.secrets(step), self.stop).await;
+        Relapse { step, cluster: self.at, ready }
+    }
+
+    fn secrets(&self, step: StepIx) -> Secrets {
+        let manifest = self.cx.plan.steps[step].object().map(|object| &object.manifest[..]);
+        Secrets::around(manifest.unwrap_or_default(), &self.cx.secrets)
+    }
+
+    async fn look(&self, sightings: &BTreeMap<StepIx, Sighting>, due: Instant) -> Vec<Finding> {
+        sleep_until(due).await;
+        let mut by_kind = BTreeMap::<_, Vec<_>>::new();
+        for (&step, sighting) in sightings {
+            if let Some(object) = self.cx.plan.steps[step].object() {
+                by_kind.entry((&object.head.api_version, &object.head.kind)).or_default().push((step, sighting));
+            }
+        }
+        let looks: Vec<_> = by_kind.values().map(|of_kind| self.at_kind(of_kind).boxed()).collect();
+        stream::iter(looks).buffered(AT_ONCE).concat().await
+    }
+
+    async fn at_kind(&self, sightings: &[(StepIx, &Sighting)]) -> Vec<Finding> {
+        let cluster = self.cx.cluster(self.at);
+        let deadline = Instant::now() + LONGEST_LOOK;
+        let mut findings = Vec::new();
+        let mut places = Vec::new();
+        for &(step, sighting) in sightings {
+            let Some(object) = self.cx.plan.steps[step].object() else { continue };
+            match cluster.locate(&self.cx.subject(object, cluster), deadline).await {
+                Ok(place) if readiness::may_relapse(cluster, &place.subject, &place.resource) => {
+                    places.push((step, sighting, place));
+                }
+                Ok(_) => {}
+                Err(Unseen::NotServed) => findings.push(Finding::unknown(step, "its kind is no longer served", true)),
+                Err(Unseen::Unreadable(why)) => findings.push(Finding::unknown(step, &why.failure().message, false)),
+            }
+        }
+        let mut listed = self.list(&places.iter().map(|(.., place)| place).collect::<Vec<_>>(), deadline).await;
+        let mut looks = Vec::new();
+        for (step, sighting, place) in &places {
+            let object = listed.remove(&[place.subject.namespace, place.subject.name].map(String::from));
+            looks.push(self.at_object((*step, sighting), place, object, deadline).boxed());
+        }
+        findings.extend(stream::iter(looks).buffered(AT_ONCE).collect::<Vec<_>>().await.into_iter().flatten());
+        findings
+    }
+
+    /// Returns objects of one kind by namespace and name. Those that it lacks have to be read: they may only lack the label.
+    async fn list(&self, places: &[&Place<'_>], deadline: Instant) -> HashMap<[String; 2], Value> {
+        let Some(Place { subject, resource }) = places.first().filter(|_| places.len() >= WORTH_A_LIST) else {
+            return HashMap::new();
+        };
+        let namespaces: BTreeSet<_> = places.iter().map(|place| place.subject.namespace.to_owned()).collect();
+        let label = (DESIGN_LABEL, self.cx.plan.design.id.as_str());
+        let query =
+            Query { cluster: self.cx.cluster(self.at), label, namespaces: &namespaces, budget: self.budget, deadline };
+        let kind =
+            Kind { api_version: subject.api_version.into(), kind: subject.kind.into(), resource: resource.clone() };
+        let named = |text: &str| {
+            let mut object: Value = serde_json::from_str(text).ok().filter(Value::is_object)?;
+            // Items of a list do not always name their kind.
+            object["apiVersion"] = subject.api_version.into();
+            object["kind"] = subject.kind.into();
+            Some((["namespace", "name"].map(|key| object["metadata"][key].as_str().unwrap_or_default().into()), object))
+        };
+        query.objects(&kind, false, named).await.map(|listed| listed.kept.into_iter().collect()).unwrap_or_default()
+    }
+
+    async fn at_object(
+        &self,
+        (step, sighting): (StepIx, &Sighting),
+        Place { subject, resource }: &Place<'_>,
+        listed: Option<Value>,
+        deadline: Instant,
+    ) -> Option<Finding> {
+        let cluster = self.cx.cluster(self.at);
+        let found = match listed {
+            Some(object) => Ok(Found::There(object)),
+            None => object::read(cluster, subject, resource, "application/json", deadline).await,
+        };
+        let object = match found {
+            Ok(Found::There(object)) => object,
+            // Its controller may have removed it because it has completed.
+            Ok(Found::NotThere) if self.cx.plan.steps[step].object()?.head.runs_to_an_end() => return None,
+            Ok(Found::NotThere) => return Some(Finding::unknown(step, "it was deleted during the run", true)),
+            // Credentials that may only watch it have seen all that they can.
+            Err(verdict) if verdict.failure().reason == Reason::Forbidden => return None,
+            Err(verdict) => return Some(Finding::unknown(step, &verdict.failure().message, false)),
+        };
+        let report = readiness::of_status(cluster, (subject, resource), &object, WHEN, deadline).await;
+        let restarts = match sighting.waited(cluster) {
+            Some(waited) => readiness::of_restarts(cluster, &object, Some(waited), WHEN).await,
+            None => None,
+        };
+        let is_final = report.readiness == Readiness::Stalled || matches!(restarts, Some((Stability::Crashed, _)));
+        let report = if report.readiness == Readiness::Ready { restarts?.1 } else { report };
+        Some(Finding { step, report, is_final })
+    }
+}
+
+impl Finding {
+    fn unknown(step: StepIx, why: &str, is_final: bool) -> Self {
+        Self { step, report: Report::unknown(format!("not known to be ready {WHEN}: {why}")), is_final }
+    }
+}

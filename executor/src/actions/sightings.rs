@@ -1,0 +1,102 @@
+//! When a run has found each of its objects ready.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, MutexGuard},
+    time::SystemTime,
+};
+
+use switchyard_proto::v1::{Change, Readiness};
+use tokio::time::{Duration, Instant};
+
+use crate::{
+    kubernetes::objects::Cluster,
+    plan::target::{ClusterIx, StepIx},
+    policy::{readiness::restarts::Waited, resume::ResumeState},
+};
+
+/// Looks that are this close together count as one moment: the lists of several kinds are no closer.
+const ONE_MOMENT: Duration = Duration::from_secs(1);
+/// Time that a kubelet needs to report that a container has ended right after its start.
+const TO_REPORT_A_CRASH: Duration = Duration::from_secs(2);
+
+/// The objects that were waited for, and whose readiness can still change.
+#[derive(Default)]
+pub(super) struct Sightings(Mutex<BTreeMap<ClusterIx, BTreeMap<StepIx, Sighting>>>);
+
+#[derive(Clone, Copy)]
+pub(super) struct Sighting {
+    pub(super) ready: Instant,
+    /// When the run has changed the object; `None` if it has not.
+    pub(super) changed: Option<Instant>,
+    /// Whether it has a container that is ready as soon as it runs.
+    pub(super) lacks_probe: bool,
+    /// Whether it has been reported as not ready. If the run has not changed it, a rollback of other objects may still repair it.
+    pub(super) is_reported: bool,
+}
+
+impl Sightings {
+    /// Returns those of a run's earlier owners.
+    pub(super) fn recorded(earlier: &ResumeState) -> Self {
+        let sightings = Self::default();
+        let began = Instant::now().checked_sub(earlier.age(SystemTime::now()).max(ONE_MOMENT));
+        let began = began.unwrap_or_else(Instant::now);
+        for unit in &earlier.units {
+            let step = unit.at.0;
+            for (cluster, result) in unit.results.iter().filter(|(_, result)| result.readiness() == Readiness::Ready) {
+                let Some(cluster) = *cluster else { continue };
+                // The record does not say when it was ready, so only restarts from now on count as crashes.
+                let is_changed = result.change() != Change::Unchanged;
+                let ready = if is_changed { Instant::now() } else { began };
+                sightings.note(
+                    (step, cluster),
+                    Sighting { ready, changed: is_changed.then_some(began), lacks_probe: false, is_reported: false },
+                );
+            }
+        }
+        earlier.relapses.iter().for_each(|(unit, _)| sightings.reported(*unit));
+        sightings
+    }
+
+    pub(super) fn note(&self, (step, cluster): (StepIx, ClusterIx), sighting: Sighting) {
+        self.all().entry(cluster).or_default().insert(step, sighting);
+    }
+
+    /// Notes that an object has been reported as no longer ready.
+    pub(super) fn reported(&self, (step, cluster): (StepIx, ClusterIx)) {
+        self.all().entry(cluster).or_default().entry(step).and_modify(|sighting| sighting.is_reported = true);
+    }
+
+    /// Forgets an object that is being reverted.
+    pub(super) fn forget(&self, (step, cluster): (StepIx, ClusterIx)) {
+        self.all().entry(cluster).or_default().remove(&step);
+    }
+
+    /// Returns the objects to look at on a cluster.
+    pub(super) fn on(&self, cluster: ClusterIx, is_rolled_back: bool) -> BTreeMap<StepIx, Sighting> {
+        let mut sightings = self.all().get(&cluster).cloned().unwrap_or_default();
+        sightings.retain(|_, sighting| !sighting.is_reported || (is_rolled_back && sighting.changed.is_none()));
+        sightings
+    }
+
+    fn all(&self) -> MutexGuard<'_, BTreeMap<ClusterIx, BTreeMap<StepIx, Sighting>>> {
+        self.0.lock().expect("nothing panics while it holds the lock")
+    }
+}
+
+impl Sighting {
+    /// Returns the earliest time at which a look tells more than the wait did.
+    pub(super) fn due(&self) -> Instant {
+        if self.changed.is_some() && self.lacks_probe { self.ready + TO_REPORT_A_CRASH } else { self.ready }
+    }
+
+    /// Reports whether another look would add nothing. The wait for a changed object has not looked at its pods.
+    pub(super) fn is_current(&self) -> bool {
+        self.changed.is_none() && !self.is_reported && self.ready.elapsed() < ONE_MOMENT
+    }
+
+    pub(super) fn waited(&self, cluster: &Cluster) -> Option<Waited> {
+        let now = cluster.now();
+        Some(Waited { changed: now - self.changed?.elapsed(), ready: now - self.ready.elapsed() })
+    }
+}

@@ -1,0 +1,170 @@
+//! Finds out from pods and events why a workload is not ready. Without the right to list them, it finds less or nothing.
+
+use http::{Request, StatusCode};
+use kube::client::Body;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
+use tokio::time::{Duration, Instant};
+
+use super::{Cluster, object, pod_secrets};
+use crate::{
+    kubernetes::client::{Target, discovery::Resource},
+    policy::readiness::{
+        cause::{self, Cause},
+        containers::Container,
+        pods::{self, Culprit, Pods, Role},
+        restarts::{self, Stability, Waited},
+    },
+};
+
+/// Time limit for the reads of one diagnosis. A wait does not look at its object meanwhile.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Number of pods, ReplicaSets or events that are read.
+const MOST: usize = 250;
+
+/// What the pods of a workload show.
+#[derive(Clone, Default)]
+pub(crate) struct Diagnosis {
+    /// Why the workload is not ready. It has no value of a Secret that the pod uses, and is still to be masked for others.
+    pub(crate) cause: Option<String>,
+    /// Whether nothing has gone wrong, and more time may be all that is needed.
+    pub(crate) is_on_its_way: bool,
+    /// Whether the workload waits for a pod that somebody has to delete.
+    pub(crate) is_stuck: bool,
+    pub(crate) blamed: Option<Box<Blamed>>,
+}
+
+/// The container whose log tells most.
+#[derive(Clone)]
+pub(crate) struct Blamed {
+    pub(super) pod: Value,
+    pub(super) container: String,
+}
+
+/// Returns the diagnosis of a workload or Pod; `None` for other objects, and if the pods cannot be read.
+pub(crate) async fn of(cluster: &Cluster, workload: &Value) -> Option<Diagnosis> {
+    let reads = Reads::new(cluster, workload);
+    let mut found = vec![];
+    let mut replica_sets = vec![];
+    if pods::is_pod(workload) {
+        found.push(workload.clone());
+    } else {
+        let selector = ["labelSelector", &pods::selector(workload)?];
+        found = reads.list(["v1", "Pod", "pods"], selector).await?;
+        if !found.is_empty() && pods::needs_replica_sets(workload) {
+            replica_sets = reads.list(["apps/v1", "ReplicaSet", "replicasets"], selector).await.unwrap_or_default();
+        }
+    }
+    let pods = Pods::new(workload, &found, &replica_sets);
+    let mut diagnosis = match pods.culprit() {
+        Some(culprit) => reads.diagnose(culprit, Container::to_blame(culprit.pod)).await,
+        None => Diagnosis::default(),
+    };
+    if diagnosis.cause.is_none() && pods::needs_events(workload) {
+        diagnosis.cause = pods.refusal(&reads.events(workload, ",reason=FailedCreate").await);
+    }
+    Some(diagnosis)
+}
+
+/// Returns the diagnosis of a workload or Pod that is ready, if a container of its present version is not stable.
+pub(crate) async fn of_restarts(
+    cluster: &Cluster,
+    workload: &Value,
+    waited: Option<Waited>,
+) -> Option<(Stability, Diagnosis)> {
+    // The restarts of a Job are retries, and it is ready only once they are over.
+    if workload["kind"] == "Job" || !(pods::is_pod(workload) || pods::selector(workload).is_some()) {
+        return None;
+    }
+    let reads = Reads::new(cluster, workload);
+    let of_namespace = cluster.pods(reads.namespace, reads.deadline).await.ok()?;
+    let pods = Pods::new(workload, of_namespace.iter().filter_map(|pod| pod.restarted.as_ref()), &[]);
+    let now = cluster.now();
+    let containers = pods.current().flat_map(|pod| Container::all(pod).map(move |container| (pod, container)));
+    let judged = containers.map(|(pod, container)| (restarts::judge(pod, container, waited, now), pod, container));
+    let (stability, pod, container) = judged.max_by_key(|(stability, ..)| *stability)?;
+    if stability == Stability::Stable {
+        return None;
+    }
+    // A container that keeps crashing would otherwise get all the time there is.
+    let is_on_its_way = stability == Stability::OnTrial && container.restarts() <= 4;
+    let diagnosis = reads.diagnose(Culprit { pod, role: Role::Late }, Some(container)).await;
+    Some((stability, Diagnosis { is_on_its_way, ..diagnosis }))
+}
+
+/// The reads for one diagnosis.
+struct Reads<'a> {
+    cluster: &'a Cluster,
+    workload: &'a Value,
+    namespace: &'a str,
+    deadline: Instant,
+}
+
+impl<'a> Reads<'a> {
+    fn new(cluster: &'a Cluster, workload: &'a Value) -> Self {
+        let namespace = workload["metadata"]["namespace"].as_str().unwrap_or_default();
+        Self { cluster, workload, namespace, deadline: Instant::now() + PATIENCE }
+    }
+
+    async fn diagnose(&self, culprit: Culprit<'_>, container: Option<Container<'_>>) -> Diagnosis {
+        let Culprit { pod, role } = culprit;
+        let events = self.events(pod, "").await;
+        let state = self.text_of(&Cause::of(culprit, container, &events), pod, container).await;
+        let name = pod["metadata"]["name"].as_str().unwrap_or_default();
+        let cause = match role {
+            Role::Stuck => Some(format!(
+                "pod {name} is on a revision that is no longer wanted, and a StatefulSet does not replace a pod that is not \
+                 ready; delete the pod (kubectl delete pod -n {} {name}){}",
+                self.namespace,
+                state.map(|state| format!("; its state: {state}")).unwrap_or_default()
+            )),
+            Role::Late | Role::ShuttingDown if pods::is_pod(self.workload) => state,
+            Role::Late | Role::ShuttingDown => state.map(|state| format!("pod {name}: {state}")),
+        };
+        let blamed = container.filter(|_| role != Role::ShuttingDown);
+        Diagnosis {
+            cause,
+            is_on_its_way: cause::is_on_its_way(culprit, &events, self.cluster.now()),
+            is_stuck: role == Role::Stuck,
+            blamed: blamed
+                .map(|container| Box::new(Blamed { pod: pod.clone(), container: container.name().to_owned() })),
+        }
+    }
+
+    async fn text_of(&self, cause: &Cause, pod: &Value, container: Option<Container<'_>>) -> Option<String> {
+        if !cause.has_output() {
+            return cause.text(None);
+        }
+        match pod_secrets::of(self.cluster, pod, container.and_then(Container::output_since), self.deadline).await {
+            Ok(secrets) => cause.text(Some(&secrets)),
+            Err(why) => {
+                Some(format!("{}; what the container has written is not shown, since {why}", cause.text(None)?))
+            }
+        }
+    }
+
+    /// Returns the events of an object that match `more`, which continues a field selector.
+    async fn events(&self, object: &Value, more: &str) -> Vec<Value> {
+        let selector = format!("involvedObject.uid={}{more}", object["metadata"]["uid"].as_str().unwrap_or_default());
+        self.list(["v1", "Event", "events"], ["fieldSelector", &selector]).await.unwrap_or_default()
+    }
+
+    /// Returns the first objects in the workload's namespace that match a selector.
+    async fn list(
+        &self,
+        [api_version, kind, plural]: [&str; 3],
+        [parameter, selector]: [&str; 2],
+    ) -> Option<Vec<Value>> {
+        let Self { cluster, namespace, deadline, .. } = *self;
+        let resource = Resource { plural: plural.into(), namespaced: true, has_status: false };
+        let collection = object::collection(api_version, &resource, namespace);
+        let selector = utf8_percent_encode(selector, NON_ALPHANUMERIC);
+        let request =
+            Request::get(format!("{collection}?limit={MOST}&{parameter}={selector}")).body(Body::empty()).ok()?;
+        let target = Target { method: "GET", resource: plural, api_version, kind, namespace, name: "", attempt: 1 };
+        let reply =
+            cluster.send(request, &target, deadline).await.ok().filter(|reply| reply.status == StatusCode::OK)?;
+        let mut list: Value = serde_json::from_slice(&reply.body).ok()?;
+        list.get_mut("items")?.as_array_mut().map(std::mem::take)
+    }
+}

@@ -1,0 +1,64 @@
+//! The secret values that a container may have written to its log or its status.
+
+use std::time::SystemTime;
+
+use serde_json::Value;
+use switchyard_proto::references::{self, Kind};
+use tokio::time::Instant;
+
+use super::{
+    Cluster,
+    object::{self, Found},
+};
+use crate::{
+    kubernetes::client::discovery::Resource,
+    mask::Secrets,
+    policy::{
+        managed_fields,
+        responses::{classify::Subject, failure::Reason},
+    },
+};
+
+/// Returns the values of all Secrets that a pod uses, as they have been `since` a container of it started, beside all that is masked
+/// in any text about the pod. The error says why some are not known, so that nothing may be shown of what the container has written.
+pub(super) async fn of(
+    cluster: &Cluster,
+    pod: &Value,
+    since: Option<SystemTime>,
+    deadline: Instant,
+) -> Result<Secrets, String> {
+    let mut secrets = cluster.secrets_around(pod.to_string().as_bytes());
+    let mut spec = pod["spec"].clone();
+    // Only the kubelet sees these.
+    spec.as_object_mut().and_then(|spec| spec.shift_remove("imagePullSecrets"));
+    let used = references::of("", "Pod", |_| Some(&spec)).references;
+    let namespace = pod["metadata"]["namespace"].as_str().unwrap_or_default();
+    let resource = Resource { plural: "secrets".into(), namespaced: true, has_status: false };
+    for reference in used.iter().filter(|reference| reference.kind == Kind::Secret) {
+        let name = reference.name;
+        let subject = Subject::new(&cluster.name, "v1", "Secret", namespace, name);
+        let unmaskable = |why: &str| Err(format!("it may hold a value of the Secret {name}, which {why}"));
+        let present = match object::read::<Value>(cluster, &subject, &resource, "application/json", deadline).await {
+            Ok(Found::There(secret)) => secret,
+            Ok(Found::NotThere) if reference.is_optional => continue,
+            Ok(Found::NotThere) => return unmaskable("no longer exists"),
+            Err(verdict) if verdict.failure().reason == Reason::Forbidden => {
+                return unmaskable("the credentials may not read");
+            }
+            Err(_) => return unmaskable("could not be read"),
+        };
+        let versions: Vec<_> = cluster.former_secret(namespace, name).into_iter().chain([present]).collect();
+        if since.is_some_and(|since| versions.iter().all(|version| written(version) > Some(since))) {
+            return unmaskable("has changed since the container started");
+        }
+        secrets = versions.iter().map(Secrets::of_value).fold(secrets, Secrets::and);
+    }
+    Ok(secrets)
+}
+
+/// Returns when the values of a Secret may last have been written.
+fn written(secret: &Value) -> Option<SystemTime> {
+    let of_values = managed_fields::entries(secret).filter(|entry| entry.has(&["data"]) || entry.has(&["stringData"]));
+    let created = secret["metadata"]["creationTimestamp"].as_str().unwrap_or_default();
+    humantime::parse_rfc3339(of_values.map(|entry| entry.time).fold(created, Ord::max)).ok()
+}

@@ -1,0 +1,80 @@
+//! The result of a wait or of a look at an object, and the sentence that explains it.
+
+use switchyard_proto::v1::Readiness;
+
+use crate::{
+    kubernetes::objects::diagnosis::{Blamed, Diagnosis},
+    mask::Unmasked,
+    policy::readiness::State,
+};
+
+const RULE_HINT: &str = "a health rule (--health-rules) can say when this kind is ready";
+
+/// The readiness of an object.
+#[derive(Clone)]
+pub(crate) struct Report {
+    pub(crate) readiness: Readiness,
+    /// Explanation for the user.
+    pub(crate) note: Option<Unmasked>,
+    /// The container whose log tells most, if the object is a workload that is not ready.
+    pub(crate) blamed: Option<Box<Blamed>>,
+    /// Whether its pods show that more time may be all that it needs.
+    pub(crate) is_on_its_way: bool,
+}
+
+/// What an object is expected to reach.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Goal {
+    Ready,
+    Completed,
+}
+
+impl Report {
+    pub(crate) const READY: Self = Self { readiness: Readiness::Ready, note: None, blamed: None, is_on_its_way: false };
+
+    /// Returns the report on an object in `state`. `when` states the time of that, such as "after 5s".
+    pub(super) fn of(goal: Goal, state: &State, when: &str, diagnosis: Diagnosis) -> Self {
+        let (not_yet, never) = match goal {
+            Goal::Ready => ("not ready", "it will not become ready"),
+            Goal::Completed => ("has not completed", "has failed"),
+        };
+        let explained = |why: &str| match diagnosis.cause.as_deref() {
+            // The status of a Pod says less of the same.
+            Some(cause) if cause.starts_with(why) => cause.to_owned(),
+            Some(cause) => format!("{why}; {cause}"),
+            None => why.to_owned(),
+        };
+        let unknown = |why: &str| (Readiness::Unknown, format!("not known to be ready {when}: {why}"));
+        let (readiness, note) = match state {
+            State::Ready => return Self::READY,
+            State::Partial => {
+                (Readiness::Progressing, format!("not ready {when}: its status is good so far, but may be incomplete"))
+            }
+            State::Progressing(why) => (Readiness::Progressing, format!("{not_yet} {when}: {}", explained(why))),
+            State::Stalled(why) => (Readiness::Stalled, format!("{never}: {}", explained(why))),
+            State::Silent => {
+                unknown(&format!("no status was reported; check that its controller runs. If it has none, {RULE_HINT}"))
+            }
+            State::Unclear(why) => unknown(&format!("{why}; {RULE_HINT}")),
+            State::Outdated => {
+                unknown("its status may be about an earlier generation, since it has not changed after the write")
+            }
+        };
+        Self { readiness, note: Some(note.into()), blamed: diagnosis.blamed, is_on_its_way: diagnosis.is_on_its_way }
+    }
+
+    pub(super) fn bound_later() -> Self {
+        let note = "it is bound when the first pod that uses it is scheduled (WaitForFirstConsumer)";
+        Self { note: Some(note.into()), ..Self::READY }
+    }
+
+    pub(crate) fn unknown(note: String) -> Self {
+        Self { readiness: Readiness::Unknown, note: Some(note.into()), ..Self::READY }
+    }
+
+    /// Returns the report on a wait that goes on, whose note completes the words "waiting for".
+    pub(crate) fn as_awaited(&self) -> Self {
+        let awaited = |note: &str| Some(format!("the object to be ready: {}", note.split_once(": ")?.1));
+        Self { readiness: self.readiness, note: self.note.as_ref().and_then(|note| note.find(awaited)), ..Self::READY }
+    }
+}

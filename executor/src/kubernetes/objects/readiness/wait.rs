@@ -1,0 +1,329 @@
+//! The wait for an object that was not ready when it was written. It follows a watch, and reads whenever that shows nothing.
+
+use std::{collections::HashSet, sync::Arc};
+
+use serde_json::Value;
+use tokio::time::{Duration, Instant, sleep, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    awaited::Awaited,
+    context,
+    report::{Goal, Report},
+};
+use crate::{
+    kubernetes::objects::{
+        Cluster,
+        diagnosis::{self, Diagnosis},
+        object::{self, Found},
+        states::{Look, Looks},
+        watch::Selector,
+    },
+    policy::{
+        readiness::{Judge, SinceWrite, State, expires, has_ended, pod_counts, pods, time_to_recover},
+        responses::{classify::Verdict, failure::Reason},
+    },
+};
+
+/// Time after which a wait ends if nothing indicates that a status which tells will come.
+const FIRST_STATUS: Duration = Duration::from_secs(10);
+/// Time for which a good status has to last if nothing in it is about the object as a whole.
+const SETTLING: Duration = Duration::from_secs(3);
+/// Delay before the first progress report on a wait, and the interval between later ones.
+const FIRST_REPORT: Duration = Duration::from_secs(3);
+const REPORT_EVERY: Duration = Duration::from_secs(5);
+/// Time that a watch gets to show the object for the first time, and to show it again. One that works does so whenever it is
+/// opened anew, which is after ten quiet seconds.
+const FIRST_LOOK: Duration = Duration::from_secs(3);
+const NEXT_LOOK: Duration = Duration::from_secs(15);
+/// Pause between reads while the watch shows nothing, and longest pause between reads of a claim's missing class.
+const BETWEEN_READS: Duration = Duration::from_secs(2);
+/// Time limit for one read.
+const LONGEST_READ: Duration = Duration::from_secs(5);
+/// Longest pause between reads of the pods of a late workload.
+const BETWEEN_DIAGNOSES: Duration = Duration::from_secs(30);
+/// Pause between checks whether a stalled object may still recover.
+const BETWEEN_CHECKS: Duration = Duration::from_millis(250);
+
+const DELETED: &str = "it was deleted during the wait";
+
+pub(super) struct Wait<'a> {
+    cluster: &'a Cluster,
+    what: &'a Awaited<'a>,
+    stop: &'a CancellationToken,
+    began: Instant,
+    /// The deadline without any extension.
+    deadline: Instant,
+    judge: &'a Judge<'a>,
+    since: SinceWrite<'a>,
+    state: State,
+    /// The object that is in this state.
+    latest: Option<Arc<Value>>,
+    /// When the cluster has last shown it.
+    seen_at: Instant,
+    /// What its pods showed when they were last read.
+    diagnosis: Diagnosis,
+    /// The numbers of pods that it has had so far.
+    counts: HashSet<[i64; 7]>,
+    last_progress: Option<Instant>,
+}
+
+/// What a read of the object means for the wait.
+enum Read {
+    Seen,
+    Failed(String),
+    Forbidden(String),
+    /// The object is gone, with this result.
+    Gone(Report),
+}
+
+impl<'a> Wait<'a> {
+    pub(super) fn new(
+        cluster: &'a Cluster,
+        what: &'a Awaited<'a>,
+        (judge, since, state): (&'a Judge<'a>, SinceWrite<'a>, State),
+        stop: &'a CancellationToken,
+        deadline: Instant,
+    ) -> Self {
+        let began = Instant::now();
+        let written = what.written.object.as_ref();
+        Self {
+            cluster,
+            what,
+            stop,
+            began,
+            deadline,
+            judge,
+            since,
+            state,
+            latest: written.cloned().map(Arc::new),
+            seen_at: began,
+            diagnosis: Diagnosis::default(),
+            counts: written.map(pod_counts).into_iter().collect(),
+            last_progress: None,
+        }
+    }
+
+    /// `lacks_class` states that the object is a claim whose class is not known yet.
+    pub(super) async fn run(mut self, lacks_class: bool) -> Report {
+        let Self { cluster, what, stop, began, .. } = self;
+        let mut next_diagnosis = began + FIRST_REPORT;
+        let mut next_report = began + FIRST_REPORT;
+        let mut next_class = lacks_class.then(|| began + BETWEEN_CHECKS);
+        let mut next_read = began + FIRST_LOOK;
+        // When a partial status will have lasted long enough.
+        let mut settled = None;
+        // `None` once the watch has been refused.
+        let mut looks = Some(self.subscribe());
+        while !self.is_over() {
+            settled = (self.state == State::Partial).then(|| settled.unwrap_or_else(|| Instant::now() + SETTLING));
+            let end = self.end();
+            let look = tokio::select! {
+                // Cancellation is checked first: a busy watch could starve it.
+                biased;
+                () = stop.cancelled() => return self.interim("when the wait was cancelled"),
+                () = sleep_until(end) => match self.at_the_end().await {
+                    Some(report) => return report,
+                    None => continue,
+                },
+                () = sleep_until(next_diagnosis) => {
+                    next_diagnosis = Instant::now() + began.elapsed().min(BETWEEN_DIAGNOSES);
+                    // A watch never shows what was deleted before it opened, or between two of its openings.
+                    if self.latest.as_deref().is_some_and(expires) && let Read::Gone(report) = self.read().await {
+                        return report;
+                    }
+                    self.diagnose().await;
+                    continue;
+                }
+                () = sleep_until(next_report) => {
+                    (what.report)(self.progress());
+                    next_report = Instant::now() + REPORT_EVERY;
+                    continue;
+                }
+                () = sleep_until(next_class.unwrap_or(end)) => {
+                    let read = context::is_bound_later(cluster, &what.subject, self.latest.as_deref(), end);
+                    match stop.run_until_cancelled(read).await.flatten() {
+                        Some(true) => return Report::bound_later(),
+                        Some(false) => next_class = None,
+                        None => next_class = Some(Instant::now() + began.elapsed().min(BETWEEN_READS)),
+                    }
+                    continue;
+                }
+                Some(look) = async { Some(looks.as_mut()?.next().await) } => look,
+                () = sleep_until(next_read) => {
+                    match self.read().await {
+                        Read::Gone(report) => return report,
+                        Read::Forbidden(message) if looks.is_none() => {
+                            let why = "not known to be ready: the credentials may neither watch nor get it (403)";
+                            return Report::unknown(format!("{why}: {message}"));
+                        }
+                        Read::Seen | Read::Failed(_) | Read::Forbidden(_) => next_read = Instant::now() + BETWEEN_READS,
+                    }
+                    continue;
+                }
+                () = sleep_until(settled.unwrap_or(end)), if settled.is_some() => return Report::READY,
+                () = sleep(BETWEEN_CHECKS), if matches!(self.state, State::Stalled(_)) => continue,
+            };
+            match look {
+                // An existing watch may still show the object from before the write, or one that the write has replaced.
+                Look::There(object) | Look::Gone(object) if self.is_outdated(&object) => {}
+                Look::There(object) => {
+                    self.see(object);
+                    next_read = Instant::now() + NEXT_LOOK;
+                }
+                Look::Gone(object) if has_ended(&object) => self.see(object),
+                Look::Gone(_) => match self.read().await {
+                    // It has only lost its label.
+                    Read::Seen => looks = Some(self.subscribe()),
+                    Read::Failed(_) => next_read = Instant::now() + BETWEEN_READS,
+                    Read::Gone(_) | Read::Forbidden(_) => return Report::unknown(DELETED.into()),
+                },
+                Look::Nothing => {}
+                Look::Refused if looks.as_ref().is_some_and(Looks::is_wide) => looks = Some(self.subscribe()),
+                Look::Refused => {
+                    looks = None;
+                    next_read = Instant::now();
+                }
+            }
+        }
+        if self.state != State::Ready {
+            self.diagnose().await;
+        }
+        self.report("")
+    }
+
+    /// Returns when the wait ends, as things stand.
+    fn end(&self) -> Instant {
+        let extended = self.what.extension.zip(self.last_progress);
+        let deadline = extended.map_or(self.deadline, |(extension, progress)| extension.of(self.deadline, progress));
+        if self.may_stay_unknown() { deadline.min(self.began + FIRST_STATUS) } else { deadline }
+    }
+
+    /// Returns the report on a wait whose time is up, unless a fresh read shows that it is over or gets more time.
+    async fn at_the_end(&mut self) -> Option<Report> {
+        let after = format!("after {:.1?}", self.began.elapsed());
+        let failure = match self.read().await {
+            Read::Seen if self.is_over() => return None,
+            Read::Seen => None,
+            Read::Gone(report) => return Some(report),
+            Read::Failed(why) | Read::Forbidden(why) => Some(why),
+        };
+        // The state that a working watch has shown is as good as a read.
+        if let Some(why) = failure.filter(|_| self.seen_at == self.began || self.seen_at.elapsed() > NEXT_LOOK) {
+            let is_cancelled = self.stop.is_cancelled();
+            return (!is_cancelled).then(|| Report::unknown(format!("not known to be ready {after}: {why}")));
+        }
+        self.diagnose().await;
+        (self.end() <= Instant::now()).then(|| self.report(&after))
+    }
+
+    /// Joins the watch of the design's objects, or watches the object by its name if it lacks the label.
+    fn subscribe(&self) -> Looks {
+        let Awaited { subject, resource, design_id, .. } = self.what;
+        let selector = match &self.latest {
+            Some(object) if object["metadata"]["labels"][object::DESIGN_LABEL] != *design_id => {
+                Selector::Name(subject.name.to_owned())
+            }
+            _ => Selector::Design((*design_id).to_owned()),
+        };
+        self.cluster.watches.looks(self.cluster, subject, resource, selector)
+    }
+
+    async fn read(&mut self) -> Read {
+        let Awaited { subject, resource, .. } = self.what;
+        let read = object::read(self.cluster, subject, resource, "application/json", Instant::now() + LONGEST_READ);
+        match self.stop.run_until_cancelled(read).await {
+            Some(Ok(Found::There(object))) => {
+                self.see(Arc::new(object));
+                Read::Seen
+            }
+            Some(Ok(Found::NotThere)) => Read::Gone(self.deleted().await),
+            Some(Err(Verdict::Refused(failure))) if failure.reason == Reason::Forbidden => {
+                Read::Forbidden(failure.message)
+            }
+            Some(Err(verdict)) => Read::Failed(format!("it cannot be read: {}", verdict.failure().message)),
+            None => Read::Failed("the wait was cancelled".into()),
+        }
+    }
+
+    /// Resource versions within a resource type can be compared (Kubernetes 1.35).
+    fn is_outdated(&self, object: &Value) -> bool {
+        let version = |object: &Value| object["metadata"]["resourceVersion"].as_str()?.parse::<u64>().ok();
+        version(object) < self.latest.as_deref().and_then(version)
+    }
+
+    fn see(&mut self, object: Arc<Value>) {
+        self.seen_at = Instant::now();
+        if pods::selector(&object).is_some() && self.counts.insert(pod_counts(&object)) {
+            self.last_progress = Some(self.seen_at);
+        }
+        self.state = self.since.state(&object);
+        self.latest = Some(object);
+    }
+
+    /// Reports whether the object is ready, or has stalled and has had its time to recover.
+    fn is_over(&self) -> bool {
+        let State::Stalled(_) = self.state else { return self.state == State::Ready };
+        let patience = self.latest.as_deref().and_then(time_to_recover);
+        patience.is_none_or(|patience| (self.what.last_repair)().is_none_or(|repair| repair.elapsed() >= patience))
+    }
+
+    /// Returns the report on an object whose deletion no watch has shown. A Job may have ended first.
+    async fn deleted(&mut self) -> Report {
+        let Some(seen) = self.latest.clone().filter(|job| expires(job)) else { return Report::unknown(DELETED.into()) };
+        let Awaited { subject, resource, .. } = self.what;
+        let last = self.stop.run_until_cancelled(context::last_state(self.cluster, subject, resource, &seen));
+        let Some(last) = last.await.flatten().filter(has_ended) else {
+            return Report::unknown(format!("{DELETED}, with no known result; raise its ttlSecondsAfterFinished"));
+        };
+        self.see(Arc::new(last));
+        self.report("")
+    }
+
+    /// Reports whether a status that tells may never come: some kinds get none, and a controller does not write one that has not
+    /// changed.
+    fn may_stay_unknown(&self) -> bool {
+        let may_stay = match self.state {
+            State::Outdated => true,
+            State::Silent | State::Unclear(_) => !self.judge.expects_status(),
+            State::Ready | State::Partial | State::Progressing(_) | State::Stalled(_) => false,
+        };
+        may_stay && !self.what.is_required
+    }
+
+    /// Reads the pods, if the object is a workload. A read that fails leaves what was found before.
+    async fn diagnose(&mut self) {
+        let Some(workload) = self.latest.clone().filter(|_| self.state != State::Ready) else { return };
+        let Some(Some(diagnosis)) = self.stop.run_until_cancelled(diagnosis::of(self.cluster, &workload)).await else {
+            return;
+        };
+        if diagnosis.is_on_its_way {
+            self.last_progress = Some(Instant::now());
+        }
+        // A Job that fails may delete its pods, which have told why.
+        if diagnosis.cause.is_some() || !matches!(self.state, State::Stalled(_)) {
+            self.diagnosis = diagnosis;
+        }
+    }
+
+    /// Returns what the wait is for. The note of a hook says so as it is.
+    fn progress(&self) -> Report {
+        let report = self.interim("yet");
+        if self.what.is_hook { report } else { report.as_awaited() }
+    }
+
+    /// Returns the report on a wait that is not over, in which a stalled object may still recover.
+    fn interim(&self, when: &str) -> Report {
+        let State::Stalled(why) = &self.state else { return self.report(when) };
+        let state = State::Progressing(format!("it has stalled, and other changes of the run may repair it: {why}"));
+        Report::of(self.goal(), &state, when, self.diagnosis.clone())
+    }
+
+    fn report(&self, when: &str) -> Report {
+        Report::of(self.goal(), &self.state, when, self.diagnosis.clone())
+    }
+
+    fn goal(&self) -> Goal {
+        if self.what.is_hook { Goal::Completed } else { Goal::Ready }
+    }
+}

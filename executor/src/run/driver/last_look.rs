@@ -1,0 +1,59 @@
+//! Waits for the last look at the objects that were ready, and reports what it finds.
+
+use std::pin::pin;
+
+use switchyard_proto::v1;
+use tokio::{sync::mpsc, time::Instant};
+
+use super::{Control, Driver, Stage, progress::REPORT_EVERY};
+use crate::{
+    actions::{Actions, Relapse, Update},
+    plan::target::Target,
+    run::{journal::Journal, report::Waiting, verdict},
+};
+
+impl<F: Actions> Driver<F> {
+    /// Takes the last look if the run waits for readiness, and would otherwise succeed or say that it has rolled back.
+    pub(super) async fn last_look(
+        &mut self,
+        updated: &mut mpsc::UnboundedReceiver<Update>,
+        controls: &mut mpsc::Receiver<Control>,
+        journal: &Journal,
+    ) {
+        let waits = self.plan.deploys() && self.plan.options.wait_until_ready;
+        let claims_readiness = match self.stage {
+            Stage::Forward => verdict::decide(self.account.facts()) == v1::Verdict::Succeeded,
+            _ => !self.changed.is_empty(),
+        };
+        if !waits || !claims_readiness {
+            return;
+        }
+        let mut look = pin!(self.actions.clone().last_look(self.stop.clone(), self.updates.clone()));
+        let abandoned = self.abandoned.clone();
+        loop {
+            tokio::select! {
+                biased;
+                Some(control) = controls.recv() => drop(self.control(control)),
+                Some(update) = updated.recv() => {
+                    self.update(update);
+                    journal.publish();
+                }
+                () = abandoned.cancelled() => break,
+                () = &mut look => break,
+            }
+        }
+        while let Ok(update) = updated.try_recv() {
+            self.update(update);
+        }
+    }
+
+    /// Reports that the last look waits for an object, unless that was just said.
+    pub(super) fn recovering(&mut self, Relapse { step, cluster, ready }: Relapse) {
+        if self.recovering.get(&(step, cluster)).is_some_and(|reported| reported.elapsed() < REPORT_EVERY) {
+            return;
+        }
+        self.recovering.insert((step, cluster), Instant::now());
+        let waiting = Waiting { text: ready.note.unwrap_or_default(), readiness: ready.readiness, attempts: 0 };
+        self.account.waits(step, Target::Cluster(cluster), &waiting);
+    }
+}

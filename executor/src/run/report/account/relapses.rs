@@ -1,0 +1,64 @@
+//! Corrects the results of steps whose objects were ready, and are not any more.
+
+use switchyard_proto::v1::{self, execute_response::Event};
+
+use super::Account;
+use crate::{
+    actions::Relapse,
+    plan::target::{ClusterIx, StepIx, Target},
+    policy::responses::failure::capped,
+    run::report::{target_result, telemetry::Problem, unit::set_readiness},
+};
+
+impl Account {
+    /// Reports an object that the last look has found not ready.
+    pub(crate) fn no_longer_ready(&mut self, Relapse { step, cluster, ready }: Relapse) {
+        let planned = &self.plan.steps[step];
+        let mut result = target_result(&self.plan, step, Target::Cluster(cluster), v1::Outcome::Succeeded);
+        result.object = planned.object().map(|object| v1::ObjectRef {
+            api_version: object.head.api_version.clone(),
+            kind: object.head.kind.clone(),
+            namespace: object.head.metadata.namespace.clone().unwrap_or_default(),
+            name: object.head.metadata.name.clone(),
+            ..Default::default()
+        });
+        set_readiness(&mut result, Some(ready));
+        if let Some(problem) = Problem::of(&self.plan, &result, self.plan.options.require_ready) {
+            problem.log(&self.ids.run_id, planned, &result, "component is not ready");
+            self.spans.note(&planned.component.name, &problem);
+        }
+        self.take_relapse((step, cluster), &result);
+        self.journal.append(Event::NoLongerReady(result));
+    }
+
+    /// Reports an object that is not ready although the rollback is over. The run may never have changed it.
+    pub(crate) fn not_ready_after_rollback(&mut self, Relapse { step, cluster, ready }: Relapse) {
+        let component = &self.plan.steps[step].component.name;
+        let note = ready.note.unwrap_or_default();
+        let why = note.split_once(": ").map_or(note.as_str(), |(_, why)| why);
+        let warning =
+            format!("{component} is not ready on cluster {} after the rollback: {why}", self.plan.clusters[cluster]);
+        self.left_overs.warnings.push(capped(&warning));
+        self.rollback.not_ready.insert(cluster);
+    }
+
+    /// Takes the result of the last look for an object, from this owner or an earlier one.
+    pub(crate) fn take_relapse(&mut self, (step, cluster): (StepIx, ClusterIx), result: &v1::TargetResult) {
+        let Some(row) = &mut self.ended[step] else { return };
+        row.readiness = result.readiness();
+        self.rollback.correct_readiness(step, result);
+        if !self.plan.options.require_ready {
+            return;
+        }
+        self.states.not_reached(&self.plan, step, cluster);
+        self.causes.not_ready(step, Target::Cluster(cluster), &vec![(Some(cluster), result.clone())]);
+        row.because = self.causes.failure_of(step).map(|failure| failure.message.clone()).unwrap_or_default();
+        // After a cancel, the object did not get its time to recover.
+        if self.causes.stop.is_none() {
+            self.relapsed.get_or_insert(step);
+            if self.plan.stops_on_failure() {
+                self.stopped_by(step);
+            }
+        }
+    }
+}
