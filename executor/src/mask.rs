@@ -250,7 +250,7 @@ impl Secrets {
     /// Makes a text from outside printable: removes a quoted diff,
     /// masks secret values, and cuts the text to the maximum length.
     pub(crate) fn render(&self, Unmasked(text): &Unmasked) -> String {
-        self.mask_within(without_diff(text.trim()).as_ref(), MAX_TEXT)
+        self.mask_within(&without_dumps(&without_diff(text.trim())), MAX_TEXT)
     }
 
     /// Masks secret values in `text` and cuts it to at most `most` bytes.
@@ -378,6 +378,18 @@ fn without_diff(text: &str) -> std::borrow::Cow<'_, str> {
         None => text.into(),
         Some(at) => format!("{} {NO_DIFF}", text[..at].trim_end()).into(),
     }
+}
+
+/// Removes the long values that a refusal quotes for immutable fields. That of a Job is its whole pod template, as a Go struct.
+fn without_dumps(text: &str) -> String {
+    const BEFORE: &str = "Invalid value: ";
+    const LONGEST: usize = 160;
+    let shorten = |part: &str| match part.find(": field is immutable") {
+        Some(end) if end > LONGEST => format!("…{}", &part[end..]),
+        _ => part.to_owned(),
+    };
+    let mut parts = text.split(BEFORE);
+    parts.next().map(str::to_owned).into_iter().chain(parts.map(shorten)).collect::<Vec<_>>().join(BEFORE)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 # Rights of the executor in the cluster that it runs in: apply (`patch`, and `create` for new objects), undeploy, read; and
 # `update` for helm, which installs the charts that components need.
 #
-# Kinds are listed without their subresources, because `serviceaccounts/token`, `pods/exec`, `pods/attach`, `pods/portforward`,
+# Kinds are listed without most subresources, because `serviceaccounts/token`, `pods/exec`, `pods/attach`, `pods/portforward`,
 # `pods/ephemeralcontainers` and every `proxy` would give access to the rights of others. `escalate`, `bind` and `impersonate`
 # are left out too. Custom resources are not listed: add the groups of your designs, as overlays/example/rbac.yaml does.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -31,6 +31,10 @@ rules:
       - serviceaccounts
       - services
     verbs: ["get", "list", "watch", "create", "update", "patch", "delete"]
+  # The log of a container that has crashed tells why.
+  - apiGroups: [""]
+    resources: ["pods/log"]
+    verbs: ["get"]
   - apiGroups: ["apps"]
     resources: ["controllerrevisions", "daemonsets", "deployments", "replicasets", "statefulsets"]
     verbs: ["get", "list", "watch", "create", "update", "patch", "delete"]

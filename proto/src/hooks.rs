@@ -11,6 +11,7 @@ pub const HELM: &str = "helm.sh/hook";
 pub const ARGO_CD: &str = "argocd.argoproj.io/hook";
 /// Annotation with the wave of an object, or the weight of an Argo CD hook.
 pub const SYNC_WAVE: &str = "argocd.argoproj.io/sync-wave";
+const WEIGHT: &str = "helm.sh/hook-weight";
 /// Annotation with the `generateName` of a hook in a plan, whose name is then only a placeholder.
 pub const GENERATE_NAME: &str = "switchyard.dev/generate-name";
 
@@ -76,10 +77,12 @@ pub struct Hook {
     pub events: Vec<Event>,
     /// Whether an object from an earlier run is deleted first.
     pub deletes_before: bool,
-    /// Whether it is deleted once it has succeeded and the other hooks of the event have ended.
+    /// Whether it is deleted once it has succeeded and the other hooks of the event, or with Argo CD of the run, have ended.
     pub deletes_on_success: bool,
     /// Whether it is deleted if it fails.
     pub deletes_on_failure: bool,
+    /// Whether it has Argo CD's annotation, and not Helm's.
+    pub is_of_argo_cd: bool,
     weight: i64,
     /// Argo CD goes by kind before name, Helm by name before kind. To Helm, a generated name is empty.
     is_ordered_by_name: bool,
@@ -128,9 +131,12 @@ impl Role {
             annotation(key).into_iter().flat_map(|it| it.split(',')).map(|it| it.trim().to_lowercase()).collect()
         };
         let is_of_helm = annotation(HELM).is_some();
-        let [key, policy, weight] = match is_of_helm {
-            true => [HELM, "helm.sh/hook-delete-policy", "helm.sh/hook-weight"],
-            false => [ARGO_CD, "argocd.argoproj.io/hook-delete-policy", SYNC_WAVE],
+        let helm_policy = "helm.sh/hook-delete-policy";
+        // Argo CD reads Helm's weight and delete policy too, and orders Helm's hooks by their waves.
+        let (key, policy_keys, weight_keys) = if is_of_helm {
+            (HELM, &[helm_policy][..], [WEIGHT, SYNC_WAVE])
+        } else {
+            (ARGO_CD, &["argocd.argoproj.io/hook-delete-policy", helm_policy][..], [SYNC_WAVE, WEIGHT])
         };
         let names = words(key);
         let mut events = Vec::new();
@@ -156,14 +162,16 @@ impl Role {
         }
         events.sort_unstable();
         events.dedup();
-        let policies: Vec<_> = words(policy).iter().map(|it| it.replace('-', "")).collect();
+        let policies: Vec<_> =
+            policy_keys.iter().flat_map(|key| words(key)).map(|word| word.replace('-', "")).collect();
         let has = |policy: &str| policies.iter().any(|it| it == policy);
         Self::Hook(Hook {
             events,
             deletes_before: policies.is_empty() || has("beforehookcreation"),
             deletes_on_success: has("hooksucceeded"),
             deletes_on_failure: has("hookfailed"),
-            weight: annotation(weight).and_then(|text| text.parse().ok()).unwrap_or_default(),
+            is_of_argo_cd: !is_of_helm,
+            weight: weight_keys.iter().find_map(|key| annotation(key)?.parse().ok()).unwrap_or_default(),
             is_ordered_by_name: is_of_helm && annotation(GENERATE_NAME).is_none(),
         })
     }
@@ -186,6 +194,12 @@ impl Hook {
         let position = KINDS.split(' ').position(|known| known == kind).unwrap_or(usize::MAX);
         (self.weight, if self.is_ordered_by_name { name } else { "" }, position, kind, name)
     }
+}
+
+/// Returns the wave that the annotations of an object name. For its own hooks, Argo CD takes Helm's weight in place of one.
+pub fn wave<'a>(annotation: impl Fn(&str) -> Option<&'a str>) -> Option<i32> {
+    let number = |key| annotation(key)?.parse().ok();
+    number(SYNC_WAVE).or_else(|| annotation(ARGO_CD).and_then(|_| number(WEIGHT)))
 }
 
 /// Returns the id of the step that runs an object at these events, such as `pre-install,pre-upgrade:Job.batch/shop/migrate`.
@@ -256,6 +270,18 @@ mod tests {
         assert_eq!(deletes(&[(HELM, "test"), policy]), [false, true, true]);
         let policy = ("argocd.argoproj.io/hook-delete-policy", "BeforeHookCreation,HookFailed");
         assert_eq!(deletes(&[(ARGO_CD, "Sync"), policy]), [true, false, true]);
+    }
+
+    #[test]
+    fn weight_of_either_tool_orders_the_hooks_of_both() {
+        for (annotations, weight) in [
+            (&[(ARGO_CD, "PreSync"), (WEIGHT, "5")][..], 5),
+            (&[(HELM, "pre-install"), (SYNC_WAVE, "-2")], -2),
+            (&[(ARGO_CD, "PreSync"), (WEIGHT, "5"), (SYNC_WAVE, "1")], 1),
+            (&[(HELM, "pre-install"), (WEIGHT, "5"), (SYNC_WAVE, "1")], 5),
+        ] {
+            assert_eq!(role(annotations).hook().unwrap().weight, weight, "{annotations:?}");
+        }
     }
 
     #[test]

@@ -17,7 +17,7 @@ use tokio::task::spawn_blocking;
 use super::problems::show_problems;
 use crate::{
     args,
-    connect::{Executor, Planner},
+    connect::{Executor, IN_CLUSTER, Planner},
     error::Error,
     input,
     render::Screen,
@@ -74,7 +74,13 @@ impl<'a> Fleet<'a> {
     }
 
     pub(crate) async fn contexts(&self, executor: &Executor) -> Result<Vec<String>, Error> {
-        self.fleet.members(&executor.all_contexts().await?).map_err(|invalid| self.show(invalid))
+        let mut contexts = executor.all_contexts().await?;
+        // An executor with contexts does not list its own cluster, so that no pattern deploys to it by accident.
+        let in_cluster = IN_CLUSTER.to_owned();
+        if self.fleet.names().contains(&in_cluster) && !contexts.contains(&in_cluster) {
+            contexts.push(in_cluster);
+        }
+        self.fleet.members(&contexts).map_err(|invalid| self.show(invalid))
     }
 
     pub(crate) fn has_stages(&self) -> bool {

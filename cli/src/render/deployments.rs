@@ -186,6 +186,7 @@ fn look(object: &ObjectStatus) -> (u8, Style, &'static str) {
     match (object.health(), object.readiness()) {
         _ if object.left_over => (1, WARY, "left over"),
         _ if object.missing => (5, BAD, "missing"),
+        (Health::Healthy, Readiness::Unspecified) if !object.cause.is_empty() => (0, FAINT, "deployed"),
         (Health::Healthy, _) => (0, FAINT, "ready"),
         (Health::Unhealthy, Readiness::Stalled) => (4, BAD, "stalled"),
         (Health::Unhealthy, _) => (3, BAD, "not ready"),

@@ -137,6 +137,13 @@ impl Compare {
             && let Ok(Absence::Proven) =
                 cx.cluster(at).absence(&head.api_version, &head.kind, order.answer_deadline).await
         {
+            let record = cx.cluster(at).record.get();
+            if let Some(is_as_planned) =
+                record.and_then(|record| record.acknowledged.is_as_planned(&cx.plan.steps[order.step]))
+            {
+                self.direct.predict((order.step, at), false);
+                return acknowledged(cx, object, is_as_planned);
+            }
             let unserved = classify::kind_unknown(&cx.subject(object, cx.cluster(at)), None, None);
             let is_provided = matches!(verdict, Verdict::Unknown(_));
             return absent(cx, object, &if is_provided { unserved.failure() } else { &failure }.message);
@@ -274,6 +281,19 @@ async fn differences(task: &Task<'_>, live: &Value) -> Result<Differences, Verdi
 
 fn absent(cx: &Context, object: &plan::Direct, text: &str) -> Attempt {
     not_as_planned(text, Observed { token: cx.token(object, None), standing: Standing::Absent, ..Observed::default() })
+}
+
+/// Returns the result for a component that only its adapter knows, by what that has last acknowledged.
+fn acknowledged(cx: &Context, object: &plan::Direct, is_as_planned: bool) -> Attempt {
+    let token = cx.token(object, None);
+    if !is_as_planned {
+        let text = "it differs from what its adapter has last acknowledged; the cluster does not serve its kind";
+        return not_as_planned(text, Observed { token, standing: Standing::Differs, ..Observed::default() });
+    }
+    let observed = Observed { token, standing: Standing::AsAsked, ..Observed::default() };
+    let warning = "compared with what its adapter has last acknowledged, because the cluster does not serve its kind";
+    let attempt = Attempt::new(Ok(Done::new(v1::Change::Unchanged, None)), 0, vec![warning.into()]);
+    Attempt { observed: Some(Box::new(observed)), ..attempt }
 }
 
 fn not_as_planned(text: &str, observed: Observed) -> Attempt {

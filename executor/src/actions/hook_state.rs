@@ -13,7 +13,7 @@ use crate::{
     policy::{
         hooks::{Decision, Record},
         responses::failure::Failure,
-        resume::ResumeState,
+        resume::{ResumeState, checkpoint::HookDone},
     },
 };
 
@@ -33,12 +33,25 @@ pub(super) struct OnCluster {
     pub(super) decision: OnceCell<Decision>,
     /// Set once the record says that a run is under way.
     pub(super) announced: OnceCell<()>,
-    /// Objects of hooks that have succeeded, to be deleted once the others of their event have ended.
-    pub(super) temporary: Mutex<Vec<ObjectId>>,
+    /// Objects of hooks that are to be deleted, and when.
+    pub(super) temporary: Mutex<Vec<(ObjectId, EndOf)>>,
     /// The first object that the last look before the post hooks has found not ready any more.
     pub(super) relapsed: OnceCell<Option<StepIx>>,
     /// Why the cluster is not rolled back: a hook before that has failed.
     pub(super) not_to_revert: OnceLock<Failure>,
+}
+
+/// When the object of a hook is deleted. Helm does it after the other hooks of the event, Argo CD after those of all events.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum EndOf {
+    Event,
+    Run,
+}
+
+impl EndOf {
+    pub(super) fn of(done: &HookDone) -> Self {
+        if done.lasts_for_the_run { Self::Run } else { Self::Event }
+    }
 }
 
 pub(super) enum Stored {
@@ -80,7 +93,7 @@ impl Hooks {
         }
         for (at, done) in earlier.hooks_done.iter().filter(|(_, done)| done.is_temporary) {
             let temporary = self.clusters[*at].temporary.get_mut().expect("nothing panics while it holds the lock");
-            temporary.push(done.object.clone().into());
+            temporary.push((done.object.clone().into(), EndOf::of(done)));
         }
     }
 

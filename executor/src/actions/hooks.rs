@@ -16,7 +16,11 @@ use tokio::time::Instant;
 
 pub(crate) use self::recorded::{Moment, RecordedHook};
 use self::run::Run;
-use super::{Attempt, Done, Order, direct::Direct, hook_state::OnCluster};
+use super::{
+    Attempt, Done, Order,
+    direct::Direct,
+    hook_state::{EndOf, OnCluster},
+};
 use crate::{
     kubernetes::locks::Past,
     plan::{
@@ -135,7 +139,7 @@ impl<'a> HookRunner<'a> {
             Err(verdict) => matches!(verdict, Verdict::Refused(_)),
         };
         if is_over {
-            attempt.warnings.extend(Box::pin(self.delete_temporary()).await);
+            attempt.warnings.extend(Box::pin(self.delete_temporary(EndOf::Event)).await);
         }
         attempt
     }
@@ -160,7 +164,7 @@ impl<'a> HookRunner<'a> {
 
     async fn end(self, state: DeploymentState, none_left: bool) -> Vec<String> {
         let plan = self.plan;
-        let mut warnings = self.delete_temporary().await;
+        let mut warnings = self.delete_temporary(EndOf::Run).await;
         let is_done = matches!(state, DeploymentState::Deployed | DeploymentState::Undeployed);
         // A plan without steps that does not prune has only looked for left-overs.
         let replaces_all = !plan.partial && (!plan.steps.is_empty() || plan.prunes() || none_left);

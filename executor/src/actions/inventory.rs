@@ -279,5 +279,6 @@ fn namespaces(cx: &Context, at: ClusterIx) -> BTreeSet<String> {
         namespaces.insert(&plan.options.default_namespace);
     }
     namespaces.extend(cx.cluster(at).scope.get().into_iter().flatten());
+    namespaces.extend(cx.cluster(at).record.get().into_iter().flat_map(|record| &record.namespaces));
     namespaces.into_iter().cloned().collect()
 }

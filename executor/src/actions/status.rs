@@ -188,6 +188,7 @@ impl Status<'_> {
                 let why = unserved.err();
                 let each = |it: &&Object| match &why {
                     Some(why) => ObjectStatus::unread(id(it, &it.namespace), String::from(why.clone()), true),
+                    None if deployment.acknowledged.has(it) => ObjectStatus::acknowledged(id(it, &it.namespace)),
                     None => ObjectStatus::missing(id(it, &it.namespace), "the cluster does not serve its kind"),
                 };
                 return (planned.iter().flatten().map(each).collect(), why.and_then(unlisted));
@@ -352,6 +353,11 @@ impl ObjectStatus {
             counts,
             generation: 0,
         }
+    }
+
+    fn acknowledged(object: ObjectId) -> Self {
+        let cause = "its adapter has acknowledged it; the cluster does not serve its kind, and so cannot confirm that";
+        Self { health: Health::Healthy, ..Self::unread(object, cause.into(), true) }
     }
 
     fn missing(object: ObjectId, cause: &str) -> Self {

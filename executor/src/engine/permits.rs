@@ -116,7 +116,7 @@ impl Engine {
         caller: Option<&Identity>,
         named: &[String],
     ) -> Result<Vec<ClusterPermit>, Error> {
-        let mut clusters = if named.is_empty() { self.access.contexts() } else { named.to_vec() };
+        let mut clusters = if named.is_empty() { self.access.clusters_to_list() } else { named.to_vec() };
         let mut distinct = BTreeSet::new();
         clusters.retain(|name| distinct.insert(name.clone()));
         if let Some((auth, caller)) = self.callers.to_check(caller)? {

@@ -27,11 +27,12 @@ use crate::{
     },
     plan::{
         Plan,
-        target::{ClusterIx, Clusters},
+        target::{ClusterIx, Clusters, StepIx},
     },
     policy::{
         deployment::{
             Deployment, End, Left,
+            acknowledged::Call,
             objects::{self, Objects},
             revisions::Revision,
         },
@@ -186,7 +187,7 @@ impl Recording {
                 parts: content.parts(),
                 ..Revision::default()
             };
-            let written = revisions.write(namespace, digest, content).await.map(|()| revision);
+            let written = revisions.write(&revision, content, &self.deployment.namespace).await.map(|()| revision);
             let is_forbidden = written.as_ref().is_err_and(|failure| failure.reason == Reason::Forbidden);
             result = Some(written);
             if !is_forbidden {
@@ -253,6 +254,8 @@ impl Recording {
             is_rollback: plan.options.is_rollback,
             ..revision
         });
+        let call =
+            |&(step, is_acknowledged): &(StepIx, bool)| Call::of(&plan.steps[step], is_acknowledged && plan.deploys());
         let end = End {
             undeploys: plan.undeploys(),
             partial: plan.partial,
@@ -262,6 +265,7 @@ impl Recording {
             left: ending.left,
             revision,
             history_max: plan.options.history_max,
+            adapter_calls: ending.adapter_calls[at].iter().filter_map(call).collect(),
         };
         let restored = record
             .former
@@ -312,6 +316,13 @@ impl Recording {
             }
         }
         let deletions: Vec<_> = unnamed.into_iter().map(|revision| revisions.delete(revision)).collect();
-        join_all(deletions).await.into_iter().collect()
+        join_all(deletions).await.into_iter().collect::<Result<(), _>>()?;
+        // A run that was killed has stored its revision, and has never recorded it.
+        if former.state == State::Unknown && !former.namespace.is_empty() {
+            for namespace in &record.namespaces {
+                revisions.delete_unrecorded(namespace, former, &named).await?;
+            }
+        }
+        Ok(())
     }
 }

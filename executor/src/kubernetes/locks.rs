@@ -235,6 +235,7 @@ impl Locking {
                 let beside = beside(&acquire::home(first.as_ref().ok().and_then(Option::as_ref), run)).await;
                 (first, beside)
             };
+            record::read(cluster, first.iter().chain(&beside).flatten(), run);
             match (first, beside) {
                 (Ok(first), beside) => past_of(first.as_ref(), beside.flatten().as_ref(), &of_plan),
                 (Err(lease::Error::Forbidden), Some(only)) => {

@@ -38,7 +38,11 @@ use std::{
 use tokio::sync::OnceCell;
 
 use self::{ahead::Ahead, deletions::Deletions, names::Names, pods::Pods, readiness::Definitions, states::Watches};
-use crate::{kubernetes::client::Connection, plan::removal::User, policy::readiness::Rules};
+use crate::{
+    kubernetes::client::Connection,
+    plan::removal::User,
+    policy::{deployment::acknowledged::Acknowledged, readiness::Rules},
+};
 
 /// A cluster during one run: the connection to it, and what the run's waits share.
 pub(crate) struct Cluster {
@@ -56,6 +60,17 @@ pub(crate) struct Cluster {
     /// Set if the run has no rights in the lock namespace, so that its only record is beside its objects: the namespaces that this
     /// record names. Such credentials can rarely search further, and need not.
     pub(crate) scope: OnceLock<BTreeSet<String>>,
+    /// What the Leases record of the run's deployment, if they do.
+    pub(crate) record: OnceLock<Record>,
+}
+
+/// The part of a deployment's record that the actions of a run need.
+pub(crate) struct Record {
+    /// All namespaces in which it may have objects; empty if only an earlier release has deployed it.
+    pub(crate) namespaces: BTreeSet<String>,
+    pub(crate) acknowledged: Acknowledged,
+    /// Whether the design has copies in other namespaces.
+    pub(crate) has_copies: bool,
 }
 
 /// Whether the API server stores the result of a request. `No` is a dry run.
@@ -91,6 +106,7 @@ impl Cluster {
             user: OnceCell::new(),
             names: Names::default(),
             scope: OnceLock::new(),
+            record: OnceLock::new(),
         }
     }
 }

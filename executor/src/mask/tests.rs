@@ -414,3 +414,13 @@ fn numbers_are_masked_as_go_prints_them() {
         assert_eq!(mask(&manifest, &format!("got {printed} there")), format!("got {MASK} there"), "{printed}");
     }
 }
+
+#[test]
+fn long_value_of_an_immutable_field_is_left_out() {
+    let template = format!("core.PodTemplateSpec{{{}}}", "Name:\"\", ".repeat(900));
+    let refusal = format!(
+        "[spec.a: Invalid value: 2: field is immutable, spec.template: Invalid value: {template}: field is immutable]"
+    );
+    let wanted = "[spec.a: Invalid value: 2: field is immutable, spec.template: Invalid value: …: field is immutable]";
+    assert_eq!(Secrets::default().render(&refusal.into()), wanted);
+}

@@ -3,10 +3,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use switchyard_proto::hooks::{self, Event, Phase};
+use switchyard_proto::{
+    hooks::{self, Event, Phase},
+    references,
+};
 
 use super::{
-    Direct, Head, Plan, Step, Work,
+    Direct, Head, Plan, Step, Work, kind,
     target::{ClusterIx, StepIx},
 };
 
@@ -37,15 +40,23 @@ impl Hook {
         Some(Self { object: Direct::new(vec![at], manifest, head), events: spec.events.clone(), spec })
     }
 
+    /// Reports whether the hook is waited for. Helm waits for Jobs and Pods, and Argo CD for whatever has a health.
+    pub(crate) fn is_awaited(&self) -> bool {
+        let head = &self.object.head;
+        let is_of_helm = matches!((head.group(), head.kind.as_str()), ("batch", "Job") | ("", "Pod"));
+        let has_health =
+            head.runs_to_an_end() || (head.group() == "apps" && references::is_workload("apps", &head.kind));
+        is_of_helm || (self.spec.is_of_argo_cd && has_health)
+    }
+
     pub(crate) fn phase(&self) -> Phase {
         self.events[0].phase()
     }
 }
 
 impl Head {
-    /// Reports whether a hook of this kind is waited for until it has completed.
     pub(crate) fn runs_to_an_end(&self) -> bool {
-        matches!((self.group(), self.kind.as_str()), ("batch", "Job") | ("", "Pod"))
+        kind::runs_to_an_end(&self.api_version, &self.kind)
     }
 }
 

@@ -26,6 +26,17 @@ pub(crate) fn is_admission(api_version: &str, kind: &str) -> bool {
         && (kind.ends_with("Configuration") || kind.ends_with("Binding"))
 }
 
+/// Reports whether an object of the kind does its work once, when it is created.
+pub(crate) fn runs_to_an_end(api_version: &str, kind: &str) -> bool {
+    matches!(
+        (group(api_version), kind),
+        ("batch", "Job")
+            | ("", "Pod")
+            | ("argoproj.io", "Workflow" | "AnalysisRun" | "Experiment")
+            | ("tekton.dev", "PipelineRun" | "TaskRun")
+    )
+}
+
 /// Reports whether the kind is Secret, whose values are all secret.
 pub(crate) fn is_secret(api_version: &str, kind: &str) -> bool {
     (api_version, kind) == ("v1", "Secret")

@@ -1,6 +1,9 @@
 //! The steps of a plan as the schedule sees them: what each waits for, and what holds it back.
 
-use switchyard_proto::hooks::{self, SYNC_WAVE};
+use switchyard_proto::{
+    hooks::{self, SYNC_WAVE},
+    references,
+};
 
 use super::{
     Plan, Step,
@@ -82,6 +85,25 @@ impl Plan {
         }
     }
 
+    /// Returns a warning if a wave starts while a workload of an earlier one may not be ready. Argo CD would wait for that.
+    pub(crate) fn warning_about_waves(&self) -> Option<String> {
+        if !self.deploys() || self.compares || self.options.wait_until_ready {
+            return None;
+        }
+        let workloads = self.steps.iter().filter(|step| {
+            let head = step.object().map(|object| &object.head);
+            head.is_some_and(|head| {
+                references::is_workload(head.group(), &head.kind) || references::is_custom(head.group())
+            })
+        });
+        let first = workloads.map(Step::wave).min()?;
+        let is_later =
+            |step: &Step| step.hook().is_none_or(|hook| hook.phase() == hooks::Phase::Sync) && step.wave() > first;
+        self.steps.iter().any(is_later).then(|| {
+            "each sync wave starts when the one before is written; set require_ready to wait until that is ready, as Argo CD does".into()
+        })
+    }
+
     /// Returns the nodes whose inverse order rolls a deployment back. What `is_created` is deleted, and the rest restored: a custom
     /// resource may need the former version of its operator's webhook for that, so phases apply only to deletions.
     pub(crate) fn nodes_to_revert(&self, own: &OwnRights, is_created: impl Fn(StepIx) -> bool) -> Vec<Node> {
@@ -131,8 +153,9 @@ impl Step {
     fn wave(&self) -> i32 {
         let is_in_a_wave = self.hook().map_or_else(|| self.is_manifest(), |hook| hook.phase() == hooks::Phase::Sync);
         let text = self.object_or_hook().filter(|_| is_in_a_wave).and_then(|it| str::from_utf8(&it.manifest).ok());
-        let manifest = text.filter(|text| text.contains(SYNC_WAVE)).and_then(|text| serde_json::from_str(text).ok());
-        let wave = |it: serde_json::Value| it["metadata"]["annotations"][SYNC_WAVE].as_str()?.parse().ok();
+        let may_have_wave = |text: &&str| text.contains(SYNC_WAVE) || self.hook().is_some();
+        let manifest = text.filter(may_have_wave).and_then(|text| serde_json::from_str(text).ok());
+        let wave = |manifest: serde_json::Value| hooks::wave(|key| manifest["metadata"]["annotations"][key].as_str());
         manifest.and_then(wave).unwrap_or_default()
     }
 

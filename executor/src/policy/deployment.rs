@@ -3,6 +3,7 @@
 //! The record is JSON in an annotation of the design's Leases. It is a stored format, so fields may only be added. A design that is
 //! deployed to several namespaces has one [`Deployment`] for each copy.
 
+pub(crate) mod acknowledged;
 pub(crate) mod health;
 pub(crate) mod objects;
 pub(crate) mod revisions;
@@ -17,7 +18,11 @@ use switchyard_proto::{
     v1::{self, DeploymentState as State},
 };
 
-use self::{objects::Objects, revisions::Revision};
+use self::{
+    acknowledged::{Acknowledged, Call},
+    objects::Objects,
+    revisions::Revision,
+};
 use crate::plan::Plan;
 
 /// Maximum size of the record in bytes. All annotations of an object may have 256 KiB, and the list of kinds takes up to half.
@@ -59,6 +64,8 @@ pub(crate) struct Deployment {
     pub(crate) revision: u32,
     pub(crate) attempted: u32,
     pub(crate) revisions: Vec<Revision>,
+    #[serde(skip_serializing_if = "Acknowledged::is_empty")]
+    pub(crate) acknowledged: Acknowledged,
     /// Whether a run that has not ended is a rollback.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_rollback: bool,
@@ -80,6 +87,7 @@ pub(crate) struct End {
     /// The plan as a revision; `None` if the cluster does not have it as one.
     pub(crate) revision: Option<Revision>,
     pub(crate) history_max: usize,
+    pub(crate) adapter_calls: Vec<Call>,
 }
 
 /// What a run has found of the design and left in place, beside the objects that it deploys.
@@ -220,7 +228,7 @@ impl Deployment {
         let run = self.run.clone();
         let former = former.filter(|it| !it.is_removed);
         let known = former.cloned().unwrap_or_default();
-        let next = Self {
+        let mut next = Self {
             serial,
             labels,
             caller,
@@ -232,6 +240,7 @@ impl Deployment {
             rollback_target: None,
             ..known
         };
+        next.acknowledged.note(end.adapter_calls.iter().cloned());
         if end.undeploys { self.undeployed(former?, next, end) } else { Some(self.deployed(former, next, end)) }
     }
 

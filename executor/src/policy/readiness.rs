@@ -74,11 +74,17 @@ impl<'a> Judge<'a> {
         Self { rule, is_custom, has_status, hints: Hints::NONE, must_complete: false }
     }
 
-    /// Returns the judge for a hook that runs to an end. A Job or Pod is not done while it runs or is suspended.
+    /// Returns the judge for a hook. A Job or Pod is not done while it runs or is suspended.
     pub(crate) fn of_hooks(rules: &'a Rules, api_version: &str, kind: &str) -> Self {
         let is_custom = is_custom(api_version);
         let rule = rules.find(api_version, kind).filter(|_| is_custom);
-        Self { rule, is_custom, has_status: !is_custom, hints: Hints::NONE, must_complete: true }
+        Self {
+            rule,
+            is_custom,
+            has_status: !is_custom,
+            hints: Hints::NONE,
+            must_complete: matches!(kind, "Job" | "Pod"),
+        }
     }
 
     /// Reports whether an object of the kind, which is that of this judge, can cease to be ready. A Job that has completed cannot.

@@ -81,6 +81,8 @@ pub(crate) struct RunEnding {
     pub(crate) none_left: bool,
     pub(crate) left: Left,
     pub(crate) states: Clusters<v1::DeploymentState>,
+    /// The steps that an adapter was called for, and whether only its word shows that they have succeeded.
+    pub(crate) adapter_calls: Clusters<Vec<(StepIx, bool)>>,
     /// What the Leases should record, by the names of their clusters.
     pub(crate) inventories: BTreeMap<String, Inventory>,
 }
@@ -158,6 +160,7 @@ pub(crate) async fn run<F: Actions>(
         verdict,
         left: left_overs.left(),
         states: driver.account.cluster_states(),
+        adapter_calls: driver.account.adapter_calls(),
         none_left: left_overs.none_left(),
         inventories: left_overs.inventories.clone(),
     })

@@ -7,6 +7,8 @@ use std::sync::{Arc, LazyLock};
 
 use super::models::Told;
 use super::{BadAddress, Code, SetAside, Warning, Warnings, is_map_or_nothing};
+use switchyard_proto::hooks::SYNC_WAVE;
+
 use crate::budget::{Budget, Spent};
 use crate::design::{Component, Components, Harm, Location, Position, Renamed, Typo, manifests};
 use crate::document::{At, Map, Node, Path, Value};
@@ -122,6 +124,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 continue;
             }
             self.report(components.typos(), Some(&component), problems, warnings);
+            self.check_wave(&component, problems, warnings);
             twins.extend(twin.map(|problem| (self.semantic.len(), problem)));
             let chart = found.model.and_then(|model| model.chart.as_ref());
             if let Some(doubt) = doubt {
@@ -191,6 +194,21 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 let component = of.map(|of| of.id.to_string()).unwrap_or_default();
                 warnings.add(|| Warning { at, place: None, component, field, code: Code::ValueSuspicious, message });
             }
+        }
+    }
+
+    /// Reports a wave that is no number. Argo CD takes it for 0, so the object may be applied much earlier than meant.
+    fn check_wave(&self, component: &Component<'_>, problems: &mut Problems, warnings: &mut Warnings) {
+        let wave = crate::design::manifests::annotation(component, SYNC_WAVE).filter(|_| component.is_manifest());
+        let Some(wave) = wave.filter(|wave| wave.parse::<i32>().is_err()) else { return };
+        let position = &component.position;
+        let path = position.field(position.layout().annotations).key(SYNC_WAVE);
+        let why = format!("`{SYNC_WAVE}` is {}, which is no whole number, so the object is in wave 0", quoted(wave));
+        if self.strict {
+            let message = Subcode::InvalidAnnotation.message(format_args!("{why}"));
+            problems.push(Problem::new(Kind::WrongType, path, component.at, message).of(component.subject()));
+        } else {
+            warnings.add(|| component.warning_at(path, Code::ValueSuspicious, why));
         }
     }
 

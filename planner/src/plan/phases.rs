@@ -5,7 +5,7 @@
 //!
 //! Objects with Argo CD's `sync-wave` are ordered by that first, and each wave has the three phases.
 
-use switchyard_proto::hooks::SYNC_WAVE;
+use switchyard_proto::hooks;
 
 use super::draft::Draft;
 use super::order::Edges;
@@ -37,7 +37,7 @@ pub(super) fn add(semantic: &[Draft<'_, '_>], early: &[bool], edges: &mut Edges)
             }
             _ => Phase::Main,
         };
-    let wave = |draft: &Draft<'_, '_>| annotation(&draft.component, SYNC_WAVE)?.parse::<i32>().ok().map(i64::from);
+    let wave = |draft: &Draft<'_, '_>| hooks::wave(|key| annotation(&draft.component, key)).map(i64::from);
     let has_waves = semantic.iter().any(|draft| wave(draft).is_some_and(|wave| wave != 0));
     let place = |(draft, is_early): (&Draft<'_, '_>, &bool)| match (wave(draft), phase(draft)) {
         (_, phase) if *is_early => (i64::MIN, phase),

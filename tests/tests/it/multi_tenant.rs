@@ -114,7 +114,8 @@ impl<'a> Stage<'a> {
         let there = "--context in-cluster -n team-a";
         run("team-a", &format!("status app {there}")).await.ends(0, &["revision 1", TEAM_A, "healthy: 1 ready"]);
         run("team-b", &format!("list {there}")).await.ends(5, &["may not list leases"]);
-        run("team-a", &format!("rollback --name app --to 1 --yes {there}")).await.ends(0, &["1 unchanged"]);
+        let repeated = run("team-a", &format!("rollback --name app --to 1 --yes {there}")).await;
+        assert!(!repeated.ends(0, &["1 unchanged"]).out.contains("incomplete"), "{repeated:?}");
 
         let refused = run("audit", &format!("deploy {app} -n team-a")).await;
         refused.ends(3, &[]).notes(&["clusters/in-cluster", "help: an administrator"]);

@@ -1,10 +1,13 @@
 //! What objects mean to each other, in a deployment, a deletion and a rollback of manifests, on clusters with controllers.
 
+mod argo;
 mod deleting;
 mod histories;
 mod hooks;
+mod last_look;
 mod model;
 mod rollback;
+mod third_party;
 mod writing;
 
 use serde_json::{Value, json};

@@ -3,8 +3,10 @@
 #![expect(clippy::unwrap_used, reason = "in a test a panic is the report")]
 
 mod causes;
+mod helm;
 mod objects;
 mod team;
 #[path = "../it/user.rs"]
 #[expect(dead_code, reason = "the other end-to-end tests use the rest")]
 mod user;
+mod waiting;

@@ -17,7 +17,7 @@ use tracing::{Instrument as _, field::Empty};
 
 use super::{HookRunner, run::Run};
 use crate::{
-    actions::{Attempt, ObjectId, direct::Direct, hook_state::Stored},
+    actions::{Attempt, ObjectId, direct::Direct, hook_state::EndOf, hook_state::Stored},
     kubernetes::locks::Past,
     plan::{
         Hook,
@@ -238,7 +238,7 @@ impl HookRunner<'_> {
             span.record(common::ERROR_TYPE, failure.reason.as_str());
         }
         if is_last || failure.is_some() {
-            attempt.warnings.extend(self.delete_temporary().instrument(span).await);
+            attempt.warnings.extend(self.delete_temporary(EndOf::Run).instrument(span).await);
         }
         report(Some((attempt, began.elapsed())));
         failure

@@ -1,4 +1,4 @@
-//! Runs one hook on one cluster: replaces its object, waits until a Job or Pod has completed, and deletes it as its policy says.
+//! Runs one hook on one cluster: replaces its object, waits until it has completed, and deletes it as its policy says.
 
 use std::sync::{OnceLock, atomic::Ordering};
 
@@ -15,6 +15,7 @@ use super::{HookRunner, skipped};
 use crate::{
     actions::{
         Attempt, Done, ObjectId, Order, Ready,
+        hook_state::EndOf,
         manifests::without_records,
         task::{done, unchanged},
     },
@@ -271,7 +272,7 @@ impl Run<'_> {
                 let Subject { api_version, name, .. } = place.subject;
                 definition::served(self.cluster(), api_version, name, &object.manifest, self.stop, deadline).await
             }
-            false if object.head.runs_to_an_end() => self.until_completed(place, &applied, deadline).await,
+            false if self.hook.is_awaited() => self.until_completed(place, &applied, deadline).await,
             false => Ok(()),
         };
         let done = done(&place.subject, applied, Evidence::Written);
@@ -279,16 +280,18 @@ impl Run<'_> {
         match ended {
             Ok(()) => {
                 let is_temporary = may_delete && self.hook.spec.deletes_on_success;
-                let ended = HookDone { cluster: at.0.into(), run, object: id.clone().into(), is_temporary };
+                let lasts_for_the_run = self.hook.spec.is_of_argo_cd;
+                let ended =
+                    HookDone { cluster: at.0.into(), run, object: id.clone().into(), is_temporary, lasts_for_the_run };
+                let when = EndOf::of(&ended);
                 direct.cx.recorder.commit(|| Checkpoint::HookDone(ended)).await.map_err(Verdict::Unknown)?;
-                temporary().extend(is_temporary.then_some(id));
+                temporary().extend(is_temporary.then_some((id, when)));
                 Ok(done)
             }
             Err(verdict) => {
                 match verdict {
-                    Verdict::Refused(_) => {
-                        temporary().extend(Some(id).filter(|_| may_delete && self.hook.spec.deletes_on_failure))
-                    }
+                    Verdict::Refused(_) => temporary()
+                        .extend(Some((id, EndOf::Event)).filter(|_| may_delete && self.hook.spec.deletes_on_failure)),
                     // It may still need the hooks before it.
                     _ => temporary().clear(),
                 }
@@ -381,9 +384,9 @@ impl HookRunner<'_> {
     }
 
     /// Deletes the hooks whose policies ask for that, the last one first. Returns a warning for each that stays.
-    pub(super) async fn delete_temporary(self) -> Vec<String> {
-        let objects =
-            std::mem::take(&mut *self.state.temporary.lock().expect("nothing panics while it holds the lock"));
+    pub(super) async fn delete_temporary(self, now: EndOf) -> Vec<String> {
+        let temporary = || self.state.temporary.lock().expect("nothing panics while it holds the lock");
+        let objects: Vec<_> = temporary().extract_if(.., |(_, when)| *when <= now).map(|(object, _)| object).collect();
         let cluster = self.direct.cx.cluster(self.at);
         let deadline = Instant::now() + self.plan.time_on_cluster();
         let mut warnings = Vec::new();

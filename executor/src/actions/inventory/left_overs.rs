@@ -25,7 +25,7 @@ use crate::{
     kubernetes::{
         locks::Past,
         objects::{
-            lease,
+            Record, lease,
             listing::{self, Unlisted},
         },
     },
@@ -209,8 +209,12 @@ impl Search<'_> {
         let user = user_key(&cx.plan.design.id);
         let owns = (DESIGN_LABEL, cx.plan.design.id.as_str());
         let uses = (user.as_str(), "true");
-        // Where the record is beside the objects, it names their namespaces, and what the credentials may not list is not theirs.
-        let is_scoped = cx.cluster(at).scope.get().is_some();
+        // The record names the namespaces of the objects, and what the credentials may not list is not theirs. It may lack some if a
+        // Lease was lost. An undeploy has to know of copies too, since it would delete the Lease that records them.
+        let is_lost = matches!(inventory.past(at), Some(Past::Kinds(recorded)) if recorded.is_complete == Some(false));
+        let is_enough = |record: &Record| !record.namespaces.is_empty() && !(record.has_copies && cx.plan.undeploys());
+        let is_scoped =
+            cx.cluster(at).scope.get().is_some() || (!is_lost && cx.cluster(at).record.get().is_some_and(is_enough));
         let judged = |kind: &(String, String), result: Result<bool, Unlisted>| match result {
             Err(Unlisted::Forbidden(_)) if is_scoped && !lists.kinds.contains_key(kind) => Ok(true),
             result => result.map(|is_whole| is_whole || is_scoped),

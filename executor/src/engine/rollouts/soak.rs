@@ -17,6 +17,7 @@ use crate::{
     mask::OfDesign,
     policy::deployment::{
         Deployment,
+        acknowledged::Call,
         objects::{self, Objects},
     },
     rollout::{
@@ -89,7 +90,9 @@ impl<'a> Watched<'a> {
     fn of_plan(work: &'a Work<'a>, caller: Option<Arc<Identity>>, Accepted { plan, mut access, .. }: Accepted) -> Self {
         let only_cluster = 0.into();
         let objects = Objects::pack(&objects::of_plan(&plan, only_cluster));
-        let deployment = Deployment { objects, ..Deployment::of(&plan) };
+        let mut deployment = Deployment { objects, ..Deployment::of(&plan) };
+        // The run has succeeded, so its adapters have acknowledged whatever the cluster cannot show.
+        deployment.acknowledged.note(plan.steps.iter().filter_map(|step| Call::of(step, true)));
         Self {
             work,
             caller,

@@ -59,6 +59,9 @@ pub(crate) enum Reader {
     Helm,
 }
 
+/// The name of the cluster that the executor runs in.
+const IN_CLUSTER: &str = "in-cluster";
+
 /// The executor's own access to clusters, and its policy for kubeconfigs in requests.
 #[derive(Default)]
 pub(crate) struct Access {
@@ -193,7 +196,7 @@ impl Access {
                 })
             }
             Source::Context(context) => self.own(context, || format!("context `{context}` was requested")).await,
-            Source::Name if name == "in-cluster" && !self.has_context(name) => Ok(ClusterConfig::new(
+            Source::Name if name == IN_CLUSTER && !self.has_context(name) => Ok(ClusterConfig::new(
                 Config::incluster().map_err(|error| not_in_cluster(&error))?,
                 None,
                 in_cluster()?,
@@ -256,8 +259,23 @@ impl Access {
         self.own.as_ref().is_some_and(|own| own.last().contexts.iter().any(|context| context.name == name))
     }
 
-    /// Returns the sorted names of the contexts in the executor's own kubeconfig.
+    /// Returns the sorted names of the contexts in the executor's own kubeconfig, or `in-cluster` if it has none and runs in a pod.
     pub(crate) fn contexts(&self) -> Vec<String> {
+        let names = self.own_contexts();
+        if names.is_empty() && in_cluster().is_ok() { vec![IN_CLUSTER.into()] } else { names }
+    }
+
+    /// Returns the clusters on which deployments may be found. A server's pod has the right to read its cluster; that of a CI job,
+    /// which has a kubeconfig for other clusters, rarely has.
+    pub(crate) fn clusters_to_list(&self) -> Vec<String> {
+        let mut names = self.contexts();
+        if !self.is_of_a_user() && !names.iter().any(|name| name == IN_CLUSTER) && in_cluster().is_ok() {
+            names.push(IN_CLUSTER.into());
+        }
+        names
+    }
+
+    fn own_contexts(&self) -> Vec<String> {
         self.refresh();
         let own = self.own.as_ref().map(Own::last);
         let contexts = own.iter().flat_map(|own| &own.contexts);

@@ -9,7 +9,7 @@ use crate::{
     kubernetes::{
         client::Deadline,
         objects::{
-            Cluster,
+            Cluster, Record,
             lease::{self, Claim, Leave, Taken},
         },
     },
@@ -38,6 +38,29 @@ pub(super) fn limit_scope(cluster: &Cluster, lease: Option<&Taken>, run: &Deploy
     cluster.scope.get_or_init(|| all.into_iter().flat_map(|it| it.namespaces).collect());
 }
 
+/// Tells the actions of a run what these Leases record of its deployment. Returns that, and the other copies of the design.
+pub(super) fn read<'a>(
+    cluster: &Cluster,
+    leases: impl Iterator<Item = &'a Taken>,
+    run: &Deployment,
+) -> (Option<Deployment>, Vec<Deployment>) {
+    let mut others = Vec::new();
+    for taken in leases {
+        let more = taken.deployments_before(&run.design, &run.run);
+        if others.is_empty() { others = more } else { deployment::merge(&mut others, more) }
+    }
+    let former = deployment::position(&others, run).map(|ix| others.remove(ix));
+    if let Some(Deployment { namespaces, acknowledged, .. }) = &former {
+        let has_copies = others.iter().any(|other| !other.is_removed);
+        cluster.record.get_or_init(|| Record {
+            namespaces: namespaces.clone(),
+            acknowledged: acknowledged.clone(),
+            has_copies,
+        });
+    }
+    (former, others)
+}
+
 impl OnCluster {
     /// Returns `None` if the run has no Lease, and will not create one. `passed` is the Lease that another team holds.
     pub(super) fn of(
@@ -51,14 +74,11 @@ impl OnCluster {
             return None;
         }
         let leases = [lock].into_iter().chain(second);
-        let mut others = Vec::new();
-        for taken in passed.into_iter().chain(leases.clone().filter_map(|it| it.taken.as_ref().ok())) {
-            let more = taken.deployments_before(&run.design, &run.run);
-            if others.is_empty() { others = more } else { deployment::merge(&mut others, more) }
-        }
+        let taken = passed.into_iter().chain(leases.clone().filter_map(|lease| lease.taken.as_ref().ok()));
+        let (former, others) = read(&lock.cluster, taken, run);
         Some(Self {
             cluster: lock.cluster.clone(),
-            former: deployment::position(&others, run).map(|ix| others.remove(ix)),
+            former,
             others,
             namespaces: leases.clone().map(|it| it.claim.namespace.clone()).collect(),
             after: OnceLock::new(),

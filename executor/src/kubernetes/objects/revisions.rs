@@ -11,22 +11,24 @@ use tokio::time::Instant;
 use super::{
     Cluster,
     lease::{self, MANAGED_BY},
-    listing::{self, Ask, Kind, METADATA_LIST, Piece},
+    listing::{self, Ask, Kind, METADATA_LIST, Piece, Unlisted},
     object::{self, Found, METADATA_ONLY},
 };
 use crate::{
     kubernetes::client::discovery::Resource,
     policy::{
         deletion::hook::REVISION_OF,
-        deployment::revisions::Revision,
+        deployment::{Deployment, revisions::Revision},
         responses::{
             classify::{self, Subject, Verdict},
             failure::{Failure, Reason},
         },
     },
-    wire::{Item, List},
+    wire::{Bare, List, Metadata},
 };
 
+/// Annotation with the namespace of the deployment's objects, which tells the copies of a design apart.
+const HOME: &str = "switchyard.dev/deployed-to";
 /// Bytes of the steps in one Secret, which holds 1 MiB.
 const PART: usize = 900 * 1024;
 /// Maximum number of Secrets of one revision.
@@ -67,8 +69,13 @@ impl Revisions<'_> {
         Subject::new(&self.cluster.name, "v1", "Secret", namespace, name)
     }
 
-    /// Creates the Secrets that do not exist.
-    pub(crate) async fn write(&self, namespace: &str, digest: &str, content: &Content) -> Result<(), Failure> {
+    /// Creates the Secrets that do not exist. `home` is the namespace of the deployment's objects.
+    pub(crate) async fn write(
+        &self,
+        Revision { namespace, digest, .. }: &Revision,
+        content: &Content,
+        home: &str,
+    ) -> Result<(), Failure> {
         for (ix, (name, steps)) in
             self.names(digest, content.parts()).iter().zip(content.steps.chunks(PART)).enumerate()
         {
@@ -76,7 +83,11 @@ impl Revisions<'_> {
                 "apiVersion": "v1",
                 "kind": "Secret",
                 "type": "switchyard.dev/revision",
-                "metadata": {"name": name, "labels": {REVISION_OF: self.design, MANAGED_BY.0: MANAGED_BY.1}},
+                "metadata": {
+                    "name": name,
+                    "labels": {REVISION_OF: self.design, MANAGED_BY.0: MANAGED_BY.1},
+                    "annotations": {HOME: home},
+                },
                 "immutable": true,
                 "data": {"steps": STANDARD.encode(steps)},
             });
@@ -112,19 +123,46 @@ impl Revisions<'_> {
 
     /// Deletes all revisions of the design in a namespace, also those that no record names since a run or a Lease was lost.
     pub(crate) async fn delete_all(&self, namespace: &str) -> Result<(), Failure> {
+        let secrets = self.list(namespace).await.map_err(unlisted)?;
+        self.delete_named(namespace, secrets.into_iter().map(|secret| secret.name).collect()).await
+    }
+
+    /// Deletes the revisions of one deployment that are not among the `named` ones. Its last run has not recorded its end.
+    pub(crate) async fn delete_unrecorded(
+        &self,
+        namespace: &str,
+        of: &Deployment,
+        named: &[&Revision],
+    ) -> Result<(), Failure> {
+        let mut secrets = match self.list(namespace).await {
+            // The same credentials cannot have stored one there either.
+            Err(Unlisted::Forbidden(_)) => return Ok(()),
+            listed => listed.map_err(unlisted)?,
+        };
+        let named: Vec<_> = named.iter().flat_map(|revision| self.names(&revision.digest, revision.parts)).collect();
+        let is_its_own = |secret: &Metadata| match secret.annotations.get(HOME) {
+            Some(home) => *home == of.namespace,
+            // An earlier release has stored it, and one from before that run may be that of another copy.
+            None => secret.creation_timestamp >= of.time,
+        };
+        secrets.retain(|secret| is_its_own(secret) && !named.contains(&secret.name));
+        self.delete_named(namespace, secrets.into_iter().map(|secret| secret.name).collect()).await
+    }
+
+    async fn list(&self, namespace: &str) -> Result<Vec<Metadata>, Unlisted> {
         let kind = Kind { api_version: "v1".into(), kind: "Secret".into(), resource: secrets() };
         let ask = Ask { accept: METADATA_LIST, label: Some((REVISION_OF, self.design)), whole: true };
-        let mut names = Vec::new();
+        let mut found = Vec::new();
         let take = |piece: Piece<'_>| {
             let Piece::Page(reply) = piece else { return Ok(None) };
-            let page: List<Item> = listing::page(&kind, reply)?;
-            names.extend(page.items.iter().map(|item| item.metadata.name.clone()));
-            Ok(page.next())
+            let page: List<Bare> = listing::page(&kind, reply)?;
+            let next = page.next();
+            found.extend(page.items.into_iter().map(|item| item.metadata));
+            Ok(next)
         };
-        let listed = listing::pages(self.cluster, &kind, namespace, ask, self.deadline, take).await;
-        listed.map_err(|why| Failure::new(Reason::UnexpectedAnswer, String::from(why)))?;
-        names.retain(|name| name.starts_with(&lease::name_of(self.design)));
-        self.delete_named(namespace, names).await
+        listing::pages(self.cluster, &kind, namespace, ask, self.deadline, take).await?;
+        found.retain(|secret| secret.name.starts_with(&lease::name_of(self.design)));
+        Ok(found)
     }
 
     async fn delete_named(&self, namespace: &str, names: Vec<String>) -> Result<(), Failure> {
@@ -157,6 +195,10 @@ impl Revisions<'_> {
         let secrets = self.cluster.secrets_around(body.to_string().as_bytes());
         Err(failure(classify::answered(subject, &reply.answer(), &secrets)))
     }
+}
+
+fn unlisted(why: Unlisted) -> Failure {
+    Failure::new(Reason::UnexpectedAnswer, String::from(why))
 }
 
 fn failure(verdict: Verdict) -> Failure {

@@ -9,7 +9,7 @@ use switchyard_proto::{
 
 use super::{Live, Permit, keep::Occasion};
 use crate::{
-    plan::kind::group,
+    plan::kind::{group, runs_to_an_end},
     policy::ownership::{COMPONENT_ID, Instance, Owner, owner},
 };
 
@@ -42,7 +42,7 @@ pub(crate) struct Facts {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// A Job or Pod. It runs only when it is created.
+    /// A Job, a Pod or a workflow. It runs only when it is created.
     Task,
     /// A Namespace, a CRD, a claim or a volume.
     Data,
@@ -86,7 +86,7 @@ pub(crate) enum Treatment {
 impl Kind {
     pub(crate) fn of(api_version: &str, kind: &str) -> Self {
         match (group(api_version), kind) {
-            ("batch", "Job") | ("", "Pod") => Self::Task,
+            _ if runs_to_an_end(api_version, kind) => Self::Task,
             ("", "Namespace" | "PersistentVolumeClaim" | "PersistentVolume") => Self::Data,
             ("apiextensions.k8s.io", "CustomResourceDefinition") => Self::Data,
             ("", "Secret") => Self::Secret,

@@ -110,6 +110,10 @@ impl Findings {
                 }
                 _ if is_old => {}
                 Meaning::Good | Meaning::Stage if holds == Some(true) => self.note(meaning, why),
+                // Tekton and Knative keep it Unknown while the work goes on, so False is the end.
+                Meaning::Good if kind == "Succeeded" && is_summary && holds == Some(false) => {
+                    self.note(Meaning::Final, why)
+                }
                 // An autoscaler without load is not active.
                 Meaning::Good if kind == "Active" => {}
                 Meaning::Good | Meaning::Stage => self.wait(why),

@@ -8,6 +8,7 @@ use std::{
 use cel::{Context, Env, Program};
 use serde::Deserialize;
 use serde_json::Value;
+use switchyard_proto::references;
 use wildmatch::WildMatch;
 
 use super::{State, is_custom, status};
@@ -19,6 +20,8 @@ const VARIABLES: [&str; 6] = ["apiVersion", "kind", "metadata", "spec", "status"
 const TYPES: [&str; 10] = ["bool", "bytes", "double", "int", "list", "map", "null_type", "string", "type", "uint"];
 /// Prefixes of the functions of its libraries.
 const NAMESPACES: [&str; 4] = ["lists", "math", "optional", "strings"];
+
+const QUOTE_NEGATIONS: &str = "YAML reads a value that begins with `!` as a tag, so put such an expression in quotes";
 
 /// Read when the first custom resource is waited for. Each expression is compiled when it is first needed.
 static SHIPPED: LazyLock<Vec<Rule>> =
@@ -109,13 +112,30 @@ fn best<'a>(rules: &'a [Rule], api_version: &str, kind: &str) -> Option<&'a Rule
 
 /// Reads a list of rules, which may be the value of `healthCheckExprs`.
 fn read(text: &str) -> Result<Vec<Rule>, String> {
-    let options = serde_saphyr::options! { with_snippet: false };
-    let file: Value =
-        serde_saphyr::from_str_with_options(text, options).map_err(|error| format!("not valid YAML: {error}"))?;
+    let parse = |options| serde_saphyr::from_str_with_options::<Value>(text, options);
+    let file =
+        parse(serde_saphyr::options! { with_snippet: false, reject_unsupported_tags: true }).map_err(|error| {
+            let has_tag = parse(serde_saphyr::options! { with_snippet: false }).is_ok();
+            let has_negation = text.split(':').any(|value| value.trim_start().starts_with('!'));
+            let advice = if has_tag || has_negation { format!("; {QUOTE_NEGATIONS}") } else { String::new() };
+            format!("not valid YAML: {error}{advice}")
+        })?;
     let rules = file.as_array().or(file["healthCheckExprs"].as_array());
     let rules = rules.ok_or("expected a list of rules, each with apiVersion, kind and current")?;
     let read = |(at, rule)| Rule::deserialize(rule).map_err(|error| format!("rule {}: {error}", at + 1));
     rules.iter().enumerate().map(read).collect()
+}
+
+/// Refuses a kind that no object has, since its rule would never apply.
+fn check_kind(group: &str, kind: &str) -> Result<(), String> {
+    if !kind.starts_with(char::is_uppercase) {
+        return Err("`kind` must be written as in a manifest, with a capital letter, such as Deployment".into());
+    }
+    let right_group = ["apps", "batch"].into_iter().find(|known| references::is_workload(known, kind));
+    match right_group.filter(|right| *right != group && !group.contains(['.', '*'])) {
+        Some(right) => Err(format!("the apiVersion of {kind} is {right}/v1")),
+        None => Ok(()),
+    }
 }
 
 impl Rule {
@@ -129,6 +149,9 @@ impl Rule {
         }
         if self.kind.as_deref() == Some("") {
             return Err("`kind` is empty; leave it out for all kinds of the group".into());
+        }
+        if let Some(kind) = &self.kind {
+            check_kind(group(&self.api_version), kind)?;
         }
         for (name, expression) in
             [("inProgress", &self.in_progress), ("failed", &self.failed), ("current", &self.current)]
@@ -280,6 +303,10 @@ mod tests {
             (rule("current: '1 + 1'"), "not true or false"),
             (rule("current: true").repeat(2), "rule 2 (A): rule 1 is for the same kind"),
             (rule("current: true").replace("/v1", ""), "GROUP/VERSION"),
+            ("- apiVersion: a.example/v1\n  current: true\n  inProgress: !has(status.a)".into(), "in quotes"),
+            (rule("current: !status.busy && status.up"), "in quotes"),
+            (rule("current: true").replace("kind: A", "kind: deployment"), "with a capital letter"),
+            ("- {apiVersion: v1, kind: Deployment, current: true}".into(), "the apiVersion of Deployment is apps/v1"),
         ] {
             let error = Rules::parse(&text).err().unwrap_or_else(|| panic!("{text} was accepted"));
             assert!(error.contains(wanted), "{text}: {error}");

@@ -37,6 +37,10 @@
 - apiVersion: cert-manager.io/v1
   kind: CertificateRequest
   failed: status.conditions.exists(c, c.type == 'Ready' && c.reason in ['Failed', 'Denied'])
+- apiVersion: cilium.io/v2
+  kind: CiliumLoadBalancerIPPool
+  # Its other conditions are always Unknown, and have counters as their messages.
+  current: status.conditions.exists(c, c.type in ['cilium.io/PoolConflict', 'io.cilium/conflict'] && c.status == 'False')
 - apiVersion: elasticsearch.k8s.elastic.co/v1
   kind: Elasticsearch
   failed: status.phase == 'Invalid'

@@ -179,6 +179,17 @@ fn own_rule_replaces_conventions_and_shipped_rules() {
 }
 
 #[test]
+fn run_that_has_not_succeeded_has_failed_and_counters_in_conditions_say_nothing() {
+    assert_eq!(name(&judge(&widget(conditions("Succeeded=False")))), "stalled");
+    assert_eq!(name(&judge(&widget(conditions("Succeeded=Unknown")))), "progressing");
+    let pool = |conflict: &str| {
+        let status = conditions(&format!("cilium.io/PoolConflict={conflict} cilium.io/IPsAvailable=Unknown"));
+        judge(&json!({"apiVersion": "cilium.io/v2", "kind": "CiliumLoadBalancerIPPool", "status": status}))
+    };
+    assert_eq!([name(&pool("False")), name(&pool("True"))], ["ready", "progressing"]);
+}
+
+#[test]
 fn elasticsearch_needs_all_of_its_nodes() {
     let state = |nodes: i64| {
         name(&judge(&json!({"apiVersion": "elasticsearch.k8s.elastic.co/v1", "kind": "Elasticsearch",

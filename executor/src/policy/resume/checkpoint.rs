@@ -104,6 +104,9 @@ pub(crate) struct HookDone {
     /// Whether the object is to be deleted after the other hooks of the event.
     #[prost(bool, tag = "4")]
     pub(crate) is_temporary: bool,
+    /// Whether that waits until the hooks of all events have ended.
+    #[prost(bool, tag = "5")]
+    pub(crate) lasts_for_the_run: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]

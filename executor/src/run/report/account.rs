@@ -536,6 +536,11 @@ impl Account {
         }
     }
 
+    /// Returns the steps that an adapter was called for on each cluster, and whether it has acknowledged them there.
+    pub(crate) fn adapter_calls(&self) -> Clusters<Vec<(StepIx, bool)>> {
+        self.states.adapter_calls.clone()
+    }
+
     /// Returns the state of each cluster, as far as the run has got.
     pub(crate) fn cluster_states(&self) -> Clusters<v1::DeploymentState> {
         let (marks, run) = self.marks(verdict::decide(self.facts()));
@@ -572,6 +577,7 @@ impl Account {
         let LeftOvers { total, kept, is_searched, mut warnings, .. } = left_overs;
         warnings.splice(..0, hooks.into_warnings(run.is_rolled_back));
         warnings.extend(more_warnings);
+        warnings.extend(plan.warning_about_waves());
         let (state, clusters) = States::decide(&plan, &marks, run, &rollback.not_ready);
         // A prune or an undeploy does not rely on the absence of a Lease, which may have been lost.
         let may_have_left_overs = !(is_first_run || earlier.is_first_run) || plan.prunes() || plan.undeploys();

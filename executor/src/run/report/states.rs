@@ -26,11 +26,17 @@ pub(super) struct States {
     revertible: HashMap<StepIx, Vec<Mark>>,
     /// All others of each cluster together.
     settled: Clusters<Option<Mark>>,
+    /// The steps of adapters that were attempted, and whether only the adapter's word shows that they have succeeded.
+    pub(super) adapter_calls: Clusters<Vec<(StepIx, bool)>>,
 }
 
 impl States {
     pub(super) fn new(plan: &Plan) -> Self {
-        Self { revertible: HashMap::new(), settled: plan.clusters.iter().map(|_| None).collect() }
+        Self {
+            revertible: HashMap::new(),
+            settled: plan.clusters.iter().map(|_| None).collect(),
+            adapter_calls: plan.clusters.iter().map(|_| Vec::new()).collect(),
+        }
     }
 
     pub(super) fn add(&mut self, at: ClusterIx, mark: Mark) {
@@ -50,11 +56,9 @@ impl States {
         let find = |at| results.binary_search_by_key(&at, |(at, _)| *at).ok().map(|position| &results[position].1);
         let has_succeeded = |result: &&v1::TargetResult| result.outcome() == v1::Outcome::Succeeded;
         let mark = |&at: &ClusterIx| {
-            // What an adapter did on a cluster is known from the check there, unless both have failed.
+            // What an adapter did on a cluster is known from the check there. If that cannot tell, the adapter's answer counts.
             let there = find(Some(at));
-            let of_adapter = find(None);
-            let result =
-                there.filter(has_succeeded).or(of_adapter.filter(|it| !has_succeeded(it))).or(there).or(of_adapter);
+            let result = there.filter(has_succeeded).or(find(None)).or(there);
             let Some(result) = result else {
                 let effect = if is_in_doubt(target(plan, step, at)) { Effect::Unknown } else { Effect::None };
                 return Mark { is_reached: false, effect };
@@ -63,6 +67,12 @@ impl States {
             let mark = Mark::of(result.outcome(), result.change(), result.error.as_ref());
             Mark { is_reached: has_succeeded(&result) && !is_late, ..mark }
         };
+        if let Some(of_adapter) = find(None) {
+            for &at in step.clusters() {
+                let is_checked = find(Some(at)).as_ref().is_some_and(has_succeeded);
+                self.adapter_calls[at].push((ix, has_succeeded(&of_adapter) && !is_checked));
+            }
+        }
         let marks = step.clusters().iter().map(mark);
         if plan.rolls_back() {
             self.revertible.insert(ix, marks.collect());
@@ -102,7 +112,8 @@ impl States {
 
     /// Returns all marks of each cluster together, with these further ones.
     pub(super) fn marks(&self, plan: &Plan, more: impl Iterator<Item = (ClusterIx, Mark)>) -> Clusters<Option<Mark>> {
-        let mut all = Self { revertible: HashMap::new(), settled: self.settled.clone() };
+        let mut all =
+            Self { revertible: HashMap::new(), settled: self.settled.clone(), adapter_calls: Clusters::new() };
         let revertible = self.revertible.iter().flat_map(|(ix, marks)| plan.steps[*ix].clusters().iter().zip(marks));
         revertible.map(|(at, mark)| (*at, *mark)).chain(more).for_each(|(at, mark)| all.add(at, mark));
         all.settled

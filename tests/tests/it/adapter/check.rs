@@ -448,3 +448,28 @@ async fn until_answered(cluster: &Cluster, path: &str, answered: bool) {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
+
+#[tokio::test]
+async fn component_that_only_its_adapter_knows_counts_as_deployed() {
+    let adapter = adapter(&["--ok-nothing"]).await;
+    let (user, name) = crate::user::User::of(crate::world::World::shared().await.cluster(), "adapter-only").await;
+    let (host, port) = (adapter.address().ip(), adapter.address().port());
+    let registrants = format!("registrants: [{{name: mesh, host: '{host}', port: {port}}}]");
+    user.write("registry.yaml", &format!("{registrants}\nmodels: [{{name: mesh, registrant: mesh}}]"));
+    let allow = format!("--adapter-allow {}", adapter.address());
+    let run = async |verb: &str, profile: &str| {
+        let mesh = "{id: m, displayName: m, component: {kind: Mesh, version: mesh.example/v1}, model: {name: mesh}";
+        let components = format!("[{mesh}, configuration: {{spec: {{profile: {profile}}}}}}}]");
+        user.write("design.yaml", &format!("{{id: {name}, name: {name}, components: {components}}}"));
+        user.run(&format!("switchyard {verb} -f design.yaml --registry registry.yaml {allow}")).await
+    };
+
+    run("diff", "small").await.ends(1, &["1 to create"]);
+    run("deploy -y", "small").await.ends(0, &[]);
+    run("diff", "small").await.ends(0, &["nothing to change"]);
+    run("diff", "large").await.ends(1, &["1 to change"]);
+    user.run(&format!("switchyard status {name}")).await.ends(0, &["revision 1, deployed", "healthy: 1 deployed"]);
+    run("deploy -y", "large").await.ends(0, &[]);
+    user.run(&format!("switchyard rollback --name {name} -y {allow}")).await.ends(0, &[]).notes(&["to revision 1"]);
+    run("diff", "small").await.ends(0, &["nothing to change"]);
+}

@@ -143,4 +143,15 @@ async fn run_in_progress_is_shown_and_a_killed_one_is_not_shown_as_deployed() {
     user.run(&format!("switchyard status {ns}"))
         .await
         .ends(4, &[&format!("not ready Deployment {ns}/web"), "left-overs are not shown"]);
+
+    // The killed run has stored a revision that no record names, and revisions hold the values of Secrets.
+    let revisions = async || {
+        let mut found = super::records(World::shared().await.cluster(), &ns).await;
+        found.retain(|record| record.starts_with("Secret"));
+        found.len()
+    };
+    assert_eq!(revisions().await, 1);
+    user.write("a.yaml", &super::config_map("one", "a"));
+    user.run(&format!("switchyard deploy -f a.yaml --name {ns} -y")).await.ends(0, &[]);
+    assert_eq!(revisions().await, 1);
 }

@@ -75,3 +75,77 @@ async fn crd_stays_while_objects_have_its_newer_fields() {
     case.api.patch(&theirs, &with(&set, "spec backup", json!(null))).await.unwrap();
     case.user.run(&format!("switchyard rollback --to {run} -y")).await.ends(0, &["1 configured"]);
 }
+
+#[tokio::test]
+async fn settings_are_restored_before_their_user_and_stay_if_that_cannot_be() {
+    let case = Case::new("settings-first").await;
+    let config = |mode: &str| with(&case.object("ConfigMap", "settings"), "data mode", mode);
+    let web = |image: &str| workload(&case.object("Deployment", "web"), image, &[&config("")]);
+    let blocker = workload(&case.object("Deployment", "blocker"), "never", &[]);
+    let proxy = Proxy::before(case.cluster).await.unwrap();
+    case.user.write("watched", &proxy.kubeconfig().to_string());
+    let atomic = format!("deploy --atomic --timeout 10m --kubeconfig watched -n {}", case.id);
+    case.run("deploy", &[&config("good"), &web("v1")]).await.ends(0, &[]);
+
+    let mut going = case.start(&atomic, &[&config("bad"), &web("v2"), &blocker]).await;
+    going.until("/web  main").await;
+    proxy.forget();
+    going.interrupt();
+    going.end().await.ends(130, &[", rolled back in"]);
+    let writes = proxy.seen().into_iter().filter(|seen| seen.method != "GET" && !seen.query.contains("dryRun"));
+    let mut names: Vec<_> = writes.map(|seen| seen.path.rsplit('/').next().unwrap().to_owned()).collect();
+    names.retain(|name| !name.starts_with("switchyard-"));
+    names.dedup();
+    assert_eq!(names, ["settings", "web", "blocker"]);
+
+    let mut going = case.start(&atomic, &[&config("bad"), &web("v2"), &blocker]).await;
+    going.until("/web  main").await;
+    assert!(set_image(&case.api, &web(""), "hotfix").await);
+    going.interrupt();
+    going.end().await.ends(130, &[", partly changed in", "web, which uses it, was not rolled back either"]);
+    assert_eq!(case.live(&config("")).await["data"]["mode"], "bad");
+}
+
+#[tokio::test]
+async fn rollback_to_a_version_that_is_not_ready_says_so() {
+    let case = Case::new("former-down").await;
+    let config = |mode: &str| with(&case.object("ConfigMap", "settings"), "data mode", mode);
+    let web = workload(&case.object("Deployment", "web"), "never", &[]);
+    case.run("deploy", &[&config("1"), &web]).await.ends(0, &[]);
+
+    let ran = case.run("deploy --atomic --timeout 4s", &[&config("2"), &web]).await;
+
+    ran.ends(4, &["web is not ready on cluster main after the rollback", "failed, rolled back but not ready"]);
+}
+
+#[tokio::test]
+async fn repeated_rollback_has_the_target_of_the_first_and_takes_a_timeout() {
+    let case = Case::new("rollback-again").await;
+    let config = |mode: &str| with(&case.object("ConfigMap", "settings"), "data mode", mode);
+    let pod = with(&workload(&json!(null), "never", &[])["spec"]["template"], "spec restartPolicy", "Never");
+    let hook = json!({"apiVersion": "batch/v1", "kind": "Job", "spec": {"template": pod},
+        "metadata": {"name": "down", "annotations": {"helm.sh/hook": "pre-rollback"}}});
+    for mode in ["old", "good", "bad"] {
+        case.run("deploy", &[&config(mode), &hook]).await.ends(0, &[]);
+    }
+
+    for _ in 0..2 {
+        let ran = case.run("rollback --timeout 4s", &[]).await;
+        ran.ends(4, &["has not completed after", "may still be running"]).notes(&["going back to revision 2"]);
+        assert!(!ran.out.contains("2 attempts"), "{}", ran.out);
+    }
+    case.run("rollback --no-hooks", &[]).await.ends(0, &[]);
+
+    assert_eq!(case.live(&config("")).await["data"]["mode"], "good");
+}
+
+#[tokio::test]
+async fn stateful_set_that_keeps_its_bad_pod_is_named_without_a_wait() {
+    let case = Case::new("stuck-pod").await;
+    let db = |image| with(&workload(&case.object("Deployment", "db"), image, &[]), "kind", "StatefulSet");
+    let set = format!("/apis/apps/v1/namespaces/{}/statefulsets/db", case.id);
+    case.run("deploy", &[&db("never")]).await.ends(0, &[]);
+    until(async || case.api.send("GET", &set, &json!(null)).await.unwrap()["status"]["replicas"] == 1).await;
+
+    case.run("deploy", &[&db("v1")]).await.ends(0, &["pod db-0 is on a revision that is no longer wanted"]);
+}

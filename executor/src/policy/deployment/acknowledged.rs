@@ -1,0 +1,65 @@
+//! The components that only their adapters know, such as an `IstioMesh`. No cluster serves their kinds, so the record is all that shows
+//! that they are deployed.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+use super::objects::Object;
+use crate::{
+    plan::{Step, Work},
+    policy::proof::DESIGN_VERSION,
+};
+
+/// The digest of each component that its adapter has acknowledged, by kind, namespace and name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Acknowledged(BTreeMap<String, String>);
+
+/// What a run has learnt of one component: its key, and its digest unless it has to be forgotten.
+#[derive(Clone, Debug)]
+pub(crate) struct Call(String, Option<String>);
+
+impl Call {
+    /// Returns `None` if the step is not that of an adapter with an object.
+    pub(crate) fn of(step: &Step, is_acknowledged: bool) -> Option<Self> {
+        let Work::Adapter(adapter) = &step.work else { return None };
+        let object = adapter.object.as_ref()?;
+        let metadata = &object.head.metadata;
+        let key = key(&object.head.kind, metadata.namespace.as_deref().unwrap_or_default(), &metadata.name);
+        // The annotations have the version of the design, which changes although the component does not.
+        let mut manifest: serde_json::Value = serde_json::from_slice(&object.manifest).ok()?;
+        manifest["metadata"]["annotations"].as_object_mut().and_then(|all| all.shift_remove(DESIGN_VERSION));
+        Some(Self(key, is_acknowledged.then(|| hex::encode(&Sha256::digest(manifest.to_string())[..4]))))
+    }
+}
+
+impl Acknowledged {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn has(&self, Object { kind, namespace, name, .. }: &Object) -> bool {
+        self.0.contains_key(&key(kind, namespace, name))
+    }
+
+    /// Reports whether the adapter has acknowledged the component as a step has it; `None` if it has not in any form.
+    pub(crate) fn is_as_planned(&self, step: &Step) -> Option<bool> {
+        let Call(key, digest) = Call::of(step, true)?;
+        Some(Some(self.0.get(&key)?) == digest.as_ref())
+    }
+
+    pub(crate) fn note(&mut self, calls: impl IntoIterator<Item = Call>) {
+        for Call(key, digest) in calls {
+            match digest {
+                Some(digest) => self.0.insert(key, digest),
+                None => self.0.remove(&key),
+            };
+        }
+    }
+}
+
+fn key(kind: &str, namespace: &str, name: &str) -> String {
+    format!("{kind}/{namespace}/{name}")
+}
