@@ -20,7 +20,7 @@ use switchyard_service::config::duration;
 pub(crate) use self::{
     chart::Chart,
     deployments::{Clusters, List, Named},
-    output::{Format, Output, PlanFormat, RunOutput},
+    output::{Format, LogFlags, Output, PlanFormat, RunOutput},
     registry::{Import, Models, Registry},
     rollout::{Reading, Rollout, Steering},
 };
@@ -286,6 +286,8 @@ pub(crate) struct Test {
     report: Option<PathBuf>,
     #[command(flatten)]
     output: RunOutput,
+    #[command(flatten)]
+    pub(crate) logs: LogFlags,
 }
 
 #[derive(Debug, Default, clap::Args)]
@@ -377,6 +379,8 @@ pub(crate) struct Approval {
     /// Print the fields that the run changes, and keep them in its history
     #[arg(long, help_heading = "Output")]
     pub(crate) show_diff: bool,
+    #[command(flatten)]
+    pub(crate) logs: LogFlags,
 }
 
 /// The executor: a server, or one in this process.
@@ -630,7 +634,7 @@ impl HookFlags {
 }
 
 impl From<Test> for Run {
-    fn from(Test { input, executor, timeout, labels, report, output }: Test) -> Self {
+    fn from(Test { input, executor, timeout, labels, report, output, .. }: Test) -> Self {
         Self {
             input,
             executor,
@@ -707,6 +711,7 @@ impl Rollback {
             revision: None,
             history_max: self.history_max,
             step_timeout: self.timeout.map(step_timeout),
+            logs: v1::Logs::Unspecified.into(),
         }
     }
 }
@@ -836,6 +841,7 @@ impl Run {
             hooks: self.hooks.option().unwrap_or_default().into(),
             is_rollback: false,
             report_diff: false,
+            logs: v1::Logs::Unspecified.into(),
             history_max: apply.history_max.unwrap_or_default(),
             app_version: apply.app_version.clone().unwrap_or_default(),
         });

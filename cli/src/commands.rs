@@ -31,7 +31,7 @@ pub(crate) async fn run(command: Command, screen: &Screen, stop: &CancellationTo
         Command::Undeploy { run, remove, approval } => {
             deploy(Verb::Undeploy(approval), run, Apply::default(), remove).await
         }
-        Command::Test(flags) => deploy(Verb::Test, flags.into(), Apply::default(), Remove::default()).await,
+        Command::Test(flags) => deploy(Verb::Test(flags.logs), flags.into(), Apply::default(), Remove::default()).await,
         Command::List(flags) => records::run(records::Task::List(flags), screen, stop).await,
         Command::Status { named, watch } => records::run(records::Task::Status { named, watch }, screen, stop).await,
         Command::History(named) => records::run(records::Task::History(named), screen, stop).await,

@@ -22,6 +22,7 @@ mod inventory;
 mod last_look;
 mod manifests;
 mod namespaces;
+mod output;
 mod pods;
 mod ports;
 mod prune;
@@ -55,7 +56,7 @@ pub(crate) use self::{
     dry_run::DryRun,
     execute::Execute,
     expected::Changed,
-    hooks::{Moment, RecordedHook},
+    hooks::{HookReport, Moment, RecordedHook},
 };
 use crate::{
     kubernetes::{
@@ -120,6 +121,8 @@ pub(crate) enum Update {
     Written { step: StepIx, target: Target },
     /// State of what the attempt waits for.
     Waiting { step: StepIx, target: Target, ready: Ready },
+    /// A hook or Job has written to its log.
+    Output(Box<v1::ContainerOutput>),
     /// The last look waits until an object whose step has ended is ready again.
     Recovering(Relapse),
     /// That has not happened.
@@ -152,6 +155,10 @@ impl Progress {
     /// Reports the state of what the attempt waits for.
     pub(crate) fn waiting(&self, ready: Ready) {
         self.updates.send(Update::Waiting { step: self.step, target: self.target, ready }).ok();
+    }
+
+    pub(crate) fn output(&self, output: v1::ContainerOutput) {
+        self.updates.send(Update::Output(Box::new(output))).ok();
     }
 }
 
@@ -510,7 +517,7 @@ pub(crate) trait Actions: Send + Sync + 'static {
         self: Arc<Self>,
         _: Moment,
         _: CancellationToken,
-        _: mpsc::UnboundedSender<RecordedHook>,
+        _: mpsc::UnboundedSender<HookReport>,
     ) -> impl Future<Output = ()> + Send + 'static {
         ready(())
     }

@@ -94,6 +94,7 @@ pub(crate) struct Options {
     pub(crate) roll_back_on_cancel: bool,
     pub(crate) keep_crds_in_use: bool,
     pub(crate) hooks: v1::Hooks,
+    pub(crate) logs: v1::Logs,
     pub(crate) is_rollback: bool,
     pub(crate) history_max: usize,
     pub(crate) app_version: String,

@@ -502,6 +502,7 @@ fn options(mut options: v1::RunOptions, mistakes: &mut Mistakes) -> v1::RunOptio
         ("options.prune", v1::Prune::try_from(options.prune).err()),
         ("options.on_failure", v1::OnFailure::try_from(options.on_failure).err()),
         ("options.hooks", v1::Hooks::try_from(options.hooks).err()),
+        ("options.logs", v1::Logs::try_from(options.logs).err()),
     ] {
         if let Some(prost::UnknownEnumValue(value)) = unknown {
             mistakes.add(field, format!("unknown value {value}"));

@@ -80,6 +80,7 @@ impl Planner {
                 "app_version",
                 "list_models",
                 "fleet",
+                "logs",
             ]
             .map(String::from)
             .into(),

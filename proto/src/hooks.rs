@@ -81,6 +81,10 @@ pub struct Hook {
     pub deletes_on_success: bool,
     /// Whether it is deleted if it fails.
     pub deletes_on_failure: bool,
+    /// Whether its output is shown once it has succeeded.
+    pub logs_on_success: bool,
+    /// Whether its output is shown if it fails.
+    pub logs_on_failure: bool,
     /// Whether it has Argo CD's annotation, and not Helm's.
     pub is_of_argo_cd: bool,
     weight: i64,
@@ -165,11 +169,14 @@ impl Role {
         let policies: Vec<_> =
             policy_keys.iter().flat_map(|key| words(key)).map(|word| word.replace('-', "")).collect();
         let has = |policy: &str| policies.iter().any(|it| it == policy);
+        let log_policies = words("helm.sh/hook-output-log-policy");
         Self::Hook(Hook {
             events,
             deletes_before: policies.is_empty() || has("beforehookcreation"),
             deletes_on_success: has("hooksucceeded"),
             deletes_on_failure: has("hookfailed"),
+            logs_on_success: log_policies.iter().any(|policy| policy == "hook-succeeded"),
+            logs_on_failure: log_policies.iter().any(|policy| policy == "hook-failed"),
             is_of_argo_cd: !is_of_helm,
             weight: weight_keys.iter().find_map(|key| annotation(key)?.parse().ok()).unwrap_or_default(),
             is_ordered_by_name: is_of_helm && annotation(GENERATE_NAME).is_none(),

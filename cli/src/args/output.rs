@@ -18,6 +18,14 @@ pub(crate) struct RunOutput {
     pub(crate) format: Format,
 }
 
+/// Of a command that runs hooks or waits for Jobs.
+#[derive(Clone, Copy, Debug, Default, clap::Args)]
+pub(crate) struct LogFlags {
+    /// Show the output of hooks, and of Jobs that are waited for, as it is written [default: true at a terminal]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Output")]
+    pub(crate) logs: Option<bool>,
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 enum ListFormat {
     #[default]

@@ -30,7 +30,7 @@ pub(super) enum Verb {
     Diff,
     Deploy(Approval),
     Undeploy(Approval),
-    Test,
+    Test(args::LogFlags),
 }
 
 /// One of these subcommands. It has the defaults of the flags that it does not take.
@@ -72,6 +72,12 @@ impl Subcommand {
                 labels: flags.labels.clone(),
                 format: flags.output.format,
                 shows_diff: matches!(&self.verb, Verb::Deploy(approval) if approval.show_diff),
+                logs: match &self.verb {
+                    Verb::Deploy(Approval { logs, .. }) | Verb::Undeploy(Approval { logs, .. }) | Verb::Test(logs) => {
+                        *logs
+                    }
+                    Verb::Diff => args::LogFlags::default(),
+                },
                 screen,
                 stop,
             };
@@ -92,7 +98,7 @@ impl Subcommand {
         match self.verb {
             Verb::Diff | Verb::Deploy(_) => Operation::Deploy,
             Verb::Undeploy(_) => Operation::Undeploy,
-            Verb::Test => Operation::Test,
+            Verb::Test(_) => Operation::Test,
         }
     }
 
@@ -103,7 +109,7 @@ impl Subcommand {
     fn mode(&self) -> Result<Mode, Error> {
         match &self.verb {
             Verb::Diff => Ok(Mode::Compare),
-            Verb::Test => Ok(Mode::Run),
+            Verb::Test(_) => Ok(Mode::Run),
             Verb::Deploy(approval) | Verb::Undeploy(approval) => Mode::of(approval, self.stdin()),
         }
     }
@@ -128,9 +134,9 @@ impl Subcommand {
             return usage("--from-helm needs the chart of the release; name it with --chart");
         }
         match self.verb {
-            Verb::Undeploy(_) | Verb::Test if input.is_empty() && input.has_name() => Ok(Source::Name),
+            Verb::Undeploy(_) | Verb::Test(_) if input.is_empty() && input.has_name() => Ok(Source::Name),
             Verb::Undeploy(_) if input.is_empty() => usage("name what to undeploy, with --name or -f"),
-            Verb::Test if input.is_empty() => usage("name what to test, with --name or -f"),
+            Verb::Test(_) if input.is_empty() => usage("name what to test, with --name or -f"),
             _ => interruptible(stop, Source::files(input)).await,
         }
     }

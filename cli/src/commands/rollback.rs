@@ -40,7 +40,10 @@ pub(super) async fn run(flags: &args::Rollback, screen: &Screen, stop: &Cancella
         labels.push((ROLLBACK_TO.into(), to));
         let format = flags.output.format;
         let shows_diff = flags.approval.show_diff;
-        Session { executor: &executor, labels, format, shows_diff, screen, stop }.conduct(origins, report, mode).await
+        let logs = flags.approval.logs;
+        Session { executor: &executor, labels, format, shows_diff, logs, screen, stop }
+            .conduct(origins, report, mode)
+            .await
     };
     let ended = ended.await;
     executor.finish(ended).await

@@ -2,13 +2,13 @@
 
 use std::io::IsTerminal as _;
 
-use switchyard_proto::v1::{ExecuteResponse, Expectation, OnFailure, Operation, PlanHeader};
+use switchyard_proto::v1::{ExecuteResponse, Expectation, Logs, OnFailure, Operation, PlanHeader};
 use tokio_util::sync::CancellationToken;
 
 use super::runs::ReportFile;
 use crate::{
     approval::{self, Stdin, Terminal},
-    args::{Approval, Format},
+    args::{Approval, Format, LogFlags},
     connect::Executor,
     deployment::origin::Origin,
     error::{Error, Exit},
@@ -33,6 +33,7 @@ pub(super) struct Session<'a> {
     pub(super) format: Format,
     /// Whether the fields that a run changes are printed.
     pub(super) shows_diff: bool,
+    pub(super) logs: LogFlags,
     pub(super) screen: &'a Screen,
     pub(super) stop: &'a CancellationToken,
 }
@@ -99,6 +100,8 @@ impl Session<'_> {
         let wants_diff = matches!(mode, Mode::Run) && (report.is_some() || self.format == Format::Markdown);
         let records_diff =
             self.shows_diff || (wants_diff && self.executor.has_feature("report_diff").await.unwrap_or(false));
+        let is_watched = self.format == Format::Text && std::io::stderr().is_terminal();
+        let logs = if mode.only_shows() { None } else { self.logs(is_watched).await };
         let reports = match report {
             Some(report) => report.for_runs(origins.len())?,
             None => Vec::new(),
@@ -109,10 +112,28 @@ impl Session<'_> {
             if records_diff {
                 origin.record_diff();
             }
+            origin.set_logs(logs);
             let plan = interruptible(self.stop, origin.plan(dry_run, self.format == Format::Json, self.screen)).await?;
             parts.push(Part { origin, plan, report: reports.next(), preview: Vec::new(), withholds_prune: false });
         }
         Ok(parts)
+    }
+
+    /// Returns what the runs show of the output of hooks and Jobs; `None` for an executor of an earlier release, which would refuse
+    /// a plan that says anything about it.
+    pub(super) async fn logs(&self, is_watched: bool) -> Option<Logs> {
+        if self.executor.is_server() && !self.executor.has_feature("logs").await.unwrap_or(false) {
+            if self.logs.logs == Some(true) {
+                self.screen.say("--logs has no effect, because the executor is of a release that cannot show logs");
+            }
+            return None;
+        }
+        Some(match self.logs.logs {
+            Some(true) => Logs::Follow,
+            Some(false) => Logs::Never,
+            None if is_watched => Logs::Follow,
+            None => Logs::AsAnnotated,
+        })
     }
 
     /// Shows the dry run or the comparison of each part.

@@ -1,6 +1,6 @@
 //! What the plan of one run comes from, and all that depends on it before and after the run.
 
-use switchyard_proto::v1::{Expectation, Operation, Outcome, PlanHeader, PlanRequest, RunOptions, StoredPlan};
+use switchyard_proto::v1::{Expectation, Logs, Operation, Outcome, PlanHeader, PlanRequest, RunOptions, StoredPlan};
 
 use super::{chart::Rendered, problems::show_findings};
 use crate::{
@@ -41,6 +41,18 @@ impl Origin<'_> {
                 request.message.options.get_or_insert_default().report_diff = true;
             }
             Self::Stored(stored, _) => stored.report_diff = Some(true),
+        }
+    }
+
+    pub(crate) fn set_logs(&mut self, logs: Option<Logs>) {
+        let Some(logs) = logs else { return };
+        match self {
+            // The default needs no option, and so the plan keeps the id that it has in `switchyard plan`.
+            Self::Files(_) | Self::Name(_) | Self::Chart(..) if logs == Logs::AsAnnotated => {}
+            Self::Files(request) | Self::Name(request) | Self::Chart(request, _) => {
+                request.message.options.get_or_insert_default().set_logs(logs);
+            }
+            Self::Stored(stored, _) => stored.set_logs(logs),
         }
     }
 

@@ -117,7 +117,7 @@ impl<'a> Run<'a> {
                 self.resumptions.push(at);
                 self.warnings.extend(&resumed.warnings);
             }
-            Event::StepProgress(_) => {}
+            Event::StepProgress(_) | Event::ContainerOutput(_) => {}
             Event::TargetResult(result) => {
                 self.targets.push(result);
                 self.add_unit(result, at);

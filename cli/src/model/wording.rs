@@ -105,7 +105,7 @@ pub(crate) fn reword(event: &mut Event) {
         Event::Summary(summary) => {
             summary.warnings.iter_mut().chain(summary.rows.iter_mut().map(|row| &mut row.because)).for_each(text)
         }
-        Event::StepStarted(_) => {}
+        Event::StepStarted(_) | Event::ContainerOutput(_) => {}
     }
 }
 

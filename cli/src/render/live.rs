@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, HashSet};
 use anstyle::Style;
 use indicatif::ProgressBar;
 use switchyard_proto::v1::{
-    Change, ExecuteResponse, LeftOver, Outcome, PlanStep, Readiness, RunStarted, StepProgress, StepResult,
-    TargetResult, execute_response::Event, plan_step::Route, step_progress, target_result::Target,
+    Change, ContainerOutput, ExecuteResponse, LeftOver, Outcome, PlanStep, Readiness, RunStarted, StepProgress,
+    StepResult, TargetResult, execute_response::Event, plan_step::Route, step_progress, target_result::Target,
 };
 
 use super::{
@@ -38,6 +38,7 @@ pub struct Live<'a> {
     format: Format,
     shows_diffs: bool,
     shows_results: bool,
+    has_several_clusters: bool,
     bar: Option<ProgressBar>,
     /// The steps in progress, and what each waits for on each target.
     running: BTreeMap<String, BTreeMap<String, String>>,
@@ -55,6 +56,7 @@ impl<'a> Live<'a> {
             format: Format::Text,
             shows_diffs: false,
             shows_results: true,
+            has_several_clusters: false,
             bar: None,
             running: BTreeMap::new(),
             events: Vec::new(),
@@ -124,6 +126,7 @@ impl<'a> Live<'a> {
                 let detail = paint(FAINT, &format!("{}  was ready before", target_name(result)));
                 self.line((BAD, "not ready".into()), self.labels.of(&result.step_id), &detail);
             }
+            Event::ContainerOutput(output) => self.output(output),
             Event::StepResult(result) => self.step(result),
             Event::LeftOver(left) => self.left_over(left),
             Event::Summary(_) => {}
@@ -135,6 +138,7 @@ impl<'a> Live<'a> {
 
     fn started(&mut self, started: &RunStarted) {
         self.shows_results = !started.dry_run && !started.comparison;
+        self.has_several_clusters = started.clusters.len() > 1;
         if self.shows_results {
             let clusters: Vec<_> =
                 started.clusters.iter().map(|cluster| format!("{} ({})", cluster.name, cluster.server)).collect();
@@ -155,6 +159,27 @@ impl<'a> Live<'a> {
         let before = targets.insert(target.clone(), progress.waiting_for.clone());
         if self.bar.is_none() && before.as_ref() != Some(&progress.waiting_for) {
             self.screen.say(&self.waiting(&progress.step_id, target, &progress.waiting_for));
+        }
+    }
+
+    /// Goes to standard error, so that nothing that a container writes can pass for a result.
+    fn output(&self, output: &ContainerOutput) {
+        let ContainerOutput { step_id, cluster, namespace, pod, container, lines, not_shown } = output;
+        let source = if pod.is_empty() { self.labels.of(step_id).to_owned() } else { format!("{pod}/{container}") };
+        let source = if self.has_several_clusters { format!("{source} on {cluster}") } else { source };
+        let prefix = paint(FAINT, &format!("{source} |"));
+        if !lines.is_empty() {
+            self.screen.note(
+                &lines
+                    .iter()
+                    .map(|line| format!("{prefix} {}\n", escape(&line.replace('\t', "  "))))
+                    .collect::<String>(),
+            );
+        }
+        if !not_shown.is_empty() {
+            let command = format!("; see kubectl logs -n {namespace} {pod} -c {container}");
+            let hint = if pod.is_empty() { "" } else { &command };
+            self.screen.say(&format!("further output of {source} is not shown, since {not_shown}{hint}"));
         }
     }
 

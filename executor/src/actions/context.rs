@@ -25,6 +25,7 @@ use crate::{
         diff::observed,
         fields::{self, Policy, ignore, others::Taken},
         ownership,
+        readiness::output::Shown,
         responses::{
             classify::{self, Provided, Provider, ProviderState, Referred, Subject, Verdict},
             failure::{Failure, Reason},
@@ -51,6 +52,8 @@ pub(crate) struct Context {
     /// When each object was changed, in a run that waits for readiness; `None` for one that was as planned.
     pub(super) changed: Mutex<HashMap<(StepIx, ClusterIx), Option<Instant>>>,
     pub(super) sightings: Sightings,
+    /// The output of hooks and Jobs.
+    pub(super) shown: Shown,
     pub(super) has_run_hooks: Clusters<AtomicBool>,
 }
 
@@ -69,6 +72,7 @@ impl Context {
             recorder: Recorder::default(),
             changed: Mutex::default(),
             sightings: Sightings::default(),
+            shown: Shown::default(),
             has_run_hooks: plan.clusters.iter().map(|_| AtomicBool::new(false)).collect(),
             plan,
             sites,

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::schema::Schemas;
 use super::{
-    Actions, Attempt, Moment, Needs, Order, Progress, RecordedHook, Search, chart::Charts, delete, direct::Direct,
+    Actions, Attempt, HookReport, Moment, Needs, Order, Progress, Search, chart::Charts, delete, direct::Direct,
     handover::NotAllowed, ports, prune::Prune, task::Task,
 };
 use crate::{
@@ -132,7 +132,7 @@ impl Actions for DryRun {
         self: Arc<Self>,
         moment: Moment,
         stop: CancellationToken,
-        reports: mpsc::UnboundedSender<RecordedHook>,
+        reports: mpsc::UnboundedSender<HookReport>,
     ) {
         self.direct.recorded_hooks(moment, stop, reports).await;
     }

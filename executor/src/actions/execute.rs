@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Actions, Attempt, Moment, Needs, Order, Progress, RecordedHook, Reversal, Search, Update, adapter::ByAdapter,
+    Actions, Attempt, HookReport, Moment, Needs, Order, Progress, Reversal, Search, Update, adapter::ByAdapter,
     chart::Charts, delete::Deletions, deploy::Deploy, direct::Direct, ports, prune::Prune, resumed, rights, task::Task,
 };
 use crate::{
@@ -188,7 +188,7 @@ impl Actions for Execute {
         self: Arc<Self>,
         moment: Moment,
         stop: CancellationToken,
-        reports: mpsc::UnboundedSender<RecordedHook>,
+        reports: mpsc::UnboundedSender<HookReport>,
     ) {
         self.direct.recorded_hooks(moment, stop, reports).await;
     }

@@ -14,7 +14,7 @@ use switchyard_proto::{
 };
 use tokio::time::Instant;
 
-pub(crate) use self::recorded::{Moment, RecordedHook};
+pub(crate) use self::recorded::{HookReport, Moment, RecordedHook};
 use self::run::Run;
 use super::{
     Attempt, Done, Order,
@@ -126,8 +126,18 @@ impl<'a> HookRunner<'a> {
                 self.announce(decision).await;
                 let id = &self.plan.steps[order.step].id;
                 let is_repeated = decision.occasion == Occasion::RepeatedInstall;
-                let run =
-                    Run { runner: self, hook, id, event, because, is_repeated, order: Some(order), stop: &order.stop };
+                let show = &|output| order.progress.output(output);
+                let run = Run {
+                    runner: self,
+                    hook,
+                    id,
+                    event,
+                    because,
+                    is_repeated,
+                    order: Some(order),
+                    show,
+                    stop: &order.stop,
+                };
                 Box::pin(run.attempt()).await
             }
         };

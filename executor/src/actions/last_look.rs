@@ -30,7 +30,7 @@ const LONGEST_LOOK: Duration = Duration::from_secs(30);
 const AT_ONCE: usize = 16;
 /// Number of objects of a kind from which one list is cheaper than reading each.
 const WORTH_A_LIST: usize = 3;
-const WHEN: &str = "any more";
+const WHEN: &str = "when it was checked again";
 
 /// Looks at objects on one cluster.
 pub(super) struct LastLook<'a> {

@@ -186,10 +186,12 @@ impl Status<'_> {
             Ok(Some(kind)) => kind,
             unserved => {
                 let why = unserved.err();
-                let each = |it: &&Object| match &why {
-                    Some(why) => ObjectStatus::unread(id(it, &it.namespace), String::from(why.clone()), true),
-                    None if deployment.acknowledged.has(it) => ObjectStatus::acknowledged(id(it, &it.namespace)),
-                    None => ObjectStatus::missing(id(it, &it.namespace), "the cluster does not serve its kind"),
+                let each = |object: &&Object| match &why {
+                    Some(why) => ObjectStatus::unread(id(object, &object.namespace), String::from(why.clone()), true),
+                    None if deployment.acknowledged.has(object) => {
+                        ObjectStatus::acknowledged(id(object, &object.namespace))
+                    }
+                    None => ObjectStatus::missing(id(object, &object.namespace), "the cluster does not serve its kind"),
                 };
                 return (planned.iter().flatten().map(each).collect(), why.and_then(unlisted));
             }

@@ -13,6 +13,7 @@ use super::{
     Done, Ready,
     context::Context,
     inventory::{Inventory, Seen},
+    output::{AskedFor, Output},
     sightings::Sighting,
     task::{Task, done},
 };
@@ -107,7 +108,18 @@ async fn until_ready(task: &Task<'_>, applied: &Applied, design_id: &str) -> Rea
         extension: cx.plan.extension(),
     };
     let lacks_probe = awaited.written.object.as_ref().is_some_and(restarts::lacks_probe);
-    let report = readiness::until_ready(cluster, awaited, &order.stop, order.deadline).await;
+    let Written { object, listed, .. } = &awaited.written;
+    let job = object.as_ref().or(listed.as_ref()).filter(|_| subject.kind == "Job").cloned();
+    let wait = readiness::until_ready(cluster, awaited, &order.stop, order.deadline);
+    let report = match &job {
+        Some(object) => {
+            let step_id = &cx.plan.steps[order.step].id;
+            let show = &|output| order.progress.output(output);
+            let output = Output { cx, at: task.unit().1, step_id, object, secrets: &secrets, show };
+            Box::pin(output.beside(wait, AskedFor::default())).await
+        }
+        None => wait.await,
+    };
     let is_reported = report.readiness != Readiness::Ready;
     // An object whose status never tells would only make the look after a rollback wait in vain.
     let is_over = report.readiness == Readiness::Unknown || (is_reported && cx.state.is_rolling_back());

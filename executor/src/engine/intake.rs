@@ -669,6 +669,7 @@ fn options(options: v1::RunOptions) -> Result<Options, Error> {
         roll_back_on_cancel: options.roll_back_on_cancel,
         keep_crds_in_use: options.keep_crds_in_use,
         hooks: known(options.hooks, "header.options.hooks")?,
+        logs: known(options.logs, "header.options.logs")?,
         is_rollback: options.is_rollback,
         prune,
         allow_prune_all: options.allow_prune_all,

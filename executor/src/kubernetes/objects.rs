@@ -18,6 +18,7 @@ pub(crate) mod metadata;
 mod names;
 pub(crate) mod namespace;
 pub(crate) mod object;
+pub(crate) mod output;
 pub(crate) mod owners;
 mod pod_secrets;
 pub(crate) mod pods;

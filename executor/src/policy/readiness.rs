@@ -11,6 +11,7 @@ mod conventions;
 mod fresh;
 mod hints;
 pub(crate) mod log;
+pub(crate) mod output;
 pub(crate) mod pods;
 pub(crate) mod restarts;
 mod rules;

@@ -183,7 +183,15 @@ async fn drive<F: Actions>(
             biased;
             Some(control) = controls.recv() => driver.control(control),
             Some(update) = updated.recv() => driver.update(update),
-            Some(worked) = driver.at_work.next() => Some(driver.worked(worked)),
+            Some(worked) = driver.at_work.next() => {
+                // What the work has reported just before its end comes before its result, which may be the last of the run.
+                while let Ok(update) = updated.try_recv() {
+                    if let Some(event) = driver.update(update) {
+                        driver.feed(event);
+                    }
+                }
+                Some(driver.worked(worked))
+            }
             () = sleep_until(driver.timers.peek()) => Some(driver.woken()),
             _ = checks.tick() => {
                 driver.report_waits();
@@ -449,6 +457,10 @@ impl<F: Actions> Driver<F> {
             }
             Update::Waiting { step, target, ready } => {
                 self.enter(step, target, Phase::Waiting(ready));
+                None
+            }
+            Update::Output(output) => {
+                self.account.output(*output);
                 None
             }
             Update::Recovering(relapse) => {

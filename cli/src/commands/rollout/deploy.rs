@@ -103,7 +103,10 @@ impl Staged {
         let is_paused = matches!(mode, Mode::Ask(_));
         let mut parts = vec![Part::Start(start), Part::Strategy(self.strategy), Part::Paused(is_paused)];
         parts.extend(self.unplanned.into_iter().map(Part::Unplanned));
+        // A rollout shows its clusters and not their events, so a terminal is no reason to record logs.
+        let logs = session.logs(false).await;
         for mut origin in origins {
+            origin.set_logs(logs);
             if shows_diff {
                 origin.record_diff();
             }

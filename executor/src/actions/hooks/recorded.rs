@@ -47,6 +47,12 @@ pub(crate) enum Moment {
     AfterRollback(Clusters<DeploymentState>),
 }
 
+/// News of a recorded hook.
+pub(crate) enum HookReport {
+    State(Box<RecordedHook>),
+    Output(v1::ContainerOutput),
+}
+
 /// The start or the end of a recorded hook.
 pub(crate) struct RecordedHook {
     pub(crate) cluster: ClusterIx,
@@ -63,7 +69,7 @@ impl Direct {
         &self,
         moment: Moment,
         stop: CancellationToken,
-        reports: UnboundedSender<RecordedHook>,
+        reports: UnboundedSender<HookReport>,
     ) {
         let due = self.cx.plan.clusters.keys().filter_map(|at| Some((at, self.hooks_on(at).event_at(&moment)?)));
         let stop = &stop;
@@ -160,7 +166,7 @@ impl HookRunner<'_> {
             && stop.run_until_cancelled(sleep(pause)).await.is_some()
     }
 
-    async fn run_all(self, event: Event, stop: &CancellationToken, reports: &UnboundedSender<RecordedHook>) {
+    async fn run_all(self, event: Event, stop: &CancellationToken, reports: &UnboundedSender<HookReport>) {
         let began = Instant::now();
         let hooks = match self.load(event, stop).await {
             Ok(hooks) => hooks,
@@ -168,7 +174,9 @@ impl HookRunner<'_> {
                 let id = "hooks".into();
                 let object = ObjectId::default();
                 let end = Some((Attempt::ended(verdict), began.elapsed()));
-                reports.send(RecordedHook { cluster: self.at, id, object, event, end }).ok();
+                reports
+                    .send(HookReport::State(Box::new(RecordedHook { cluster: self.at, id, object, event, end })))
+                    .ok();
                 return;
             }
         };
@@ -198,7 +206,7 @@ impl HookRunner<'_> {
         event: Event,
         is_last: bool,
         stop: &CancellationToken,
-        reports: &UnboundedSender<RecordedHook>,
+        reports: &UnboundedSender<HookReport>,
     ) -> Option<Failure> {
         let head = &hook.object.head;
         let object = ObjectId {
@@ -209,7 +217,8 @@ impl HookRunner<'_> {
             ..ObjectId::default()
         };
         let report = |end| {
-            reports.send(RecordedHook { cluster: self.at, id: id.into(), object: object.clone(), event, end }).ok()
+            let state = RecordedHook { cluster: self.at, id: id.into(), object: object.clone(), event, end };
+            reports.send(HookReport::State(Box::new(state))).ok()
         };
         let began = Instant::now();
         if stop.is_cancelled() {
@@ -223,7 +232,8 @@ impl HookRunner<'_> {
             (_, true) => "the run asks for it",
             _ => "the deployment is removed",
         };
-        let run = Run { runner: self, hook, id, event, because, is_repeated: false, order: None, stop };
+        let show = &|output| drop(reports.send(HookReport::Output(output)));
+        let run = Run { runner: self, hook, id, event, because, is_repeated: false, order: None, show, stop };
         let span = span(id, hook, self.cluster_name());
         let mut attempt = loop {
             let attempt = Box::pin(run.attempt()).instrument(span.clone()).await;

@@ -17,6 +17,7 @@ use crate::{
         Attempt, Done, ObjectId, Order, Ready,
         hook_state::EndOf,
         manifests::without_records,
+        output::{AskedFor, Output},
         task::{done, unchanged},
     },
     kubernetes::objects::{
@@ -60,6 +61,8 @@ pub(super) struct Run<'a> {
     pub(super) is_repeated: bool,
     /// `None` if it is no step of the plan.
     pub(super) order: Option<&'a Order>,
+    /// Reports its output.
+    pub(super) show: &'a (dyn Fn(v1::ContainerOutput) + Sync),
     pub(super) stop: &'a CancellationToken,
 }
 
@@ -301,7 +304,7 @@ impl Run<'_> {
     }
 
     async fn until_completed(&self, place: &Place<'_>, applied: &Applied, deadline: Instant) -> Result<(), Verdict> {
-        let HookRunner { direct, plan, state, .. } = self.runner;
+        let HookRunner { direct, plan, state, at, .. } = self.runner;
         let cluster = self.cluster();
         let secrets = || {
             let recorded = state.stored.get().and_then(|it| it.record()).into_iter().flat_map(|it| &it.hooks);
@@ -327,7 +330,11 @@ impl Run<'_> {
                     .for_each(|order| order.progress.waiting(Ready { readiness, note: note.clone(), log: None }));
             },
         };
-        let mut report = readiness::until_ready(cluster, awaited, self.stop, deadline).await;
+        let object = &awaited.written.object.clone().unwrap_or_default();
+        let output = Output { cx: &direct.cx, at, step_id: self.id, object, secrets: &secrets, show: self.show };
+        let asked_for =
+            AskedFor { on_success: self.hook.spec.logs_on_success, on_failure: self.hook.spec.logs_on_failure };
+        let mut report = output.beside(readiness::until_ready(cluster, awaited, self.stop, deadline), asked_for).await;
         if report.readiness == Readiness::Ready {
             return Ok(());
         }

@@ -212,7 +212,8 @@ impl Search<'_> {
         // The record names the namespaces of the objects, and what the credentials may not list is not theirs. It may lack some if a
         // Lease was lost. An undeploy has to know of copies too, since it would delete the Lease that records them.
         let is_lost = matches!(inventory.past(at), Some(Past::Kinds(recorded)) if recorded.is_complete == Some(false));
-        let is_enough = |record: &Record| !record.namespaces.is_empty() && !(record.has_copies && cx.plan.undeploys());
+        let misses_copies = |record: &Record| record.has_copies && cx.plan.undeploys();
+        let is_enough = |record: &Record| !record.namespaces.is_empty() && !misses_copies(record);
         let is_scoped =
             cx.cluster(at).scope.get().is_some() || (!is_lost && cx.cluster(at).record.get().is_some_and(is_enough));
         let judged = |kind: &(String, String), result: Result<bool, Unlisted>| match result {

@@ -37,7 +37,7 @@ const ANSWERS: usize = 256 / BATCH;
 const RECHECK: Duration = Duration::from_millis(250);
 
 /// Features of the contract, beyond its first version, that this executor supports.
-const FEATURES: [&str; 23] = [
+const FEATURES: [&str; 24] = [
     "encoded",
     "start",
     "existing",
@@ -61,6 +61,7 @@ const FEATURES: [&str; 23] = [
     "deployments",
     "history_max",
     "run_search",
+    "logs",
 ];
 
 /// Further features, with a store.

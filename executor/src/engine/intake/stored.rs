@@ -218,6 +218,9 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
         v1::Hooks::Unspecified => {}
         hooks => options.set_hooks(hooks),
     }
+    if known::<v1::Logs>(stored.logs, "stored.logs")? != v1::Logs::Unspecified {
+        options.logs = stored.logs;
+    }
     if let Some(wait) = stored.wait {
         options.require_ready = wait;
         options.wait_until_ready = wait;

@@ -1,5 +1,6 @@
 //! Finds out from pods and events why a workload is not ready. Without the right to list them, it finds less or nothing.
 
+use bytes::Bytes;
 use http::{Request, StatusCode};
 use kube::client::Body;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -50,7 +51,7 @@ pub(crate) async fn of(cluster: &Cluster, workload: &Value) -> Option<Diagnosis>
         found.push(workload.clone());
     } else {
         let selector = ["labelSelector", &pods::selector(workload)?];
-        found = reads.list(["v1", "Pod", "pods"], selector).await?;
+        found = reads.list(["v1", "Pod", "pods"], selector).await.ok()?;
         if !found.is_empty() && pods::needs_replica_sets(workload) {
             replica_sets = reads.list(["apps/v1", "ReplicaSet", "replicasets"], selector).await.unwrap_or_default();
         }
@@ -92,8 +93,29 @@ pub(crate) async fn of_restarts(
     Some((stability, Diagnosis { is_on_its_way, ..diagnosis }))
 }
 
-/// The reads for one diagnosis.
-struct Reads<'a> {
+/// Why something that only helps to explain could not be read.
+pub(crate) enum Unread {
+    Forbidden,
+    Failed,
+}
+
+pub(super) async fn get(
+    cluster: &Cluster,
+    path: &str,
+    target: &Target<'_>,
+    deadline: Instant,
+) -> Result<Bytes, Unread> {
+    let request = Request::get(path).body(Body::empty()).map_err(|_| Unread::Failed)?;
+    let reply = cluster.send(request, target, deadline).await.map_err(|_| Unread::Failed)?;
+    match reply.status {
+        StatusCode::OK => Ok(reply.body),
+        StatusCode::FORBIDDEN => Err(Unread::Forbidden),
+        _ => Err(Unread::Failed),
+    }
+}
+
+/// The reads about one workload.
+pub(super) struct Reads<'a> {
     cluster: &'a Cluster,
     workload: &'a Value,
     namespace: &'a str,
@@ -102,8 +124,24 @@ struct Reads<'a> {
 
 impl<'a> Reads<'a> {
     fn new(cluster: &'a Cluster, workload: &'a Value) -> Self {
+        Self::until(cluster, workload, Instant::now() + PATIENCE)
+    }
+
+    pub(super) fn until(cluster: &'a Cluster, workload: &'a Value, deadline: Instant) -> Self {
         let namespace = workload["metadata"]["namespace"].as_str().unwrap_or_default();
-        Self { cluster, workload, namespace, deadline: Instant::now() + PATIENCE }
+        Self { cluster, workload, namespace, deadline }
+    }
+
+    /// Returns the pods of the workload as they are now, the oldest first.
+    pub(super) async fn own_pods(&self) -> Result<Vec<Value>, Unread> {
+        let metadata = &self.workload["metadata"];
+        let by_name = || ("fieldSelector", format!("metadata.name={}", metadata["name"].as_str().unwrap_or_default()));
+        let (parameter, selector) =
+            pods::selector(self.workload).map_or_else(by_name, |labels| ("labelSelector", labels));
+        let mut found = self.list(["v1", "Pod", "pods"], [parameter, &selector]).await?;
+        found.retain(|pod| pods::is_owned(pod, self.workload));
+        found.sort_by_cached_key(|pod| pod["metadata"]["creationTimestamp"].to_string());
+        Ok(found)
     }
 
     async fn diagnose(&self, culprit: Culprit<'_>, container: Option<Container<'_>>) -> Diagnosis {
@@ -154,17 +192,15 @@ impl<'a> Reads<'a> {
         &self,
         [api_version, kind, plural]: [&str; 3],
         [parameter, selector]: [&str; 2],
-    ) -> Option<Vec<Value>> {
+    ) -> Result<Vec<Value>, Unread> {
         let Self { cluster, namespace, deadline, .. } = *self;
         let resource = Resource { plural: plural.into(), namespaced: true, has_status: false };
         let collection = object::collection(api_version, &resource, namespace);
         let selector = utf8_percent_encode(selector, NON_ALPHANUMERIC);
-        let request =
-            Request::get(format!("{collection}?limit={MOST}&{parameter}={selector}")).body(Body::empty()).ok()?;
+        let path = format!("{collection}?limit={MOST}&{parameter}={selector}");
         let target = Target { method: "GET", resource: plural, api_version, kind, namespace, name: "", attempt: 1 };
-        let reply =
-            cluster.send(request, &target, deadline).await.ok().filter(|reply| reply.status == StatusCode::OK)?;
-        let mut list: Value = serde_json::from_slice(&reply.body).ok()?;
-        list.get_mut("items")?.as_array_mut().map(std::mem::take)
+        let body = get(cluster, &path, &target, deadline).await?;
+        let mut list: Value = serde_json::from_slice(&body).map_err(|_| Unread::Failed)?;
+        list.get_mut("items").and_then(Value::as_array_mut).map(std::mem::take).ok_or(Unread::Failed)
     }
 }

@@ -1,12 +1,14 @@
 //! The end of the log of the container that has made a hook fail, or keeps a workload from being ready.
 
-use http::{Request, StatusCode};
-use kube::client::Body;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use tokio::time::{Duration, Instant};
 
-use super::{Cluster, diagnosis::Blamed, object, pod_secrets};
+use super::{
+    Cluster,
+    diagnosis::{Blamed, Unread, get},
+    object, pod_secrets,
+};
 use crate::{
     kubernetes::client::discovery::Resource,
     mask::Secrets,
@@ -58,7 +60,7 @@ async fn last_lines(
     let mut lines = LINES;
     loop {
         let query = format!("tailLines={lines}&limitBytes={MOST_READ}&previous={is_previous}");
-        let text = read(cluster, pod, container, &query, deadline).await?;
+        let text = read(cluster, pod, container, &query, deadline).await.ok()?;
         // The limit cuts off the end, which is what tells most.
         if text.len() < MOST_READ || lines == 1 {
             return Some(text).filter(|text| !text.trim().is_empty());
@@ -67,14 +69,18 @@ async fn last_lines(
     }
 }
 
-async fn read(cluster: &Cluster, pod: &Value, container: &str, query: &str, deadline: Instant) -> Option<String> {
-    let metadata = &pod["metadata"];
-    let subject = Subject::new(&cluster.name, "v1", "Pod", metadata["namespace"].as_str()?, metadata["name"].as_str()?);
+pub(super) async fn read(
+    cluster: &Cluster,
+    pod: &Value,
+    container: &str,
+    query: &str,
+    deadline: Instant,
+) -> Result<String, Unread> {
+    let [namespace, name] = ["namespace", "name"].map(|field| pod["metadata"][field].as_str().unwrap_or_default());
+    let subject = Subject::new(&cluster.name, "v1", "Pod", namespace, name);
     let resource = Resource { plural: "pods".into(), namespaced: true, has_status: false };
     let container = utf8_percent_encode(container, NON_ALPHANUMERIC);
     let path = format!("{}/log?container={container}&{query}", object::path(&subject, &resource));
-    let request = Request::get(path).body(Body::empty()).ok()?;
-    let reply = cluster.send(request, &object::target("GET", &subject, &resource, 1), deadline).await.ok()?;
-    let text = String::from_utf8_lossy(&reply.body);
-    (reply.status == StatusCode::OK && !text.starts_with(GONE)).then(|| text.into_owned())
+    let body = get(cluster, &path, &object::target("GET", &subject, &resource, 1), deadline).await?;
+    Some(String::from_utf8_lossy(&body).into_owned()).filter(|text| !text.starts_with(GONE)).ok_or(Unread::Failed)
 }

@@ -91,9 +91,13 @@ impl<'a> Container<'a> {
         time(&self.status["state"]["running"]["startedAt"])
     }
 
+    pub(crate) fn is_running(self) -> bool {
+        self.status["state"]["running"].is_object()
+    }
+
     /// Reports whether it has ever run, so that it can have a log.
     pub(crate) fn has_run(self) -> bool {
-        self.status["state"]["running"].is_object() || self.last_end().is_some()
+        self.is_running() || self.last_end().is_some()
     }
 
     /// Reports whether the log of its failure is the one that `kubectl logs --previous` shows.

@@ -55,6 +55,13 @@ pub(crate) fn is_pod(object: &Value) -> bool {
     object["apiVersion"] == "v1" && object["kind"] == "Pod"
 }
 
+/// Reports whether an object is a Job or Pod, unless it had ended before. Its output would then be that of an earlier run.
+pub(crate) fn has_output_to_come(object: &Value) -> bool {
+    let is_job = object["apiVersion"] == "batch/v1" && object["kind"] == "Job";
+    let has_ended = |end| condition(object, end).is_some_and(|condition| condition["status"] == "True");
+    is_pod(object) || (is_job && !has_ended("Complete") && !has_ended("Failed"))
+}
+
 /// Reports whether only its ReplicaSets tell which pods of a workload are of its present version.
 pub(crate) fn needs_replica_sets(workload: &Value) -> bool {
     workload["kind"] == "Deployment" && !is_updated(workload)
@@ -151,7 +158,7 @@ fn owners(object: &Value) -> &[Value] {
     list(&object["metadata"]["ownerReferences"])
 }
 
-fn is_owned(pod: &Value, workload: &Value) -> bool {
+pub(crate) fn is_owned(pod: &Value, workload: &Value) -> bool {
     let metadata = &workload["metadata"];
     if workload["kind"] == "Deployment" {
         // A Deployment names its ReplicaSets by itself and the hash of the template.

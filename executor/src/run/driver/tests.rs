@@ -146,6 +146,7 @@ fn plan(text: &str) -> Arc<Plan> {
             roll_back_on_cancel: false,
             keep_crds_in_use: false,
             hooks: v1::Hooks::Unspecified,
+            logs: v1::Logs::Unspecified,
             is_rollback: false,
         },
         steps: steps.into(),

@@ -53,6 +53,7 @@ pub(crate) fn fit(event: Event) -> Event {
         Event::TargetResult(_)
         | Event::RecordedHook(_)
         | Event::NoLongerReady(_)
+        | Event::ContainerOutput(_)
         | Event::StepStarted(_)
         | Event::StepProgress(_)
         | Event::LeftOver(_)
@@ -89,6 +90,7 @@ pub(crate) fn brief(mut event: Event) -> Event {
         Event::LeftOver(left_over) => shorten(&mut left_over.error, MAX_REPEATED),
         Event::RunStarted(_)
         | Event::RunResumed(_)
+        | Event::ContainerOutput(_)
         | Event::StepStarted(_)
         | Event::StepProgress(_)
         | Event::Summary(_) => {}

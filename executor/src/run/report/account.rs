@@ -30,7 +30,7 @@ use super::{
     unit::UnitEnd,
 };
 use crate::{
-    actions::{Need, Needs, RecordedHook, Search},
+    actions::{HookReport, Need, Needs, Search},
     plan::{
         Plan,
         outcome::UnitOutcome,
@@ -500,7 +500,15 @@ impl Account {
         }
     }
 
-    pub(crate) fn recorded_hook(&mut self, report: RecordedHook) {
+    pub(crate) fn output(&self, output: v1::ContainerOutput) {
+        self.journal.append(Event::ContainerOutput(output));
+    }
+
+    pub(crate) fn recorded_hook(&mut self, report: HookReport) {
+        let report = match report {
+            HookReport::State(state) => *state,
+            HookReport::Output(output) => return self.output(output),
+        };
         if let Some(Err(verdict)) = report.end.as_ref().map(|(attempt, _)| &attempt.result) {
             let problem = Problem::on_cluster(&self.plan.clusters[report.cluster], verdict.failure());
             self.spans.note(&format!("hook {}", report.object.name), &problem);

@@ -1,0 +1,122 @@
+//! Shows the output of a Job or hook while the run waits for it, or when it has ended.
+
+use serde_json::Value;
+use switchyard_proto::v1::{ContainerOutput, Logs, Readiness};
+use tokio::time::{Duration, Instant, sleep};
+
+use super::context::Context;
+use crate::{
+    kubernetes::objects::{
+        diagnosis::Unread,
+        output::{Reader, Turn},
+        readiness::Report,
+    },
+    mask::Secrets,
+    plan::target::ClusterIx,
+    policy::readiness::{
+        output::{MOST_OF_OBJECT, MOST_OF_RUN, Shown},
+        pods,
+    },
+};
+
+/// Pause between two reads. It grows to the longest while nothing is written.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(500);
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+/// Time limit for one read. The last one delays the step.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The output of one object on one cluster.
+pub(super) struct Output<'a> {
+    pub(super) cx: &'a Context,
+    pub(super) at: ClusterIx,
+    pub(super) step_id: &'a str,
+    /// As the API server has returned it.
+    pub(super) object: &'a Value,
+    /// Returns what is masked besides the Secrets of its pods.
+    pub(super) secrets: &'a (dyn Fn() -> Secrets + Sync),
+    pub(super) show: &'a (dyn Fn(ContainerOutput) + Sync),
+}
+
+/// The ends of a hook at which its annotation asks for its output.
+#[derive(Clone, Copy, Default)]
+pub(super) struct AskedFor {
+    pub(super) on_success: bool,
+    pub(super) on_failure: bool,
+}
+
+struct Follower<'a> {
+    output: &'a Output<'a>,
+    reader: Reader<'a>,
+    shown: Shown,
+    /// Whether a note has said why nothing more is shown.
+    is_closed: bool,
+}
+
+impl Output<'_> {
+    /// Returns the result of `wait`, and shows the output as the plan and the object ask for it.
+    pub(super) async fn beside(&self, wait: impl Future<Output = Report>, asked_for: AskedFor) -> Report {
+        let logs = self.cx.plan.options.logs;
+        if logs == Logs::Never || !pods::has_output_to_come(self.object) {
+            return wait.await;
+        }
+        let reader = Reader::new(self.cx.cluster(self.at), self.object);
+        let mut follower = Follower { output: self, reader, shown: Shown::default(), is_closed: false };
+        let report = tokio::select! {
+            biased;
+            report = wait => report,
+            never = follower.follow(), if logs == Logs::Follow => never,
+        };
+        let is_asked_for =
+            if report.readiness == Readiness::Ready { asked_for.on_success } else { asked_for.on_failure };
+        if logs == Logs::Follow || is_asked_for {
+            follower.read(Turn::Last).await;
+        }
+        report
+    }
+}
+
+impl Follower<'_> {
+    async fn follow(&mut self) -> Report {
+        let mut pause = SHORTEST_PAUSE;
+        while !self.is_closed {
+            sleep(pause).await;
+            let has_news = self.read(Turn::Further).await;
+            pause = if has_news { SHORTEST_PAUSE } else { (pause * 2).min(LONGEST_PAUSE) };
+        }
+        std::future::pending().await
+    }
+
+    /// Shows what is new, and reports whether anything was.
+    async fn read(&mut self, turn: Turn) -> bool {
+        let Self { output: Output { cx, at, step_id, secrets, show, .. }, reader, shown, is_closed } = self;
+        if *is_closed {
+            return false;
+        }
+        let show =
+            |part| show(ContainerOutput { step_id: (*step_id).into(), cluster: cx.cluster(*at).name.clone(), ..part });
+        let mut has_news = false;
+        let within_limits = |mut part: ContainerOutput| {
+            if *is_closed {
+                return;
+            }
+            let of_object = shown.admit(&part.lines, MOST_OF_OBJECT);
+            let admitted = cx.shown.admit(&part.lines[..of_object], MOST_OF_RUN);
+            if admitted < part.lines.len() {
+                part.lines.truncate(admitted);
+                part.not_shown =
+                    if admitted < of_object { "the run has shown too much" } else { "it is too long" }.into();
+                *is_closed = true;
+            }
+            has_news = true;
+            show(part);
+        };
+        let why = match reader.read(turn, Instant::now() + TIMEOUT, *secrets, within_limits).await {
+            Err(Unread::Forbidden) => "the credentials may not list pods",
+            Err(Unread::Failed) if turn == Turn::Last => "the pods could not be listed",
+            Ok(()) | Err(Unread::Failed) => return has_news,
+        };
+        *is_closed = true;
+        show(ContainerOutput { not_shown: why.into(), ..ContainerOutput::default() });
+        false
+    }
+}

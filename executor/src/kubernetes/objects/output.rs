@@ -1,0 +1,148 @@
+//! Reads what the containers of a Job or Pod write, a part at a time.
+//!
+//! It asks again and again for the lines after the last one that it has. Unlike a stream, that needs no connection for each
+//! container, and nothing is lost or repeated if a request fails.
+
+use std::collections::HashMap;
+
+use serde_json::Value;
+use switchyard_proto::v1::ContainerOutput;
+use tokio::{task::spawn_blocking, time::Instant};
+
+use super::{
+    Cluster,
+    diagnosis::{Reads, Unread},
+    logs, pod_secrets,
+};
+use crate::{
+    mask::Secrets,
+    policy::readiness::{
+        containers::Container,
+        log,
+        output::{MOST_OF_OBJECT, Position},
+    },
+};
+
+/// Size of one response, in bytes. It has timestamps, and lines that are known or will be shortened.
+const MOST_READ: usize = 2 * MOST_OF_OBJECT;
+
+/// Reads the output of one Job or Pod.
+pub(crate) struct Reader<'a> {
+    cluster: &'a Cluster,
+    workload: &'a Value,
+    /// By the uid of the pod and the name of the container.
+    logs: HashMap<(String, String), Log>,
+}
+
+#[derive(Default)]
+struct Log {
+    position: Position,
+    restarts: u64,
+    state: State,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum State {
+    #[default]
+    Open,
+    /// The container has ended, and has nothing more unless it is restarted.
+    Read,
+    /// A note has said why nothing more is shown.
+    Closed,
+}
+
+/// Whether another read will follow, which can make up for a request that fails.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Turn {
+    Further,
+    Last,
+}
+
+impl<'a> Reader<'a> {
+    pub(crate) fn new(cluster: &'a Cluster, workload: &'a Value) -> Self {
+        Self { cluster, workload, logs: HashMap::new() }
+    }
+
+    /// Passes what is new to `show`, without `secrets` and the values of the Secrets that the pod uses.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the pods cannot be listed.
+    pub(crate) async fn read(
+        &mut self,
+        turn: Turn,
+        deadline: Instant,
+        secrets: &(dyn Fn() -> Secrets + Sync),
+        mut show: impl FnMut(ContainerOutput),
+    ) -> Result<(), Unread> {
+        let cluster = self.cluster;
+        for pod in &Reads::until(cluster, self.workload, deadline).own_pods().await? {
+            let text = |field: &str| pod["metadata"][field].as_str().unwrap_or_default().to_owned();
+            for container in Container::all(pod).filter(|container| container.has_run()) {
+                let log = self.logs.entry((text("uid"), container.name().to_owned())).or_default();
+                let Some(next) = log.next(cluster, (pod, container), turn, deadline, secrets).await else { continue };
+                show(ContainerOutput {
+                    namespace: text("namespace"),
+                    pod: text("name"),
+                    container: container.name().to_owned(),
+                    ..next
+                });
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Log {
+    /// Returns new lines, a note on why there will be no more, or both. Cancel-safe: the position moves only at the end.
+    async fn next(
+        &mut self,
+        cluster: &Cluster,
+        (pod, container): (&Value, Container<'_>),
+        turn: Turn,
+        deadline: Instant,
+        secrets: &(dyn Fn() -> Secrets + Sync),
+    ) -> Option<ContainerOutput> {
+        let has_restarted = container.restarts() > self.restarts;
+        if self.state == State::Closed || (self.state == State::Read && !has_restarted) {
+            return None;
+        }
+        let mut position = self.position;
+        let mut text = String::new();
+        let mut is_cut = false;
+        for is_previous in [true, false].into_iter().filter(|is_previous| has_restarted || !is_previous) {
+            let query = format!("timestamps=true&limitBytes={MOST_READ}&previous={is_previous}{}", position.query());
+            match logs::read(cluster, pod, container.name(), &query, deadline).await {
+                Ok(log) => {
+                    is_cut |= log.len() >= MOST_READ;
+                    text += &position.advance(&log);
+                }
+                Err(Unread::Forbidden) => return Some(self.close("the credentials may not read pods/log")),
+                Err(Unread::Failed) if is_previous => {}
+                Err(Unread::Failed) => return (turn == Turn::Last).then(|| self.close("its log could not be read")),
+            }
+        }
+        let mut output = ContainerOutput::default();
+        if !text.is_empty() {
+            // Read each time, since a mounted Secret may change while the container runs.
+            let secrets = match pod_secrets::of(cluster, pod, container.output_since(), deadline).await {
+                Ok(of_pod) => of_pod.and(secrets()),
+                Err(why) => return Some(self.close(&why)),
+            };
+            // Masking a flood of lines here would delay the renewal of the run's Leases, and so cost it its locks.
+            output.lines = spawn_blocking(move || log::lines(&text, &secrets)).await.ok()?;
+        }
+        self.position = position;
+        self.restarts = container.restarts();
+        self.state = if container.is_running() { State::Open } else { State::Read };
+        if is_cut {
+            output.not_shown = self.close("it is too long").not_shown;
+        }
+        Some(output).filter(|output| *output != ContainerOutput::default())
+    }
+
+    fn close(&mut self, why: &str) -> ContainerOutput {
+        self.state = State::Closed;
+        ContainerOutput { not_shown: why.to_owned(), ..ContainerOutput::default() }
+    }
+}

@@ -1,0 +1,87 @@
+//! What is new in a container's log, and how much of it a run shows.
+
+use std::{
+    sync::atomic::{AtomicUsize, Ordering},
+    time::SystemTime,
+};
+
+use k8s_openapi::jiff::Timestamp;
+
+/// Output that is shown of one Job or hook on one cluster, and of a whole run, in bytes. A run keeps its events in memory and in its
+/// store.
+pub(crate) const MOST_OF_OBJECT: usize = 256 * 1024;
+pub(crate) const MOST_OF_RUN: usize = 8 * 1024 * 1024;
+/// What an event costs besides its lines, in bytes.
+const EVENT: usize = 256;
+
+/// The place up to which a log has been read: the time of its newest line.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Position(Option<SystemTime>);
+
+impl Position {
+    /// Returns the parameter of a request for all that follows. It takes whole seconds, so the response repeats some lines.
+    pub(crate) fn query(self) -> String {
+        self.0.map(|time| format!("&sinceTime={}", humantime::format_rfc3339_seconds(time))).unwrap_or_default()
+    }
+
+    /// Returns the new lines of a log that has timestamps, without those, and moves past them.
+    pub(crate) fn advance(&mut self, log: &str) -> String {
+        let known = self.0;
+        let mut new = String::new();
+        // A last line without its end has been cut, perhaps in the middle of a secret that could then not be masked.
+        let whole = log.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+        for (time, line) in whole.filter_map(stamped).filter(|(time, _)| Some(*time) > known) {
+            // Standard output and standard error may overtake each other.
+            self.0 = self.0.max(Some(time));
+            new += line;
+        }
+        new
+    }
+}
+
+fn stamped(line: &str) -> Option<(SystemTime, &str)> {
+    let (stamp, text) = line.split_once(' ')?;
+    // A kubelet writes the time in its own zone.
+    Some((stamp.parse::<Timestamp>().ok()?.into(), text))
+}
+
+/// The bytes of output that have been shown.
+#[derive(Debug, Default)]
+pub(crate) struct Shown(AtomicUsize);
+
+impl Shown {
+    /// Counts the lines of one event, and returns how many of them stay within `most`.
+    pub(crate) fn admit(&self, lines: &[String], most: usize) -> usize {
+        let fits = |line: &&String| self.0.fetch_add(line.len() + 1, Ordering::Relaxed) + line.len() < most;
+        self.0.fetch_add(EVENT, Ordering::Relaxed);
+        lines.iter().take_while(fits).count()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_line_is_new_once() {
+        let log = [
+            "2026-01-01T01:00:00.000000002+01:00 out\n",
+            "2026-01-01T01:00:00.000000001+01:00 err\n",
+            "2026-01-01T01:00:00.000000003+01:00 \n",
+            "2026-01-01T01:00:01.500000000+01:00 last words\n",
+        ];
+        let mut position = Position::default();
+        assert_eq!((position.query(), position.advance(&log[..2].concat())), (String::new(), "out\nerr\n".into()));
+        assert_eq!(position.query(), "&sinceTime=2026-01-01T00:00:00Z");
+        assert_eq!(position.advance(log.concat().trim_end_matches("rds\n")), "\n");
+        assert_eq!(position.advance(&log.concat()), "last words\n");
+        assert_eq!(position.advance(&log.concat()), "");
+    }
+
+    #[test]
+    fn nothing_is_shown_beyond_the_limit() {
+        let lines = vec!["x".repeat(99); 5];
+        let shown = Shown::default();
+        assert_eq!([0; 3].map(|_| shown.admit(&lines, 2 * EVENT + 750)), [5, 2, 0]);
+    }
+}
