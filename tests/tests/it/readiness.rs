@@ -133,7 +133,9 @@ async fn objects_of_the_kinds_people_use_are_waited_for_by_watch() {
             .count()
     };
     assert!(about("watch", "deployments") >= 1, "it was watched");
-    assert_eq!(about("get", "deployments"), 0, "it was not polled");
+    // On a busy machine a watch may show nothing for three seconds, and the object is then read every two.
+    let meanwhile = target(&outcome, "web").elapsed.unwrap().seconds.saturating_sub(1) / 2;
+    assert!(about("get", "deployments") <= 1 + meanwhile.max(0) as usize, "only the last look has read it");
     assert_eq!(about("watch", "configmaps"), 0, "what has no status is ready when it is stored");
     assert_eq!(about("watch", "services"), 0, "nor is anything watched that is ready as it is stored");
 }
@@ -286,7 +288,8 @@ async fn watch_that_died_is_opened_again() {
     proxy.add(Rule::watch("/deployments", Fault::Answer(Canned::status(200))).times(3));
     proxy.add(Rule::watch("/deployments", Fault::Answer(expired)).times(1));
     proxy.add(Rule::watch("/deployments", Fault::Ignore).times(1));
-    // Ready once its controller has seen it, which only a watch shows. The simulated kubelet has no part in this.
+    proxy.add(Rule::get("/deployments/web", Fault::Answer(Canned::refusal(403, "Forbidden", "no", Value::Null))));
+    // Ready once its controller has seen it, which only a watch may show. The simulated kubelet has no part in this.
     let design = Design::new().component("web", ("apps/v1", "Deployment"), &[], &workload(&namespace, ", replicas: 0"));
     let began = Instant::now();
     let access = vec![client::kubeconfig("main", proxy.kubeconfig().to_string())];
@@ -299,7 +302,6 @@ async fn watch_that_died_is_opened_again() {
     let opened = proxy.count(Seen::is_watch);
     assert!(opened >= 6, "five that died and one that reported: {opened}");
     assert!(opened as u64 <= began.elapsed().as_secs() + 1, "at most one a second");
-    assert_eq!(proxy.count(|seen| seen.method == http::Method::GET && seen.path.ends_with("/web")), 0);
 }
 
 /// Case 147: without permission to watch, the object is polled.

@@ -44,7 +44,7 @@ async fn wait_fails_wherever_that_of_helm_does() {
         ("never-ready", vec![workload("StatefulSet", "db", pod(probed(IDLE, 0)))]),
         ("daemon-crashes", vec![workload("DaemonSet", "agent", pod(probed("exit 1", 0)))]),
         ("job-fails", vec![job(pod(container("exit 1")))]),
-        ("hook-fails", vec![hook]),
+        ("hook-fails", vec![web(pod(container(IDLE))), hook]),
     ];
     let judge = async |(name, objects): &(&'static str, Vec<Value>)| {
         let by_helm = async |helm: &str| {

@@ -45,7 +45,7 @@ async fn container_that_fails_while_it_starts_is_ready_once_it_has_run_for_a_whi
 
     let ran = team.deploy(&[web_that_first("exit 1", IDLE, container)], "--atomic --timeout 3m").await;
 
-    ran.ends(0, &["has restarted once after exit code 1"]);
+    ran.ends(0, &[]).notes(&["has restarted once after exit code 1"]);
 }
 
 #[tokio::test]
@@ -76,7 +76,7 @@ async fn progress_extends_the_default_timeout_and_not_that_of_the_user() {
 
     three_pods.ends(0, &[]);
     one_pod.ends(0, &[]);
-    limited.ends(4, &["after 20."]);
+    limited.ends(4, &["is running and not ready"]);
     let seconds: f64 =
         stuck.ends(4, &[]).out.split_once(" after ").unwrap().1.split_once("s:").unwrap().0.parse().unwrap();
     assert!(seconds < 120.0, "{}", stuck.out);

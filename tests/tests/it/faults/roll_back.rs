@@ -162,9 +162,10 @@ async fn what_a_failed_run_has_changed_is_as_it_was_before() {
     let now = [design.state("base").await, design.state("changed").await, design.state("same").await];
     assert_eq!(now, before);
     assert!(design.object("created").await.is_none());
-    let last: Vec<_> = writes(&design.stage.east.seen()).into_iter().rev().take(3).collect();
+    let written = writes(&design.stage.east.seen());
     let wanted = [(Method::PATCH, "base"), (Method::PATCH, "changed"), (Method::DELETE, "created")];
-    assert_eq!(last, wanted.map(|(method, name)| (method, name.to_owned())), "dependents go first");
+    let wanted = wanted.map(|(method, name)| (method, name.to_owned()));
+    assert_eq!(written[written.len() - 3..], wanted, "restored in the order of the plan, and deleted after that");
 
     let again = design.run(&first).await;
     for name in ["base", "changed", "same"] {

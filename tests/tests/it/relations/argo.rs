@@ -49,7 +49,7 @@ async fn waves_that_do_not_wait_and_a_wave_that_is_no_number_are_pointed_out() {
     let case = Case::new("argo-waves").await;
     let db = in_wave(&workload(&case.object("Deployment", "db"), "v1", &[]), "-1");
     let config = case.object("ConfigMap", "app");
-    let advice = "set --wait to wait until that is ready";
+    let advice = "add --wait to wait until that is ready";
 
     case.run("deploy --dry-run", &[&db, &config]).await.ends(0, &[advice]);
     assert!(!case.run("deploy --dry-run --wait", &[&db, &config]).await.ends(0, &[]).out.contains(advice));

@@ -198,7 +198,7 @@ async fn name_alone_runs_tests_and_delete_hooks_also_in_a_namespace_of_the_deplo
     assert!(case.api.has(&config).await && !case.api.has(&after).await);
     case.run("deploy", &[&namespace, &config, &account, &before, &after]).await.ends(0, &[]);
     by_name("undeploy --dry-run").await.ends(0, &["3 to run, 2 to DELETE"]);
-    by_name("undeploy -y").await.ends(0, &["2 deleted, 3 hooks ran"]);
+    by_name("undeploy -y --timeout 5m").await.ends(0, &["2 deleted, 3 hooks ran"]);
     assert!(!case.api.has(&namespace).await);
 
     let all = [&namespace, &config, &account, &before, &after];
