@@ -153,6 +153,11 @@ impl Node {
         self.network.forward(target)
     }
 
+    /// Returns an address at which pods reach `target` on this machine's loopback, such as a database.
+    pub fn expose(&self, target: SocketAddr) -> anyhow::Result<SocketAddr> {
+        self.network.expose(ADDRESS, target)
+    }
+
     /// Makes an image known to the node.
     pub fn import(&self, image: &Image) -> anyhow::Result<()> {
         let import = ["--namespace", "k8s.io", "images", "import", "-"];

@@ -4,7 +4,9 @@
 
 mod causes;
 mod helm;
+mod k8s;
 mod objects;
+mod output;
 mod team;
 #[path = "../it/user.rs"]
 #[expect(dead_code, reason = "the other end-to-end tests use the rest")]

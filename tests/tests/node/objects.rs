@@ -8,6 +8,11 @@ pub(crate) const IDLE: &str = "trap exit TERM; while :; do sleep 1000 & wait; do
 /// A script that answers on the port of [`probed`].
 pub(crate) const SERVE: &str = "exec httpd -f -p 8080";
 
+/// A script with which a [`job`] waits for [`RELEASE`].
+pub(crate) const HOLD: &str = "until [ -e /tmp/go ]; do sleep 0.2; done";
+/// A line of the shell that ends [`HOLD`].
+pub(crate) const RELEASE: &str = "kubectl exec job/task -- touch /tmp/go && echo released";
+
 /// Returns `base` with the members of `more` added.
 pub(crate) fn with(mut base: Value, more: Value) -> Value {
     base.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());

@@ -1,4 +1,4 @@
-//! Connections from this machine into the network of a node, which has no link to the machine's.
+//! Connections between this machine and the network of a node, which has no link to the machine's.
 
 use std::{
     fs::File,
@@ -31,14 +31,31 @@ impl Network {
         thread::spawn(move || -> io::Result<()> {
             // The listener stays where it was made. The threads that this one starts are in the node's network too.
             move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
-            for caller in listener.incoming() {
-                let caller = caller?;
-                thread::spawn(move || pass(&caller, &TcpStream::connect(target)?));
-            }
-            Ok(())
+            serve(&listener, target)
         });
         Ok(address)
     }
+
+    /// Listens at `host` in the node's network until the process ends, and passes each connection on to `target` on this machine.
+    pub(super) fn expose(&self, host: Ipv4Addr, target: SocketAddr) -> anyhow::Result<SocketAddr> {
+        let namespace = self.0.clone();
+        let binding = thread::spawn(move || {
+            move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
+            TcpListener::bind((host, 0))
+        });
+        let listener = binding.join().ok().context("the thread in the node's network has panicked")??;
+        let address = listener.local_addr()?;
+        thread::spawn(move || serve(&listener, target));
+        Ok(address)
+    }
+}
+
+fn serve(listener: &TcpListener, target: SocketAddr) -> io::Result<()> {
+    for caller in listener.incoming() {
+        let caller = caller?;
+        thread::spawn(move || pass(&caller, &TcpStream::connect(target)?));
+    }
+    Ok(())
 }
 
 fn pass(caller: &TcpStream, target: &TcpStream) -> io::Result<()> {

@@ -1,0 +1,80 @@
+//! The manifests of `k8s/`, with our own programs in their pods.
+
+use std::net::SocketAddr;
+
+use serde_json::json;
+use switchyard_tests::{
+    programs::Program,
+    sandbox::{Image, Node, Postgres},
+};
+
+use crate::{objects::*, team::Team, waiting::slow};
+
+const K8S: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../k8s");
+
+/// The forms share their namespace and their cluster role, so one test has them all.
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn each_form_deploys_and_a_run_outlasts_a_rolling_restart() {
+    let Some(node) = Node::shared().await else { return };
+    for program in [Program::Planner, Program::Executor] {
+        let name = format!("docker.io/library/{}:dev", program.name());
+        node.import(&Image::of_program(&name, &program.path().await.unwrap(), "65532").unwrap()).unwrap();
+    }
+    let operator = Team::new(node, "switchyard").await;
+    let team = Team::new(node, "apps").await;
+
+    let services = install(node, &operator, "overlays/namespaced").await;
+    team.deploy(&[slow(0)], &format!("{services} --wait --timeout 3m")).await.ends(0, &["created", "ready"]);
+    let undeploy = format!("switchyard undeploy --name apps --yes {services}");
+    team.run(&undeploy).await.ends(0, &["1 deleted"]);
+    assert_eq!(team.run("kubectl get leases,secrets,deployments -o name").await.ends(0, &[]).out, "");
+
+    let services = install(node, &operator, "base").await;
+    team.deploy(&[slow(0)], &format!("{services} --wait --timeout 3m")).await.ends(0, &["created", "ready"]);
+    let (executor, _) = services.split_once(" --planner").unwrap();
+    team.run(&format!("switchyard list --all-contexts {executor}")).await.ends(0, &["apps", "in-cluster"]);
+
+    let Some(mut postgres) = Postgres::start().await.unwrap() else { return };
+    let address = node.expose(postgres.listen().await.unwrap()).unwrap();
+    let url = Postgres::url_at(&postgres.database().await.unwrap(), address);
+    let secret = format!("--from-literal=key=$(head -c 32 /dev/urandom | base64) --from-literal='url={url}'");
+    operator.run(&format!("kubectl create secret generic switchyard-store {secret}")).await.ends(0, &[]);
+    let services = install(node, &operator, "overlays/ha").await;
+    let migrate = job(pod(container(&format!("echo migrating; {HOLD}; echo migrated"))));
+    let objects = [annotated(migrate, json!({"helm.sh/hook": "pre-upgrade"})), slow(1)];
+    let flags = format!("{services} --wait --logs --on-disconnect continue --timeout 10m");
+    let mut going = team.start(&team.deploy_line(&objects, &flags)).await;
+    going.until("| migrating").await;
+
+    operator.run("kubectl rollout restart deployment").await.ends(0, &[]);
+    rolled_out(&operator).await;
+    going.until("another executor has taken over the run").await;
+    team.until(RELEASE, &["released"]).await;
+
+    going.end().await.ends(0, &["| migrated", "configured", "succeeded"]);
+    team.run("kubectl get job task -o jsonpath='{.status.succeeded} {.status.failed}'").await.ends(0, &["1"]);
+    let restarts = "kubectl get pods -o jsonpath='{..restartCount}' | tr -d '0 '";
+    assert_eq!(operator.run(restarts).await.ends(0, &[]).out, "");
+}
+
+/// Applies a folder of `k8s/`. Returns the flags with which the command uses its Services.
+async fn install(node: &Node, operator: &Team, form: &str) -> String {
+    operator.run(&format!("kubectl apply -k {K8S}/{form}")).await.ends(0, &[]);
+    rolled_out(operator).await;
+    let mut flags = Vec::new();
+    for service in ["executor", "planner"] {
+        let path = "{.spec.clusterIP}:{.spec.ports[0].port}";
+        let found = operator.run(&format!("kubectl get service switchyard-{service} -o jsonpath='{path}'")).await;
+        let address: SocketAddr = found.ends(0, &[]).out.parse().unwrap();
+        flags.push(format!("--{service} http://{}", node.forward(address).unwrap()));
+    }
+    format!("{} --context in-cluster -n apps", flags.join(" "))
+}
+
+/// Waits until both Deployments have only pods of their present versions, and all of those are available.
+async fn rolled_out(operator: &Team) {
+    let statuses = "kubectl rollout status deployment --watch=false | grep -c 'successfully rolled out'";
+    operator.until(statuses, &["2"]).await;
+    operator.until("kubectl get pods | grep -c Terminating", &["0"]).await;
+}
