@@ -36,6 +36,7 @@ mod soak;
 mod store;
 mod svg;
 mod table;
+mod waiting;
 mod watchers;
 mod width;
 
@@ -85,6 +86,8 @@ pub(crate) enum Named {
     Charts(charts::Args),
     /// What `list`, `status` and revisions cost, for one application.
     Records(records::Args),
+    /// An unchanged deployment with and without `--wait`, beside another build of the command.
+    Waiting(waiting::Args),
     /// Reviews for each repeated call, and refusals beside a caller that is at its limit.
     Callers(callers::Args),
     /// Pages of ListRuns in a short and a long history, for each kind of caller and filter.
@@ -167,6 +170,10 @@ async fn run(args: Args) -> anyhow::Result<()> {
     }
     if let Some(Named::Records(records)) = &args.named {
         println!("{}written to {}", records::measure(records, &out).await?, out.display());
+        return Ok(());
+    }
+    if let Some(Named::Waiting(waiting)) = &args.named {
+        println!("{}written to {}", waiting::measure(waiting, &out).await?, out.display());
         return Ok(());
     }
     if let Some(Named::Lists(lists)) = &args.named {

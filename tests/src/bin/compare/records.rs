@@ -30,15 +30,18 @@ pub(crate) struct Args {
 }
 
 /// The command with a cluster of its own.
-struct Bench {
+pub(super) struct Bench {
     command: PathBuf,
     home: Folder,
-    control_plane: ControlPlane,
+    pub(super) control_plane: ControlPlane,
 }
 
 impl Bench {
     async fn start() -> anyhow::Result<Self> {
-        let control_plane = ControlPlane::builder().start().await?;
+        Self::on(ControlPlane::builder().start().await?).await
+    }
+
+    pub(super) async fn on(control_plane: ControlPlane) -> anyhow::Result<Self> {
         let home = Folder::new("compare")?;
         home.write("kubeconfig", &control_plane.kubeconfig().to_string())?;
         Ok(Self { command: programs::command().await?, home, control_plane })
@@ -46,7 +49,17 @@ impl Bench {
 
     /// Runs the command, and returns its milliseconds and its output.
     async fn run(&self, arguments: &str, input: Option<&Path>) -> anyhow::Result<(f64, String)> {
-        let mut process = Command::new(&self.command);
+        self.run_with(&self.command, arguments, input).await
+    }
+
+    /// Does the same with any build of the command.
+    pub(super) async fn run_with(
+        &self,
+        command: &Path,
+        arguments: &str,
+        input: Option<&Path>,
+    ) -> anyhow::Result<(f64, String)> {
+        let mut process = Command::new(command);
         process.args(arguments.split(' ')).args(input.iter().flat_map(|path| [Path::new("-f"), path]));
         process.env_clear().env("KUBECONFIG", self.home.path().join("kubeconfig")).env("HOME", self.home.path());
         let start = Instant::now();
