@@ -60,19 +60,21 @@ async fn annotation_asks_for_the_output_of_a_hook_and_the_flag_overrules_it() {
 async fn job_shows_each_attempt_up_to_a_limit_and_nothing_of_an_earlier_run() {
     let Some(node) = Node::shared().await else { return };
     let team = Team::new(node, "talkative").await;
-    let script =
-        "if [ -e /v/ran ]; then echo second attempt; seq 120000; else touch /v/ran; echo first attempt; exit 1; fi";
-    let mut task =
-        with_spec(job(pod_with_volume(container(script), json!({"emptyDir": {}}))), json!({"backoffLimit": 3}));
+    let fails = format!("touch /v/ran; echo first attempt; {HOLD}; exit 1");
+    let script = format!("if [ -e /v/ran ]; then echo second attempt; seq 120000; else {fails}; fi");
+    let task = job(pod_with_volume(container(&script), json!({"emptyDir": {}})));
+    let mut task = with_spec(task, json!({"backoffLimit": 3}));
     task["spec"]["template"]["spec"]["restartPolicy"] = "OnFailure".into();
-    let objects = [task];
+    let line = team.deploy_line(&[task], "--wait --logs --timeout 5m");
 
-    let first = team.deploy(&objects, "--wait --logs --timeout 3m").await;
-    let again = team.deploy(&objects, "--wait --logs").await;
+    let mut going = team.start(&line).await;
+    going.until("| first attempt").await;
+    team.until(RELEASE, &["released"]).await;
+    let first = going.end().await;
+    let again = team.run(&line).await;
 
     let cut = "is not shown, since it is too long; see kubectl logs -n talkative task-";
-    assert!(
-        !first.ends(0, &[]).notes(&["| first attempt", "| second attempt", "| 1000\n", cut]).err.contains("| 120000")
-    );
+    assert!(!first.ends(0, &["| second attempt", "| 1000\n", cut]).out.contains("| 120000"));
+    assert_eq!(first.out.matches("| first attempt").count(), 1);
     assert!(!again.ends(0, &["unchanged"]).err.contains("attempt"));
 }
