@@ -24,13 +24,11 @@ struct OfRuns {
     outage: Outage,
     /// Time of the next request if the executor is idle.
     next_search: Instant,
-    /// Ids of the runs that have got their cancel.
-    cancelled: Vec<String>,
 }
 
 /// Polls until it is dropped. `abandoned` is notified when there is a run to take over.
 pub(super) async fn poll(engine: &Engine, history: &History, abandoned: &Notify) {
-    let mut runs = OfRuns { outage: Outage::default(), next_search: Instant::now(), cancelled: Vec::new() };
+    let mut runs = OfRuns { outage: Outage::default(), next_search: Instant::now() };
     let mut outage_of_rollouts = Outage::default();
     loop {
         sleep(POLL).await;
@@ -72,19 +70,19 @@ impl OfRuns {
         if takes_over && open.iter().any(|run| run.is_abandoned) {
             abandoned.notify_one();
         }
-        self.pass_on_cancels(engine, open).await;
+        pass_on_cancels(engine, open).await;
     }
+}
 
-    async fn pass_on_cancels(&mut self, engine: &Engine, open: Vec<Open>) {
-        self.cancelled.retain(|run_id| open.iter().any(|run| run.run_id == *run_id && run.cancel.is_some()));
-        for Open { run_id, cancel, .. } in open {
-            if let Some(reason) = cancel
-                && !self.cancelled.contains(&run_id)
-                && let Some(run) = engine.runs.find(&run_id)
-            {
-                run.cancel(CancelledBy::Caller, reason).await;
-                self.cancelled.push(run_id);
-            }
+/// The store also has the cancels that this executor has received itself. A run must not get one twice, since a further cancel ends
+/// the wait after its rollback.
+async fn pass_on_cancels(engine: &Engine, open: Vec<Open>) {
+    for Open { run_id, cancel, .. } in open {
+        if let Some(reason) = cancel
+            && let Some(run) = engine.runs.find(&run_id)
+            && !run.is_cancelled_by_a_caller()
+        {
+            run.cancel(CancelledBy::Caller, reason).await;
         }
     }
 }

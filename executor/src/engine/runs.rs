@@ -6,7 +6,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc, Mutex, MutexGuard,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::{Duration, Instant, SystemTime},
 };
@@ -113,6 +113,7 @@ pub(crate) struct Run {
     servers: Vec<Server>,
     pub(crate) journal: Arc<Journal>,
     control: mpsc::Sender<Control>,
+    is_cancelled_by_a_caller: AtomicBool,
     ended: Mutex<Option<Ended>>,
 }
 
@@ -219,6 +220,7 @@ impl Runs {
                 None => Journal::new(share),
             },
             control,
+            is_cancelled_by_a_caller: AtomicBool::new(false),
             ended: Mutex::default(),
         });
         runs.insert(number, run.clone());
@@ -335,7 +337,12 @@ impl Run {
     pub(crate) async fn cancel(&self, by: v1::CancelledBy, reason: impl Into<String>) {
         let reason: String = reason.into();
         let reason = capped(&reason, MAX_REASON);
+        self.is_cancelled_by_a_caller.fetch_or(by == v1::CancelledBy::Caller, Ordering::Relaxed);
         self.control.send(Control::Cancel { by, reason }).await.ok();
+    }
+
+    pub(crate) fn is_cancelled_by_a_caller(&self) -> bool {
+        self.is_cancelled_by_a_caller.load(Ordering::Relaxed)
     }
 
     /// Asks the run to write its summary now, without waiting for work in flight.
