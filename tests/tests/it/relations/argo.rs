@@ -45,6 +45,7 @@ async fn workflow_is_waited_for_and_hooks_are_deleted_only_after_the_last_one() 
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn waves_that_do_not_wait_and_a_wave_that_is_no_number_are_pointed_out() {
     let case = Case::new("argo-waves").await;
     let db = in_wave(&workload(&case.object("Deployment", "db"), "v1", &[]), "-1");

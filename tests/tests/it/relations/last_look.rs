@@ -28,6 +28,7 @@ async fn workload_that_has_ceased_to_be_ready_prevents_post_hooks_and_the_prune(
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn workload_that_is_scaled_up_gets_time_to_be_ready_again() {
     let case = Case::new("last-look-scaled").await;
     let web = with(&workload(&case.object("Deployment", "web"), "v1", &[]), "spec paused", json!(null));
@@ -44,6 +45,7 @@ async fn workload_that_is_scaled_up_gets_time_to_be_ready_again() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn object_is_read_if_its_watch_keeps_failing() {
     let case = Case::new("failing-watch").await;
     let proxy = Proxy::before(case.cluster).await.unwrap();

@@ -107,6 +107,7 @@ async fn settings_are_restored_before_their_user_and_stay_if_that_cannot_be() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollback_to_a_version_that_is_not_ready_says_so() {
     let case = Case::new("former-down").await;
     let config = |mode: &str| with(&case.object("ConfigMap", "settings"), "data mode", mode);
@@ -119,6 +120,7 @@ async fn rollback_to_a_version_that_is_not_ready_says_so() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn repeated_rollback_has_the_target_of_the_first_and_takes_a_timeout() {
     let case = Case::new("rollback-again").await;
     let config = |mode: &str| with(&case.object("ConfigMap", "settings"), "data mode", mode);
@@ -140,6 +142,7 @@ async fn repeated_rollback_has_the_target_of_the_first_and_takes_a_timeout() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn stateful_set_that_keeps_its_bad_pod_is_named_without_a_wait() {
     let case = Case::new("stuck-pod").await;
     let db = |image| with(&workload(&case.object("Deployment", "db"), image, &[]), "kind", "StatefulSet");
