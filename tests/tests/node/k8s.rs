@@ -53,7 +53,8 @@ async fn each_form_deploys_and_a_run_outlasts_a_rolling_restart() {
     team.until(RELEASE, &["released"]).await;
 
     going.end().await.ends(0, &["| migrated", "configured", "succeeded"]);
-    team.run("kubectl get job task -o jsonpath='{.status.succeeded} {.status.failed}'").await.ends(0, &["1"]);
+    let pods_of_the_hook = team.run("kubectl get pods -l job-name=task -o name").await;
+    assert_eq!(pods_of_the_hook.ends(0, &[]).out.lines().count(), 1, "the hook has run once");
     let restarts = "kubectl get pods -o jsonpath='{..restartCount}' | tr -d '0 '";
     assert_eq!(operator.run(restarts).await.ends(0, &[]).out, "");
 }
