@@ -65,7 +65,8 @@ impl LastLook<'_> {
         while let Some(found) = self.stop.run_until_cancelled(self.look(sightings, next_look)).await {
             findings = found;
             let now = Instant::now();
-            if let Some(extension) = plan.extension().filter(|_| findings.iter().all(|one| one.report.is_on_its_way)) {
+            let are_on_their_way = findings.iter().all(|finding| finding.report.is_on_its_way);
+            if are_on_their_way && let Some(extension) = plan.extension() {
                 deadline = extension.of(first_deadline, now);
             }
             if findings.is_empty() || findings.iter().any(|finding| finding.is_final) || now >= deadline {
@@ -131,9 +132,10 @@ impl LastLook<'_> {
 
     /// Returns objects of one kind by namespace and name. Those that it lacks have to be read: they may only lack the label.
     async fn list(&self, places: &[&Place<'_>], deadline: Instant) -> HashMap<[String; 2], Value> {
-        let Some(Place { subject, resource }) = places.first().filter(|_| places.len() >= WORTH_A_LIST) else {
+        if places.len() < WORTH_A_LIST {
             return HashMap::new();
-        };
+        }
+        let Place { subject, resource } = places[0];
         let namespaces: BTreeSet<_> = places.iter().map(|place| place.subject.namespace.to_owned()).collect();
         let label = (DESIGN_LABEL, self.cx.plan.design.id.as_str());
         let query =

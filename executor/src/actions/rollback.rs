@@ -261,10 +261,10 @@ impl Formers {
         (object, cluster): (&plan::Direct, ClusterIx),
         order: &Order,
     ) -> Attempt {
-        let before = self.of((order.step, cluster)).filter(|before| !before.is_shared.load(Ordering::Relaxed));
-        let Some(before) = before.filter(|_| direct.cx.cluster(cluster).may_be_written()) else {
+        let Some(before) = self.of((order.step, cluster)) else { return Attempt::nothing_to_revert() };
+        if before.is_shared.load(Ordering::Relaxed) || !direct.cx.cluster(cluster).may_be_written() {
             return Attempt::nothing_to_revert();
-        };
+        }
         direct.cx.state.roll_back();
         let act = async |task: Task<'_>| {
             match before.object.as_ref().and_then(|former| serde_json::from_slice(former).ok()) {

@@ -241,7 +241,9 @@ impl Status<'_> {
             let Some((note, own)) = object.note.take() else { continue };
             let secrets = own.and(Secrets::clone(&design.secrets()));
             object.cause = capped(&secrets.render(&note));
-            if let Some(blamed) = object.blamed.take().filter(|_| logs.len() < MOST_LOGS) {
+            if let Some(blamed) = object.blamed.take()
+                && logs.len() < MOST_LOGS
+            {
                 logs.push(async move { object.log = logs::end(self.cluster, &blamed, || secrets).await }.boxed());
             }
         }

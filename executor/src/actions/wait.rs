@@ -109,7 +109,7 @@ async fn until_ready(task: &Task<'_>, applied: &Applied, design_id: &str) -> Rea
     };
     let lacks_probe = awaited.written.object.as_ref().is_some_and(restarts::lacks_probe);
     let Written { object, listed, .. } = &awaited.written;
-    let job = object.as_ref().or(listed.as_ref()).filter(|_| subject.kind == "Job").cloned();
+    let job = if subject.kind == "Job" { object.as_ref().or(listed.as_ref()).cloned() } else { None };
     let wait = readiness::until_ready(cluster, awaited, &order.stop, order.deadline);
     let report = match &job {
         Some(object) => {

@@ -161,7 +161,7 @@ pub(crate) fn add_unrecorded(all: &mut Vec<Deployment>, run: Deployment, undeplo
         return;
     };
     // A rollback that was killed has not recorded its target. It is the default one, unless the user names it again.
-    known.rollback_target = known.last_good().map(|revision| revision.number).filter(|_| run.is_rollback);
+    known.rollback_target = if run.is_rollback { known.last_good().map(|revision| revision.number) } else { None };
     let Deployment { labels, caller, run: id, time, state, version, namespaces, .. } = run;
     known.labels = labels;
     known.caller = caller;

@@ -78,7 +78,7 @@ impl<'a> Judge<'a> {
     /// Returns the judge for a hook. A Job or Pod is not done while it runs or is suspended.
     pub(crate) fn of_hooks(rules: &'a Rules, api_version: &str, kind: &str) -> Self {
         let is_custom = is_custom(api_version);
-        let rule = rules.find(api_version, kind).filter(|_| is_custom);
+        let rule = if is_custom { rules.find(api_version, kind) } else { None };
         Self {
             rule,
             is_custom,

@@ -96,7 +96,9 @@ impl Outcome {
             Purpose::Deploy | Purpose::Soak | Purpose::Test | Purpose::Prune => {
                 if has_succeeded {
                     Self::Done
-                } else if let Some(why) = first_cause(events, Pass::Rollback).filter(|_| is_not_ready_again(summary)) {
+                } else if is_not_ready_again(summary)
+                    && let Some(why) = first_cause(events, Pass::Rollback)
+                {
                     let half = MAX_CAUSE / 2;
                     Self::Failed(
                         format!("{}; after the rollback: {why}", capped(&why_failed(summary, events), half)),

@@ -199,8 +199,10 @@ impl<'t, 'r> Drafts<'t, 'r> {
 
     /// Reports a wave that is no number. Argo CD takes it for 0, so the object may be applied much earlier than meant.
     fn check_wave(&self, component: &Component<'_>, problems: &mut Problems, warnings: &mut Warnings) {
-        let wave = crate::design::manifests::annotation(component, SYNC_WAVE).filter(|_| component.is_manifest());
-        let Some(wave) = wave.filter(|wave| wave.parse::<i32>().is_err()) else { return };
+        let Some(wave) = manifests::annotation(component, SYNC_WAVE) else { return };
+        if !component.is_manifest() || wave.parse::<i32>().is_ok() {
+            return;
+        }
         let position = &component.position;
         let path = position.field(position.layout().annotations).key(SYNC_WAVE);
         let why = format!("`{SYNC_WAVE}` is {}, which is no whole number, so the object is in wave 0", quoted(wave));

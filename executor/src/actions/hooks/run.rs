@@ -292,11 +292,11 @@ impl Run<'_> {
                 Ok(done)
             }
             Err(verdict) => {
-                match verdict {
-                    Verdict::Refused(_) => temporary()
-                        .extend(Some((id, EndOf::Event)).filter(|_| may_delete && self.hook.spec.deletes_on_failure)),
-                    // It may still need the hooks before it.
-                    _ => temporary().clear(),
+                if !matches!(verdict, Verdict::Refused(_)) {
+                    // The hook may still be running, and need the hooks before it.
+                    temporary().clear();
+                } else if may_delete && self.hook.spec.deletes_on_failure {
+                    temporary().push((id, EndOf::Event));
                 }
                 Err(verdict)
             }

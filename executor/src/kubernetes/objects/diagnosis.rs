@@ -159,7 +159,7 @@ impl<'a> Reads<'a> {
             Role::Late | Role::ShuttingDown if pods::is_pod(self.workload) => state,
             Role::Late | Role::ShuttingDown => state.map(|state| format!("pod {name}: {state}")),
         };
-        let blamed = container.filter(|_| role != Role::ShuttingDown);
+        let blamed = if role == Role::ShuttingDown { None } else { container };
         Diagnosis {
             cause,
             is_on_its_way: cause::is_on_its_way(culprit, &events, self.cluster.now()),

@@ -110,7 +110,9 @@ impl Log {
         let mut position = self.position;
         let mut text = String::new();
         let mut is_cut = false;
-        for is_previous in [true, false].into_iter().filter(|is_previous| has_restarted || !is_previous) {
+        // After a restart, the rest of the previous log comes first.
+        let logs_to_read: &[bool] = if has_restarted { &[true, false] } else { &[false] };
+        for &is_previous in logs_to_read {
             let query = format!("timestamps=true&limitBytes={MOST_READ}&previous={is_previous}{}", position.query());
             match logs::read(cluster, pod, container.name(), &query, deadline).await {
                 Ok(log) => {

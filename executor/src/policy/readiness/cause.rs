@@ -52,7 +52,9 @@ impl Cause {
         }
         // Its containers may all be ready while a readiness gate is not.
         let gate = condition(pod, "Ready").filter(|ready| ready["status"] == "False" && ready["message"].is_string());
-        if let Some(gate) = gate.filter(|_| cause.0.is_empty()) {
+        if cause.0.is_empty()
+            && let Some(gate) = gate
+        {
             cause.add(describe(gate), None);
         }
         cause

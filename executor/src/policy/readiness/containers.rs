@@ -49,8 +49,9 @@ impl<'a> Container<'a> {
     pub(crate) fn to_blame(pod: &'a Value) -> Option<Self> {
         let rank = |container: &Self| {
             let trouble = container.trouble();
-            let ended = container.last_end().filter(|_| trouble == Trouble::Failed).map(|end| text(&end["finishedAt"]));
-            (Reverse(trouble), ended, container.is_sidecar() && trouble == Trouble::Failed)
+            let has_failed = trouble == Trouble::Failed;
+            let ended = if has_failed { container.last_end().map(|end| text(&end["finishedAt"])) } else { None };
+            (Reverse(trouble), ended, has_failed && container.is_sidecar())
         };
         Self::all(pod).filter(|container| container.trouble() != Trouble::Done).min_by_key(rank)
     }

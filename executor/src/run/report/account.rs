@@ -464,8 +464,8 @@ impl Account {
     /// Returns the step because of which the run has to be rolled back, if it has to: the one that has `failed` or, after a stop
     /// that counts as a failure, the first that has not reached its goal.
     pub(crate) fn cause_of_rollback(&self, failed: Option<StepIx>) -> Option<StepIx> {
-        let failed =
-            self.relapsed.or(failed).and_then(|step| self.own_failure(step)).filter(|_| self.plan.rolls_back());
+        let failed = if self.plan.rolls_back() { self.relapsed.or(failed) } else { None };
+        let failed = failed.and_then(|step| self.own_failure(step));
         let is_short = |row: &Row| {
             row.outcome != v1::Outcome::Succeeded || (self.plan.options.require_ready && is_not_ready(row.readiness))
         };

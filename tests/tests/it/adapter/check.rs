@@ -453,7 +453,8 @@ async fn until_answered(cluster: &Cluster, path: &str, answered: bool) {
 async fn component_that_only_its_adapter_knows_counts_as_deployed() {
     let adapter = adapter(&["--ok-nothing"]).await;
     let (user, name) = crate::user::User::of(crate::world::World::shared().await.cluster(), "adapter-only").await;
-    let (host, port) = (adapter.address().ip(), adapter.address().port());
+    let host = adapter.address().ip();
+    let port = adapter.address().port();
     let registrants = format!("registrants: [{{name: mesh, host: '{host}', port: {port}}}]");
     user.write("registry.yaml", &format!("{registrants}\nmodels: [{{name: mesh, registrant: mesh}}]"));
     let allow = format!("--adapter-allow {}", adapter.address());

@@ -209,7 +209,8 @@ impl<'a> Wait<'a> {
             Read::Failed(why) | Read::Forbidden(why) => Some(why),
         };
         // The state that a working watch has shown is as good as a read.
-        if let Some(why) = failure.filter(|_| self.seen_at == self.began || self.seen_at.elapsed() > NEXT_LOOK) {
+        let is_stale = self.seen_at == self.began || self.seen_at.elapsed() > NEXT_LOOK;
+        if is_stale && let Some(why) = failure {
             let is_cancelled = self.stop.is_cancelled();
             return (!is_cancelled).then(|| Report::unknown(format!("not known to be ready {after}: {why}")));
         }
@@ -293,7 +294,10 @@ impl<'a> Wait<'a> {
 
     /// Reads the pods, if the object is a workload. A read that fails leaves what was found before.
     async fn diagnose(&mut self) {
-        let Some(workload) = self.latest.clone().filter(|_| self.state != State::Ready) else { return };
+        if self.state == State::Ready {
+            return;
+        }
+        let Some(workload) = self.latest.clone() else { return };
         let Some(Some(diagnosis)) = self.stop.run_until_cancelled(diagnosis::of(self.cluster, &workload)).await else {
             return;
         };
