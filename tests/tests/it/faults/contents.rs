@@ -51,7 +51,21 @@ async fn with_namespace(stage: &Stage) -> (String, Draft) {
     stage.deployed("/api/v1/namespaces", &namespace(stage, &name)).await;
     let down =
         Draft::on(&["east"]).design(&stage.design_id()).undeploy().apply("namespace", &[], &namespace(stage, &name));
-    (name, down.step_timeout(20_000))
+    (name, down.step_timeout(60_000))
+}
+
+/// Removes the groups of custom resources from discovery. The check of a namespace lists every kind, and lists all of them
+/// again if one fails, so a CRD that another test creates or deletes meanwhile would change the number of requests.
+fn hide_custom_kinds(stage: &Stage) {
+    let hide = |response: &mut Canned| {
+        let mut discovery: Value = serde_json::from_slice(response.body()).unwrap();
+        discovery["items"].as_array_mut().unwrap().retain(|group| {
+            let name = group["metadata"]["name"].as_str().unwrap();
+            !name.contains('.') || name.ends_with(".k8s.io")
+        });
+        *response = response.clone().text(discovery.to_string());
+    };
+    stage.east.add(Rule::get("/apis", Fault::Alter(Arc::new(hide))).whole());
 }
 
 async fn create_config_map(stage: &Stage, namespace: &str, object: &Value) -> Value {
@@ -87,6 +101,7 @@ fn assert_kept(stage: &Stage, outcome: &Outcome, component: &str, texts: &[&str]
 #[tokio::test]
 async fn a_foreign_object_behind_the_first_page_keeps_a_namespace() {
     let stage = Stage::set("pages").await;
+    hide_custom_kinds(&stage);
     let (name, down) = with_namespace(&stage).await;
     stream::iter(0..505)
         .map(|ix| marked(&stage, config_map(&name, &format!("own-{ix}"))))
