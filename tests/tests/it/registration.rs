@@ -16,7 +16,7 @@ use switchyard_tests::{
     sandbox::{Folder, Sandbox},
 };
 
-use crate::{command::User, design::Design};
+use crate::{command::User, design::Design, world::RUNS_OUT};
 
 fn planner(registry: &Folder) -> Preparation {
     let planner = Program::Planner.prepare().arg("--registry").arg(registry.path());
@@ -68,7 +68,7 @@ async fn registered_adapter_gets_its_component_if_the_executor_allows_it_and_is_
     run(&deploy).await.ends(0, &[&format!("ConfigMap {namespace}/one mesh adapter {address} succeeded")]);
     assert!(!adapter.calls().is_empty());
     adapter.kill();
-    run(&format!("{deploy} --timeout 3s")).await.ends(4, &[&format!("mesh adapter {address} failed")]);
+    run(&format!("{deploy} --timeout {RUNS_OUT}s")).await.ends(4, &[&format!("mesh adapter {address} failed")]);
 }
 
 #[tokio::test]

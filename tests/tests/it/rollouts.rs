@@ -115,7 +115,10 @@ fn fleet(settings: [&str; 3], rest: &str) -> String {
 }
 
 fn web(tag: &str) -> String {
-    let template = json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"name": "web", "image": format!("shop:{tag}")}]}});
+    // Without a probe, each run of each stage would wait two seconds for the report of an early crash.
+    let container =
+        json!({"name": "web", "image": format!("shop:{tag}"), "readinessProbe": {"tcpSocket": {"port": 80}}});
+    let template = json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [container]}});
     let spec = json!({"selector": {"matchLabels": {"app": "web"}}, "template": template});
     format!(
         "---\n{}\n",

@@ -114,7 +114,7 @@ async fn nothing_of_a_container_is_shown_if_a_secret_of_its_pod_cannot_be_masked
     ci.deploy(&leaks, "--history-max 0").await.ends(0, &[]);
     admin.until("kubectl logs -l app=web", &["planted-value"]).await;
 
-    let deployed = ci.deploy(&leaks, "--history-max 0 --wait --timeout 5s").await;
+    let deployed = ci.deploy(&leaks, "--history-max 0 --wait --timeout 10s").await;
 
     for ran in [deployed, ci.status().await] {
         ran.ends(
@@ -135,7 +135,7 @@ async fn former_value_of_a_secret_is_masked_by_the_run_that_changes_it_and_withh
     team.deploy(&[secret("first"), web.clone()], "").await.ends(0, &[]);
     team.until("kubectl logs -l app=web", &["login with first"]).await;
 
-    let rotated = team.deploy(&[secret("second"), web], "--wait --timeout 5s").await;
+    let rotated = team.deploy(&[secret("second"), web], "--wait --timeout 10s").await;
 
     rotated.ends(4, &["| login with [redacted]"]);
     let status = team.status().await;

@@ -6,7 +6,7 @@ use switchyard_tests::fault::{Canned, Fault, Proxy, Rule};
 use super::{NEVER_READY, User, config_map};
 use crate::{
     deletion::Api,
-    world::{World, eventually},
+    world::{RUNS_OUT, World, eventually},
 };
 
 #[tokio::test]
@@ -58,8 +58,9 @@ async fn crashing_container_shows_the_end_of_its_log_without_secrets() {
     proxy.add(Rule::get(&format!("{path}/log"), Fault::Answer(Canned::status(200).text(log))));
     user.write("proxy", &proxy.kubeconfig().to_string());
 
-    let deploy =
-        format!("switchyard deploy -f a.yaml --name words-crash -y --wait --timeout 5s --kubeconfig proxy -n {ns}");
+    let deploy = format!(
+        "switchyard deploy -f a.yaml --name words-crash -y --wait --timeout {RUNS_OUT}s --kubeconfig proxy -n {ns}"
+    );
     let ran = user.run(&format!("{deploy} --report r.html")).await;
 
     ran.ends(4, &[&format!("not ready: Deployment {ns}/web"), "| login with [redacted]", "| no such table"]);
