@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use serde_json::Value;
 use switchyard_proto::v1::{ClusterAccess, PlanRequest};
 use switchyard_tests::{
     client::{self, Client},
@@ -43,6 +44,17 @@ pub(crate) async fn eventually(what: &str, mut done: impl AsyncFnMut() -> bool) 
         assert!(tokio::time::Instant::now() < deadline, "waited in vain for {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+}
+
+/// Waits until the API server publishes the schema of a new CRD, which it does some time after it serves the kind. An object
+/// that is applied before then lacks the annotation `switchyard.dev/applied`, so a later run writes it although nothing changed.
+pub(crate) async fn until_schema_is_published(client: &kube::Client, api_version: &str) {
+    eventually(&format!("the schema of {api_version}"), async || {
+        let request = http::Request::get("/openapi/v3").body(Vec::new()).unwrap();
+        let index: Value = client.request(request).await.unwrap();
+        index["paths"][format!("apis/{api_version}")].is_object()
+    })
+    .await;
 }
 
 /// A control plane that neighbouring tests share. It stops with its last user, since even an idle API server takes processor time.

@@ -18,7 +18,7 @@ use crate::{
     adapter::ThroughAdapter as _,
     design::Design,
     pair::Pair,
-    world::{LIMIT, RUNS_OUT_MS},
+    world::{LIMIT, RUNS_OUT_MS, until_schema_is_published},
 };
 
 /// Returns the ConfigMaps `first` and `second` of an adapter, and `last` of the direct path. Each depends on the one before.
@@ -209,8 +209,9 @@ async fn status_from_before_the_write_of_a_predecessor_does_not_count() {
         let draft = draft.apply("left", &[], &widget("left", left)).runs_after(&["edited"]);
         draft.apply("app", &["edited"], &app.config_map("app", &edited.to_string()))
     };
-    stage.run(&plan(1, 1)).await;
     let client = Sandbox::shared().await.unwrap().east().client().await.unwrap();
+    until_schema_is_published(&client, &format!("{group}/v1")).await;
+    assert_eq!(stage.run(&plan(1, 1)).await.verdict(), Verdict::Succeeded);
     for name in ["edited", "left"] {
         let request =
             http::Request::patch(format!("/apis/{group}/v1/namespaces/{}/widgets/{name}/status", app.namespace));
@@ -219,9 +220,10 @@ async fn status_from_before_the_write_of_a_predecessor_does_not_count() {
             request.header("content-type", "application/merge-patch+json").body(status.to_string().into_bytes());
         client.request::<Value>(request.unwrap()).await.unwrap();
     }
-    // The status of `left` is older than its spec too, but that is from an earlier run. API servers record whole seconds.
-    stage.run(&plan(1, 2)).await;
-    tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+    // The status of `left` is older than its spec too, but that is from an earlier run.
+    assert_eq!(stage.run(&plan(1, 2)).await.verdict(), Verdict::Succeeded);
+    // To date a write before its run, a successor needs a gap of two seconds plus the duration of its own request.
+    tokio::time::sleep(std::time::Duration::from_secs(6)).await;
 
     stage.proxies[0].forget();
     let (id, _execution) =
@@ -232,7 +234,9 @@ async fn status_from_before_the_write_of_a_predecessor_does_not_count() {
 
     let outcome = stage.watch(&id).await;
     assert!(!resumed(&outcome).is_empty());
-    let readiness = ["edited", "left"].map(|name| outcome.target(name, "east").unwrap().readiness());
-    assert_eq!(readiness, [Readiness::Unknown, Readiness::Ready], "{:#?}", outcome.results);
+    for (name, readiness) in [("edited", Readiness::Unknown), ("left", Readiness::Ready)] {
+        let target = outcome.target(name, "east").unwrap();
+        assert_eq!(target.readiness(), readiness, "{target:?}");
+    }
     assert_eq!((outcome.outcomes()["app"], app.values().await), (Outcome::Withheld, vec!["1".to_owned()]));
 }
