@@ -4,6 +4,7 @@
 //! This module does not depend on plans or runs. What is done to objects is in [`crate::kubernetes::objects`].
 
 pub(crate) mod access;
+mod audit;
 mod breaker;
 pub(crate) mod discovery;
 pub(crate) mod fence;
@@ -22,7 +23,7 @@ use std::{
 
 use bytes::Bytes;
 use futures::TryFutureExt;
-use http::{HeaderMap, HeaderValue, Request, StatusCode, header};
+use http::{HeaderMap, Request, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
 use kube::client::Body;
 use opentelemetry::{KeyValue, StringValue};
@@ -499,11 +500,7 @@ impl Connection {
         }
         let span = self.span(target, request.uri());
         telemetry::inject(&span, request.headers_mut());
-        // Links the span to the server's audit log. Without a span, the server generates the ID.
-        let audit_id = (!span.is_disabled()).then(|| uuid::Uuid::new_v4().to_string());
-        if let Some(audit_id) = &audit_id {
-            request.headers_mut().insert("audit-id", HeaderValue::from_str(audit_id).expect("a uuid is ASCII"));
-        }
+        let audit_id = audit::AuditId::assign(&span, request.headers_mut());
         let counted = metrics::Request::begin(target.method, &self.label);
         let started = Instant::now();
         let exchange = async {
@@ -537,8 +534,11 @@ impl Connection {
             .unwrap_or_else(|_| Err(Unanswered::Silent(started.elapsed())))
             .await;
         counted.ended(status_code(&result));
+        if matches!(result, Err(Unanswered::NotSent(..))) {
+            audit_id.discard();
+        }
         if !span.is_disabled() {
-            record(&span, &result, audit_id.as_deref(), role);
+            record(&span, &result, role);
         }
         if let Ok(reply) = &result
             && reply.status == StatusCode::NOT_FOUND
@@ -607,10 +607,7 @@ fn status_code(result: &Result<Reply, Unanswered>) -> Result<u16, &'static str> 
     }
 }
 
-fn record(span: &Span, result: &Result<Reply, Unanswered>, audit_id: Option<&str>, role: Role) {
-    if !matches!(result, Err(Unanswered::Fenced | Unanswered::NotSent(..))) {
-        span.record(attributes::AUDIT_ID, audit_id);
-    }
+fn record(span: &Span, result: &Result<Reply, Unanswered>, role: Role) {
     let error = match result {
         Ok(reply) => {
             span.record(attributes::STATUS_CODE, i64::from(reply.status.as_u16()));
@@ -680,7 +677,7 @@ fn uid<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 
 #[cfg(test)]
 mod tests {
-    use http::Method;
+    use http::{HeaderValue, Method};
     use tokio::time::Duration;
 
     use super::*;

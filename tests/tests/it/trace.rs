@@ -8,7 +8,7 @@ use switchyard_proto::v1::{AdapterProtocol, RunOptions};
 use switchyard_tests::{
     adapter::{self, Adapter},
     client::{self, Client, TraceParent},
-    fault::{Canned, Fault, Proxy, Rule},
+    fault::{Canned, Fault, Gate, Proxy, Rule},
     programs::Program,
     sandbox::{Span, Trace},
 };
@@ -161,6 +161,37 @@ async fn a_refused_write_shows_the_priority_level_that_the_server_put_it_into() 
         let uid = patch.attribute(key).unwrap_or_else(|| panic!("no {key}:\n{}", trace.tree()));
         assert_eq!(uid.len(), 36, "{key} is {uid}");
     }
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn renewal_that_the_end_of_a_run_abandons_has_its_audit_id() {
+    let pair = Pair::shared().await;
+    let proxy = Proxy::before(pair.world.east()).await.unwrap();
+    let write = Gate::shut();
+    proxy.add(Rule::patch("/configmaps/traced-renewal", Fault::Hold(write.clone())));
+    let design = Design::new().config_map("traced-renewal", "default", &[]);
+    let access = vec![client::kubeconfig("east", proxy.kubeconfig().to_string())];
+    let parent = TraceParent::random();
+    let client = pair.client().await.traced(parent.clone());
+    let end_run_during_renewal = async {
+        proxy.wait_for(1, |seen| seen.is_apply_of("/configmaps/traced-renewal")).await.unwrap();
+        proxy.add(Rule::patch("/leases/", Fault::Ignore));
+        proxy.forget();
+        proxy.wait_for(1, |seen| seen.is_about_a_lock() && seen.is_write()).await.unwrap();
+        proxy.clear();
+        write.open();
+    };
+    let run = client.run(client::deploy(design.text(), &["east"]), access);
+    let (outcome, ()) = tokio::join!(run, end_run_during_renewal);
+    outcome.unwrap();
+
+    let is_unanswered =
+        |span: &&Span| span.name.starts_with("PATCH leases") && span.attribute("http.response.status_code").is_none();
+    let complete = |trace: &Trace| trace.spans.iter().any(|span| is_unanswered(&span));
+    let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
+    let renewal = trace.spans.iter().find(is_unanswered).unwrap();
+    assert!(renewal.attribute("k8s.audit.id").is_some(), "{renewal:?}");
 }
 
 /// Case 330: all spans of a run have attributes by the semantic conventions, including those of refused, repeated and unsent
