@@ -338,7 +338,7 @@ async fn a_large_summary_comes_in_several_messages() {
             _ => None,
         })
         .collect();
-    assert_eq!(complete, [false, true]);
+    assert_eq!(complete, [false, true], "{:?}, last {:?}", outcome.summary.counts, outcome.results.last());
     assert_eq!(outcome.summary.counts["failed"], 600);
     assert!(outcome.summary.rows.iter().all(|row| row.targets_failed == ["east"]), "{:?}", outcome.summary.rows[0]);
 

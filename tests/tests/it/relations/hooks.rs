@@ -203,7 +203,7 @@ async fn name_alone_runs_tests_and_delete_hooks_also_in_a_namespace_of_the_deplo
 
     let all = [&namespace, &config, &account, &before, &after];
     case.run("deploy", &all).await.ends(0, &["pre-install"]);
-    case.run("undeploy", &all).await.ends(0, &["2 deleted, 3 hooks ran"]);
+    case.run("undeploy --timeout 5m", &all).await.ends(0, &["2 deleted, 3 hooks ran"]);
     case.run("undeploy", &all).await.ends(0, &[": 2 absent"]);
 }
 
