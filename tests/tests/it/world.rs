@@ -51,8 +51,8 @@ pub(crate) async fn eventually(what: &str, mut done: impl AsyncFnMut() -> bool) 
 pub(crate) async fn until_schema_is_published(client: &kube::Client, api_version: &str) {
     eventually(&format!("the schema of {api_version}"), async || {
         let request = http::Request::get("/openapi/v3").body(Vec::new()).unwrap();
-        let index: Value = client.request(request).await.unwrap();
-        index["paths"][format!("apis/{api_version}")].is_object()
+        let index = client.request::<Value>(request).await;
+        index.is_ok_and(|index| index["paths"][format!("apis/{api_version}")].is_object())
     })
     .await;
 }

@@ -3,7 +3,10 @@
 use serde_json::{Map, Value, json};
 
 use super::Server;
-use crate::dice::Dice;
+use crate::{
+    dice::Dice,
+    world::{eventually, until_schema_is_published},
+};
 
 /// An object and its path.
 pub(super) struct Drawn {
@@ -328,17 +331,9 @@ pub(super) async fn define(server: &Server) {
     });
     let path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     server.ask("POST", path, "application/json", &definition).await.expect("the definition is taken");
-    let deadline = tokio::time::Instant::now() + crate::world::LIMIT;
-    loop {
-        let schemas = server.get("/openapi/v3").await;
-        let is_known = schemas.is_some_and(|it| it["paths"]["apis/proof.example/v1"].is_object());
-        let collection = format!("/apis/proof.example/v1/namespaces/{}/{plural}", server.namespace);
-        if is_known && server.get(&collection).await.is_some() {
-            return;
-        }
-        assert!(tokio::time::Instant::now() < deadline, "the definition is not served");
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
+    until_schema_is_published(&server.client, "proof.example/v1").await;
+    let collection = format!("/apis/proof.example/v1/namespaces/{}/{plural}", server.namespace);
+    eventually("the kind to be served", async || server.get(&collection).await.is_some()).await;
 }
 
 /// Returns the fields of a map.
