@@ -446,7 +446,8 @@ mod tests {
     #[tokio::test]
     async fn program_that_does_not_listen_is_killed_with_all_it_started() {
         let script = "trap '' TERM; sleep 3600";
-        assert!(matches!(run(script, Duration::from_millis(400), ROOM).await, Err(Error::Late(_))));
+        let ended = run(script, Duration::from_millis(400), ROOM).await;
+        assert!(matches!(ended, Err(Error::Late(_))), "{ended:?}");
     }
 
     #[tokio::test]

@@ -67,9 +67,12 @@ impl Folder {
     }
 }
 
-/// Locks a new folder. Returns none if another process has removed it already.
+/// Locks a new folder. Until then it looks abandoned, so this returns none if a sweep has taken or removed it.
 fn lock(folder: &Path) -> io::Result<Option<File>> {
-    let lock = File::open(folder)?;
+    let lock = match File::open(folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        opened => opened?,
+    };
     match lock.try_lock() {
         Err(TryLockError::WouldBlock) => return Ok(None),
         // Where folders cannot be locked, they cannot be swept either.
@@ -113,11 +116,27 @@ mod tests {
         let used = Folder::new(&[("kubeconfig", "secret".into())]).unwrap();
         assert!(!sweep_one(used.path()).unwrap());
         assert_eq!(fs::read_to_string(used.path().join("kubeconfig")).unwrap(), "secret");
-        // As the kernel does when a process ends.
-        let Folder { folder, _lock: lock } = used;
-        drop(lock);
-        assert!(sweep_one(folder.path()).unwrap());
-        assert!(!folder.path().exists());
+        // Out of the reach of the sweeps that other tests start.
+        let place = tempfile::tempdir().unwrap();
+        let moved = place.path().join("moved");
+        fs::rename(used.path(), &moved).unwrap();
+        // As the kernel does when a process ends. Closing the file would leave the lock to a child that another test is
+        // starting.
+        used._lock.unlock().unwrap();
+        assert!(sweep_one(&moved).unwrap());
+        assert!(!moved.exists());
+    }
+
+    #[test]
+    fn new_folder_that_a_sweep_has_taken_or_removed_is_no_error() {
+        let place = tempfile::tempdir().unwrap();
+        let new = place.path().join("new");
+        fs::create_dir(&new).unwrap();
+        let sweep = File::open(&new).unwrap();
+        sweep.lock().unwrap();
+        assert!(lock(&new).unwrap().is_none());
+        fs::remove_dir(&new).unwrap();
+        assert!(lock(&new).unwrap().is_none());
     }
 
     #[test]
