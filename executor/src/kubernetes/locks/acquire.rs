@@ -164,7 +164,7 @@ impl Acquired {
     }
 
     async fn take(cluster: Arc<Cluster>, claim: Claim, removes: bool) -> Self {
-        let mut deadline = lease::deadline();
+        let mut deadline = lease::lock_deadline();
         // Read before the request is sent, so that the server's clock starts no earlier.
         let until = fence::now() + TIMES.held_for;
         let taken = match cluster.given_up() {

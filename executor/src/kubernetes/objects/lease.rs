@@ -52,8 +52,11 @@ const _: () = assert!(HELD_FOR.as_secs() < TERM.as_secs());
 pub(crate) const RENEWAL: Duration = Duration::from_secs(10);
 /// Pause before a failed renewal is retried.
 pub(crate) const RENEWAL_AGAIN: Duration = Duration::from_secs(2);
-/// Time limit for acquiring or releasing a Lease. A cluster that has just been checked answers sooner.
+/// Time limit for reading, changing or releasing a Lease. A cluster that has just been checked answers sooner.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// Time limit for locking a cluster. That takes several requests in turn, and the run is refused if they are late.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(15);
+const _: () = assert!(LOCK_TIMEOUT.as_secs() < HELD_FOR.as_secs());
 /// Maximum number of attempts if others change the Lease at the same time, or the API server fails.
 const TRIES: u32 = 4;
 /// Pause before the second attempt if the API server fails. It grows with each attempt.
@@ -497,6 +500,11 @@ impl Claim {
 /// Returns the deadline for work on a Lease that begins now.
 pub(crate) fn deadline() -> Deadline {
     Deadline::without_pauses(Instant::now() + TIMEOUT)
+}
+
+/// Returns the deadline for a run that begins now to acquire its Lease.
+pub(crate) fn lock_deadline() -> Deadline {
+    Deadline::without_pauses(Instant::now() + LOCK_TIMEOUT)
 }
 
 /// Returns the path of an annotation as a JSON pointer (RFC 6901).

@@ -220,6 +220,19 @@ async fn lock_that_nobody_waits_for_is_let_go_of() {
     assert_eq!(stage.east.applies("/map-0"), 0);
 }
 
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn cluster_that_takes_seconds_to_write_a_lease_is_locked() {
+    let stage = Stage::set_with("slow-lease", &[]).await;
+    stage.east.add(Rule::patch("/kube-system/leases/", Fault::Delay(Duration::from_secs(6))).times(1));
+    let id = design();
+
+    let outcome = stage.run(&chain(&stage, &["east"], 1).design(&id)).await;
+
+    assert_eq!(outcome.verdict(), Verdict::Succeeded);
+    assert_eq!(leases(&stage, "east", &id).await.len(), 1);
+}
+
 /// Case 147: without permissions for Leases, deploying still works; a missing namespace is reported.
 #[tokio::test]
 async fn lock_needs_its_namespace_and_not_the_right() {
