@@ -14,7 +14,7 @@ use crate::{
         cause::{self, Cause},
         containers::Container,
         pods::{self, Culprit, Pods, Role},
-        restarts::{self, Stability, Waited},
+        restarts::{self, Stability, Unstable, Waited},
     },
 };
 
@@ -59,7 +59,11 @@ pub(crate) async fn of(cluster: &Cluster, workload: &Value) -> Option<Diagnosis>
     let pods = Pods::new(workload, &found, &replica_sets);
     let mut diagnosis = match pods.culprit() {
         Some(culprit) => reads.diagnose(culprit, Container::to_blame(culprit.pod)).await,
-        None => Diagnosis::default(),
+        // All its pods are ready. Its controller may not have seen that yet, or may wait for `minReadySeconds` after a crash.
+        None => match restarts::least_stable(&pods, None, cluster.now()) {
+            Some(unstable) => reads.diagnose_restart(&unstable).await,
+            None => Diagnosis::default(),
+        },
     };
     if diagnosis.cause.is_none() && pods::needs_events(workload) {
         diagnosis.cause = pods.refusal(&reads.events(workload, ",reason=FailedCreate").await);
@@ -80,17 +84,8 @@ pub(crate) async fn of_restarts(
     let reads = Reads::new(cluster, workload);
     let of_namespace = cluster.pods(reads.namespace, reads.deadline).await.ok()?;
     let pods = Pods::new(workload, of_namespace.iter().filter_map(|pod| pod.restarted.as_ref()), &[]);
-    let now = cluster.now();
-    let containers = pods.current().flat_map(|pod| Container::all(pod).map(move |container| (pod, container)));
-    let judged = containers.map(|(pod, container)| (restarts::judge(pod, container, waited, now), pod, container));
-    let (stability, pod, container) = judged.max_by_key(|(stability, ..)| *stability)?;
-    if stability == Stability::Stable {
-        return None;
-    }
-    // A container that keeps crashing would otherwise get all the time there is.
-    let is_on_its_way = stability == Stability::OnTrial && container.restarts() <= 4;
-    let diagnosis = reads.diagnose(Culprit { pod, role: Role::Late }, Some(container)).await;
-    Some((stability, Diagnosis { is_on_its_way, ..diagnosis }))
+    let unstable = restarts::least_stable(&pods, waited, cluster.now())?;
+    Some((unstable.stability, reads.diagnose_restart(&unstable).await))
 }
 
 /// Why something that only helps to explain could not be read.
@@ -167,6 +162,11 @@ impl<'a> Reads<'a> {
             blamed: blamed
                 .map(|container| Box::new(Blamed { pod: pod.clone(), container: container.name().to_owned() })),
         }
+    }
+
+    async fn diagnose_restart(&self, unstable: &Unstable<'_>) -> Diagnosis {
+        let diagnosis = self.diagnose(Culprit { pod: unstable.pod, role: Role::Late }, Some(unstable.container)).await;
+        Diagnosis { is_on_its_way: unstable.is_on_its_way(), ..diagnosis }
     }
 
     async fn text_of(&self, cause: &Cause, pod: &Value, container: Option<Container<'_>>) -> Option<String> {

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::{
     containers::Container,
+    pods::Pods,
     status::{list, time},
 };
 
@@ -33,8 +34,31 @@ pub(crate) struct Waited {
     pub(crate) ready: SystemTime,
 }
 
-/// Judges a container of `pod`. `waited` is `None` outside of a run, and for a workload that the run has not changed.
-pub(crate) fn judge(pod: &Value, container: Container<'_>, waited: Option<Waited>, now: SystemTime) -> Stability {
+/// A container that is not [`Stability::Stable`].
+pub(crate) struct Unstable<'a> {
+    pub(crate) stability: Stability,
+    pub(crate) pod: &'a Value,
+    pub(crate) container: Container<'a>,
+}
+
+impl Unstable<'_> {
+    /// Reports whether more time may be all that it needs. One that keeps crashing must not get all the time there is.
+    pub(crate) fn is_on_its_way(&self) -> bool {
+        self.stability == Stability::OnTrial && self.container.restarts() <= 4
+    }
+}
+
+/// Returns the worst container of a workload's present version, unless all are stable. `waited` is `None` outside of a run, and for a
+/// workload that the run has not changed.
+pub(crate) fn least_stable<'a>(pods: &Pods<'a>, waited: Option<Waited>, now: SystemTime) -> Option<Unstable<'a>> {
+    pods.current()
+        .flat_map(|pod| Container::all(pod).map(move |container| (pod, container)))
+        .map(|(pod, container)| Unstable { stability: judge(pod, container, waited, now), pod, container })
+        .filter(|judged| judged.stability != Stability::Stable)
+        .max_by_key(|unstable| unstable.stability)
+}
+
+fn judge(pod: &Value, container: Container<'_>, waited: Option<Waited>, now: SystemTime) -> Stability {
     // An init container that has completed does not run again.
     if container.restarts() == 0 || container.status["state"]["running"].is_null() {
         return Stability::Stable;
