@@ -85,7 +85,11 @@ fn after_the_start() -> Vec<Failure> {
         fails("exec-probe", web_with(IDLE, json!({"readinessProbe": slow_probe})), &["cache is cold"]),
         fails("liveness", web_with(IDLE, json!({"livenessProbe": not_found})), &["Liveness probe failed"]),
         fails("startup", web_with(IDLE, json!({"startupProbe": not_found})), &["Startup probe failed"]),
-        fails("post-start", web_with(IDLE, json!({"lifecycle": {"postStart": says("disk")}})), &["PostStartHook"]),
+        fails(
+            "post-start",
+            web_with(IDLE, json!({"lifecycle": {"postStart": says("disk")}})),
+            &["FailedPostStartHook"],
+        ),
         fails(
             "init-waits",
             web(with(pod(container(IDLE)), json!({"initContainers": [waits]}))),
@@ -144,6 +148,8 @@ async fn complaints(node: &Node, failure: Failure) -> Vec<String> {
     }
     team.deploy(&failure.objects, "").await.ends(0, &[]);
     team.until(KUBECTL, failure.cause).await;
+    // Logs and events are there before the kubelet has reported the state of the container that they are about.
+    team.until(&format!("switchyard status {}", team.namespace), failure.cause).await;
 
     let command = team.deploy(&failure.objects, "--wait --timeout 8s --report report.html").await;
     let status = team.status().await;

@@ -4,11 +4,7 @@ use futures::future::{join, join_all};
 use serde_json::{Value, json};
 use switchyard_tests::sandbox::Node;
 
-use crate::{
-    objects::*,
-    team::Team,
-    waiting::{slow, web_that_first},
-};
+use crate::{objects::*, team::Team};
 
 /// Returns whether a line succeeds that upgrades the chart in `chart` from a version that works to these objects.
 async fn upgrade_succeeds(node: &Node, namespace: &str, objects: &[Value], line: &str) -> bool {
@@ -35,7 +31,7 @@ async fn upgrade_succeeds(node: &Node, namespace: &str, objects: &[Value], line:
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn wait_fails_wherever_that_of_helm_does() {
     let Some(node) = Node::shared().await else { return };
-    let dies = web_that_first("timeout 8 httpd -f -p 8080; exit 1", "exit 1", |script| probed(script, 0));
+    let dies = web(pod_that_first("timeout 8 httpd -f -p 8080; exit 1", "exit 1", |script| probed(script, 0)));
     let hook = annotated(job(pod(container("exit 1"))), json!({"helm.sh/hook": "post-upgrade"}));
     let versions = [
         ("works", vec![web(pod(probed(SERVE, 0))), job(pod(container("true")))]),
@@ -47,13 +43,17 @@ async fn wait_fails_wherever_that_of_helm_does() {
         ("hook-fails", vec![web(pod(container(IDLE))), hook]),
     ];
     let judge = async |(name, objects): &(&'static str, Vec<Value>)| {
+        // Most of the others end only by their timeout.
+        let timeout = if *name == "works" { "4m" } else { "60s" };
         let by_helm = async |helm: &str| {
-            let line = format!("{helm} upgrade --install app chart --wait --wait-for-jobs --timeout 60s");
+            let line = format!("{helm} upgrade --install app chart --wait --wait-for-jobs --timeout {timeout}");
             upgrade_succeeds(node, &format!("{helm}-{name}"), objects, &line).await
         };
         let ours = async {
-            let line = "switchyard deploy --chart chart --name app --yes --wait --timeout 60s";
-            upgrade_succeeds(node, &format!("ours-{name}"), objects, &format!("{line} --instance {name}")).await
+            let line = format!(
+                "switchyard deploy --chart chart --name app --instance {name} --yes --wait --timeout {timeout}"
+            );
+            upgrade_succeeds(node, &format!("ours-{name}"), objects, &line).await
         };
         let (of_helm, ours) = join(join_all(["helm", "helm-3"].map(by_helm)), ours).await;
         (*name, of_helm.contains(&false), !ours)

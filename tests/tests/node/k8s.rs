@@ -8,7 +8,7 @@ use switchyard_tests::{
     sandbox::{Image, Node, Postgres},
 };
 
-use crate::{objects::*, team::Team, waiting::slow};
+use crate::{objects::*, team::Team};
 
 const K8S: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../k8s");
 
@@ -17,12 +17,12 @@ const K8S: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../k8s");
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn each_form_deploys_and_a_run_outlasts_a_rolling_restart() {
     let Some(node) = Node::shared().await else { return };
+    // This test takes longest, so it asks for its places on the node before it does anything else.
+    let (operator, team) = tokio::join!(Team::new(node, "switchyard"), Team::new(node, "apps"));
     for program in [Program::Planner, Program::Executor] {
         let name = format!("docker.io/library/{}:dev", program.name());
         node.import(&Image::of_program(&name, &program.path().await.unwrap(), "65532").unwrap()).unwrap();
     }
-    let operator = Team::new(node, "switchyard").await;
-    let team = Team::new(node, "apps").await;
 
     let services = install(node, &operator, "overlays/namespaced").await;
     team.deploy(&[slow(0)], &format!("{services} --wait --timeout 3m")).await.ends(0, &["created", "ready"]);
@@ -50,7 +50,7 @@ async fn each_form_deploys_and_a_run_outlasts_a_rolling_restart() {
     operator.run("kubectl rollout restart deployment").await.ends(0, &[]);
     rolled_out(&operator).await;
     going.until("another executor has taken over the run").await;
-    team.until(RELEASE, &["released"]).await;
+    team.release("job-name=task").await;
 
     going.end().await.ends(0, &["| migrated", "configured", "succeeded"]);
     let pods_of_the_hook = team.run("kubectl get pods -l job-name=task -o name").await;

@@ -8,10 +8,8 @@ pub(crate) const IDLE: &str = "trap exit TERM; while :; do sleep 1000 & wait; do
 /// A script that answers on the port of [`probed`].
 pub(crate) const SERVE: &str = "exec httpd -f -p 8080";
 
-/// A script with which a [`job`] waits for [`RELEASE`].
+/// A script that waits for `Team::release`.
 pub(crate) const HOLD: &str = "until [ -e /tmp/go ]; do sleep 0.2; done";
-/// A line of the shell that ends [`HOLD`].
-pub(crate) const RELEASE: &str = "kubectl exec job/task -- touch /tmp/go && echo released";
 
 /// Returns `base` with the members of `more` added.
 pub(crate) fn with(mut base: Value, more: Value) -> Value {
@@ -40,6 +38,12 @@ pub(crate) fn pod_with_volume(container: Value, volume: Value) -> Value {
     with(pod(container), json!({"volumes": [with(volume, json!({"name": "v"}))]}))
 }
 
+/// Returns the spec of a pod whose container runs one script at its first start, and another after each restart.
+pub(crate) fn pod_that_first(first: &str, then: &str, container: impl Fn(&str) -> Value) -> Value {
+    let script = format!("if [ -e /v/ran ]; then {then}; else touch /v/ran; {first}; fi");
+    pod_with_volume(container(&script), json!({"emptyDir": {}}))
+}
+
 pub(crate) fn workload(kind: &str, name: &str, pod: Value) -> Value {
     let labels = json!({"app": name});
     let spec = json!({"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}});
@@ -48,6 +52,11 @@ pub(crate) fn workload(kind: &str, name: &str, pod: Value) -> Value {
 
 pub(crate) fn web(pod: Value) -> Value {
     workload("Deployment", "web", pod)
+}
+
+/// Returns a Deployment that is ready only after some seconds.
+pub(crate) fn slow(seconds: u32) -> Value {
+    workload("Deployment", "slow", pod(probed(SERVE, seconds)))
 }
 
 pub(crate) fn job(pod: Value) -> Value {

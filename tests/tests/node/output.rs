@@ -22,7 +22,7 @@ async fn output_of_a_hook_appears_while_it_runs_once_and_masked() {
     let mut going = team.on_terminal(&team.deploy_line(&[migrate, web(pod(container(IDLE)))], "--timeout 3m")).await;
 
     going.until("cleared").await;
-    team.until(RELEASE, &["released"]).await;
+    team.release("job-name=task").await;
 
     let ran = going.end().await;
     let said = anstream::adapter::strip_str(&ran.ends(0, &[]).out).to_string();
@@ -60,16 +60,15 @@ async fn annotation_asks_for_the_output_of_a_hook_and_the_flag_overrules_it() {
 async fn job_shows_each_attempt_up_to_a_limit_and_nothing_of_an_earlier_run() {
     let Some(node) = Node::shared().await else { return };
     let team = Team::new(node, "talkative").await;
-    let fails = format!("touch /v/ran; echo first attempt; {HOLD}; exit 1");
-    let script = format!("if [ -e /v/ran ]; then echo second attempt; seq 120000; else {fails}; fi");
-    let task = job(pod_with_volume(container(&script), json!({"emptyDir": {}})));
+    let fails = format!("echo first attempt; {HOLD}; exit 1");
+    let task = job(pod_that_first(&fails, "echo second attempt; seq 120000", container));
     let mut task = with_spec(task, json!({"backoffLimit": 3}));
     task["spec"]["template"]["spec"]["restartPolicy"] = "OnFailure".into();
     let line = team.deploy_line(&[task], "--wait --logs --timeout 5m");
 
     let mut going = team.start(&line).await;
     going.until("| first attempt").await;
-    team.until(RELEASE, &["released"]).await;
+    team.release("job-name=task").await;
     let first = going.end().await;
     let again = team.run(&line).await;
 

@@ -4,7 +4,10 @@ use std::{ops::Deref, os::unix::fs::symlink, time::Duration};
 
 use serde_json::Value;
 use switchyard_tests::sandbox::{Kubeconfig, Node, Tool, Toolbox};
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::{Semaphore, SemaphorePermit},
+    time::{Instant, sleep},
+};
 
 use crate::{
     objects::manifests,
@@ -14,19 +17,27 @@ use crate::{
 /// Longer than any condition takes, so that one that never holds fails the test.
 const LIMIT: Duration = Duration::from_secs(240);
 
+/// Bounds the teams that use the node at once. If dozens of pods start together on two cores, the kubelet reports their states
+/// half a minute late, and a command that waits for less finds nothing to tell.
+static PLACES: Semaphore = Semaphore::const_new(12);
+
 pub(crate) struct Team {
     user: User,
+    /// Absent in a further user of a team's namespace.
+    _place: Option<SemaphorePermit<'static>>,
     /// Also the name of the deployment.
     pub(crate) namespace: String,
 }
 
 impl Team {
-    /// Returns an administrator in a new namespace.
+    /// Returns an administrator in a new namespace, as soon as the node has room for another team.
     pub(crate) async fn new(node: &Node, namespace: &str) -> Self {
+        let place = PLACES.acquire().await.unwrap();
         node.create_namespace(namespace).await.unwrap();
-        Self::with(&node.kubeconfig_admin().unwrap(), namespace).await
+        Self { _place: Some(place), ..Self::with(&node.kubeconfig_admin().unwrap(), namespace).await }
     }
 
+    /// Returns a further user of a namespace.
     pub(crate) async fn with(kubeconfig: &Kubeconfig, namespace: &str) -> Self {
         let user = User::in_namespace(kubeconfig, namespace);
         let tools = [Tool::Kubectl, Tool::Helm, Tool::Helm3];
@@ -36,7 +47,7 @@ impl Team {
         for tool in tools {
             symlink(toolbox.path(tool).unwrap(), bin.join(tool.name())).unwrap();
         }
-        Self { user, namespace: namespace.to_owned() }
+        Self { user, _place: None, namespace: namespace.to_owned() }
     }
 
     /// Writes the objects to a file, and returns the line that deploys it.
@@ -56,6 +67,19 @@ impl Team {
 
     pub(crate) async fn status(&self) -> Ran {
         self.run(&format!("switchyard status {}", self.namespace)).await
+    }
+
+    /// Ends [`HOLD`](crate::objects::HOLD) in the newest pod that has this label, such as `app=web`, once its container runs.
+    pub(crate) async fn release(&self, label: &str) {
+        let newest = format!("$(kubectl get pods -l {label} -o name --sort-by .metadata.creationTimestamp | tail -1)");
+        // The exit code does not tell whether it has worked, since the container may end before `touch` does.
+        self.until(&format!("kubectl exec {newest} -- sh -c 'echo released; touch /tmp/go'"), &["released"]).await;
+    }
+
+    /// Waits until kubectl lists the pod `app=<app>` with this state, such as `0/1 Running`. The kubelet serves the log of a
+    /// container before it reports its state.
+    pub(crate) async fn until_pod_is(&self, app: &str, wanted: &str) {
+        self.until(&format!("kubectl get pods -l app={app} --no-headers"), &[wanted]).await;
     }
 
     /// Runs a line again and again, until its output has all these texts.

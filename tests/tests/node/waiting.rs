@@ -5,17 +5,6 @@ use switchyard_tests::sandbox::Node;
 
 use crate::{objects::*, team::Team};
 
-/// Returns a Deployment that is ready only after some seconds.
-pub(crate) fn slow(seconds: u32) -> Value {
-    workload("Deployment", "slow", pod(probed(SERVE, seconds)))
-}
-
-/// Returns a Deployment whose container runs one script at its first start, and another after each restart.
-pub(crate) fn web_that_first(first: &str, then: &str, container: impl Fn(&str) -> Value) -> Value {
-    let script = format!("if [ -e /v/ran ]; then {then}; else touch /v/ran; {first}; fi");
-    web(pod_with_volume(container(&script), json!({"emptyDir": {}})))
-}
-
 fn secret(value: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "login"}, "stringData": {"PW": value}})
 }
@@ -24,15 +13,27 @@ fn with_login(container: Value) -> Value {
     with(container, json!({"envFrom": [{"secretRef": {"name": "login"}}]}))
 }
 
+async fn until_web_is_ready_after_a_restart(team: &Team) {
+    team.until_pod_is("web", "1/1 Running 1 (").await;
+    team.until("kubectl get deployment web --no-headers", &["1/1"]).await;
+}
+
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn container_that_has_crashed_during_the_wait_fails_the_run_although_it_runs_again() {
     let Some(node) = Node::shared().await else { return };
     let team = Team::new(node, "crashed-once").await;
-    let web = web_that_first("sleep 12; echo lost the database; exit 7", IDLE, container);
+    // A container without a probe that ends within seconds has only failed to start, and gets another chance.
+    let crashes = web(pod_that_first(&format!("{HOLD}; sleep 4; echo lost the database; exit 7"), IDLE, container));
+    let line = team.deploy_line(&[crashes, job(pod(container(HOLD)))], "--atomic --timeout 5m --report report.html");
+    let mut going = team.start(&line).await;
 
-    let ran = team.deploy(&[web, slow(30)], "--atomic --timeout 3m --report report.html").await;
+    going.until("created     Deployment").await;
+    team.release("app=web").await;
+    until_web_is_ready_after_a_restart(&team).await;
+    team.release("job-name=task").await;
 
+    let ran = going.end().await;
     ran.ends(4, &["has restarted once after exit code 7", "| lost the database", "failed, rolled back in"]);
     team.run("cat report.html").await.ends(0, &["has restarted once after exit code 7", "lost the database"]);
 }
@@ -42,10 +43,21 @@ async fn container_that_has_crashed_during_the_wait_fails_the_run_although_it_ru
 async fn container_that_fails_while_it_starts_is_ready_once_it_has_run_for_a_while() {
     let Some(node) = Node::shared().await else { return };
     let team = Team::new(node, "started-late").await;
+    let without_probe = web(pod_that_first("exit 1", IDLE, container));
+    let with_probe = pod_that_first("exit 1", &format!("{HOLD}; {SERVE}"), |script| probed(script, 0));
+    let objects = [without_probe, workload("Deployment", "api", with_probe)];
+    let mut going = team.start(&team.deploy_line(&objects, "--atomic --timeout 5m")).await;
 
-    let ran = team.deploy(&[web_that_first("exit 1", IDLE, container)], "--atomic --timeout 3m").await;
+    going.until("has restarted once after exit code 1").await;
+    until_web_is_ready_after_a_restart(&team).await;
+    team.release("app=api").await;
 
-    ran.ends(0, &[]).notes(&["has restarted once after exit code 1"]);
+    going.end().await.ends(0, &[]);
+    let last_start = "kubectl get pods -o jsonpath='{..state.running.startedAt}' | xargs -n 1 | sort | tail -1";
+    let since = team.run(&format!("echo $(($(date +%s) - $(date +%s --date $({last_start}))))")).await;
+    let seconds: u32 = since.ends(0, &[]).out.trim().parse().unwrap();
+    // The command knows the time of the cluster only to the second.
+    assert!(seconds >= 9, "the run has ended {seconds} s after a restart");
 }
 
 #[tokio::test]
@@ -53,11 +65,17 @@ async fn container_that_fails_while_it_starts_is_ready_once_it_has_run_for_a_whi
 async fn status_knows_a_crash_loop_between_two_crashes() {
     let Some(node) = Node::shared().await else { return };
     let team = Team::new(node, "between-crashes").await;
-    team.deploy(&[web_that_first("sleep 30; echo out of luck; exit 1", IDLE, container)], "").await.ends(0, &[]);
-    team.until("kubectl get pods --no-headers", &["1/1 Running 1 ("]).await;
-    team.until("kubectl get deployment web --no-headers", &["1/1"]).await;
+    let crashes = web(pod_that_first("sleep 30; echo out of luck; exit 1", IDLE, container));
+    // Its pod is ready while it is not, as in any workload whose controller has not yet seen the restart.
+    let cautious = workload("Deployment", "api", pod_that_first("sleep 30; echo out of time; exit 2", IDLE, container));
+    team.deploy(&[crashes, with_spec(cautious, json!({"minReadySeconds": 500}))], "").await.ends(0, &[]);
+    until_web_is_ready_after_a_restart(&team).await;
+    team.until_pod_is("api", "1/1 Running 1 (").await;
 
-    team.status().await.ends(4, &["has restarted once after exit code 1", "| out of luck"]);
+    let status = team.status().await;
+
+    status.ends(4, &["has restarted once after exit code 1", "| out of luck"]);
+    status.ends(4, &["has restarted once after exit code 2", "| out of time"]);
 }
 
 #[tokio::test]
@@ -65,13 +83,21 @@ async fn status_knows_a_crash_loop_between_two_crashes() {
 async fn progress_extends_the_default_timeout_and_not_that_of_the_user() {
     let Some(node) = Node::shared().await else { return };
     let deploy = async |namespace, object, flags| Team::new(node, namespace).await.deploy(&[object], flags).await;
+    // A run that times out begins with a container that runs, so that the time of its start does not matter.
+    let deploy_again = async |namespace, pod, flags| {
+        let team = Team::new(node, namespace).await;
+        let objects = [web(pod)];
+        team.deploy(&objects, "").await.ends(0, &[]);
+        team.until_pod_is("web", "0/1 Running").await;
+        team.deploy(&objects, flags).await
+    };
     let one_by_one = with_spec(workload("StatefulSet", "db", pod(probed(SERVE, 22))), json!({"replicas": 3}));
 
     let (three_pods, one_pod, limited, stuck) = tokio::join!(
         deploy("progress-pods", one_by_one, "--wait"),
         deploy("progress-start", slow(70), "--wait"),
-        deploy("progress-limited", slow(70), "--wait --timeout 20s"),
-        deploy("progress-none", web(pod(probed(IDLE, 0))), "--wait"),
+        deploy_again("progress-limited", pod(probed(SERVE, 200)), "--wait --timeout 10s"),
+        deploy_again("progress-none", pod(probed(IDLE, 0)), "--wait"),
     );
 
     three_pods.ends(0, &[]);
@@ -94,10 +120,14 @@ async fn rollback_starts_the_former_version_with_the_former_settings() {
     let slow_to_go = bare_pod(with(user("exec sleep 1000"), json!({"terminationGracePeriodSeconds": 15})));
     team.install(&[settings("good"), version(1)]).await;
 
-    let next = [settings("bad"), version(2), slow_to_go, job(pod(container("sleep 15; exit 1")))];
-    team.deploy(&next, "--atomic --timeout 3m").await.ends(4, &["failed, rolled back in"]);
+    let next = [settings("bad"), version(2), slow_to_go, job(pod(container(&format!("{HOLD}; exit 1"))))];
+    let going = team.start(&team.deploy_line(&next, "--atomic --timeout 5m")).await;
+    // A pod of the former version that is still there would keep the settings with which it has started.
+    team.until("kubectl logs -l app=web --tail 1 | xargs echo only; echo end", &["only version=2 mode=bad end"]).await;
+    team.release("job-name=task").await;
 
-    team.run("kubectl logs -l app=web").await.ends(0, &["version=1 mode=good"]);
+    going.end().await.ends(4, &["failed, rolled back in"]);
+    team.until("kubectl logs -l app=web", &["version=1 mode=good"]).await;
 }
 
 #[tokio::test]
@@ -112,7 +142,7 @@ async fn nothing_of_a_container_is_shown_if_a_secret_of_its_pod_cannot_be_masked
     let ci = Team::with(&node.kubeconfig_for("ci", &[]).unwrap(), &admin.namespace).await;
     let leaks = [web(pod(with_login(probed("echo no login with $PW | tee /dev/termination-log; exit 1", 0))))];
     ci.deploy(&leaks, "--history-max 0").await.ends(0, &[]);
-    admin.until("kubectl logs -l app=web", &["planted-value"]).await;
+    admin.until("kubectl get pods -o yaml", &["no login with planted-value"]).await;
 
     let deployed = ci.deploy(&leaks, "--history-max 0 --wait --timeout 10s").await;
 
@@ -134,6 +164,7 @@ async fn former_value_of_a_secret_is_masked_by_the_run_that_changes_it_and_withh
     let web = web(pod(with_login(probed(&format!("sleep 2; echo login with $PW; {IDLE}"), 0))));
     team.deploy(&[secret("first"), web.clone()], "").await.ends(0, &[]);
     team.until("kubectl logs -l app=web", &["login with first"]).await;
+    team.until_pod_is("web", "0/1 Running").await;
 
     let rotated = team.deploy(&[secret("second"), web], "--wait --timeout 10s").await;
 
@@ -147,11 +178,13 @@ async fn former_value_of_a_secret_is_masked_by_the_run_that_changes_it_and_withh
 async fn rollout_gives_the_last_words_of_a_container_that_crashes_in_the_soak() {
     let Some(node) = Node::shared().await else { return };
     let team = Team::new(node, "soak-log").await;
-    team.write("fleet.yaml", "{clusters: [{name: node}], stages: [{name: one, soak: 2m}], onFailure: rollBackAll}");
+    team.write("fleet.yaml", "{clusters: [{name: node}], stages: [{name: one, soak: 5m}], onFailure: rollBackAll}");
     team.install(&[web(pod(container(IDLE)))]).await;
 
-    let crashes = web(pod(container("sleep 25; echo lost the database; exit 9")));
-    let ran = team.deploy(&[crashes], "--fleet fleet.yaml --timeout 3m").await;
+    let crashes = web(pod(container(&format!("{HOLD}; echo lost the database; exit 9"))));
+    let mut going = team.start(&team.deploy_line(&[crashes], "--fleet fleet.yaml --timeout 3m")).await;
+    going.until("node soaking").await;
+    team.release("app=web").await;
 
-    ran.ends(4, &["in the soak", "exit code 9", "lost the database"]);
+    going.end().await.ends(4, &["in the soak", "exit code 9", "lost the database"]);
 }
