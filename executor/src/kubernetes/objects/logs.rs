@@ -13,7 +13,10 @@ use crate::{
     kubernetes::client::discovery::Resource,
     mask::Secrets,
     policy::{
-        readiness::{containers::Container, log},
+        readiness::{
+            containers::Container,
+            log::{self, Tail},
+        },
         responses::{classify::Subject, failure::Cause},
     },
 };
@@ -23,8 +26,6 @@ const LINES: usize = 20;
 const MOST_READ: usize = 512 * 1024;
 const MOST_SHOWN: usize = 3 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// How a kubelet begins the response for a container that is gone. Its status is 200.
-const GONE: &str = "unable to retrieve container logs for ";
 
 /// Returns the last lines of a container's log, without `secrets` and the values of the Secrets that its pod uses, or why they are
 /// withheld. `None` if there are none, or they may not be read.
@@ -34,10 +35,13 @@ pub(crate) async fn end(cluster: &Cluster, blamed: &Blamed, secrets: impl FnOnce
     let container =
         Container::all(pod).find(|container| container.name() == blamed.container && container.has_run())?;
     let is_previous = container.has_failed_before();
-    let text = match last_lines(cluster, pod, container.name(), is_previous, deadline).await {
-        Some(text) => text,
-        // The container may have restarted, or have ended again, since its status was read.
-        None => last_lines(cluster, pod, container.name(), !is_previous, deadline).await?,
+    let tail_of = |is_previous| last_lines(cluster, pod, container.name(), is_previous, deadline);
+    let is_of_next_run = |tail: &Tail| !is_previous && tail.began.is_some_and(|began| container.had_ended_at(began));
+    // The container may have restarted, or have ended again, since its status was read.
+    let Tail { text, .. } = match tail_of(is_previous).await {
+        None => tail_of(!is_previous).await?,
+        Some(tail) if is_of_next_run(&tail) => tail_of(true).await.unwrap_or(tail),
+        Some(tail) => tail,
     };
     let field = format!("pod {}, container {}", pod["metadata"]["name"].as_str()?, container.name());
     Some(match pod_secrets::of(cluster, pod, container.output_since(), deadline).await {
@@ -56,14 +60,14 @@ async fn last_lines(
     container: &str,
     is_previous: bool,
     deadline: Instant,
-) -> Option<String> {
+) -> Option<Tail> {
     let mut lines = LINES;
     loop {
-        let query = format!("tailLines={lines}&limitBytes={MOST_READ}&previous={is_previous}");
+        let query = format!("timestamps=true&tailLines={lines}&limitBytes={MOST_READ}&previous={is_previous}");
         let text = read(cluster, pod, container, &query, deadline).await.ok()?;
         // The limit cuts off the end, which is what tells most.
         if text.len() < MOST_READ || lines == 1 {
-            return Some(text).filter(|text| !text.trim().is_empty());
+            return Tail::of(&text);
         }
         lines /= 2;
     }
@@ -82,5 +86,5 @@ pub(super) async fn read(
     let container = utf8_percent_encode(container, NON_ALPHANUMERIC);
     let path = format!("{}/log?container={container}&{query}", object::path(&subject, &resource));
     let body = get(cluster, &path, &object::target("GET", &subject, &resource, 1), deadline).await?;
-    Some(String::from_utf8_lossy(&body).into_owned()).filter(|text| !text.starts_with(GONE)).ok_or(Unread::Failed)
+    Some(String::from_utf8_lossy(&body).into_owned()).filter(|text| !log::is_error(text)).ok_or(Unread::Failed)
 }

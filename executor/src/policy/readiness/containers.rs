@@ -88,6 +88,13 @@ impl<'a> Container<'a> {
         ["state", "lastState"].into_iter().map(|state| &self.status[state]["terminated"]).find(|end| end.is_object())
     }
 
+    /// Reports whether a line of this time was written after its last end, and so by a later run.
+    pub(crate) fn had_ended_at(self, written: SystemTime) -> bool {
+        let finished = self.last_end().and_then(|end| time(&end["finishedAt"]));
+        // The status has whole seconds.
+        finished.is_some_and(|finished| written >= finished + Duration::from_secs(1))
+    }
+
     pub(super) fn running_since(self) -> Option<SystemTime> {
         time(&self.status["state"]["running"]["startedAt"])
     }

@@ -5,7 +5,7 @@ use std::{
     time::SystemTime,
 };
 
-use k8s_openapi::jiff::Timestamp;
+use super::log::stamped;
 
 /// Output that is shown of one Job or hook on one cluster, and of a whole run, in bytes. A run keeps its events in memory and in its
 /// store.
@@ -37,12 +37,6 @@ impl Position {
         }
         new
     }
-}
-
-fn stamped(line: &str) -> Option<(SystemTime, &str)> {
-    let (stamp, text) = line.split_once(' ')?;
-    // A kubelet writes the time in its own zone.
-    Some((stamp.parse::<Timestamp>().ok()?.into(), text))
 }
 
 /// The bytes of output that have been shown.

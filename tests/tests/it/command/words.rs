@@ -66,4 +66,19 @@ async fn crashing_container_shows_the_end_of_its_log_without_secrets() {
     ran.ends(4, &[&format!("not ready: Deployment {ns}/web"), "| login with [redacted]", "| no such table"]);
     let report = user.run("cat r.html").await.out;
     assert!(report.contains("no such table") && !report.contains("canary"));
+
+    // The kubelet has restarted the container, or has removed its log, and has not reported that yet.
+    let mut ended = container;
+    ended["state"] = json!({"terminated": {"exitCode": 3, "finishedAt": "2026-01-01T00:00:05Z"}});
+    api.send("PATCH", &format!("{path}/status"), &json!({"status": {"containerStatuses": [ended]}})).await.unwrap();
+    for misleading in ["2026-01-01T00:00:15.2Z starting\n", r#"failed to open log file "/var/log/pods/4.log""#] {
+        let proxy = Proxy::before(cluster).await.unwrap();
+        for response in [misleading, "2026-01-01T00:00:05.9Z no such table\n"] {
+            proxy.add(Rule::get(&format!("{path}/log"), Fault::Answer(Canned::status(200).text(response))).times(1));
+        }
+        user.write("proxy", &proxy.kubeconfig().to_string());
+        user.run(&format!("switchyard status words-crash --kubeconfig proxy -n {ns}"))
+            .await
+            .ends(4, &["| no such table"]);
+    }
 }
