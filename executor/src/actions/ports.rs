@@ -76,7 +76,7 @@ async fn make_room(direct: &Direct, task: &Task<'_>, refused: Failure) -> Result
         return Err(blocked(&kept.map_or_else(|| "it could not be deleted".into(), |kept| kept.about("it"))));
     }
     if !plan.dry_run {
-        return Err(classify::gone_meanwhile(refused));
+        return Err(classify::room_made(&task.subject, &names, plan.time_on_cluster()));
     }
     let change = if task.listed().await.is_some() { Change::Configured } else { Change::Created };
     let applied = Applied { change, namespace: task.subject.namespace.to_owned(), ..Applied::default() };

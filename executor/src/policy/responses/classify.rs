@@ -164,6 +164,18 @@ pub(crate) fn gone_meanwhile(conflict: Failure) -> Verdict {
     Verdict::Again { failure: conflict, after: Some(Duration::ZERO), patience: UNKNOWN_DURATION, lost: false }
 }
 
+/// Returns the verdict on a Service once the `pruned` ones that were in its way are gone. It is tried again for all of its `timeout`:
+/// a load balancer can take long to go, and giving up then would leave neither Service.
+pub(crate) fn room_made(subject: &Subject<'_>, pruned: &str, timeout: Duration) -> Verdict {
+    let text = format!(
+        "{} is not written yet, and Service {pruned} has been pruned to free its node port or address",
+        name(subject)
+    );
+    let failure = Failure { retryable: true, ..Failure::new(Reason::Conflict, text) };
+    let patience = Patience { budget: timeout, ..UNKNOWN_DURATION };
+    Verdict::Again { failure, after: Some(Duration::ZERO), patience, lost: false }
+}
+
 /// Returns the verdict on a conditional write to an object that somebody else has written since it was read.
 pub(crate) fn changed_meanwhile(subject: &Subject<'_>) -> Verdict {
     let text = format!("{} keeps changing between the read and the write; run again", name(subject));

@@ -142,6 +142,27 @@ async fn renamed_service_gets_its_node_port_in_a_prune() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn renamed_service_is_written_although_the_former_one_takes_long_to_go() {
+    let case = Case::new("slow-balancer").await;
+    let old = with(&case.object("Service", "old"), "spec", json!({"type": "NodePort", "ports": [{"port": 80}]}));
+    let config = case.object("ConfigMap", "c");
+    case.run("deploy", &[&config, &old]).await.ends(0, &[]);
+    let ports = case.live(&old).await["spec"]["ports"].take();
+    let new = with(&case.object("Service", "new"), "spec", json!({"type": "NodePort", "ports": ports}));
+    case.api.edit(&old, json!({"finalizers": ["example.com/load-balancer"]})).await;
+
+    let going = case.start("deploy --prune --timeout 5m", &[&config, &new]).await;
+    until(async || case.live(&old).await["metadata"]["deletionTimestamp"].is_string()).await;
+    // Longer than other refusals are retried.
+    tokio::time::sleep(std::time::Duration::from_secs(11)).await;
+    case.api.edit(&old, json!({"finalizers": null})).await;
+
+    going.end().await.ends(0, &["1 created", "1 deleted"]);
+    assert_eq!(case.live(&new).await["spec"]["ports"], ports);
+}
+
+#[tokio::test]
 async fn run_is_refused_if_a_quota_refuses_its_lease() {
     let case = Case::new("lease-quota").await;
     let proxy = Proxy::before(case.cluster).await.unwrap();
