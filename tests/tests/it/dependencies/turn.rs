@@ -60,7 +60,11 @@ async fn time_of_a_chart_begins_with_its_turn_and_the_wait_is_reported() {
     let outcome = stand.run(within(deploy(&design, &["east"], &models), 25)).await;
     let messages: Vec<_> = names.iter().map(|name| failure(&outcome, name).1).collect();
     assert!(messages.iter().all(|message| message.contains("was not installed")), "{messages:#?}");
-    let waited = messages.iter().filter(|message| message.contains("it had waited in line for")).count();
+    // On a busy machine, a chart that gets a slot at once also waits some seconds for its Lease.
+    let seconds_in_line = |message: &String| -> Option<f64> {
+        message.split_once("it had waited in line for ")?.1.strip_suffix('s')?.parse().ok()
+    };
+    let waited = messages.iter().filter_map(seconds_in_line).filter(|seconds| *seconds > 10.0).count();
     assert_eq!(waited, 2, "{messages:#?}");
     // All of them were started.
     assert_eq!(releases(stand.pair.world.east(), &namespace).await.len(), names.len());
