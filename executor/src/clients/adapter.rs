@@ -386,7 +386,8 @@ impl Adapter {
         // The timeout of the request binds the peer; this one binds us, whatever the peer does (case 125).
         let answer = tokio::time::timeout(left, send(request)).instrument(span.clone()).await;
         let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer within the time of the step")));
-        let code = answer.as_ref().map_or_else(answer::code, |_| Code::Ok);
+        let late = call.deadline <= Instant::now();
+        let code = answer.as_ref().map_or_else(|status| answer::code(status, late), |_| Code::Ok);
         span.record(common::RPC_GRPC_STATUS_CODE, code as i32);
         // Finding out that the adapter does not implement Provision is not an error (facts 5.2).
         let is_expected =

@@ -27,10 +27,9 @@ pub(super) fn judge(adapter: &Adapter, status: &Status, call: &Call<'_>, late: b
         let is_of_a_gateway = http >= 500 || http == 408;
         return if is_of_a_gateway { Error::Lost { address, why: what } } else { Error::NotGrpc { address, what } };
     }
-    match code(status) {
+    match code(status, late) {
         Code::Unimplemented => Error::NotOffered { address, methods: "ProcessOAM" },
         Code::DeadlineExceeded => Error::Late { address, why },
-        Code::Cancelled if late => Error::Late { address, why },
         Code::Unavailable | Code::Cancelled => Error::Lost { address, why },
         // An error of the transport. The adapter's own statuses have no source.
         Code::Unknown | Code::Internal if status.source().is_some() => Error::Lost { address, why },
@@ -39,10 +38,12 @@ pub(super) fn judge(adapter: &Adapter, status: &Status, call: &Call<'_>, late: b
     }
 }
 
-/// Returns the code of a status. tonic reports a call that ran into our own timeout as cancelled.
-pub(super) fn code(status: &Status) -> Code {
+/// Returns the code of a status. A call that ran into its deadline looks cancelled, whether tonic or the adapter has ended it.
+pub(super) fn code(status: &Status, late: bool) -> Code {
     match status.code() {
-        Code::Cancelled if sources(status).any(|error| error.is::<tonic::TimeoutExpired>()) => Code::DeadlineExceeded,
+        Code::Cancelled if late || sources(status).any(|error| error.is::<tonic::TimeoutExpired>()) => {
+            Code::DeadlineExceeded
+        }
         code => code,
     }
 }
@@ -117,6 +118,7 @@ mod tests {
         assert!(matches!(judged(&Status::unimplemented("unknown method")), Error::NotOffered { .. }));
         assert!(matches!(judged(&Status::cancelled("stream reset")), Error::Lost { .. }));
         assert!(matches!(judged_in_time(&Status::cancelled("stream reset"), true), Error::Late { .. }));
+        assert_eq!(code(&Status::cancelled("stream reset"), true), Code::DeadlineExceeded, "in the span too");
         let expired = Status::from_error(Box::new(tonic::TimeoutExpired(())));
         assert!(matches!(judged(&expired), Error::Late { .. }));
         assert!(matches!(judged(&Status::resource_exhausted("4 calls")), Error::Busy { .. }));
