@@ -101,6 +101,12 @@ async fn of_revisions(
                 revision.number
             )));
         }
+        if revision.unverified {
+            screen.note(&render::caution(&format!(
+                "revision {} has not passed its soak or tests on {cluster}",
+                revision.number
+            )));
+        }
         match groups.iter_mut().find(|(_, known, _)| known.digest == revision.digest) {
             Some((.., clusters)) => clusters.push(cluster.clone()),
             None => groups.push((deployment, revision, vec![cluster.clone()])),
@@ -163,6 +169,9 @@ fn chosen(deployment: &v1::Deployment, to: Option<u32>) -> Result<&v1::Revision,
                 "has no revisions; `switchyard runs` lists the runs that --to alone can name".to_owned()
             }
             Some(_) => format!("has no revision {number}; give --to one of {kept}"),
+            None if all.iter().any(|revision| revision.unverified && revision.number != deployment.revision) => {
+                format!("has no earlier revision that has passed its soak and tests; give --to one of {kept}")
+            }
             None => format!("has no earlier revision that was deployed in full; give --to one of {kept}"),
         }
     })

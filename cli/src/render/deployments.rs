@@ -82,6 +82,9 @@ fn note_on_revision(deployment: &Deployment, ix: usize) -> String {
         None if revision.is_rollback => notes.push("rollback".to_owned()),
         None => {}
     }
+    if revision.unverified {
+        notes.push("has not passed its soak or tests".to_owned());
+    }
     if revision.number == deployment.last_good_revision {
         notes.push("default of rollback".to_owned());
     }

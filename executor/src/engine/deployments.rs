@@ -211,6 +211,7 @@ fn message(Recorded { deployment, in_progress, .. }: &Recorded) -> v1::Deploymen
         caller: revision.caller,
         run_id: revision.run,
         is_rollback: revision.is_rollback,
+        unverified: revision.is_unverified,
         namespace: revision.namespace,
     };
     let default_namespace = deployment.default_namespace().to_owned();

@@ -16,7 +16,10 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::intake::{Accepted, revision::Source, stored::Parts};
+use super::{
+    child::FOLLOWED_BY,
+    intake::{Accepted, revision::Source, stored::Parts},
+};
 use crate::{
     kubernetes::{
         locks::{Locks, record::OnCluster},
@@ -252,6 +255,7 @@ impl Recording {
             caller: run.caller.clone(),
             run: run.run.clone(),
             is_rollback: plan.options.is_rollback,
+            is_unverified: run.labels.contains_key(FOLLOWED_BY),
             ..revision
         });
         let call =

@@ -250,10 +250,8 @@ impl Locking {
 
     /// Returns what a cluster records of a deployment, without locking it; nothing if the credentials may read no Lease.
     pub(crate) async fn recorded(&self, run: &Deployment, cluster: &Cluster) -> Result<Option<Deployment>, String> {
-        let claim = self.to_read(&run.design, "");
         let mut all = Vec::new();
-        let beside = (run.namespace != claim.namespace).then(|| claim.beside(&run.namespace));
-        for claim in [Some(claim), beside].into_iter().flatten() {
+        for claim in self.leases_of(run, "") {
             match claim.read(cluster, &mut lease::deadline()).await {
                 Ok(Some(lease)) if all.is_empty() => all = lease.deployments_before(&run.design, ""),
                 Ok(Some(lease)) => deployment::merge(&mut all, lease.deployments_before(&run.design, "")),
@@ -262,6 +260,29 @@ impl Locking {
             }
         }
         Ok(deployment::position(&all, run).map(|ix| all.swap_remove(ix)))
+    }
+
+    /// Records that the revision which the run with this id has deployed has passed its soak and its tests.
+    pub(crate) async fn verify(&self, deployment: &Deployment, run: &str, cluster: &Cluster) -> Result<(), String> {
+        let verify = |all: &mut [Deployment]| all.iter_mut().any(|recorded| recorded.verify(run));
+        for claim in self.leases_of(deployment, run) {
+            let written = claim.amend(cluster, verify, &mut lease::deadline()).await;
+            // The other errors are of a Lease that is absent, or that the credentials may not write. It has not got the revision either.
+            if let Err(lease::Error::Failed(why) | lease::Error::Denied(why) | lease::Error::Barred(why)) = written {
+                return Err(format!("cannot write its Lease in namespace {}: {why}", claim.namespace));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the Leases that may record a deployment: the one in the lock namespace, and the one beside its objects.
+    fn leases_of(&self, deployment: &Deployment, holder: &str) -> Vec<Claim> {
+        let first = self.to_read(&deployment.design, holder);
+        if deployment.namespace == first.namespace {
+            return vec![first];
+        }
+        let beside = first.beside(&deployment.namespace);
+        vec![first, beside]
     }
 
     /// Lets messages about a cluster name the deployments of other designs.

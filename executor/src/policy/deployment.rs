@@ -314,10 +314,14 @@ impl Deployment {
         let mut next = self.clone();
         let before = before.cloned().unwrap_or_default();
         let is_back = matches!(state, State::Untouched | State::RolledBack);
-        for revision in
-            next.revisions.iter_mut().filter(|it| it.state == State::Deployed && !before.revisions.contains(it))
-        {
-            revision.state = if is_back { State::RolledBack } else { State::PartlyChanged };
+        for revision in next.revisions.iter_mut().filter(|revision| revision.state == State::Deployed) {
+            let earlier = before.revisions.iter().find(|earlier| earlier.number == revision.number);
+            if let Some(Revision { state: State::Deployed, is_unverified, .. }) = earlier {
+                revision.is_unverified = *is_unverified;
+            } else {
+                revision.state = if is_back { State::RolledBack } else { State::PartlyChanged };
+                revision.is_unverified = false;
+            }
         }
         let Self { revision, plan, partial, version, objects, .. } = before;
         if is_back { Self { revision, plan, partial, version, objects, ..next } } else { next }

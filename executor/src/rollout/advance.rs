@@ -290,13 +290,18 @@ impl Machine {
             (clusters_in(&[State::Superseded]), "had a run from outside, which stays"),
             (clusters_in(&[State::Passed, State::Deployed]), "kept the new version"),
         ]);
-        let message = [std::slice::from_ref(&self.head.because), &remains[..]].concat().join("; ");
+        let unchanged = self.find(self.head.back_to as usize..self.stages.len(), Cluster::has_version_from_before);
+        // Many clusters have no changes if a version differs only in an override. That is no failure to go back, unless the version
+        // has failed on one of them.
+        let keeps_failed_version = unchanged.iter().any(|ix| self.clusters[*ix].shown.failed);
+        let unchanged = self.sentences([(unchanged, "had this version before the rollout, so it stays")]);
+        let message = [std::slice::from_ref(&self.head.because), &remains[..], &unchanged[..]].concat().join("; ");
         if self.head.is_aborted {
             self.end(RolloutState::Aborted, message);
         } else if !self.stuck().is_empty() {
             // The end of a rollout erases the former states of its objects, so only a person may give up on a cluster.
             self.pause(message);
-        } else if remains.is_empty() {
+        } else if remains.is_empty() && !keeps_failed_version {
             self.end(RolloutState::RolledBack, message);
         } else {
             self.end(RolloutState::Failed, message);

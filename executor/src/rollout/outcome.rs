@@ -24,8 +24,12 @@ pub(crate) enum Outcome {
         counters: Counters,
         warning: String,
     },
+    /// The task goes on, and has something to say of its cluster.
+    Warned(String),
     Checked(Preview),
     Done,
+    /// A rollback has found that the deployment had changed nothing.
+    NothingToRevert,
     Failed(String, Left),
     /// The run was not started, was cancelled by the rollout, or has lost its executor.
     Interrupted(Left),
@@ -51,6 +55,8 @@ pub(crate) struct Preview {
     pub(super) diff_id: String,
     pub(super) digest: String,
     pub(super) removals: u32,
+    /// Whether the cluster has every object as planned.
+    pub(super) has_version: bool,
     /// The run that the cluster's record names.
     pub(crate) recorded_run: String,
     pub(super) refusal: Option<String>,
@@ -77,6 +83,7 @@ impl Outcome {
                     let why = summary.warnings.iter().find(|warning| warning.contains("after the rollback"));
                     Self::Failed(why.cloned().unwrap_or_default(), Left::RolledBack)
                 }
+                None if left == Left::Untouched => Self::NothingToRevert,
                 None => Self::Done,
             };
         }
@@ -240,5 +247,7 @@ fn preview(events: &[Event], refusal: Option<String>) -> Preview {
     let digest_of = |value: serde_json::Value| hex::encode(&Sha256::digest(value.to_string())[..16]);
     let diff_id = digest_of(json!(shown));
     let digest = digest_of(json!([diff_id, observed]));
-    Preview { digest, diff_id, removals, recorded_run: String::new(), refusal }
+    let mut objects = results(events, Pass::Forward).filter(|result| result.hook.is_none());
+    let has_version = refusal.is_none() && objects.all(|result| result.change() == Change::Unchanged);
+    Preview { digest, diff_id, removals, has_version, recorded_run: String::new(), refusal }
 }

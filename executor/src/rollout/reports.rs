@@ -16,6 +16,8 @@ const MOST_RUNS: usize = 20;
 /// Number of runs on one cluster that may lose their executor and be repeated. Without a limit, a plan that crashes its executor
 /// would crash all executors in turn.
 const MOST_LOSSES: u32 = 5;
+const NOTHING_TO_REVERT: &str = "nothing was rolled back, because the cluster had this version before the rollout; to leave it, \
+                                 roll back to an earlier revision once the rollout has ended";
 
 /// What a task says of its work. A report can be repeated, and has no effect once the task has ended.
 #[derive(Clone, Debug)]
@@ -73,7 +75,9 @@ impl Machine {
                 cluster.counters = Some(counters);
                 self.verify(ix);
             }
+            Outcome::Warned(warning) => self.cluster_mut(ix).shown.warning = capped(&warning, MAX_CAUSE),
             Outcome::Done => self.done(ix, purpose),
+            Outcome::NothingToRevert => self.restored(ix, Left::Untouched),
             Outcome::Superseded(why) => {
                 let cluster = self.cluster_mut(ix);
                 cluster.deployed_by.clear();
@@ -133,7 +137,7 @@ impl Machine {
 
     /// Handles the result of a dry run.
     fn checked(&mut self, ix: usize, run_id: String, preview: Preview) {
-        let Preview { diff_id, digest, removals, recorded_run, refusal } = preview;
+        let Preview { diff_id, digest, removals, has_version, recorded_run, refusal } = preview;
         let stage = &self.stages[self.clusters[ix].stage as usize];
         let was_shown = !stage.digest.is_empty() && !self.clusters[ix].digest.is_empty();
         let cluster = self.cluster_mut(ix);
@@ -145,6 +149,7 @@ impl Machine {
         cluster.last_dry_run = run_id;
         cluster.digest = digest;
         cluster.removals = removals;
+        cluster.had_version = has_version;
         cluster.shown.diff_id = diff_id;
         cluster.shown.cause = capped(refusal.as_deref().unwrap_or_default(), MAX_CAUSE);
         // A change by hand often makes the dry run report a conflict. The person who has just approved gets to see the new diff
@@ -238,6 +243,9 @@ impl Machine {
             Left::RolledBack => State::RolledBack,
             Left::Untouched | Left::Changed => State::Untouched,
         });
+        if cluster.shown.failed && cluster.has_version_from_before() {
+            self.blame(ix, NOTHING_TO_REVERT);
+        }
     }
 
     /// Marks a cluster as failed. Its first cause stays before the new one, since the first says why there is a rollback.

@@ -101,6 +101,9 @@ pub(crate) struct Cluster {
     /// Number of the cluster's runs that have lost their executor and were not continued.
     #[prost(uint32, tag = "12")]
     pub(super) losses: u32,
+    /// Whether the last dry run has found every object as planned. Going back then leaves the cluster with the rollout's version.
+    #[prost(bool, tag = "13")]
+    pub(super) had_version: bool,
 }
 
 /// The work that a cluster has now.
@@ -135,6 +138,11 @@ impl Cluster {
         if self.has_task() {
             self.tasks += 1;
         }
+    }
+
+    /// Reports whether the cluster has the rollout's version from an earlier run, and no changes of the rollout.
+    pub(super) fn has_version_from_before(&self) -> bool {
+        self.had_version && matches!(self.state(), State::Waiting | State::Untouched)
     }
 
     pub(super) fn counts_as_failed(&self) -> bool {

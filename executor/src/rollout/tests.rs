@@ -22,10 +22,14 @@ use super::{
 #[derive(Clone, Default)]
 struct Truth {
     has_changes: bool,
+    /// Whether it had the rollout's version before, so that no run changes it.
+    had_version: bool,
     is_ready: bool,
     watched: u64,
     is_tested: bool,
     is_foreign: bool,
+    /// Whether its deployment, its soak or its tests have failed since its last dry run.
+    has_failed_with_it: bool,
     /// Number of changes by hand: now, in its last dry run, and in the dry run that was approved.
     edits: u32,
     checked: Option<u32>,
@@ -71,7 +75,8 @@ impl World {
         let now = SystemTime::UNIX_EPOCH;
         let luck = [4, 10, 40][below(3) as usize];
         let (machine, entries) = Machine::begin(info, stages, &unplanned, below(4) == 0, now);
-        let truths = vec![Truth::default(); machine.clusters.len()];
+        let truths =
+            machine.clusters.iter().map(|_| Truth { had_version: below(8) == 0, ..Truth::default() }).collect();
         let mut world = Self { seed, dice, luck, now, machine, replica: Machine::default(), truths, has_pruned: false };
         world.logged(&entries);
         world
@@ -129,7 +134,8 @@ impl World {
         for (ix, (cluster, truth)) in machine.clusters.iter().zip(&self.truths).enumerate() {
             let is_true = match cluster.state() {
                 State::Passed | State::Pruning => self.has_passed(ix),
-                State::Waiting | State::Checking | State::Untouched | State::RolledBack => !truth.has_changes,
+                State::Waiting | State::Checking | State::Untouched => !truth.has_changes,
+                State::RolledBack => !truth.has_changes && !truth.had_version,
                 _ => true,
             };
             self.check(
@@ -144,6 +150,14 @@ impl World {
             _ => true,
         };
         self.check(is_true, "the result is true");
+        let keeps_failed_version = machine.clusters.iter().zip(&self.truths).any(|(cluster, truth)| {
+            let is_in_reach = cluster.stage >= machine.head.back_to;
+            is_in_reach && truth.had_version && truth.has_failed_with_it
+        });
+        self.check(
+            info.state() != RolloutState::RolledBack || !keeps_failed_version,
+            "a version that has failed and stays is not rolled back",
+        );
     }
 
     fn order(&mut self, order: &Order, by: &str) -> bool {
@@ -212,6 +226,9 @@ impl World {
         let seconds = self.below(15) as u64;
         let mut left = [Left::Untouched, Left::RolledBack, Left::Changed][self.below(3)];
         let truth = &mut self.truths[ix];
+        if truth.had_version && left == Left::RolledBack {
+            left = Left::Untouched;
+        }
         let outcome = if truth.running != Some(task) {
             match trouble {
                 _ if !self.machine.may_start(Purpose::of(state).unwrap()) => Outcome::Interrupted(Left::Untouched),
@@ -230,24 +247,28 @@ impl World {
             match (state, trouble) {
                 (State::Deploying, _) => {
                     truth.is_ready = trouble.is_none();
-                    truth.has_changes = trouble.is_none() || left == Left::Changed;
+                    truth.has_changes = !truth.had_version && (trouble.is_none() || left == Left::Changed);
                     truth.watched = 0;
                     truth.is_tested = false;
                 }
                 (State::RollingBack, _) => {
                     truth.is_ready = false;
-                    truth.has_changes = trouble.is_some();
+                    truth.has_changes = !truth.had_version && trouble.is_some();
                     left = Left::Changed;
                 }
                 (State::Soaking, None) => truth.watched += seconds,
                 (State::Testing, None) => truth.is_tested = true,
-                (State::Checking, None | Some(5)) => truth.checked = Some(truth.edits),
+                (State::Checking, None | Some(5)) => {
+                    truth.checked = Some(truth.edits);
+                    truth.has_failed_with_it = false;
+                }
                 _ => left = Left::Untouched,
             }
             match (state, trouble) {
                 (State::Checking, None | Some(5)) => Outcome::Checked(Preview {
                     digest: truth.edits.to_string(),
                     removals: ix as u32 % 2,
+                    has_version: truth.had_version && trouble.is_none(),
                     refusal: trouble.map(|_| "refused".into()),
                     ..Preview::default()
                 }),
@@ -256,12 +277,15 @@ impl World {
                     counters: Default::default(),
                     warning: String::new(),
                 },
+                (State::RollingBack, None) if truth.had_version => Outcome::NothingToRevert,
                 (_, None) => Outcome::Done,
                 (_, Some(0 | 1)) => Outcome::Interrupted(left),
                 _ => Outcome::Failed("failed".into(), left),
             }
         };
         self.truths[ix].is_foreign |= matches!(outcome, Outcome::Superseded(_));
+        let judges_version = matches!(state, State::Deploying | State::Soaking | State::Testing);
+        self.truths[ix].has_failed_with_it |= judges_version && matches!(outcome, Outcome::Failed(..));
         self.now += Duration::from_secs(seconds);
         let run_id = if self.truths[ix].running == Some(task) { task.to_string() } else { String::new() };
         let report = Report { cluster: ix, task, run_id, outcome };

@@ -75,6 +75,13 @@ impl Site {
         self.user.run(&format!("switchyard rollout {words} {}", self.name)).await
     }
 
+    /// Returns the numbers of the revisions on the first cluster that have not passed their soak or their tests.
+    async fn unverified(&self) -> Vec<String> {
+        let history = self.user.run(&format!("switchyard history {0} -n {0} --context a", self.name)).await;
+        let rows = history.ends(0, &["current"]).out.lines().filter(|row| row.contains("has not passed"));
+        rows.map(|row| row.split_whitespace().next().unwrap().to_owned()).collect()
+    }
+
     async fn kubectl(&self, cluster: &str, words: &str) -> String {
         self.user.run(&format!("kubectl --context {cluster} -n {} {words}", self.name)).await.ends(0, &[]).out.clone()
     }

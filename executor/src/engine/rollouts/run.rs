@@ -7,7 +7,10 @@ use switchyard_proto::v1::execute_response::Event;
 use tokio::time::sleep;
 use tracing::Instrument as _;
 
-use super::task::{Work, link};
+use super::{
+    soak,
+    task::{Work, link},
+};
 use crate::{
     engine::{
         error::Error,
@@ -54,6 +57,12 @@ pub(super) async fn carry_out(work: &Work<'_>) -> Result<(String, Outcome), Erro
         let record = inherited::record_in(&history.counted(history.store.checkpoints(run_id).await)?);
         preview.recorded_run = record.map(|record| record.run).unwrap_or_default();
     }
+    if work.purpose == Purpose::Test
+        && matches!(outcome, Outcome::Done)
+        && let Err(warning) = Box::pin(soak::record_passed(work)).await
+    {
+        work.report(run_id, Outcome::Warned(warning)).await?;
+    }
     Ok((run_id.to_owned(), outcome))
 }
 
@@ -65,7 +74,7 @@ async fn start(work: &Work<'_>) -> Result<Follower, Error> {
     if engine.runs.room() == 0 {
         return Err(Error::TooManyRuns(engine.runs.most));
     }
-    let mut accepted = work.plan().await?;
+    let mut accepted = work.plan(work.purpose).await?;
     if work.purpose == Purpose::Deploy && work.is_reviewed {
         accepted.expected = expected(&accepted.plan, ended(work, &work.cluster.last_dry_run).await?);
     }

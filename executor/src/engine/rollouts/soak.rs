@@ -1,4 +1,4 @@
-//! Watches a cluster until it has been healthy for the soak of its stage, or has failed.
+//! Watches a cluster until it has been healthy for the soak of its stage, or has failed. Records on the cluster that it has passed.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,6 +21,7 @@ use crate::{
         objects::{self, Objects},
     },
     rollout::{
+        Purpose,
         outcome::{Left, Outcome},
         soak::{CHECK_LIMIT, Seen, Soak},
     },
@@ -66,8 +67,15 @@ pub(super) async fn watch(work: &Work<'_>) -> Result<Outcome, Error> {
         if check.is_ok()
             && let Some(counters) = soak.counters.clone()
         {
+            let has_passed = soak.soaked >= length;
+            if has_passed
+                && !work.settings.run_tests
+                && let Err(why) = watched.record_passed().await
+            {
+                soak.warning = not_recorded(&why);
+            }
             let outcome = Outcome::Watched { soaked: soak.soaked.min(length), counters, warning: mask(&soak.warning) };
-            if soak.soaked >= length {
+            if has_passed {
                 return Ok(outcome);
             }
             let is_report_due = reported.is_none_or(|reported| soak.soaked >= reported + length / PARTS);
@@ -79,10 +87,23 @@ pub(super) async fn watch(work: &Work<'_>) -> Result<Outcome, Error> {
     }
 }
 
+/// Records on the cluster that its revision has passed its tests. The error is a warning, since the cluster has passed all the same.
+pub(super) async fn record_passed(work: &Work<'_>) -> Result<(), String> {
+    let watched = Watched::new(work).await.map_err(|error| not_recorded(&error.to_string()))?;
+    watched.record_passed().await.map_err(|why| not_recorded(&watched.secrets.secrets().mask(&why)))
+}
+
+fn not_recorded(why: &str) -> String {
+    format!(
+        "the cluster has not recorded that this version has passed, so a later rollback does not return to it unless you name its \
+         revision or deploy it again: {why}"
+    )
+}
+
 impl<'a> Watched<'a> {
     async fn new(work: &'a Work<'a>) -> Result<Self, Error> {
         let caller = work.caller().await?;
-        let watched = Self::of_plan(work, caller, work.plan().await?);
+        let watched = Self::of_plan(work, caller, work.plan(Purpose::Soak).await?);
         work.target.locate(work.engine, &watched.source).await?;
         Ok(watched)
     }
@@ -120,6 +141,15 @@ impl<'a> Watched<'a> {
             self.cluster = Some(cluster);
         }
         Ok(check)
+    }
+
+    async fn record_passed(&self) -> Result<(), String> {
+        let Some(locking) = &self.work.engine.locking else { return Ok(()) };
+        let cluster = match &self.cluster {
+            Some(cluster) => cluster,
+            None => &self.connect().await.map_err(|error| error.to_string())?,
+        };
+        locking.verify(&self.recorded.deployment, &self.work.cluster.deployed_by, cluster).await
     }
 
     async fn connect(&self) -> Result<Cluster, client::Error> {

@@ -165,8 +165,8 @@ impl<'a> Work<'a> {
         Some(known)
     }
 
-    /// Returns the cluster's plan, with the options for this task.
-    pub(super) async fn plan(&self) -> Result<Accepted, Error> {
+    /// Returns the cluster's plan, with the options for this purpose.
+    pub(super) async fn plan(&self, purpose: Purpose) -> Result<Accepted, Error> {
         let part = setup::plan_part(self.target.variant);
         let Template { header, steps } = self.template.get_or_try_init(|| self.rollout.part(&part)).await?;
         let access = if self.target.has_access {
@@ -175,9 +175,9 @@ impl<'a> Work<'a> {
             None
         };
         // Without steps, a test runs the hooks that the deployment has recorded.
-        let steps = if self.purpose == Purpose::Test { Bytes::new() } else { steps.clone() };
-        let accepted =
-            intake::stored::of_rollout(self.engine.budget.share(usize::MAX), self.header(header), steps, access);
+        let steps = if purpose == Purpose::Test { Bytes::new() } else { steps.clone() };
+        let header = self.header(header, purpose);
+        let accepted = intake::stored::of_rollout(self.engine.budget.share(usize::MAX), header, steps, access);
         let mut accepted = accepted.map_err(|error| match error {
             intake::Error::NoRoom(_) => Error::Store(store::Error::Unavailable(error.to_string())),
             _ => Error::Rollout(error.to_string()),
@@ -187,17 +187,33 @@ impl<'a> Work<'a> {
             (child::ROLLOUT.into(), self.rollout.key.id.clone()),
             (child::STAGE.into(), self.settings.name.clone()),
         ]);
+        if purpose == Purpose::Deploy
+            && let Some(verification) = self.verification()
+        {
+            labels.insert(child::FOLLOWED_BY.into(), verification.into());
+        }
         accepted.start = v1::Start { request_id: self.request_id(), labels };
         Ok(accepted)
     }
 
-    fn header(&self, planned: &v1::PlanHeader) -> v1::PlanHeader {
+    /// Returns the first of what a cluster of this stage has to pass after its deployment; `None` if there is nothing.
+    fn verification(&self) -> Option<&'static str> {
+        if self.settings.soak.unwrap_or_default() != prost_types::Duration::default() {
+            Some("soak")
+        } else if self.settings.run_tests {
+            Some("tests")
+        } else {
+            None
+        }
+    }
+
+    fn header(&self, planned: &v1::PlanHeader, purpose: Purpose) -> v1::PlanHeader {
         let mut header = v1::PlanHeader {
             clusters: vec![self.target.name.clone()],
-            dry_run: self.purpose == Purpose::DryRun,
+            dry_run: purpose == Purpose::DryRun,
             ..planned.clone()
         };
-        if self.purpose == Purpose::Test {
+        if purpose == Purpose::Test {
             header.set_operation(v1::Operation::Test);
             header.partial = false;
         }
@@ -206,7 +222,7 @@ impl<'a> Work<'a> {
         options.wait_until_ready = true;
         options.roll_back_on_cancel = true;
         options.set_on_disconnect(v1::OnDisconnect::Continue);
-        options.set_on_failure(match self.purpose {
+        options.set_on_failure(match purpose {
             Purpose::Prune | Purpose::Test => v1::OnFailure::Stop,
             Purpose::DryRun | Purpose::Deploy | Purpose::Soak | Purpose::RollBack => v1::OnFailure::RollBack,
         });
@@ -214,7 +230,7 @@ impl<'a> Work<'a> {
         if options.history_max == 1 {
             options.history_max = 2;
         }
-        match self.purpose {
+        match purpose {
             Purpose::DryRun => {}
             Purpose::Prune => options.prune_at_most = self.cluster.removals,
             // A rollback cannot bring deleted objects back, so nothing is pruned before every stage has passed.

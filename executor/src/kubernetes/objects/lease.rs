@@ -308,6 +308,33 @@ impl Claim {
         Ok(self.holder_now(cluster, deadline).await?.map(|(lease, _)| Taken::with_run_in(LAST_RUN, lease)))
     }
 
+    /// Changes the recorded deployments without acquiring the Lease. `change` reports whether there is something to write.
+    pub(crate) async fn amend(
+        &self,
+        cluster: &Cluster,
+        change: impl Fn(&mut [Deployment]) -> bool,
+        deadline: &mut Deadline,
+    ) -> Result<(), Error> {
+        for attempt in 1..=TRIES {
+            let Some(mut lease) = self.read(cluster, deadline).await? else { return Ok(()) };
+            if !change(&mut lease.deployments) {
+                return Ok(());
+            }
+            let changes = [
+                json!({"op": "test", "path": "/metadata/resourceVersion", "value": lease.resource_version}),
+                set(DEPLOYMENTS, &deployment::text(&lease.deployments)),
+            ];
+            let reply = self.patch(cluster, &changes, deadline).await?;
+            match reply.status {
+                StatusCode::OK => return Ok(()),
+                StatusCode::CONFLICT | StatusCode::UNPROCESSABLE_ENTITY => {}
+                status if status.is_server_error() && attempt < TRIES => sleep(PAUSE * attempt).await,
+                _ => return Err(refusal(&reply)),
+            }
+        }
+        Err(Error::Failed("its Lease is being written by others".into()))
+    }
+
     /// Returns the last run other than the holder's own; `None` if that cannot be read, or another run has the Lease.
     pub(crate) async fn last_run(&self, cluster: &Cluster, deadline: &mut Deadline) -> Option<LastRun> {
         let (Lease { metadata, spec }, _) = self.holder_now(cluster, deadline).await.ok()??;

@@ -22,11 +22,14 @@ pub(crate) struct Revision {
     pub(crate) caller: String,
     pub(crate) run: String,
     pub(crate) is_rollback: bool,
+    /// Whether a rollout has deployed it, and its soak or its tests have not passed on this cluster.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_unverified: bool,
 }
 
 impl Revision {
     fn is_good(&self) -> bool {
-        self.state == State::Deployed
+        self.state == State::Deployed && !self.is_unverified
     }
 
     pub(crate) fn shares_secrets_with(&self, other: &Self) -> bool {
@@ -44,6 +47,19 @@ impl Deployment {
         self.revisions.iter().find(|it| it.number == self.revision)
     }
 
+    /// Notes that what this run has deployed has passed its soak and its tests. Reports whether that has changed the record.
+    pub(crate) fn verify(&mut self, run: &str) -> bool {
+        let applied = self.revisions.iter_mut().find(|revision| revision.number == self.revision);
+        let Some(applied) = applied else { return false };
+        // After a later run, such as a rollback, the applied revision is not the one that has passed.
+        if self.run != run || !applied.is_unverified {
+            return false;
+        }
+        applied.is_unverified = false;
+        self.serial += 1;
+        true
+    }
+
     /// Returns the revision to go back to. After a run that was rolled back, that is the one in place: going further back would
     /// surprise whoever has not noticed that rollback. After a rollback that has failed, it is the same one again: the newest good
     /// revision is then the one that the user wants to leave.
@@ -57,11 +73,18 @@ impl Deployment {
 }
 
 /// Notes a run of a revision, and returns its number.
-pub(super) fn add(deployment: &mut Deployment, revision: Revision) -> u32 {
+pub(super) fn add(deployment: &mut Deployment, mut revision: Revision) -> u32 {
+    revision.is_unverified &= revision.state == State::Deployed;
     let repeated = deployment.repeated(&revision.digest).map(|it| it.number);
     let all = &mut deployment.revisions;
     if let Some(known) = all.iter_mut().find(|it| Some(it.number) == repeated) {
-        known.state = if known.is_good() { known.state } else { revision.state };
+        // A revision keeps the best result of its runs.
+        if known.state != State::Deployed {
+            known.state = revision.state;
+            known.is_unverified = revision.is_unverified;
+        } else if revision.is_good() {
+            known.is_unverified = false;
+        }
         return known.number;
     }
     let number = all.last().map_or(0, |it| it.number).saturating_add(1);

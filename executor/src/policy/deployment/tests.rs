@@ -51,6 +51,44 @@ fn rollback_goes_to_the_last_good_revision() {
     }
 }
 
+/// Deploys as a rollout does before a soak. The run has the name of the plan.
+fn deploy_unverified(former: &Deployment, plan: &str, state: State) -> Deployment {
+    let revision = Some(Revision { digest: plan.into(), is_unverified: true, ..Revision::default() });
+    let end = End { state, revision, history_max: 2, ..End::default() };
+    Deployment { run: plan.into(), ..run("a", "a", plan) }.after(Some(former), &end).unwrap()
+}
+
+/// Returns where a rollback goes after one more run that has failed.
+fn way_back(deployment: &Deployment) -> Option<String> {
+    let failed = deploy(Some(deployment), "broken", State::PartlyChanged, 10);
+    failed.last_good().map(|revision| revision.digest.clone())
+}
+
+#[test]
+fn revision_is_good_only_once_its_soak_has_passed() {
+    let first = history(&[("a", State::Deployed)]);
+    let soaking = deploy_unverified(&first, "b", State::Deployed);
+    let mut passed = soaking.clone();
+    assert!(!passed.verify("another run") && passed.verify("b") && !passed.verify("b"));
+    assert!(passed.serial > soaking.serial, "a Lease that was not written must not win");
+    let overtaken = deploy_unverified(&deploy_unverified(&soaking, "c", State::Deployed), "d", State::Deployed);
+    for (what, deployment, wanted) in [
+        ("in the soak", &soaking, "a"),
+        ("passed", &passed, "b"),
+        ("the rollout is repeated", &deploy_unverified(&soaking, "b", State::Deployed), "a"),
+        ("repeated after it has passed", &deploy_unverified(&passed, "b", State::Deployed), "b"),
+        ("a plain run has failed", &deploy(Some(&soaking), "b", State::Untouched, 10), "a"),
+        ("a plain run has succeeded", &deploy(Some(&soaking), "b", State::Deployed, 10), "b"),
+        ("more unverified ones than are kept", &overtaken, "a"),
+        ("rolled back after it has passed", &passed.taken_back(Some(&first), State::RolledBack), "a"),
+        ("a repeated rollout has gone back", &passed.taken_back(Some(&soaking), State::Untouched), "a"),
+    ] {
+        assert_eq!(way_back(deployment).as_deref(), Some(wanted), "{what}");
+    }
+    assert_eq!(passed.taken_back(Some(&soaking), State::Untouched).revisions, soaking.revisions);
+    assert!(!deploy_unverified(&first, "b", State::RolledBack).revisions[1].is_unverified);
+}
+
 #[test]
 fn copies_are_told_apart_and_one_deployment_is_found_from_any_context() {
     let all = [run("test", "test", ""), run("prod", "prod", ""), run("ada", "shop", "")];

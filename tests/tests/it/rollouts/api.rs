@@ -115,11 +115,13 @@ async fn runs_wait_for_a_place_and_are_counted_and_traced() {
         ..Default::default()
     };
     let runs = client.executor().list_runs(request).await.unwrap().into_inner().runs;
-    let trace = collector.wait_for(&stages[0].trace_id, LIMIT, |it| it.spans.len() >= 10).await.unwrap();
+    // Each cluster has three tasks, and its soak ends by reading and writing two Leases. The checks of a soak have no spans.
+    let spans = 1 + 3 * (3 + 4);
+    let trace = collector.wait_for(&stages[0].trace_id, LIMIT, |trace| trace.spans.len() >= spans).await.unwrap();
     let mut linked: Vec<_> = trace.spans.iter().flat_map(|it| &it.links).map(|it| it.trace_id.clone()).collect();
     let mut wanted: Vec<_> = runs.iter().map(|it| it.trace_id.clone()).chain([info.unwrap().trace_id]).collect();
     [&mut linked, &mut wanted].into_iter().for_each(|it| it.sort());
-    assert_eq!((runs.len(), trace.spans.len(), linked), (6, 10, wanted), "{}", trace.tree());
+    assert_eq!((runs.len(), trace.spans.len(), linked), (6, spans, wanted), "{}", trace.tree());
 }
 
 #[tokio::test]

@@ -22,6 +22,47 @@ async fn version_that_crashes_after_ten_seconds_never_reaches_the_second_stage()
 }
 
 #[tokio::test]
+async fn job_that_is_cancelled_in_the_soak_and_repeated_elsewhere_leaves_no_good_revision() {
+    let site = Site::new("repeated").await;
+    site.deploy(&config_map("one", "1"), "--context a").await.ends(0, &[]);
+    let line = site.line(&config_map("one", "2"), &fleet(["soak: 5m", "", ""], "onFailure: rollBackAll"));
+    let mut cancelled = site.user.start(&format!("{line} --yes")).await;
+    cancelled.until("a soaking").await;
+    drop(cancelled);
+    assert_eq!(site.unverified().await, ["2"]);
+
+    let mut repeated = site.user.start(&format!("{line} --yes --store sqlite://fresh.db")).await;
+    repeated.until("a soaking").await;
+    site.kubectl("a", "delete configmap one").await;
+    let ran = repeated.end().await;
+    ran.ends(4, &["nothing was rolled back", "cluster a had this version before the rollout"]);
+    assert!(!ran.out.contains("failed, rolled back"), "{}", ran.out);
+    site.user.run("switchyard rollback --name repeated --context a --store none -y").await.ends(0, &[]);
+    assert_eq!(site.contents().await, ["one=1", "", ""]);
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn cluster_that_cannot_record_its_soak_passes_with_a_warning() {
+    let site = Site::new("unrecorded").await;
+    // Only the checks of the soak list all pods. The first one waits until the Leases can no longer be written.
+    let gate = Gate::shut();
+    let pods = "/api/v1/namespaces/unrecorded/pods";
+    site.proxies[0].add(Rule::get(pods, Fault::Hold(gate.clone())).whole());
+    let line = site.line(&web("1"), &fleet(["soak: 1s", "", ""], ""));
+    let mut going = site.user.start(&format!("{line} --yes --context a")).await;
+    going.until("a soaking").await;
+    site.proxies[0].add(Rule::patch("/leases/", Fault::Answer(Canned::status(500))));
+    gate.open();
+    going.end().await.ends(0, &["on a, the cluster has not recorded that this version has passed"]);
+    assert_eq!(site.unverified().await, ["1"]);
+
+    site.proxies[0].clear();
+    site.user.run(&format!("{line} --yes --context a")).await.ends(0, &[]);
+    assert!(site.unverified().await.is_empty());
+}
+
+#[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn soak_warns_of_a_restart_in_a_pod_whose_owner_cannot_be_read() {
     let site = Site::new("owner").await;
@@ -224,6 +265,7 @@ async fn team_with_one_namespace_soaks_tests_and_rolls_one_stage_back() {
         .await
         .ends(4, &["clusters a, b kept the new version"]);
     assert_eq!(site.contents().await, [FIRST, FIRST, ""]);
+    assert!(site.unverified().await.is_empty());
 }
 
 #[tokio::test]
