@@ -294,7 +294,8 @@ impl Machine {
         // Many clusters have no changes if a version differs only in an override. That is no failure to go back, unless the version
         // has failed on one of them.
         let keeps_failed_version = unchanged.iter().any(|ix| self.clusters[*ix].shown.failed);
-        let unchanged = self.sentences([(unchanged, "had this version before the rollout, so it stays")]);
+        let unchanged =
+            self.sentences([(unchanged, "had the objects of this version before the rollout, so they stay")]);
         let message = [std::slice::from_ref(&self.head.because), &remains[..], &unchanged[..]].concat().join("; ");
         if self.head.is_aborted {
             self.end(RolloutState::Aborted, message);

@@ -55,7 +55,7 @@ pub(crate) struct Preview {
     pub(super) diff_id: String,
     pub(super) digest: String,
     pub(super) removals: u32,
-    /// Whether the cluster has every object as planned.
+    /// Whether the plan has objects, and the cluster has every one as planned. Hooks are not compared.
     pub(super) has_version: bool,
     /// The run that the cluster's record names.
     pub(crate) recorded_run: String,
@@ -247,7 +247,25 @@ fn preview(events: &[Event], refusal: Option<String>) -> Preview {
     let digest_of = |value: serde_json::Value| hex::encode(&Sha256::digest(value.to_string())[..16]);
     let diff_id = digest_of(json!(shown));
     let digest = digest_of(json!([diff_id, observed]));
-    let mut objects = results(events, Pass::Forward).filter(|result| result.hook.is_none());
-    let has_version = refusal.is_none() && objects.all(|result| result.change() == Change::Unchanged);
+    let objects = results(events, Pass::Forward).filter(|result| result.hook.is_none());
+    let changes: BTreeSet<_> = objects.map(v1::TargetResult::change).collect();
+    let has_version = refusal.is_none() && changes == BTreeSet::from([Change::Unchanged]);
     Preview { digest, diff_id, removals, has_version, recorded_run: String::new(), refusal }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cluster_has_the_version_only_if_the_dry_run_has_seen_its_objects_unchanged() {
+        let has_version = |changes: &[Change]| {
+            let result = |change: &Change| v1::TargetResult { change: (*change).into(), ..Default::default() };
+            let events: Vec<_> = changes.iter().map(|change| Event::TargetResult(result(change))).collect();
+            preview(&events, None).has_version
+        };
+        assert!(has_version(&[Change::Unchanged, Change::Unchanged]));
+        assert!(!has_version(&[Change::Unchanged, Change::Configured]));
+        assert!(!has_version(&[]));
+    }
 }

@@ -16,8 +16,8 @@ const MOST_RUNS: usize = 20;
 /// Number of runs on one cluster that may lose their executor and be repeated. Without a limit, a plan that crashes its executor
 /// would crash all executors in turn.
 const MOST_LOSSES: u32 = 5;
-const NOTHING_TO_REVERT: &str = "nothing was rolled back, because the cluster had this version before the rollout; to leave it, \
-                                 roll back to an earlier revision once the rollout has ended";
+const NOTHING_TO_REVERT: &str = "nothing was rolled back, because the cluster had the objects of this version before the rollout; \
+                                 to change them, roll back to an earlier revision once the rollout has ended";
 
 /// What a task says of its work. A report can be repeated, and has no effect once the task has ended.
 #[derive(Clone, Debug)]

@@ -35,7 +35,7 @@ async fn job_that_is_cancelled_in_the_soak_and_repeated_elsewhere_leaves_no_good
     repeated.until("a soaking").await;
     site.kubectl("a", "delete configmap one").await;
     let ran = repeated.end().await;
-    ran.ends(4, &["nothing was rolled back", "cluster a had this version before the rollout"]);
+    ran.ends(4, &["nothing was rolled back", "cluster a had the objects of this version before the rollout"]);
     assert!(!ran.out.contains("failed, rolled back"), "{}", ran.out);
     site.user.run("switchyard rollback --name repeated --context a --store none -y").await.ends(0, &[]);
     assert_eq!(site.contents().await, ["one=1", "", ""]);
