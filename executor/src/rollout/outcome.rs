@@ -132,6 +132,15 @@ impl Left {
     }
 }
 
+/// Adds a warning to those of a cluster. A report can be repeated, so one that is there already is not added again.
+pub(crate) fn add_warning(warnings: &mut String, warning: &str) {
+    if warnings.is_empty() {
+        warning.clone_into(warnings);
+    } else if !warnings.contains(warning) {
+        *warnings += &format!("; {warning}");
+    }
+}
+
 /// Reports whether a run was stopped for a reason that says nothing about its cluster.
 fn is_interrupted(summary: &v1::RunSummary) -> bool {
     match summary.cancelled_by() {
@@ -256,6 +265,15 @@ fn preview(events: &[Event], refusal: Option<String>) -> Preview {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn warning_hides_no_earlier_one_and_is_not_repeated() {
+        let mut warnings = String::new();
+        for warning in ["pods cannot be listed", "not recorded", "not recorded"] {
+            add_warning(&mut warnings, warning);
+        }
+        assert_eq!(warnings, "pods cannot be listed; not recorded");
+    }
 
     #[test]
     fn cluster_has_the_version_only_if_the_dry_run_has_seen_its_objects_unchanged() {

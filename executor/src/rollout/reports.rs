@@ -6,7 +6,7 @@ use switchyard_proto::v1::{self, RolloutClusterState as State, StageState};
 use switchyard_service::status::capped;
 
 use super::{
-    outcome::{Left, MAX_CAUSE, Outcome, Preview},
+    outcome::{Left, MAX_CAUSE, Outcome, Preview, add_warning},
     purpose::Purpose,
     state::{Cluster, Entry, Machine, Phase, Task},
 };
@@ -75,7 +75,9 @@ impl Machine {
                 cluster.counters = Some(counters);
                 self.verify(ix);
             }
-            Outcome::Warned(warning) => self.cluster_mut(ix).shown.warning = capped(&warning, MAX_CAUSE),
+            Outcome::Warned(warning) => {
+                add_warning(&mut self.cluster_mut(ix).shown.warning, &capped(&warning, MAX_CAUSE))
+            }
             Outcome::Done => self.done(ix, purpose),
             Outcome::NothingToRevert => self.restored(ix, Left::Untouched),
             Outcome::Superseded(why) => {

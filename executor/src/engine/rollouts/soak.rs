@@ -22,7 +22,7 @@ use crate::{
     },
     rollout::{
         Purpose,
-        outcome::{Left, Outcome},
+        outcome::{Left, Outcome, add_warning},
         soak::{CHECK_LIMIT, Seen, Soak},
     },
 };
@@ -72,7 +72,7 @@ pub(super) async fn watch(work: &Work<'_>) -> Result<Outcome, Error> {
                 && !work.settings.run_tests
                 && let Err(why) = watched.record_passed().await
             {
-                soak.warning = not_recorded(&why);
+                add_warning(&mut soak.warning, &not_recorded(&why));
             }
             let outcome = Outcome::Watched { soaked: soak.soaked.min(length), counters, warning: mask(&soak.warning) };
             if has_passed {
