@@ -175,8 +175,17 @@ async fn settled<F: Future<Output = Result<Foreign, String>>>(look: impl Fn() ->
     let mut backoff = BACKOFF;
     let mut failed = 0;
     let mut uncollected = None;
+    let mut earlier_failure = None;
     loop {
-        let seen = look().await;
+        let mut seen = look().await;
+        // A look that the deadline has cut short says only that, and would hide why the one before it failed.
+        if let Err(why) = &mut seen
+            && let Some(earlier) = earlier_failure
+            && Instant::now() >= deadline
+        {
+            *why = earlier;
+        }
+        earlier_failure = seen.as_ref().err().cloned();
         failed = if seen.is_err() { failed + 1 } else { 0 };
         let next = Instant::now() + backoff.pause();
         let may_change = match &seen {
@@ -280,7 +289,7 @@ async fn definition(cluster: &Cluster, name: &str, deadline: Instant) -> Result<
     match object::read(cluster, &subject, &resource, "application/json", deadline).await {
         Ok(Found::There(definition)) => Ok(Some(definition)),
         Ok(Found::NotThere) => Ok(None),
-        Err(_) => Err(format!("definition {name} cannot be read")),
+        Err(verdict) => Err(format!("definition {name} cannot be read: {}", verdict.failure().message)),
     }
 }
 
@@ -326,5 +335,24 @@ mod tests {
         assert_eq!(found(60, |look| look % 2 == 0).await, Ok(1));
         assert_eq!(found(60, |look| look > 0).await, Err("404".into()));
         assert_eq!(found(1, |_| true).await, Err("404".into()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn look_that_the_deadline_cuts_short_does_not_hide_the_reason() {
+        for (hanging, reason) in
+            [(0, "no answer"), (1, "refusal 0"), (2, "refusal 1"), (3, "refusal 2"), (4, "refusal 3")]
+        {
+            let deadline = Instant::now() + Duration::from_secs(5);
+            let looks = Cell::new(0);
+            let look = || async {
+                let number = looks.replace(looks.get() + 1);
+                if number == hanging {
+                    sleep_until(deadline).await;
+                    return Err("no answer".to_owned());
+                }
+                Err(format!("refusal {number}"))
+            };
+            assert_eq!(settled(look, deadline).await, Err(reason.into()), "look {hanging} hangs");
+        }
     }
 }

@@ -13,7 +13,6 @@ use switchyard_tests::{
 };
 
 use super::stage::{Stage, assert_failed, check, config_map, eventually, within};
-use crate::world::RUNS_OUT_MS;
 
 fn marked(stage: &Stage, mut object: Value) -> Value {
     object["metadata"]["labels"] = json!({"design.meshery.io/id": stage.design_id()});
@@ -213,7 +212,6 @@ async fn what_lost_its_owner_is_waited_for() {
 async fn what_cannot_be_listed_is_not_taken_for_empty() {
     let stage = Stage::set("unlisted").await;
     let (name, down) = with_namespace(&stage).await;
-    let down = down.step_timeout(RUNS_OUT_MS);
     let page = || Canned::status(404).text("<html>not found</html>");
     let welcome = || Canned::status(200).text("{}");
     let stale: Arc<dyn Fn(&mut Canned) + Send + Sync> = Arc::new(|answer: &mut Canned| {
@@ -244,15 +242,23 @@ async fn a_definition_that_serves_no_version_is_kept() {
     served(&stage, &group, "widgets").await;
     object["spec"]["versions"][0]["served"] = json!(false);
     stage.seize_as("somebody", &format!("{DEFINITIONS}/widgets.{group}"), &object).await;
-    let down = Draft::on(&["east"]).design(&stage.design_id()).undeploy().step_timeout(RUNS_OUT_MS).apply(
+    let down = Draft::on(&["east"]).design(&stage.design_id()).undeploy().step_timeout(60_000).apply(
         "definition",
         &[],
         &object,
     );
     let outcome = stage.run(&down).await;
     assert_failed(&outcome, "definition", "API_UNAVAILABLE", &["is kept", "serves no version"]);
+
+    // The first read is that of the metadata.
+    let refusal = Canned::refusal(403, "Forbidden", "the proxy allows only metadata", Value::Null);
+    stage.east.add(Rule::get(&format!("{DEFINITIONS}/widgets.{group}"), Fault::Answer(refusal)).after(1));
+    let texts = ["is kept", "cannot be read", "the proxy allows only metadata"];
+    assert_failed(&stage.run(&down).await, "definition", "API_UNAVAILABLE", &texts);
     assert_eq!(deletes(&stage), 0);
-    let forced = stage.run(&down.step_timeout(60_000).options(|options| options.delete_foreign = true)).await;
+
+    stage.east.clear();
+    let forced = stage.run(&down.options(|options| options.delete_foreign = true)).await;
     assert_eq!(forced.target("definition", "east").unwrap().change(), Change::Removed);
 }
 
