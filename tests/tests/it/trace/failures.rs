@@ -30,8 +30,7 @@ impl Scene {
     }
 
     fn request(&self, design: &Design, clusters: &[&str], options: RunOptions) -> PlanRequest {
-        let step_timeout = Some(Duration::from_millis(RUNS_OUT_MS).try_into().unwrap());
-        let options = Some(RunOptions { step_timeout, create_namespaces: true, ..options });
+        let options = Some(RunOptions { create_namespaces: true, ..options });
         PlanRequest { options, ..client::deploy(design.text(), clusters) }
     }
 
@@ -44,6 +43,11 @@ impl Scene {
         };
         (outcome, self.pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap())
     }
+}
+
+/// Returns the options of a run in which a step is meant to time out.
+fn running_out() -> RunOptions {
+    RunOptions { step_timeout: Some(Duration::from_millis(RUNS_OUT_MS).try_into().unwrap()), ..RunOptions::default() }
 }
 
 fn red(trace: &Trace) -> Vec<&Span> {
@@ -90,7 +94,7 @@ async fn failed_write_is_found_with_component_cluster_and_cause() {
         scene.east.add(Rule::patch("/configmaps/broken", fault));
         let design = Design::new().config_map("broken", ns, &[]).config_map("after", ns, &["broken"]);
 
-        let (outcome, trace) = scene.run(scene.request(&design, &["east", "west"], RunOptions::default())).await;
+        let (outcome, trace) = scene.run(scene.request(&design, &["east", "west"], running_out())).await;
 
         let failure = outcome.target("broken", "east").unwrap().error.as_ref().unwrap();
         let cause: String = failure.message.chars().take(60).collect();
@@ -151,7 +155,7 @@ async fn object_that_is_not_ready_is_red_and_its_rollback_is_not() {
         wait_until_ready: true,
         require_ready: true,
         on_failure: OnFailure::RollBack.into(),
-        ..RunOptions::default()
+        ..running_out()
     };
 
     let (outcome, trace) = scene.run(scene.request(&design, &["east"], options.clone())).await;
@@ -202,8 +206,7 @@ async fn adapter_that_fails_is_named_by_its_address() {
         let design = Design::new().mesh("late", ("v1", "ConfigMap"), &[], &configuration);
         let registry = Some(adapter::registry(address, AdapterProtocol::Provision));
 
-        let (_, trace) =
-            scene.run(PlanRequest { registry, ..scene.request(&design, &["east"], RunOptions::default()) }).await;
+        let (_, trace) = scene.run(PlanRequest { registry, ..scene.request(&design, &["east"], running_out()) }).await;
 
         assert_tells(&trace, "step late", reason, "adapter");
         let step = trace.named("step late").next().unwrap();
