@@ -1,5 +1,5 @@
-//! Handles a Service that is refused because a left-over of its design has its node port or address, as after a rename. The prune
-//! waits for the new Service, which would wait for the prune.
+//! Handles a Service that is refused because its node port or address is taken. After a rename, a left-over of its design has them:
+//! the prune waits for the new Service, which would wait for the prune.
 
 use serde_json::Value;
 use switchyard_proto::v1::{self, Evidence};
@@ -49,8 +49,11 @@ pub(super) async fn free(
 async fn make_room(direct: &Direct, task: &Task<'_>, refused: Failure) -> Result<Attempt, Verdict> {
     let plan = &task.cx.plan;
     let holders = holders(direct, task).await;
-    if holders.is_empty() {
+    if holders.is_empty() && plan.dry_run {
         return Err(Verdict::Refused(refused));
+    }
+    if holders.is_empty() {
+        return Err(classify::invalid_service(refused, plan.time_on_cluster()));
     }
     let (found, live): (Vec<_>, Vec<_>) = holders.into_iter().unzip();
     let names =

@@ -176,6 +176,17 @@ pub(crate) fn room_made(subject: &Subject<'_>, pruned: &str, timeout: Duration) 
     Verdict::Again { failure, after: Some(Duration::ZERO), patience, lost: false }
 }
 
+/// Returns the verdict on a Service that was refused as invalid. If its node port or address is taken, it is tried again for about
+/// ten seconds: the API server frees both only after their former Service is gone, and giving up then would leave neither Service.
+///
+/// The attempts are counted, not timed, because the first one may have spent most of `timeout` on deleting the former Service.
+pub(crate) fn invalid_service(refused: Failure, timeout: Duration) -> Verdict {
+    if !refused.message.contains("is already allocated") {
+        return Verdict::Refused(refused);
+    }
+    Verdict::Again { failure: refused, after: None, patience: Patience { budget: timeout, tries: 8 }, lost: false }
+}
+
 /// Returns the verdict on a conditional write to an object that somebody else has written since it was read.
 pub(crate) fn changed_meanwhile(subject: &Subject<'_>) -> Verdict {
     let text = format!("{} keeps changing between the read and the write; run again", name(subject));
@@ -292,6 +303,18 @@ mod tests {
         let untrusted = Unanswered::NotSent(Obstacle::Certificate, "invalid peer certificate".into());
         assert_refused(&unanswered(&subject(), &untrusted), Reason::Unreachable);
         assert_again(&unproven(&subject(), StatusCode::NO_CONTENT), Reason::UnexpectedAnswer, true);
+    }
+
+    #[test]
+    fn invalid_service_is_tried_again_only_if_its_port_or_address_is_taken() {
+        let verdict = |text| invalid_service(Failure::new(Reason::Invalid, text), Duration::from_secs(60));
+        assert_again(&verdict("Invalid value: 31357: provided port is already allocated"), Reason::Invalid, false);
+        assert_again(
+            &verdict("failed to allocate IP 10.0.0.9: provided IP is already allocated"),
+            Reason::Invalid,
+            false,
+        );
+        assert_refused(&verdict("Invalid value: 80: provided port is not in the valid range"), Reason::Invalid);
     }
 
     #[test]

@@ -141,6 +141,35 @@ async fn renamed_service_gets_its_node_port_in_a_prune() {
     assert_eq!(case.live(&new).await["spec"]["ports"][0]["nodePort"], port);
 }
 
+/// The API server frees a node port some time after its Service is gone. The proxy makes that time last for one more write.
+#[tokio::test]
+async fn renamed_or_recreated_service_is_written_although_its_node_port_is_freed_late() {
+    let case = Case::new("late-port").await;
+    let service = |name, class, ports: &Value| {
+        let spec = json!({"type": "LoadBalancer", "loadBalancerClass": class, "ports": ports});
+        with(&case.object("Service", name), "spec", spec)
+    };
+    let config = case.object("ConfigMap", "c");
+    let old = service("old", "example.com/a", &json!([{"port": 80}]));
+    case.run("deploy", &[&config, &old]).await.ends(0, &[]);
+    let ports = case.live(&old).await["spec"]["ports"].take();
+    let proxy = Proxy::before(case.cluster).await.unwrap();
+    case.user.write(".kube/config", &proxy.kubeconfig().to_string());
+    let message =
+        r#"Service "new" is invalid: spec.ports[0].nodePort: Invalid value: 1: provided port is already allocated"#;
+
+    for (arguments, class) in [("deploy --prune", "example.com/a"), ("deploy --recreate-immutable", "example.com/b")] {
+        let taken = Fault::Answer(Canned::refusal(422, "Invalid", message, json!(null)));
+        proxy.add(Rule::patch("/services/new", taken).after(1).times(1));
+        proxy.forget();
+        let new = service("new", class, &ports);
+        case.run(arguments, &[&config, &new]).await.ends(0, &[]);
+        assert_eq!(proxy.applies("/services/new"), 3, "{arguments}");
+        let spec = case.live(&new).await["spec"].take();
+        assert_eq!((&spec["ports"], &spec["loadBalancerClass"]), (&ports, &json!(class)));
+    }
+}
+
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn renamed_service_is_written_although_the_former_one_takes_long_to_go() {
