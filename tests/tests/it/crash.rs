@@ -93,7 +93,11 @@ impl Trial {
         let space = format!("crash-{}", &uuid::Uuid::new_v4().simple().to_string()[..8]);
         let [first, second] = versions(&space);
         let id = first.id();
-        let options = Some(RunOptions { prune: Prune::Delete.into(), ..RunOptions::default() });
+        let options = Some(RunOptions {
+            prune: Prune::Delete.into(),
+            step_timeout: LIMIT.try_into().ok(),
+            ..RunOptions::default()
+        });
         let second = client::deploy(second.text().replace("version: 0.0.7", "version: 0.0.8"), &["main"]);
         let second = PlanRequest { options, ..second };
         let undeploy = PlanRequest { operation: Operation::Undeploy.into(), ..second.clone() };

@@ -172,7 +172,10 @@ pub(crate) struct Request(pub(crate) PlanRequest);
 
 impl Request {
     pub(crate) fn of(design: &Value) -> Self {
-        Self(client::deploy(design.to_string(), &["main"])).options(|it| it.create_namespaces = true)
+        Self(client::deploy(design.to_string(), &["main"])).options(|options| {
+            options.create_namespaces = true;
+            options.step_timeout = LIMIT.try_into().ok();
+        })
     }
 
     pub(crate) fn options(mut self, change: impl FnOnce(&mut RunOptions)) -> Self {

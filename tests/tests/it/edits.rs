@@ -22,7 +22,7 @@ use self::versions::{KINDS, Version};
 use crate::{
     deletion::{Api, Request, design, object, text, with},
     dice::Dice,
-    world::{LIMIT, heavy},
+    world::heavy,
 };
 
 const RUNS: usize = 6;
@@ -107,7 +107,6 @@ impl Place {
     }
 
     async fn run(&self, request: Request) -> anyhow::Result<client::Outcome> {
-        let request = request.options(|it| it.step_timeout = LIMIT.try_into().ok());
         Ok(self.client.run(request.0, vec![client::kubeconfig("main", &self.kubeconfig)]).await?)
     }
 

@@ -1,9 +1,12 @@
 //! L1: two designs that share a namespace, from the designs as users write them.
 
-use switchyard_proto::v1::{Change, Evidence, Operation, PlanRequest, Verdict};
+use switchyard_proto::v1::{Change, Evidence, Operation, PlanRequest, RunOptions, Verdict};
 use switchyard_tests::client;
 
-use crate::{design::Design, world::World};
+use crate::{
+    design::Design,
+    world::{LIMIT, World},
+};
 
 #[tokio::test]
 async fn designs_that_share_a_namespace_keep_what_is_theirs() {
@@ -40,7 +43,8 @@ async fn designs_that_share_a_namespace_keep_what_is_theirs() {
     assert_eq!(outcome.target("own", "main").unwrap().change(), Change::Removed);
     is_whole().await;
 
-    let undeploy = PlanRequest { operation: Operation::Undeploy.into(), ..deploy_first };
+    let options = Some(RunOptions { step_timeout: LIMIT.try_into().ok(), ..RunOptions::default() });
+    let undeploy = PlanRequest { operation: Operation::Undeploy.into(), options, ..deploy_first };
     let outcome = world.run(undeploy).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
 }

@@ -24,10 +24,7 @@ fn deploy(design: &Design) -> PlanRequest {
 }
 
 fn undeploy(design: &Design) -> PlanRequest {
-    let options = Some(RunOptions {
-        step_timeout: Some(prost_types::Duration { seconds: 60, nanos: 0 }),
-        ..RunOptions::default()
-    });
+    let options = Some(RunOptions { step_timeout: LIMIT.try_into().ok(), ..RunOptions::default() });
     PlanRequest { operation: Operation::Undeploy.into(), options, ..deploy(design) }
 }
 
@@ -232,9 +229,7 @@ async fn namespace_goes_with_what_controllers_put_into_it() {
     };
     api.create(&PostParams::default(), &certificate).await.unwrap();
 
-    let mut request = undeploy(&design);
-    request.options.as_mut().unwrap().step_timeout = Some(prost_types::Duration { seconds: 110, nanos: 0 });
-    let down = world.run(request).await;
+    let down = world.run(undeploy(&design)).await;
     assert_eq!(down.verdict(), Verdict::Succeeded, "{:#?}", down.summary);
     let client = world.cluster().client().await.unwrap();
     assert!(Api::<Namespace>::all(client).get_opt(&namespace).await.unwrap().is_none());

@@ -15,8 +15,9 @@ use switchyard_tests::{
 };
 use tokio::sync::{Mutex, OnceCell, Semaphore, SemaphorePermit};
 
-/// Longer than any run here takes, so that a hanging run fails the test.
-pub(crate) const LIMIT: Duration = Duration::from_secs(120);
+/// Longer than any run here takes, so that a hanging run fails the test. It is also the step timeout of a run that deletes a
+/// namespace: on a busy machine, the namespace controller can need longer than the default of a minute.
+pub(crate) const LIMIT: Duration = Duration::from_secs(240);
 
 /// Timeout in seconds for runs in which a step is meant to time out. The healthy steps of the run have the same timeout,
 /// and a last attempt may get only an eighth of it, so it is far longer than a request takes on a busy machine.

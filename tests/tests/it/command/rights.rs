@@ -89,6 +89,6 @@ async fn lease_beside_the_objects_follows_them_and_keeps_no_namespace() {
         admin.run(&format!("switchyard deploy -f a.yaml --name {name} -y --history-max 0")).await.ends(0, &[]);
         assert_eq!(records(cluster, &name).await, ["Lease kube-system".to_owned(), format!("Lease {ns}")]);
     }
-    admin.run(&format!("switchyard undeploy --name {name} -y")).await.ends(0, &["4 deleted"]);
+    admin.run(&format!("switchyard undeploy --name {name} -y --timeout 5m")).await.ends(0, &["4 deleted"]);
     assert_eq!(records(cluster, &name).await, [""; 0]);
 }

@@ -105,7 +105,7 @@ async fn namespace_goes_with_a_leaders_lease_and_with_a_crd() {
     case.run("deploy", &all).await.ends(0, &[]);
     let lease = with(&case.object("Lease", "leader"), "apiVersion", "coordination.k8s.io/v1");
     case.api.restore(&with(&lease, "spec holderIdentity", "operator-1")).await.unwrap();
-    case.run("undeploy", &[]).await.ends(0, &["4 deleted"]);
+    case.run("undeploy --timeout 5m", &[]).await.ends(0, &["4 deleted"]);
     assert!(!case.api.has(&space).await);
 }
 
