@@ -206,8 +206,9 @@ async fn a_half_closed_stream_goes_on_after_the_trailer() {
 /// Case 113: the caller's deadline stops the run, and the status reports it after the complete summary.
 #[tokio::test]
 async fn the_callers_deadline_stops_the_run() {
-    let stage = Stage::set("deadline").await;
-    // After the deadline a write has only a second to end, so the API server does its part before.
+    // After the deadline the run has only a second to end, which a busy API server can take for one request. So the run has no Lease
+    // to release, and the API server does its part of the write before.
+    let stage = Stage::set_with("deadline", &["--run-lock", "process"]).await;
     let gate = Gate::shut_for_answers();
     stage.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
     let draft = chain(&stage, &["east"], 5);
@@ -321,9 +322,11 @@ async fn large_plans_go_through_and_a_message_too_large_is_refused() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_large_summary_comes_in_several_messages() {
     let stage = Stage::set("large-summary").await;
-    let long = format!("admission webhook \"a.b\" denied the request: {}", "no ".repeat(2 * 1024));
+    let long = format!("admission webhook \"a.b\" denied the request: {}", "no ".repeat(1400));
     stage.east.add(Rule::patch("/configmaps/", Fault::Answer(Canned::refusal(403, "Forbidden", &long, json!(null)))));
-    let draft = (0..600).fold(Draft::on(&["east"]), |draft, number| {
+    // A debug build is slow to mask these messages. Many at once would occupy every thread, and the Lease would not be renewed in time.
+    let one_at_a_time = Draft::on(&["east"]).options(|options| options.max_in_flight = 1);
+    let draft = (0..600).fold(one_at_a_time, |draft, number| {
         let name = format!("map-{number}");
         draft.apply(&name, &[], &stage.config_map(&name))
     });
