@@ -42,7 +42,7 @@ use self::{ahead::Ahead, deletions::Deletions, names::Names, pods::Pods, readine
 use crate::{
     kubernetes::client::Connection,
     plan::removal::User,
-    policy::{deployment::acknowledged::Acknowledged, readiness::Rules},
+    policy::{deployment::acknowledged::Acknowledged, readiness::Rules, responses::classify::Effect},
 };
 
 /// A cluster during one run: the connection to it, and what the run's waits share.
@@ -79,6 +79,16 @@ pub(crate) struct Record {
 enum Storing {
     Yes,
     No,
+}
+
+impl Storing {
+    /// Returns the effect of a request that has the effect `if_stored` outside a dry run.
+    fn effect(self, if_stored: Effect) -> Effect {
+        match self {
+            Self::Yes => if_stored,
+            Self::No => Effect::Nothing,
+        }
+    }
 }
 
 /// Change to an object; in a dry run, the change that would be made.

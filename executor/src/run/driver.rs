@@ -514,7 +514,9 @@ impl<F: Actions> Driver<F> {
             Errand::AwaitRestored => self.account.span_of_rollback("wait for restored", step, target),
         };
         let unit = self.units.entry((step, target)).or_insert_with(|| Unit::new(now));
-        let lost_since = unit.lost.then_some(unit.started);
+        // No attempt of a dry run takes effect, so a lost response casts no doubt on the result of the next one.
+        let may_have_written = unit.lost && !self.plan.dry_run;
+        let lost_since = may_have_written.then_some(unit.started);
         unit.wait.attempt(attempt);
         unit.end.span = (self.stage != Stage::Forward).then(|| span.clone());
         let progress = Progress { step, target, updates: self.updates.clone() };

@@ -22,7 +22,7 @@ use crate::{
         diff::changes::{self, FieldDiff},
         managed_fields::{self, Entry},
         ownership::{is_of_a_design, without_marks},
-        responses::classify::{self, Subject, Verdict},
+        responses::classify::{self, Effect, Subject, Verdict},
     },
     wire::{List, Metadata, borrowed::Object},
 };
@@ -246,8 +246,8 @@ async fn send(cluster: &Cluster, what: &Patch<'_>, storing: Storing, deadline: I
     let subject = &what.subject;
     let request = patch(what, storing).map_err(|error| classify::no_path(&error))?;
     let target = object::target("PATCH", subject, what.resource, what.attempt);
-    let reply =
-        cluster.send_once(request, &target, deadline).await.map_err(|why| classify::unanswered(subject, &why))?;
+    let reply = cluster.send_once(request, &target, deadline).await;
+    let reply = reply.map_err(|why| classify::unanswered(subject, storing.effect(Effect::Writes), &why))?;
     match reply.status {
         StatusCode::OK | StatusCode::CREATED => Ok(reply),
         status if status.is_success() => Err(classify::unproven(subject, status)),

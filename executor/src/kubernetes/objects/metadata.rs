@@ -23,7 +23,7 @@ use crate::{
             tracking::{User, user_key},
         },
         proof::{APPLIED, DEPENDS_ON, TRACKING},
-        responses::classify::{self, Subject, Verdict},
+        responses::classify::{self, Effect, Subject, Verdict},
     },
     wire::Metadata,
 };
@@ -140,7 +140,10 @@ impl Records<'_> {
             .body(Body::from(patch.to_string().into_bytes()))
             .map_err(|error| classify::no_path(&error))?;
         let target = object::target("PATCH", subject, resource, 1);
-        cluster.send(request, &target, deadline).await.map_err(|why| classify::unanswered(subject, &why))
+        cluster
+            .send(request, &target, deadline)
+            .await
+            .map_err(|why| classify::unanswered(subject, Effect::Writes, &why))
     }
 
     /// Returns the patched object; `None` if it has changed or is gone.

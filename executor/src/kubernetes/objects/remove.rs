@@ -32,7 +32,7 @@ use crate::{
     policy::{
         deletion::{Content, Decision, Judge, Kept, Live, Permit},
         responses::{
-            classify::{self, Subject, Verdict},
+            classify::{self, Effect, Subject, Verdict},
             failure::{Failure, Reason},
         },
     },
@@ -387,8 +387,8 @@ async fn delete(
         .map_err(|error| classify::no_path(&error))?;
     let target = object::target("DELETE", subject, what.resource, what.attempt);
     log.sent += 1;
-    let reply =
-        cluster.send_once(request, &target, deadline).await.map_err(|why| classify::unanswered(subject, &why))?;
+    let reply = cluster.send_once(request, &target, deadline).await;
+    let reply = reply.map_err(|why| classify::unanswered(subject, storing.effect(Effect::Deletes), &why))?;
     let warnings = warnings(&reply.headers);
     if reply.status == StatusCode::CONFLICT && version.is_some() {
         return Ok(None);

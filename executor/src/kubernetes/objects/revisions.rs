@@ -20,7 +20,7 @@ use crate::{
         deletion::hook::REVISION_OF,
         deployment::{Deployment, revisions::Revision},
         responses::{
-            classify::{self, Subject, Verdict},
+            classify::{self, Effect, Subject, Verdict},
             failure::{Failure, Reason},
         },
     },
@@ -187,7 +187,8 @@ impl Revisions<'_> {
         let request = request.map_err(|error| failure(classify::no_path(&error)))?;
         let resource = secrets();
         let reply = self.cluster.send(request, &object::target(method, subject, &resource, 1), self.deadline).await;
-        let reply = reply.map_err(|why| failure(classify::unanswered(subject, &why)))?;
+        let effect = if method == "DELETE" { Effect::Deletes } else { Effect::Writes };
+        let reply = reply.map_err(|why| failure(classify::unanswered(subject, effect, &why)))?;
         if reply.status.is_success() || reply.status == as_good {
             return Ok(());
         }

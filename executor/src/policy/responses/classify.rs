@@ -26,7 +26,7 @@ pub(crate) use self::{
     discovery::{discovery_failed, kind_unknown, no_version},
     helm::{helm_failed, object_in_the_way},
     provided::{Provided, Provider, ProviderState, Referred, in_light_of, in_light_of_rehearsal},
-    unanswered::{Obstacle, Unanswered, lock_lost, unanswered, unread},
+    unanswered::{Effect, Obstacle, Unanswered, lock_lost, unanswered, unread},
 };
 use crate::{
     plan::outcome::Patience,
@@ -291,17 +291,17 @@ mod tests {
         assert_again(&judge(504, ""), Reason::Timeout, true);
         assert_again(&judge(500, &status("", "etcdserver: request timed out", "{}")), Reason::Timeout, true);
         assert_again(
-            &unanswered(&subject(), &Unanswered::Lost(Obstacle::Reset, "reset".into())),
+            &unanswered(&subject(), Effect::Writes, &Unanswered::Lost(Obstacle::Reset, "reset".into())),
             Reason::AnswerLost,
             true,
         );
         assert_again(
-            &unanswered(&subject(), &Unanswered::NotSent(Obstacle::Refused, "refused".into())),
+            &unanswered(&subject(), Effect::Writes, &Unanswered::NotSent(Obstacle::Refused, "refused".into())),
             Reason::Unreachable,
             false,
         );
         let untrusted = Unanswered::NotSent(Obstacle::Certificate, "invalid peer certificate".into());
-        assert_refused(&unanswered(&subject(), &untrusted), Reason::Unreachable);
+        assert_refused(&unanswered(&subject(), Effect::Writes, &untrusted), Reason::Unreachable);
         assert_again(&unproven(&subject(), StatusCode::NO_CONTENT), Reason::UnexpectedAnswer, true);
     }
 

@@ -71,6 +71,18 @@ async fn a_write_that_stays_unanswered_is_indeterminate_and_withholds() {
     assert_eq!(stage.east.applies("/second"), 0);
 }
 
+#[tokio::test]
+async fn dry_run_that_stays_unanswered_has_changed_nothing() {
+    let stage = Stage::set("unanswered-dry-run").await;
+    stage.east.add(Rule::patch("/map", Fault::Lose(Loss::HalfBody)));
+
+    let outcome = stage.run(&Draft::on(&["east"]).dry_run().apply("map", &[], &stage.config_map("map"))).await;
+
+    assert_eq!(outcome.outcomes()["map"], Outcome::Indeterminate);
+    let message = &failure(&outcome, "map", "east").message;
+    assert!(message.contains("it has changed nothing") && !message.contains("may have"), "{message}");
+}
+
 /// Case 50: a lost answer is followed up even if earlier attempts were refused for overload.
 #[tokio::test]
 async fn a_lost_answer_is_looked_into_also_after_other_troubles() {

@@ -66,6 +66,37 @@ async fn cluster_that_is_lost_is_not_taken_for_gone() {
     }
 }
 
+#[tokio::test]
+async fn unanswered_deletion_may_have_happened_unless_it_was_a_dry_run() {
+    let stage = Stage::set("unanswered-deletion").await;
+    let down = up(&stage, &["east"], &["map"]).await;
+    stage.east.add(Rule::delete("/configmaps/map", Fault::Cut));
+
+    for (draft, consequence) in [(down.clone().dry_run(), "it has changed nothing"), (down, "may have been deleted")] {
+        let outcome = stage.run(&draft).await;
+
+        assert_eq!(outcome.outcomes()["map"], Outcome::Indeterminate);
+        let message = &failure(&outcome, "map", "east").message;
+        assert!(message.contains(consequence), "{message}");
+    }
+}
+
+#[tokio::test]
+async fn refusal_in_a_dry_run_stands_after_a_lost_response() {
+    let stage = Stage::set("dry-refusal-after-loss").await;
+    let down = up(&stage, &["east"], &["map"]).await.dry_run();
+    let forbidden = Canned::refusal(403, "Forbidden", "the role was revoked", Value::Null);
+    stage.east.add(Rule::delete("/configmaps/map", Fault::Lose(Loss::GatewayTimeout)).times(1));
+    stage.east.add(Rule::get("/configmaps/map", Fault::Answer(forbidden)).after(1));
+
+    let outcome = stage.run(&down).await;
+
+    assert_eq!(stage.east.count(|seen| seen.method == Method::DELETE && seen.path.contains("/configmaps/map")), 1);
+    assert_failed(&outcome, "map", "FORBIDDEN", &["the role was revoked"]);
+    let message = &failure(&outcome, "map", "east").message;
+    assert!(!message.contains("may have"), "{message}");
+}
+
 /// Case 74: a page forged by something between is not the API server's answer.
 #[tokio::test]
 async fn not_found_of_somebody_else_is_no_proof() {

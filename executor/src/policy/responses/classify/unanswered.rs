@@ -60,9 +60,23 @@ pub(crate) enum Unanswered {
     Silent(Duration),
 }
 
+/// What a request does to its object if it arrives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Effect {
+    Writes,
+    Deletes,
+    /// Nothing, because the request is a dry run.
+    Nothing,
+}
+
 /// Returns the verdict on a request without an answer (cases 50, 51).
-pub(crate) fn unanswered(subject: &Subject<'_>, what: &Unanswered) -> Verdict {
+pub(crate) fn unanswered(subject: &Subject<'_>, effect: Effect, what: &Unanswered) -> Verdict {
     let Subject { cluster, .. } = subject;
+    let consequence = match effect {
+        Effect::Writes => "the object may have been applied",
+        Effect::Deletes => "the object may have been deleted",
+        Effect::Nothing => "the request was a dry run, so it has changed nothing",
+    };
     let (reason, message, patience, lost) = match what {
         Unanswered::Fenced => return Verdict::Refused(Failure::new(Reason::Cancelled, lock_lost(cluster))),
         Unanswered::NotSent(obstacle, why) => {
@@ -72,18 +86,12 @@ pub(crate) fn unanswered(subject: &Subject<'_>, what: &Unanswered) -> Verdict {
             }
             (Reason::Unreachable, text, UNREACHABLE, false)
         }
-        Unanswered::Lost(_, why) => (
-            Reason::AnswerLost,
-            format!("the answer of cluster {cluster} was lost ({why}); the object may have been applied"),
-            LOST,
-            true,
-        ),
-        Unanswered::Silent(limit) => (
-            Reason::Timeout,
-            format!("no answer from cluster {cluster} in {limit:.1?}; the object may have been applied"),
-            LOST,
-            true,
-        ),
+        Unanswered::Lost(_, why) => {
+            (Reason::AnswerLost, format!("the answer of cluster {cluster} was lost ({why}); {consequence}"), LOST, true)
+        }
+        Unanswered::Silent(limit) => {
+            (Reason::Timeout, format!("no answer from cluster {cluster} in {limit:.1?}; {consequence}"), LOST, true)
+        }
     };
     Verdict::Again { failure: Failure::new(reason, message), after: None, patience, lost }
 }
@@ -117,7 +125,7 @@ mod tests {
 
     #[test]
     fn lost_lock_is_named() {
-        let verdict = unanswered(&subject(), &Unanswered::Fenced);
+        let verdict = unanswered(&subject(), Effect::Writes, &Unanswered::Fenced);
         assert_refused(&verdict, Reason::Cancelled);
         assert!(verdict.failure().message.starts_with("nothing was written to cluster east"), "{verdict:?}");
     }
