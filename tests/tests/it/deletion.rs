@@ -17,6 +17,9 @@ use switchyard_tests::{
 
 use crate::world::{LIMIT, World};
 
+/// Step timeout in seconds for the runs of seeded histories in which a step may hang. Many of them wait for all of it.
+pub(crate) const HISTORY_TIMEOUT: i64 = 20;
+
 /// A client for what other actors do to a cluster.
 #[derive(Clone)]
 pub(crate) struct Api(kube::Client);

@@ -9,7 +9,7 @@ use switchyard_tests::sandbox::{Cluster, Sandbox};
 use super::{NEVER_READY, User, config_map, mode, records};
 use crate::{
     deletion::{Api, lease},
-    world::World,
+    world::{RUNS_OUT, World},
 };
 
 async fn numbers(user: &User, name: &str) -> Vec<u64> {
@@ -38,7 +38,7 @@ async fn another_machine_rolls_back_to_the_last_good_revision() {
     let rollback = format!("switchyard rollback --name {ns}");
     runner.run(&format!("{rollback} -y")).await.ends(3, &[]).notes(&["no earlier revision"]);
     deploy("b", "", "").await.ends(0, &[]);
-    deploy("c", NEVER_READY, "--wait --timeout 6s").await.ends(4, &[]);
+    deploy("c", NEVER_READY, &format!("--wait --timeout {RUNS_OUT}s")).await.ends(4, &[]);
     deploy("d", NEVER_READY, "--dry-run").await.ends(0, &[]);
     assert_eq!((numbers(&user, &ns).await, secrets(cluster, &ns).await), (vec![1, 2, 3], 3));
 
@@ -63,7 +63,7 @@ async fn another_machine_rolls_back_to_the_last_good_revision() {
     assert_eq!((numbers(&user, &ns).await.len(), &user.found(&ns).await[0]["revision"]), (5, &Value::Null));
     deploy("f", "", "--history-max 2").await.ends(0, &[]);
     assert_eq!((numbers(&user, &ns).await, secrets(cluster, &ns).await), (vec![5, 6], 2));
-    deploy("g", NEVER_READY, "--atomic --timeout 6s").await.ends(4, &[]);
+    deploy("g", NEVER_READY, &format!("--atomic --timeout {RUNS_OUT}s")).await.ends(4, &[]);
     user.run(&format!("switchyard list -n {ns}")).await.ends(0, &[&format!("{ns} f 6 failed, rolled back")]);
 
     user.run(&format!("switchyard undeploy --name {ns} -y")).await.ends(0, &[]);

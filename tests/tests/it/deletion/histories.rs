@@ -19,18 +19,15 @@ use switchyard_tests::{
 };
 
 use super::{
-    Api, Request, design, lease, left_overs,
+    Api, HISTORY_TIMEOUT, Request, design, lease, left_overs,
     model::{KEEP, Model, Run, Snapshot, is_terminating},
     object, path, seeds, text, until, with,
 };
-use crate::{
-    dice::Dice,
-    world::{LIMIT, RUNS_OUT, heavy},
-};
+use crate::{dice::Dice, world::heavy};
 
 const RUNS: usize = 7;
-/// Histories mostly wait, for the namespace controller above all.
-const AT_ONCE: usize = 12;
+/// Histories mostly wait, for the namespace controller above all. On a busy machine, more of them would only queue in their API server.
+const AT_ONCE: usize = 8;
 const FINALIZER: &str = "example.com/hold";
 /// The kind of each component, and the component that it depends on. From [`NAMESPACED`] on they are namespaced.
 const COMPONENTS: [(&str, Option<usize>); 7] = [
@@ -237,9 +234,8 @@ impl History<'_> {
             Existing::TakeOver,
             Existing::Refuse,
         ]);
-        let timeout = if self.now.values().any(is_held) { 2 * RUNS_OUT } else { LIMIT.as_secs() as i64 };
         let mut request = Request::of(&design(&format!("{}{name}", self.tag), &objects.iter().collect::<Vec<_>>()));
-        request = request.default_namespace(&self.namespace(side)).timeout(timeout).options(|it| {
+        request = request.default_namespace(&self.namespace(side)).options(|it| {
             it.set_existing(existing);
             it.set_on_failure(if rolls_back { OnFailure::RollBack } else { OnFailure::Continue });
         });
@@ -254,6 +250,10 @@ impl History<'_> {
 
         let direct = self.cluster.kubeconfig_admin().to_string();
         let dry = self.client.run(request.dry(), vec![client::kubeconfig("main", &direct)]).await.context("dry run")?;
+        // Only the run waits for a finalizer. A dry run that timed out would not name all that the run deletes.
+        if self.now.values().any(is_held) {
+            request = request.timeout(HISTORY_TIMEOUT);
+        }
         let mut proxy = None;
         if self.dice.percent(10) {
             let list = self.dice.one_of(&[

@@ -21,9 +21,9 @@ use super::{
     set_image, workload,
 };
 use crate::{
-    deletion::{Api, lease, object, path, seeds, text, until, with},
+    deletion::{Api, HISTORY_TIMEOUT, lease, object, path, seeds, text, until, with},
     dice::Dice,
-    world::{RUNS_OUT, heavy},
+    world::heavy,
 };
 
 const RUNS: usize = 4;
@@ -169,7 +169,7 @@ impl History<'_> {
         let waits = is_first || self.dice.percent(if rolls_back { 80 } else { 30 });
         let options = RunOptions {
             default_namespace: self.id.clone(),
-            step_timeout: Some(prost_types::Duration { seconds: 2 * RUNS_OUT, nanos: 0 }),
+            step_timeout: Some(prost_types::Duration { seconds: HISTORY_TIMEOUT, nanos: 0 }),
             require_ready: waits && !undeploys,
             force_conflicts: self.dice.percent(80),
             prune: if prunes { Prune::Delete } else { Prune::Report }.into(),

@@ -4,7 +4,10 @@ use serde_json::{Value, json};
 use switchyard_tests::fault::{Canned, Fault, Proxy, Rule};
 
 use super::{Case, image, workload};
-use crate::deletion::{until, with};
+use crate::{
+    deletion::{until, with},
+    world::RUNS_OUT,
+};
 
 const PRE: &str = "pre-install,pre-upgrade";
 
@@ -92,7 +95,9 @@ async fn failed_migration_holds_the_release_back_and_runs_again() {
         uids.push(case.uid(&migrate("fails")).await);
     }
     assert!(uids[0] != uids[1] && image(&case.live(&web("v1")).await) == "v1");
-    case.run("deploy --timeout 6s", &[&migrate("never"), &web("v2")]).await.ends(4, &["has not completed after"]);
+    case.run(&format!("deploy --timeout {RUNS_OUT}s"), &[&migrate("never"), &web("v2")])
+        .await
+        .ends(4, &["has not completed after"]);
 
     let check = hook(&case.job("check", "fails"), "post-upgrade");
     let rolled_back = case.run("deploy --atomic", &[&migrate("v2"), &web("v2"), &check]).await;
@@ -259,7 +264,10 @@ async fn waves_and_hooks_of_argo_cd_wait_for_each_other() {
         let objects: Vec<_> = [&after, &skipped, &before, db].into_iter().chain(&later).chain(&earlier).collect();
         case.run(arguments, &objects).await
     };
-    run("deploy --wait --timeout 6s", &db("never")).await.ends(4, &["7 withheld"]).notes(&["HOOK_LEFT_OUT"]);
+    run(&format!("deploy --wait --timeout {RUNS_OUT}s"), &db("never"))
+        .await
+        .ends(4, &["7 withheld"])
+        .notes(&["HOOK_LEFT_OUT"]);
     assert!(case.api.has(&before).await && case.api.has(&earlier[5]).await && !case.api.has(&later[5]).await);
     run("deploy --wait", &db("v1")).await.ends(0, &["6 created", "2 hooks ran"]);
     assert!(case.api.has(&after).await && !case.api.has(&skipped).await);

@@ -4,7 +4,10 @@ use serde_json::json;
 use switchyard_tests::fault::{Canned, Fault, Proxy, Rule};
 
 use super::{Case, PVC, image, set_image, workload};
-use crate::deletion::{until, with};
+use crate::{
+    deletion::{until, with},
+    world::RUNS_OUT,
+};
 
 #[tokio::test]
 async fn signal_rolls_an_atomic_run_back() {
@@ -114,7 +117,7 @@ async fn rollback_to_a_version_that_is_not_ready_says_so() {
     let web = workload(&case.object("Deployment", "web"), "never", &[]);
     case.run("deploy", &[&config("1"), &web]).await.ends(0, &[]);
 
-    let ran = case.run("deploy --atomic --timeout 8s", &[&config("2"), &web]).await;
+    let ran = case.run(&format!("deploy --atomic --timeout {RUNS_OUT}s"), &[&config("2"), &web]).await;
 
     ran.ends(4, &["web is not ready on cluster main after the rollback", "failed, rolled back but not ready"]);
 }
@@ -132,7 +135,7 @@ async fn repeated_rollback_has_the_target_of_the_first_and_takes_a_timeout() {
     }
 
     for _ in 0..2 {
-        let ran = case.run("rollback --timeout 8s", &[]).await;
+        let ran = case.run(&format!("rollback --timeout {RUNS_OUT}s"), &[]).await;
         ran.ends(4, &["has not completed after", "may still be running"]).notes(&["going back to revision 2"]);
         assert!(!ran.out.contains("2 attempts"), "{}", ran.out);
     }
