@@ -235,9 +235,9 @@ impl History<'_> {
             Existing::Refuse,
         ]);
         let mut request = Request::of(&design(&format!("{}{name}", self.tag), &objects.iter().collect::<Vec<_>>()));
-        request = request.default_namespace(&self.namespace(side)).options(|it| {
-            it.set_existing(existing);
-            it.set_on_failure(if rolls_back { OnFailure::RollBack } else { OnFailure::Continue });
+        request = request.default_namespace(&self.namespace(side)).options(|options| {
+            options.set_existing(existing);
+            options.set_on_failure(if rolls_back { OnFailure::RollBack } else { OnFailure::Continue });
         });
         request.0.instance = instance.into();
         request = if prunes { request.prune() } else { request };
