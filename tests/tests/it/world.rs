@@ -20,8 +20,8 @@ use tokio::sync::{Mutex, OnceCell, Semaphore, SemaphorePermit};
 pub(crate) const LIMIT: Duration = Duration::from_secs(240);
 
 /// Timeout in seconds for runs in which a step is meant to time out. The healthy steps of the run have the same timeout,
-/// and a last attempt may get only an eighth of it, so it is far longer than a request takes on a busy machine. The
-/// exhaustive tests keep the machine busier, and use the processor while another test waits for its timeout.
+/// and a last attempt may get only an eighth of it, so it is far longer than a request takes on a busy machine.
+/// It is longer with the exhaustive tests, because they keep the machine busier.
 pub(crate) const RUNS_OUT: i64 = if cfg!(exhaustive) { 20 } else { 10 };
 /// The same in milliseconds.
 pub(crate) const RUNS_OUT_MS: u64 = RUNS_OUT.unsigned_abs() * 1_000;
