@@ -80,12 +80,14 @@ impl Setup {
 
     /// Returns the permissions that the caller `by` needs for an order. `current` are the clusters of the current stage.
     pub(super) fn needed_for(&self, order: &Order, by: &str, current: Range<usize>, dry_run: bool) -> Vec<Permission> {
+        let to_steer = || self.origin().needs(by, Verb::Cancel);
         let needed: BTreeSet<_> = match order {
             Order::Approve { .. } => {
                 self.targets[current].iter().map(|target| permissions::on(Verb::Approve, &target.context)).collect()
             }
-            Order::Resume(_) => self.targets.iter().map(|target| target.needs(dry_run)).collect(),
-            Order::Pause { .. } | Order::Abort { .. } => self.origin().needs(by, Verb::Cancel).into_iter().collect(),
+            // The runs go on with the rights of the author, so the permission to deploy on the same clusters is not enough.
+            Order::Resume(_) => self.targets.iter().map(|target| target.needs(dry_run)).chain(to_steer()).collect(),
+            Order::Pause { .. } | Order::Abort { .. } => to_steer().into_iter().collect(),
         };
         needed.into_iter().collect()
     }

@@ -1,4 +1,4 @@
-//! Who may approve a stage, and with whose rights it runs.
+//! Who may approve or resume a stage, and with whose rights it runs.
 
 use switchyard_proto::v1::{self, RolloutState};
 use switchyard_tests::{programs::Program, rollout::Rollout};
@@ -15,6 +15,7 @@ async fn author_cannot_approve_and_needs_the_right_to_deploy_at_each_stage() {
     let grant = stage.tenants.grant(&tenant.name, &["deploy"], &[]).await.unwrap();
     let lead = stage.tenant("lead", &["approve"], &["east"]).await;
     let viewer = stage.tenant("viewer", &["get", "deploy"], &[]).await;
+    let on_call = stage.tenant("on-call", &["cancel", "deploy"], &["east"]).await;
     let author = connect(&executor, &tenant).await;
     let mut rollout = Rollout::start(&author, stage.rollout("east")).await.unwrap();
     let digest = within(rollout.rest()).await.unwrap().stages.remove(0).digest;
@@ -27,8 +28,12 @@ async fn author_cannot_approve_and_needs_the_right_to_deploy_at_each_stage() {
     );
     refused(approve(&viewer).await, DENIED);
 
-    stage.tenants.revoke(grant).await.unwrap();
     let resume = v1::ResumeRolloutRequest { rollout_id: rollout.id.clone(), ..Default::default() };
+    let resume_as = async |who| connect(&executor, who).await.rollouts().resume_rollout(resume.clone()).await;
+    assert!(refused(resume_as(&viewer).await, DENIED).message().contains("cancel"));
+    resume_as(&on_call).await.unwrap();
+
+    stage.tenants.revoke(grant).await.unwrap();
     eventually("the loss of the right", async || author.rollouts().resume_rollout(resume.clone()).await.is_err()).await;
     approve(&lead).await.unwrap();
     let info = within(rollout.rest()).await.unwrap().rollout.unwrap();

@@ -26,14 +26,17 @@ use super::{
 const NOBODY: &str = "nobody";
 const TEAM_EAST: &str = "team-east";
 const TEAM_WEST: &str = "team-west";
+/// A second team with the permissions of the first on the same cluster.
+const NEIGHBOUR: &str = "neighbour";
 const AUDITOR: &str = "auditor";
 const ON_CALL: &str = "on-call";
 
 /// Account, verbs and contexts (none: all).
-const TENANTS: [(&str, &[&str], &[&str]); 5] = [
+const TENANTS: [(&str, &[&str], &[&str]); 6] = [
     (NOBODY, &[], &[]),
     (TEAM_EAST, &["deploy", "undeploy", "compare"], &["east"]),
     (TEAM_WEST, &["deploy"], &["west"]),
+    (NEIGHBOUR, &["deploy", "undeploy", "compare"], &["east"]),
     (AUDITOR, &["get", "compare"], &[]),
     (ON_CALL, &["get", "cancel"], &["east"]),
 ];
@@ -71,35 +74,35 @@ const ROWS: &[Row] = &[
     Row {
         methods: &["switchyard.v1.ExecutorService/Execute"],
         ask: Ask::Deploy,
-        east: &[(TEAM_EAST, Allowed)],
+        east: &[(TEAM_EAST, Allowed), (NEIGHBOUR, Allowed)],
         west: &[(TEAM_WEST, Allowed)],
         others: Denied,
     },
     Row {
         methods: &["switchyard.v1.ExecutorService/Execute"],
         ask: Ask::Undeploy,
-        east: &[(TEAM_EAST, Allowed)],
+        east: &[(TEAM_EAST, Allowed), (NEIGHBOUR, Allowed)],
         west: &[],
         others: Denied,
     },
     Row {
         methods: &["switchyard.v1.ExecutorService/Execute"],
         ask: Ask::DryRun,
-        east: &[(TEAM_EAST, Allowed), (AUDITOR, Allowed)],
+        east: &[(TEAM_EAST, Allowed), (NEIGHBOUR, Allowed), (AUDITOR, Allowed)],
         west: &[(AUDITOR, Allowed)],
         others: Denied,
     },
     Row {
         methods: &["switchyard.v1.ExecutorService/Execute"],
         ask: Ask::Revision,
-        east: &[(TEAM_EAST, NoRevision)],
+        east: &[(TEAM_EAST, NoRevision), (NEIGHBOUR, NoRevision)],
         west: &[(TEAM_WEST, NoRevision)],
         others: Denied,
     },
     Row {
         methods: &["switchyard.v1.ExecutorService/Compare"],
         ask: Ask::Deploy,
-        east: &[(TEAM_EAST, Allowed), (AUDITOR, Allowed)],
+        east: &[(TEAM_EAST, Allowed), (NEIGHBOUR, Allowed), (AUDITOR, Allowed)],
         west: &[(AUDITOR, Allowed)],
         others: Denied,
     },
@@ -149,14 +152,14 @@ const ROWS: &[Row] = &[
     Row {
         methods: &["switchyard.v1.DeploymentService/ListDeployments", "switchyard.v1.DeploymentService/GetStatus"],
         ask: Ask::Deployments,
-        east: &[(TEAM_EAST, Allowed), (AUDITOR, Allowed), (ON_CALL, Allowed)],
+        east: &[(TEAM_EAST, Allowed), (NEIGHBOUR, Allowed), (AUDITOR, Allowed), (ON_CALL, Allowed)],
         west: &[(AUDITOR, Allowed)],
         others: Denied,
     },
     Row {
         methods: &["switchyard.v1.RolloutService/StartRollout"],
         ask: Ask::Rollout,
-        east: &[(TEAM_EAST, Allowed)],
+        east: &[(TEAM_EAST, Allowed), (NEIGHBOUR, Allowed)],
         west: &[(TEAM_WEST, Allowed)],
         others: Denied,
     },
