@@ -5,7 +5,8 @@
 //! Clusters keep a [`record`] of each run, which [`deployments`] reads.
 //!
 //! With a store ([`history`]), executors hold [`claims`] on their runs, and a run can change hands ([`takeover`]). One [`poll`]
-//! serves all who wait at the [`tail`] of a [`stored_run`] or a rollout. [`rollouts`] start runs of their own ([`child`]).
+//! serves all who wait at the [`tail`] of a [`stored_run`] or a rollout. [`rollouts`] start runs of their own ([`child`]), and
+//! keep others from their deployments ([`reservations`]).
 
 pub(crate) mod callers;
 mod child;
@@ -24,6 +25,7 @@ pub(crate) mod preflight;
 mod queries;
 mod record;
 mod request;
+mod reservations;
 pub(crate) mod rollouts;
 pub(crate) mod runs;
 mod start;

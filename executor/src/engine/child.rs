@@ -1,17 +1,11 @@
-//! What the start of a run has to know of rollouts: whether it is the child of one, and whether one has its deployment.
-
-use std::collections::HashMap;
+//! What the start of a run has to know if it is the child of a rollout.
 
 use bytes::Bytes;
 use switchyard_proto::v1::DeploymentState;
 use switchyard_service::status::capped;
 
 use super::error::Error;
-use crate::{
-    kubernetes::locks::MAX_QUOTED,
-    policy::deployment::{Deployment, describe},
-    store::{self, tasks::Task},
-};
+use crate::{kubernetes::locks::MAX_QUOTED, policy::deployment::Deployment, store::tasks::Task};
 
 /// Labels of a rollout's runs.
 pub(super) const ROLLOUT: &str = "switchyard.dev/rollout";
@@ -29,6 +23,8 @@ pub(super) struct Child {
     pub(super) known_runs: Option<Vec<String>>,
     /// The checkpoints that the run begins with; empty unless it goes on from an earlier run.
     pub(super) inherited: Vec<Bytes>,
+    /// Whether the run [extends](super::reservations::extend) the rollout's reservation to all callers.
+    pub(super) reserves: bool,
 }
 
 impl Child {
@@ -52,28 +48,4 @@ impl Child {
             format!("run {run}, which is not part of the rollout, has worked on the deployment there")
         }))
     }
-}
-
-/// Returns the two keys under which an open rollout reserves a deployment on an API server: digests of the default namespace, and of
-/// the namespace that has the objects. Two runs of a design that share either key would overwrite each other's objects.
-pub(super) fn keys(deployment: &Deployment, server: &str) -> [[u8; 16]; 2] {
-    [
-        store::digest(&["default", deployment.default_namespace(), server]),
-        store::digest(&["objects", &deployment.namespace, server]),
-    ]
-}
-
-/// Fails if an open rollout has the deployment on a cluster. `taken` has the [`keys`] of such rollouts, with their ids.
-pub(super) fn check_free(
-    taken: &HashMap<Vec<u8>, String>,
-    run: &Deployment,
-    cluster: &str,
-    server: &str,
-) -> Result<(), Error> {
-    let Some(id) = keys(run, server).iter().find_map(|key| taken.get(&key[..])) else { return Ok(()) };
-    Err(Error::InRollout {
-        id: id.clone(),
-        named: describe(&run.name, &run.instance, &run.design),
-        cluster: cluster.into(),
-    })
 }

@@ -1,6 +1,6 @@
 //! The phases between an accepted plan and the task of its run. [`Start::new_run`] and [`Start::resumed_run`] give their order.
 
-use std::{collections::HashMap, mem, sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use switchyard_proto::v1;
@@ -14,7 +14,6 @@ use tracing::{Instrument, Span};
 
 use super::{
     callers::{self, StoredCaller},
-    child,
     claims::{self, HeldClaim},
     error::Error,
     history::History,
@@ -23,6 +22,7 @@ use super::{
     permissions::Origin,
     preflight::{self, CHECK_TIMEOUT, Checked, Preflight},
     record::{self, Recording},
+    reservations::{self, Reserved},
     runs::{Entry, Follower, Run, Server, Stored},
     state::Engine,
     task::Task,
@@ -158,16 +158,14 @@ impl Start {
         checked
     }
 
-    /// Like [`check`](Self::check), and fails if the run would change a deployment that an open rollout has.
+    /// Like [`check`](Self::check), and fails if the run would change a deployment that an open rollout has reserved.
     async fn check_with_rollouts(&mut self, history: Option<&History>) -> Result<Checked, Error> {
         let plan = self.accepted.plan.clone();
         let may_disturb_rollout = !plan.dry_run && !plan.tests() && self.preflight.child.is_none();
         let reserved = async {
             match history {
-                Some(history) if may_disturb_rollout => {
-                    history.counted(Box::pin(history.store.reserved_by_rollouts(plan.design_key())).await)
-                }
-                _ => Ok(HashMap::new()),
+                Some(history) if may_disturb_rollout => Box::pin(Reserved::of(history, plan.design_key())).await,
+                _ => Ok(Reserved::default()),
             }
         };
         let (checked, reserved) = tokio::join!(self.check(), reserved);
@@ -176,7 +174,17 @@ impl Start {
         if !reserved.is_empty() {
             let run = Deployment::of(&plan);
             for Site { cluster, .. } in checked.sites.iter() {
-                child::check_free(&reserved, &run, &cluster.name, &cluster.server)?;
+                reserved.check_free(self.caller(), &run, &cluster.name, &cluster.server)?;
+            }
+        }
+        if let Some(child) = &self.preflight.child
+            && child.reserves
+            && let Some(history) = history
+        {
+            for Site { cluster, .. } in checked.sites.iter() {
+                Box::pin(reservations::extend(history, child.task, &plan, cluster))
+                    .instrument(self.span.clone())
+                    .await?;
             }
         }
         Ok(checked)

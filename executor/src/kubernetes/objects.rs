@@ -26,6 +26,7 @@ pub(crate) mod readiness;
 pub(crate) mod remove;
 mod replace;
 pub(crate) mod revisions;
+pub(crate) mod rights;
 mod states;
 mod user;
 mod watch;

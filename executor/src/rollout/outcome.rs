@@ -36,7 +36,7 @@ pub(crate) enum Outcome {
     /// An object is no longer as the dry run has found it.
     Outdated,
     Superseded(String),
-    /// The author of the rollout lacks a right.
+    /// The author of the rollout lacks a right, or another rollout has reserved the deployment.
     Denied(String),
 }
 

@@ -115,7 +115,7 @@ impl Machine {
         }
     }
 
-    /// Handles a task for which the rollout's author lacks a permission.
+    /// Handles a task that may not begin, as when the rollout's author lacks a permission.
     fn denied(&mut self, ix: usize, purpose: Purpose, why: &str) {
         if purpose == Purpose::RollBack {
             return self.failed(ix, purpose, why, Left::Changed);

@@ -20,7 +20,7 @@ use super::{
     keys::{Place, Undecryptable},
     parts::CHECKPOINTS,
     pool::Work,
-    tasks::{self, NewTask, OF_SERVERS},
+    tasks::{self, NewTask, OF_SERVERS, Task},
 };
 
 /// The part that stays with the log when a rollout ends. All others are erased then.
@@ -50,7 +50,7 @@ pub(crate) struct NewRollout {
     /// Empty if the caller sent none.
     pub(crate) request_id: String,
     pub(crate) parts: Vec<(String, Bytes)>,
-    /// The design, and the keys of its deployments, on which no other run may work.
+    /// The design, and the keys under which its deployments are reserved from the start.
     pub(crate) design: String,
     pub(crate) reserves: BTreeSet<[u8; 16]>,
     pub(crate) first: Change,
@@ -241,6 +241,25 @@ impl Store {
             .await?
             .into_iter()
             .collect())
+    }
+
+    /// Reserves a further key for the rollout of a task. Returns the id of another rollout if that has the key.
+    pub(crate) async fn reserve_deployment(
+        &self,
+        task: Task,
+        design: &str,
+        key: &[u8; 16],
+    ) -> Result<Option<String>, Error> {
+        let design = digest(&[design]);
+        let mut session = self.database.writer().await?;
+        // The task's row shows that the rollout is still open. A key that was added after its end would never be freed.
+        let sql = "INSERT INTO rollout_deployments (design, place, rollout) SELECT $1, $2, rollout FROM rollout_tasks \
+                   WHERE rollout = $3 AND position = $4 {key_share} ON CONFLICT DO NOTHING";
+        session.execute(sql, &[Blob(&design), Blob(key), Int(task.rollout), Int(task.cluster.into())]).await?;
+        let sql = "SELECT id FROM rollout_deployments JOIN rollouts ON number = rollout \
+                   WHERE design = $1 AND place = $2 AND rollout <> $3";
+        let other = session.row::<(String,)>(sql, &[Blob(&design), Blob(key), Int(task.rollout)]).await?;
+        Ok(other.map(|(id,)| id))
     }
 
     /// Returns the error for a part of a rollout that is missing or has been changed.

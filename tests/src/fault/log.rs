@@ -30,9 +30,10 @@ impl Seen {
         self.method == Method::PATCH && self.path.ends_with(end)
     }
 
-    /// Reports whether it could have changed something. Asking who the user is takes a POST, but stores nothing.
+    /// Reports whether it could have changed something. Asking who the user is, or what they may do, takes a POST but stores
+    /// nothing.
     pub fn is_write(&self) -> bool {
-        self.method != Method::GET && !self.path.ends_with("/selfsubjectreviews")
+        self.method != Method::GET && !self.path.contains("/selfsubject")
     }
 
     /// Reports whether it reads or writes the Lease with which an executor locks a design.

@@ -57,9 +57,10 @@ impl Event {
         self.object.as_ref().is_some_and(|object| object.resource == resource && object.namespace == namespace)
     }
 
-    /// Reports whether the request could have changed something. Asking who the user is takes a `create`, but stores nothing.
+    /// Reports whether the request could have changed something. Asking who the user is, or what they may do, takes a `create`
+    /// but stores nothing.
     pub fn is_write(&self) -> bool {
-        !self.uri.contains("/selfsubjectreviews")
+        !self.uri.contains("/selfsubject")
             && matches!(self.verb.as_str(), "create" | "update" | "patch" | "delete" | "deletecollection")
     }
 }

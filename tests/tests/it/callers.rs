@@ -3,6 +3,7 @@
 mod identity;
 mod impersonate;
 mod permissions;
+mod reservations;
 mod reviews;
 mod rollouts;
 mod same_name;

@@ -17,11 +17,11 @@ use super::{
 use crate::{
     engine::{
         callers::{self, StoredCaller},
-        child,
         error::Error,
         history::Role,
         intake::rollout::Request,
         permissions::{self, UNNAMED, request_key},
+        reservations::{self, Reserved},
     },
     rollout::Machine,
     store::rollouts::{By, NewRollout, SETUP},
@@ -66,19 +66,28 @@ impl Rollouts {
         let is_written = |target: &&Target| !target.server.is_empty() && !info.dry_run;
         let written: Vec<_> = setup.targets.iter().filter(is_written).collect();
         let deployment = |target: &Target| &request.variants[target.variant as usize].deployment;
+        let against_author = |target: &&Target| reservations::against(&info.caller, deployment(target), &target.server);
+        let check_free = |reserved: &Reserved| {
+            let check =
+                |target: &&Target| reserved.check_free(&info.caller, deployment(target), &target.name, &target.server);
+            written.iter().try_for_each(check)
+        };
         let new = NewRollout {
             request_id: request_key(&info.caller, &request.start.request_id),
             parts: parts(request, plans, &setup, stored_caller),
             design: request.variants[0].deployment.design.clone(),
-            reserves: written.iter().flat_map(|target| child::keys(deployment(target), &target.server)).collect(),
+            reserves: written.iter().flat_map(against_author).map(|reservation| reservation.key).collect(),
             first: log::change(&Machine::default(), &machine, &entries, setup.is_of_command),
         };
-        if let Some(key) = history.written(history.store.create_rollout(&new).await)? {
+        // The store itself refuses only what the same author has reserved.
+        if check_free(&Reserved::of(history, &new.design).await?).is_ok()
+            && let Some(key) = history.written(history.store.create_rollout(&new).await)?
+        {
             log::announce(history, &key.id, &Machine::default(), &entries);
             self.take_up(&self.get(key));
             return Ok(info.clone());
         }
-        // The store has refused the rollout, because either its request id or one of its deployments is taken.
+        // Either the request id of the rollout or one of its deployments is taken.
         if let Some(key) = history.counted(history.store.find_rollout(By::Request(&new.request_id)).await)? {
             let earlier = self.get(key);
             if earlier.setup().await?.digest != setup.digest {
@@ -87,10 +96,7 @@ impl Rollouts {
             self.take_up(&earlier);
             return Ok(earlier.current().await?.machine.head.info.clone());
         }
-        let taken = history.counted(history.store.reserved_by_rollouts(&new.design).await)?;
-        for target in written {
-            child::check_free(&taken, deployment(target), &target.name, &target.server)?;
-        }
+        check_free(&Reserved::of(history, &new.design).await?)?;
         Err(Error::Superseded("another rollout of this deployment has just ended; try again".into()))
     }
 

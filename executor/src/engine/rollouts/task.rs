@@ -148,7 +148,13 @@ impl<'a> Work<'a> {
     }
 
     pub(super) fn child(&self, inherited: Vec<Bytes>) -> Child {
-        Child { task: self.task, rollout_id: self.rollout.key.id.clone(), known_runs: self.known_runs(), inherited }
+        let info = &self.head.info;
+        // A rollout without an author has kept everybody out from its start. The author may get a right only after the dry run, so
+        // the deployment asks again.
+        let reserves =
+            !info.caller.is_empty() && !info.dry_run && matches!(self.purpose, Purpose::DryRun | Purpose::Deploy);
+        let rollout_id = self.rollout.key.id.clone();
+        Child { task: self.task, rollout_id, known_runs: self.known_runs(), inherited, reserves }
     }
 
     /// Returns the runs that the cluster's record may name; `None` before the first dry run has read the record.
@@ -254,6 +260,7 @@ impl<'a> Work<'a> {
             Error::Superseded(why) => Outcome::Superseded(why),
             Error::Auth(denied @ auth::Error::Denied { .. }) => Outcome::Denied(denied.refusal().message()),
             Error::OtherRights(why) => Outcome::Denied(why.into()),
+            Error::InRollout { .. } => Outcome::Denied(error.to_string()),
             // After two terms the Lease of a lost executor would have expired, so a live run holds this one.
             Error::Conflict(_) if waited > TIMES.term * 2 => failed(error.to_string()),
             Error::Unusable(clusters) if !rolls_back || waited > UNREACHABLE => {

@@ -1,19 +1,15 @@
 //! Whether a namespace has to be created, for credentials that may have no rights outside of it.
 
-use http::{Request, header};
-use kube::client::Body;
+use k8s_openapi::api::authorization::v1::ResourceAttributes;
 use serde::de::IgnoredAny;
-use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::{
     Cluster,
     object::{self, Found},
+    rights,
 };
-use crate::{
-    kubernetes::client::{Target, discovery::Resource},
-    policy::responses::classify::Subject,
-};
+use crate::{kubernetes::client::discovery::Resource, policy::responses::classify::Subject};
 
 /// Reports whether to try to create the namespace. Not if it exists, or if it cannot be read and the credentials may create none:
 /// the API server would refuse that even if it exists.
@@ -29,16 +25,10 @@ pub(crate) async fn is_to_be_created(cluster: &Cluster, name: &str, deadline: In
 
 /// Asks whether the credentials may create namespaces; `None` if there is no answer.
 async fn may_create(cluster: &Cluster, deadline: Instant) -> Option<bool> {
-    let review = json!({
-        "apiVersion": "authorization.k8s.io/v1",
-        "kind": "SelfSubjectAccessReview",
-        "spec": {"resourceAttributes": {"verb": "create", "resource": "namespaces"}},
-    });
-    let request = Request::post("/apis/authorization.k8s.io/v1/selfsubjectaccessreviews")
-        .header(header::CONTENT_TYPE, "application/json")
-        .body(Body::from(review.to_string().into_bytes()))
-        .ok()?;
-    let target = Target { method: "POST", resource: "selfsubjectaccessreviews", ..Target::default() };
-    let reply = cluster.send(request, &target, deadline).await.ok()?;
-    serde_json::from_slice::<Value>(&reply.body).ok()?["status"]["allowed"].as_bool()
+    let create = ResourceAttributes {
+        verb: Some("create".into()),
+        resource: Some("namespaces".into()),
+        ..ResourceAttributes::default()
+    };
+    rights::allow(cluster, create, deadline).await
 }

@@ -88,21 +88,8 @@ impl Stage {
 
     /// Returns a rollout of a new design to one cluster, which somebody else has to approve.
     pub(super) fn rollout(&self, cluster: &str) -> Vec<start_rollout_request::Part> {
-        let stage = v1::PlannedStage {
-            name: "all".into(),
-            clusters: vec![cluster.into()],
-            approval: true,
-            separate_approver: true,
-            ..Default::default()
-        };
-        let plan = self
-            .draft(&[cluster])
-            .seal()
-            .into_parts()
-            .map(|part| v1::ExecuteRequest { part: Some(part) }.encode_to_vec());
-        let plan = plan.map(|bytes| v1::StartRolloutRequest::decode(&*bytes).unwrap().part.unwrap());
-        plan.chain([start_rollout_request::Part::Strategy(v1::Strategy { stages: vec![stage], ..Default::default() })])
-            .collect()
+        let stage = v1::PlannedStage { approval: true, separate_approver: true, ..Default::default() };
+        rollout_of(&self.draft(&[cluster]), stage)
     }
 
     pub(super) fn config_map(&self, design: &str, name: &str) -> Value {
@@ -140,6 +127,15 @@ pub(super) async fn connect(service: &Running, tenant: &Tenant) -> Client {
 pub(super) fn parts(request_id: &str, draft: &Draft) -> Vec<Part> {
     let start = Start { request_id: request_id.to_owned(), ..Start::default() };
     [Part::Start(start)].into_iter().chain(draft.seal().into_parts()).collect()
+}
+
+/// Returns the parts of a StartRollout call with one stage, which has these settings and all clusters of the plan.
+pub(super) fn rollout_of(draft: &Draft, settings: v1::PlannedStage) -> Vec<start_rollout_request::Part> {
+    let stage = v1::PlannedStage { name: "all".into(), clusters: draft.clusters().to_vec(), ..settings };
+    let strategy = v1::Strategy { stages: vec![stage], ..Default::default() };
+    let encoded = draft.seal().into_parts().map(|part| v1::ExecuteRequest { part: Some(part) }.encode_to_vec());
+    let plan = encoded.map(|bytes| v1::StartRolloutRequest::decode(&*bytes).unwrap().part.unwrap());
+    plan.chain([start_rollout_request::Part::Strategy(strategy)]).collect()
 }
 
 /// Calls Execute, and reads all events.

@@ -1,0 +1,26 @@
+//! Asks the API server what the credentials of a run may do.
+
+use http::{Request, header};
+use k8s_openapi::api::authorization::v1::ResourceAttributes;
+use kube::client::Body;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::Cluster;
+use crate::kubernetes::client::Target;
+
+/// Returns whether the credentials may make such a request; `None` if there is no answer.
+pub(crate) async fn allow(cluster: &Cluster, request: ResourceAttributes, deadline: Instant) -> Option<bool> {
+    let review = json!({
+        "apiVersion": "authorization.k8s.io/v1",
+        "kind": "SelfSubjectAccessReview",
+        "spec": {"resourceAttributes": request},
+    });
+    let request = Request::post("/apis/authorization.k8s.io/v1/selfsubjectaccessreviews")
+        .header(header::CONTENT_TYPE, "application/json")
+        .body(Body::from(review.to_string().into_bytes()))
+        .ok()?;
+    let target = Target { method: "POST", resource: "selfsubjectaccessreviews", ..Target::default() };
+    let reply = cluster.send(request, &target, deadline).await.ok()?;
+    serde_json::from_slice::<Value>(&reply.body).ok()?["status"]["allowed"].as_bool()
+}
