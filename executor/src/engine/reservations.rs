@@ -83,20 +83,22 @@ pub(super) async fn extend(history: &History, task: Task, plan: &Plan, cluster: 
     Ok(())
 }
 
-/// Reports whether the cluster confirms that the credentials could apply some object of the plan in a namespace.
+/// Reports whether the cluster confirms that the credentials could apply some object of the plan, or a ConfigMap, in a namespace.
 async fn may_write(plan: &Plan, cluster: &Cluster, namespace: &str) -> bool {
     let heads = plan.steps.iter().filter_map(Step::object).map(|object| &object.head);
     // One object of each kind is asked about, with its name, since a role may be limited to the names that a team uses.
     let mut names_by_kind: BTreeMap<_, _> =
         heads.map(|head| ((&*head.api_version, head.group(), &*head.kind), &*head.metadata.name)).collect();
-    // The components of adapters need not describe any object.
-    if names_by_kind.is_empty() {
-        names_by_kind.insert(("v1", "", "ConfigMap"), "");
-    }
+    // A plan may have only cluster-scoped objects, or components of adapters that describe no object.
+    names_by_kind.entry(("v1", "", "ConfigMap")).or_default();
     let now = Instant::now();
     let deadline = now + CHECK_TIMEOUT;
     for ((api_version, group, kind), name) in names_by_kind {
         let Ok(resource) = cluster.find(api_version, kind, now, deadline).await else { continue };
+        // A right to a cluster-scoped kind would be confirmed for every namespace.
+        if !resource.namespaced {
+            continue;
+        }
         let apply = ResourceAttributes {
             verb: Some("patch".into()),
             group: Some(group.into()),

@@ -18,12 +18,13 @@ use super::stage::{Refusal, Stage, connect, parts, refused, rollout_of, run, wit
 const RESERVED: Refusal = (Code::Aborted, "RUN_CONFLICT");
 const REVIEWS: &str = "/selfsubjectaccessreviews";
 
-/// Returns the client of a caller who may deploy to all clusters, and whom east lets write in one namespace.
+/// Returns the client of a caller who may deploy to all clusters, and whom east lets write in one namespace, and write PriorityClasses.
 async fn team(stage: &Stage, executor: &Running, account: &str, namespace: &str) -> Client {
     let tenant = stage.tenant(account, &["deploy"], &[]).await;
     let east = Sandbox::shared().await.unwrap().east();
     let verbs = ["get", "list", "watch", "create", "patch", "delete"];
     east.grant_in(namespace, &tenant.name, &verbs, "", &["configmaps"]).await.unwrap();
+    east.grant(&tenant.name, &verbs, "scheduling.k8s.io", &["priorityclasses"]).await.unwrap();
     connect(executor, &tenant).await
 }
 
@@ -64,8 +65,10 @@ async fn others_are_kept_out_only_where_the_author_may_write(stage: Stage, store
         draft.options(|options| options.default_namespace = default_namespace.into())
     };
     let of_owner = draft(home, home);
+    let class = json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": design}});
+    let with_class = of_owner.clone().apply("class", &[], &class);
 
-    for of_stranger in [of_owner.clone(), draft(home, &elsewhere), draft(&elsewhere, home)] {
+    for of_stranger in [of_owner.clone(), draft(home, &elsewhere), draft(&elsewhere, home), with_class] {
         let mut rollout = Rollout::start(&stranger, paused(&of_stranger, 1)).await.unwrap();
         assert_eq!(at_rest(&mut rollout).await.rollout.unwrap().state(), RolloutState::Paused);
         deploys(&owner, &of_owner).await;
