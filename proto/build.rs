@@ -41,9 +41,10 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".meshes.ProvisionRequest",
         ])
         .compile_fds(compiler.file_descriptor_set())?;
-    // A second version of the executor's server, whose events are `Kept`. It uses the message types generated above.
+    // A second version of the executor's servers, in which some messages stay encoded. It uses the message types generated above.
     let mut serving = compiler.file_descriptor_set();
-    serving.file.retain(|file| file.name() == "switchyard/v1/executor_service.proto");
+    let services = ["switchyard/v1/executor_service.proto", "switchyard/v1/rollout_service.proto"];
+    serving.file.retain(|file| services.contains(&file.name()));
     let folder = out.join("serving");
     fs::create_dir_all(&folder)?;
     tonic_prost_build::configure()
@@ -51,6 +52,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .extern_path(".switchyard.v1", "crate::v1")
         .extern_path(".switchyard.v1.ExecuteResponse", "crate::Kept<crate::v1::ExecuteResponse>")
         .extern_path(".switchyard.v1.WatchRunResponse", "crate::KeptWatchRunResponse")
+        .extern_path(".switchyard.v1.StartRolloutRequest", "crate::KeptStartRolloutRequest")
         .out_dir(folder)
         .compile_fds(serving)?;
     Ok(())

@@ -22,7 +22,7 @@ pub(crate) use self::{
     deployments::{Clusters, List, Named},
     output::{Format, LogFlags, Output, PlanFormat, RunOutput},
     registry::{Import, Models, Registry},
-    rollout::{Reading, Rollout, Steering},
+    rollout::{Abort, Reading, Rollout, Steering},
 };
 use crate::token::TokenFile;
 
@@ -252,9 +252,9 @@ pub(crate) struct Run {
     /// Maximum number of writes in flight per cluster [default: adapted to the cluster]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..), help_heading = "Writing")]
     max_in_flight: Option<u32>,
-    /// What the other steps do once one has failed
-    #[arg(long, value_enum, default_value_t, value_name = "HOW", help_heading = "Waiting and failure")]
-    on_failure: OnFailure,
+    /// What the other steps do once one has failed [default: continue]
+    #[arg(long, value_enum, value_name = "HOW", help_heading = "Waiting and failure")]
+    on_failure: Option<OnFailure>,
     /// What the executor of --executor does if the connection is lost; only `continue` can be resumed in full
     #[arg(long, value_enum, default_value_t, value_name = "HOW", help_heading = "Services")]
     on_disconnect: OnDisconnect,
@@ -646,7 +646,7 @@ impl From<Test> for Run {
             hooks: HookFlags::default(),
             timeout,
             max_in_flight: None,
-            on_failure: OnFailure::default(),
+            on_failure: None,
             on_disconnect: OnDisconnect::default(),
             labels,
             report,
@@ -792,6 +792,11 @@ pub(crate) fn all_direct() -> v1::Registry {
 }
 
 impl Run {
+    /// Reports whether `--on-failure` asks for something other than a rollback.
+    pub(crate) fn has_on_failure(&self) -> bool {
+        matches!(self.on_failure, Some(OnFailure::Continue | OnFailure::Stop))
+    }
+
     /// Sets the options of a request. Every field is named, so that a new option cannot be left without a flag.
     pub(crate) fn configure(&self, request: &mut PlanRequest, apply: &Apply, remove: &Remove) {
         // Without files, everything that was deployed under the name is a left-over.
@@ -803,7 +808,8 @@ impl Run {
             Existing::TakeOver => v1::Existing::TakeOver,
             Existing::RefuseUnmarked => v1::Existing::RefuseUnmarked,
         };
-        let on_failure = if apply.rollback_on_failure { OnFailure::RollBack } else { self.on_failure }.option();
+        let on_failure =
+            if apply.rollback_on_failure { OnFailure::RollBack } else { self.on_failure.unwrap_or_default() }.option();
         let on_disconnect = self.on_disconnect.option(&self.executor);
         let prune = match (self.prune || is_by_name, self.ignore_left_overs) {
             (true, _) => v1::Prune::Delete,

@@ -3,6 +3,7 @@
 pub(crate) mod changes;
 pub(crate) mod lines;
 pub(crate) mod names;
+pub(crate) mod reversal;
 pub(crate) mod rollout;
 pub(crate) mod run;
 pub(crate) mod states;

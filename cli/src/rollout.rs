@@ -1,5 +1,7 @@
 //! Finds a rollout, and reads its events, also across lost connections.
 
+use std::future::ready;
+
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use switchyard_proto::v1::{self, ListRolloutsRequest, RolloutInfo};
 use tonic::{Code, Status};
@@ -27,6 +29,12 @@ pub(crate) fn list(
     pages.try_flatten()
 }
 
+#[derive(PartialEq, Eq)]
+enum DryRuns {
+    LeftOut,
+    Count,
+}
+
 /// Returns the id of the rollout that a person means: the open or else the latest one of a deployment, or the one whose id begins so.
 pub(crate) async fn resolve(executor: &Executor, text: &str) -> Result<String, Error> {
     if uuid::Uuid::try_parse(text).is_ok() {
@@ -40,9 +48,17 @@ pub(crate) async fn resolve(executor: &Executor, text: &str) -> Result<String, E
     }
     let named = ListRolloutsRequest { name: text.into(), ..Default::default() };
     let prefixed = ListRolloutsRequest { rollout_id_prefix: text.into(), ..Default::default() };
-    let searches = [(ListRolloutsRequest { open: true, ..named.clone() }, 2), (named, 1), (prefixed, 2)];
-    for (request, most) in searches {
-        match &list(executor, request).take(most).try_collect::<Vec<_>>().await?[..] {
+    let open = ListRolloutsRequest { open: true, ..named.clone() };
+    // A dry run must not hide the rollout before it, which may have failed.
+    let searches = [
+        (open, DryRuns::LeftOut, 2),
+        (named.clone(), DryRuns::LeftOut, 1),
+        (named, DryRuns::Count, 1),
+        (prefixed, DryRuns::Count, 2),
+    ];
+    for (request, dry_runs, most) in searches {
+        let found = list(executor, request).try_filter(|info| ready(dry_runs == DryRuns::Count || !info.dry_run));
+        match &found.take(most).try_collect::<Vec<_>>().await?[..] {
             [] => {}
             [one] => return Ok(one.rollout_id.clone()),
             _ => {

@@ -31,7 +31,7 @@ mod rights;
 mod rollback;
 mod share;
 mod sightings;
-mod soak;
+pub(crate) mod soak;
 pub(crate) mod status;
 mod task;
 mod wait;

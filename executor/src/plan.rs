@@ -254,7 +254,7 @@ impl Direct {
 
 /// Default timeouts of a step on one cluster and through one adapter (contract, `RunOptions.step_timeout`). Adapters
 /// install whole service meshes, which takes minutes.
-const ON_CLUSTER: Duration = Duration::from_secs(60);
+pub(crate) const ON_CLUSTER: Duration = Duration::from_secs(60);
 const THROUGH_ADAPTER: Duration = Duration::from_secs(600);
 /// The most that a workload gets if the plan sets no timeout. Kubernetes gives a Deployment as long to make progress.
 const WHILE_IT_PROGRESSES: Duration = Duration::from_secs(600);
@@ -475,6 +475,10 @@ impl Work {
 }
 
 impl Step {
+    pub(crate) fn is_secret(&self) -> bool {
+        self.object_or_hook().is_some_and(|object| object.head.is_secret())
+    }
+
     /// Returns the clusters that the step acts on.
     pub(crate) fn clusters(&self) -> &[ClusterIx] {
         self.work.clusters()

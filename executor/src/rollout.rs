@@ -4,6 +4,7 @@
 //! state of a cluster names the [`Purpose`] of its task.
 
 mod advance;
+pub(crate) mod notes;
 mod orders;
 pub(crate) mod outcome;
 mod purpose;
@@ -12,6 +13,8 @@ pub(crate) mod soak;
 pub(crate) mod state;
 #[cfg(test)]
 mod tests;
+mod verdict;
+pub(crate) mod version;
 
 pub(crate) use self::{
     orders::Order,

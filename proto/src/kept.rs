@@ -4,11 +4,11 @@ use std::marker::PhantomData;
 
 use prost::{
     DecodeError, Message,
-    bytes::{Buf, BufMut, Bytes},
-    encoding::{DecodeContext, WireType},
+    bytes::{Buf, BufMut, Bytes, BytesMut},
+    encoding::{self, DecodeContext, WireType},
 };
 
-use crate::v1::ExecuteResponse;
+use crate::v1::{ExecuteResponse, StartRolloutRequest};
 
 /// A message in encoded form. It takes as much memory as on the wire, and is sent without being copied or encoded
 /// again. Receivers see an ordinary message.
@@ -24,6 +24,58 @@ pub struct KeptWatchRunResponse {
     /// The event.
     #[prost(message, optional, tag = "1")]
     pub event: Option<Kept<ExecuteResponse>>,
+}
+
+/// `StartRolloutRequest` whose strategy stays encoded. Decoding would drop the settings of a later version without a trace.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct KeptStartRolloutRequest {
+    /// The encoded `Strategy`, if the request has one.
+    pub strategy: Option<Bytes>,
+    /// The request with any other part.
+    pub other: StartRolloutRequest,
+}
+
+impl KeptStartRolloutRequest {
+    /// Number of the field `strategy`.
+    const STRATEGY: u32 = 10;
+}
+
+impl Message for KeptStartRolloutRequest {
+    fn encode_raw(&self, buffer: &mut impl BufMut) {
+        self.other.encode_raw(buffer);
+        if let Some(strategy) = &self.strategy {
+            encoding::bytes::encode(Self::STRATEGY, strategy, buffer);
+        }
+    }
+
+    fn merge_field(
+        &mut self,
+        tag: u32,
+        wire_type: WireType,
+        buffer: &mut impl Buf,
+        context: DecodeContext,
+    ) -> Result<(), DecodeError> {
+        if tag != Self::STRATEGY {
+            return self.other.merge_field(tag, wire_type, buffer, context);
+        }
+        let mut more = Bytes::new();
+        encoding::bytes::merge(wire_type, &mut more, buffer, context)?;
+        // A message may come in several pieces, which mean the same as their concatenation.
+        let mut strategy = BytesMut::from(self.strategy.take().unwrap_or_default());
+        strategy.extend_from_slice(&more);
+        self.strategy = Some(strategy.freeze());
+        Ok(())
+    }
+
+    fn encoded_len(&self) -> usize {
+        let of_strategy = self.strategy.as_ref().map(|strategy| encoding::bytes::encoded_len(Self::STRATEGY, strategy));
+        self.other.encoded_len() + of_strategy.unwrap_or(0)
+    }
+
+    fn clear(&mut self) {
+        *self = Self::default();
+    }
 }
 
 impl<M> Kept<M> {

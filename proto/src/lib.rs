@@ -14,7 +14,7 @@ mod redact;
 pub mod references;
 mod unknown;
 
-pub use kept::{Kept, KeptWatchRunResponse};
+pub use kept::{Kept, KeptStartRolloutRequest, KeptWatchRunResponse};
 pub use redact::{presentable, userinfo, without_userinfo};
 #[cfg(test)]
 pub(crate) use unknown::pool;
@@ -26,7 +26,7 @@ pub mod v1 {
     tonic::include_proto!("switchyard.v1");
 }
 
-/// The executor's server with [`Kept`] events, for servers that store an event and send it to several clients.
+/// The executor's servers with [`Kept`] events, which are stored and sent to several clients, and with [`KeptStartRolloutRequest`].
 #[allow(clippy::all, missing_docs, unreachable_pub, reason = "generated code is not held to our lints")]
 pub mod serving {
     include!(concat!(env!("OUT_DIR"), "/serving/switchyard.v1.rs"));

@@ -64,16 +64,7 @@ pub(crate) enum Rollout {
         skip: bool,
     },
     /// End a rollout, and roll back all clusters that it has changed
-    Abort {
-        #[command(flatten)]
-        flags: Steering,
-        /// Let the clusters that have the new version keep it
-        #[arg(long)]
-        keep: bool,
-        /// Reason, which everybody who can read the rollout sees
-        #[arg(long, value_name = "TEXT")]
-        reason: Option<String>,
-    },
+    Abort(Abort),
     /// Write the stages and clusters as an HTML page, and the reports of their runs into a folder beside it
     Report {
         /// Id of the rollout, its first characters, or the name of a deployment for its latest rollout
@@ -84,6 +75,24 @@ pub(crate) enum Rollout {
         #[command(flatten)]
         history: History,
     },
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Abort {
+    #[command(flatten)]
+    pub(crate) flags: Steering,
+    /// Let the clusters that have the new version keep it
+    #[arg(long)]
+    pub(crate) keep: bool,
+    /// Reason, which everybody who can read the rollout sees
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) reason: Option<String>,
+    /// Show what would be reverted and deleted, and change nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Do not ask on a terminal
+    #[arg(short, long)]
+    pub(crate) yes: bool,
 }
 
 /// For a subcommand that contacts no cluster.
@@ -115,7 +124,7 @@ impl Rollout {
         match self {
             Self::List { output, .. } => output.is_json(),
             Self::Status(flags) | Self::Watch { flags, .. } | Self::Pause { flags, .. } => flags.output.is_json(),
-            Self::Approve { flags, .. } | Self::Resume { flags, .. } | Self::Abort { flags, .. } => {
+            Self::Approve { flags, .. } | Self::Resume { flags, .. } | Self::Abort(Abort { flags, .. }) => {
                 flags.output.is_json()
             }
             Self::Report { .. } => false,

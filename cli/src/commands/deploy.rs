@@ -16,7 +16,7 @@ use crate::{
     error::{Error, Exit},
     interrupt::interruptible,
     records,
-    render::Screen,
+    render::{self, Screen},
     store::Need,
 };
 
@@ -55,13 +55,18 @@ impl Subcommand {
         if rolls_out && apply.from_helm {
             return usage("a rollout cannot give a release back to Helm; use --from-helm without stages first");
         }
+        if rolls_out && flags.has_on_failure() {
+            let why = "--on-failure has no effect on a rollout: a cluster that fails is rolled back, and `onFailure` in the fleet \
+                       file says what the others do";
+            screen.note(&render::caution(why));
+        }
         let need = if mode.only_shows() && !rolls_out { Need::Nothing } else { Need::Record };
         let executor = interruptible(stop, Executor::start(&flags.executor, &input.credentials, need, screen)).await?;
         let working = async {
             let mut deployment = self.deployment(source, fleet, &executor, stop).await?;
             deployment.request.dry_run = mode.only_shows();
             let staged = if rolls_out {
-                Some(interruptible(stop, Staged::new(&mut deployment, &executor)).await?)
+                Some(interruptible(stop, Staged::new(&mut deployment, &input.contexts, &executor)).await?)
             } else {
                 None
             };

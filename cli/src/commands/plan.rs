@@ -1,19 +1,28 @@
 //! `validate` and `plan`, which contact no cluster.
 
-use switchyard_proto::v1::{self, PlanRequest};
+use std::collections::HashSet;
+
+use switchyard_proto::{
+    hooks,
+    v1::{self, PlanRequest},
+};
 
 use crate::{
     args::{Input, Output, PlanFormat},
     connect,
     deployment::{ChartSource, Deployment, PLACEHOLDER, Source, fleet::Fleet},
     error::{Error, Exit},
+    model::rollout::in_no_stage,
     picture,
     plan::Plan,
     render::{self, Screen, json},
 };
 
 pub(super) async fn validate(input: &Input, output: Output, screen: &Screen) -> Result<Exit, Error> {
-    let (plans, _) = plans(input, true, output.is_json(), screen).await?;
+    let (plans, strategy) = plans(input, true, output.is_json(), screen).await?;
+    if let Some(strategy) = strategy {
+        check_stages(&strategy, &plans, screen)?;
+    }
     for Plan { header, .. } in plans {
         if output.is_json() {
             screen.result(&json::line("header", &header));
@@ -26,6 +35,26 @@ pub(super) async fn validate(input: &Input, output: Output, screen: &Screen) -> 
         screen.result(&line);
     }
     Ok(Exit::Done)
+}
+
+/// Fails if a rollout would be refused for lack of a test hook, and warns of clusters that would get nothing.
+fn check_stages(strategy: &v1::Strategy, plans: &[Plan], screen: &Screen) -> Result<(), Error> {
+    if !strategy.without_stage.is_empty() {
+        screen.note(&render::caution(&in_no_stage(&strategy.without_stage, 0)));
+    }
+    let is_test = |step: &v1::PlanStep| step.hook_events.iter().any(|event| event == hooks::Event::Test.name());
+    let without_tests = plans.iter().filter(|plan| !plan.steps.iter().any(is_test));
+    let untested: HashSet<_> = without_tests.flat_map(|plan| &plan.header.clusters).collect();
+    for stage in strategy.stages.iter().filter(|stage| stage.run_tests) {
+        if let Some(cluster) = stage.clusters.iter().find(|cluster| untested.contains(cluster)) {
+            return Err(Error::Usage(format!(
+                "stage {} has `runTests`, but no test hook would run on cluster {cluster}; add a hook with `helm.sh/hook: test`, \
+                 or remove `runTests`",
+                stage.name
+            )));
+        }
+    }
+    Ok(())
 }
 
 pub(super) async fn plan(input: &Input, format: PlanFormat, screen: &Screen) -> Result<Exit, Error> {

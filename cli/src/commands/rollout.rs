@@ -1,10 +1,12 @@
 //! `switchyard rollout`.
 
+mod abort;
 mod deploy;
 mod follow;
 
 use futures::{StreamExt as _, TryStreamExt as _};
-use switchyard_proto::v1::{self, FailedClusters, RolloutClusterState as State, RolloutState};
+use switchyard_proto::v1::{self, FailedClusters};
+use switchyard_service::status::ExtendedReason;
 use tokio_util::sync::CancellationToken;
 
 pub(super) use self::deploy::Staged;
@@ -12,9 +14,9 @@ use self::follow::{Approvals, Follower};
 use super::runs::{ReportFile, page_name};
 use crate::{
     approval::{Stdin, Terminal},
-    args::{Format, Reading, Rollout, Steering},
+    args::{Abort, Format, Reading, Rollout, Steering},
     connect::Executor,
-    error::{Error, Exit},
+    error::{Error, Exit, reason},
     interrupt::interruptible,
     model::rollout::View,
     render::{self, Screen, json},
@@ -29,7 +31,7 @@ pub(super) async fn run(command: Rollout, screen: &Screen, stop: &CancellationTo
         Rollout::Status(flags) | Rollout::Watch { flags, .. } | Rollout::Pause { flags, .. } => {
             (flags.rollout.as_str(), flags.output.format)
         }
-        Rollout::Approve { flags, .. } | Rollout::Resume { flags, .. } | Rollout::Abort { flags, .. } => {
+        Rollout::Approve { flags, .. } | Rollout::Resume { flags, .. } | Rollout::Abort(Abort { flags, .. }) => {
             (flags.rollout.as_str(), flags.output.format)
         }
     };
@@ -41,7 +43,16 @@ pub(super) async fn run(command: Rollout, screen: &Screen, stop: &CancellationTo
             return interruptible(stop, list(&executor, request, *max, output.is_json(), screen)).await;
         }
         let id = interruptible(stop, rollout::resolve(&executor, name)).await?;
-        let view = interruptible(stop, rollout::get(&executor, &id, screen)).await?;
+        let view = match interruptible(stop, rollout::get(&executor, &id, screen)).await {
+            Err(Error::Refused(status)) if reason(&status) == Some(ExtendedReason::StoreUnreadable) => {
+                if matches!(command, Rollout::Abort(Abort { keep: true, dry_run: false, .. })) {
+                    return abort::unreadable(&executor, id, format, screen).await;
+                }
+                screen.say(&format!("if the key is lost, `switchyard rollout abort --keep {id}` deletes the rollout"));
+                return Err(Error::Refused(status));
+            }
+            view => view?,
+        };
         act(&command, Follower { executor: &executor, screen, stop, format, view }).await
     };
     let ended = ended.await;
@@ -56,7 +67,7 @@ async fn executor_for(command: &Rollout, screen: &Screen) -> Result<Executor, Er
         | Rollout::Status(Reading { history, .. })
         | Rollout::Watch { flags: Reading { history, .. }, .. }
         | Rollout::Pause { flags: Reading { history, .. }, .. } => Executor::history(history, screen).await,
-        Rollout::Approve { flags, .. } | Rollout::Resume { flags, .. } | Rollout::Abort { flags, .. } => {
+        Rollout::Approve { flags, .. } | Rollout::Resume { flags, .. } | Rollout::Abort(Abort { flags, .. }) => {
             let Steering { executor, credentials, .. } = flags;
             Executor::start(executor, credentials, Need::History, screen).await
         }
@@ -129,13 +140,7 @@ async fn act(command: &Rollout, mut follower: Follower<'_>) -> Result<Exit, Erro
             follower.resume(failed).await?;
             follower.conduct(Approvals::Ask(Stdin::Free)).await?
         }
-        Rollout::Abort { keep, reason, .. } => {
-            follower.abort(reason.clone().unwrap_or_default(), *keep).await?;
-            let exit = follower.conduct(Approvals::LeftToOthers).await?;
-            let view = &follower.view;
-            let is_back = view.clusters.iter().all(|cluster| cluster.state() != State::NotRolledBack);
-            if view.info.state() == RolloutState::Aborted && (is_back || *keep) { Exit::Done } else { exit }
-        }
+        Rollout::Abort(flags) => return abort::run(flags, &mut follower).await,
     };
     follower.conclude().await;
     Ok(exit)

@@ -10,7 +10,7 @@ use switchyard_proto::v1::{
     StageState, watch_rollout_response::Event,
 };
 
-use super::{names::deployment_name, states::Tone};
+use super::{changes::without_cluster, names::deployment_name, states::Tone, wording::with_flags};
 use crate::error::Exit;
 
 const INCOMPLETE: &str = "not fully rolled back";
@@ -115,8 +115,28 @@ impl View {
         self.stages.iter().find(|stage| stage.state() == StageState::AwaitingApproval)
     }
 
+    /// Reports whether a stage has failed, or an abort has not got a cluster back.
     pub(crate) fn has_failed(&self) -> bool {
-        self.stages.iter().any(|stage| stage.state() == StageState::Failed)
+        let has_stage = |state| self.stages.iter().any(|stage| stage.state() == state);
+        has_stage(StageState::Failed) || (has_stage(StageState::Stopped) && self.has_stuck_cluster())
+    }
+
+    /// Reports whether all clusters of a stage that count as failed are only unknown.
+    fn is_unknown(&self, stage: &RolloutStage) -> bool {
+        let mut failed = self.members(stage);
+        failed.retain(|cluster| cluster.failed && !cluster.skipped);
+        !failed.is_empty() && failed.iter().all(|cluster| cluster.unknown)
+    }
+
+    /// Reports whether the rollout has paused for clusters that are unknown, and no failure.
+    pub(crate) fn is_held_by_unknown(&self) -> bool {
+        let is_unknown = |stage: &RolloutStage| stage.state() == StageState::Failed && self.is_unknown(stage);
+        self.stages.iter().any(is_unknown) && !self.has_stuck_cluster()
+    }
+
+    /// Reports whether the rollback of a cluster has failed.
+    pub(crate) fn has_stuck_cluster(&self) -> bool {
+        self.clusters.iter().any(|cluster| cluster.state() == State::NotRolledBack)
     }
 
     /// Returns the exit code for a rollout at rest.
@@ -144,7 +164,10 @@ impl View {
         let name = words(stage.state().as_str_name());
         match stage.state() {
             StageState::Passed => self.badge_after_rollback(stage).unwrap_or(Badge::new(Tone::Good, name)),
-            StageState::Pending if self.has_ended() => Badge::new(Tone::Idle, "not started"),
+            StageState::Pending if self.has_ended() => {
+                self.badge_after_rollback(stage).unwrap_or(Badge::new(Tone::Idle, "not started"))
+            }
+            StageState::Failed if self.is_unknown(stage) => Badge::new(Tone::Warn, "unknown"),
             StageState::Running if self.info.state() == RolloutState::Paused => Badge::new(Tone::Warn, "paused"),
             StageState::Failed => Badge::new(Tone::Bad, name),
             StageState::AwaitingApproval | StageState::Stopped => Badge::new(Tone::Warn, name),
@@ -174,12 +197,14 @@ impl View {
     /// Says which clusters of the fleet get nothing.
     pub(crate) fn without_stage(&self) -> Option<String> {
         let v1::RolloutInfo { without_stage: names, without_stage_left_out: left_out, .. } = &self.info;
-        if names.is_empty() {
-            return None;
-        }
-        let more = if *left_out > 0 { format!(" and {left_out} more") } else { String::new() };
-        Some(format!("no stage selects {}{more}, so nothing is deployed there", names.join(", ")))
+        if names.is_empty() { None } else { Some(in_no_stage(names, *left_out)) }
     }
+}
+
+/// Says that these clusters, and `left_out` more, get nothing.
+pub(crate) fn in_no_stage(names: &[String], left_out: u32) -> String {
+    let more = if left_out > 0 { format!(" and {left_out} more") } else { String::new() };
+    format!("no stage selects {}{more}, so nothing is deployed there", names.join(", "))
 }
 
 pub(crate) fn stage_name(stage: &RolloutStage) -> &str {
@@ -218,6 +243,15 @@ pub(crate) fn rollout_badge(info: &v1::RolloutInfo) -> Badge {
     badge
 }
 
+/// Returns the warnings of a cluster, in words that are the same for all clusters that have them.
+pub(crate) fn warnings(cluster: &RolloutCluster) -> Vec<String> {
+    // An object that was kept is part of the version again once the cluster has been retried.
+    let is_back = matches!(cluster.state(), State::RolledBack | State::Untouched | State::NotRolledBack);
+    let kept = if is_back { &cluster.kept[..] } else { &[] };
+    let all = [&cluster.warning].into_iter().chain(&cluster.notes).chain(kept);
+    all.filter(|text| !text.is_empty()).map(|text| with_flags(&without_cluster(text, &cluster.name))).collect()
+}
+
 pub(crate) fn cluster_badge(cluster: &RolloutCluster) -> Badge {
     let state = cluster.state();
     let name = if state == State::NotRolledBack { INCOMPLETE.into() } else { words(state.as_str_name()) };
@@ -230,6 +264,8 @@ pub(crate) fn cluster_badge(cluster: &RolloutCluster) -> Badge {
     };
     if cluster.skipped {
         Badge::new(Tone::Warn, format!("skipped and {name}"))
+    } else if cluster.unknown && tone != Tone::Bad {
+        Badge::new(Tone::Warn, format!("unknown, {name}"))
     } else if cluster.failed && tone != Tone::Bad {
         Badge::new(Tone::Bad, format!("failed and {name}"))
     } else {

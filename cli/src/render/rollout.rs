@@ -1,5 +1,7 @@
 //! Rollouts as text: their stages and clusters, live and at rest. The size of a view depends on the stages, not on the clusters.
 
+use std::collections::BTreeMap;
+
 use anstyle::{AnsiColor, Style};
 use indicatif::{ProgressBar, ProgressStyle};
 use switchyard_proto::v1::{
@@ -18,8 +20,10 @@ use crate::{
     model::{
         changes::without_cluster,
         names::time,
+        reversal::Reversal,
         rollout::{
             Badge, View, cluster_badge, grouped, on_failure, rollout_badge, rules, seconds, stage_name, subject,
+            warnings,
         },
         run::Run,
         states::Tone,
@@ -27,9 +31,10 @@ use crate::{
     },
 };
 
-/// Number of clusters that a line names, and of different causes that are shown.
+/// Number of clusters that a line names, and of different causes and warnings that are shown.
 const NAMED: usize = 4;
 const CAUSES: usize = 10;
+const WARNINGS: usize = 20;
 
 /// Shows the events of a rollout as they happen: a table on a terminal, and otherwise a line for each.
 #[derive(Debug)]
@@ -93,13 +98,20 @@ impl<'a> LiveRollout<'a> {
         Some(if detail.is_empty() { start } else { paragraph(&format!("{start}: "), &detail, "") })
     }
 
-    /// A new cause always gets a line. A new state gets one only if no table shows it.
+    /// A new cause and a new reason to wait always get a line. A new state gets one only if no table shows it.
     fn news_of_cluster(&self, cluster: &RolloutCluster) -> Option<News> {
         let before = self.view.cluster(&cluster.name);
         let badge = cluster_badge(cluster);
         let subject = format!("  {}", cluster.name);
         if !cluster.cause.is_empty() && before.is_none_or(|before| before.cause != cluster.cause) {
             return Some(News { subject, badge, detail: with_flags(&cluster.cause) });
+        }
+        if !cluster.waits_for.is_empty() && before.is_none_or(|before| before.waits_for != cluster.waits_for) {
+            return Some(News {
+                subject,
+                badge: Badge::new(Tone::Warn, "waits"),
+                detail: with_flags(&cluster.waits_for),
+            });
         }
         let is_quiet = self.bar.is_some() || badge.tone == Tone::Idle || cluster.state() == State::Checking;
         let is_known = before.is_some_and(|before| cluster_badge(before) == badge);
@@ -181,8 +193,21 @@ pub(crate) fn overview(view: &View) -> String {
         lines.push(caution(&warning));
     }
     let unless_empty = |text: String| if text.is_empty() { None } else { Some(text) };
-    for (warning, clusters) in grouped(&view.clusters, |cluster| unless_empty(cluster.warning.clone())) {
-        lines.push(caution(&format!("on {}, {warning}", some_of(&names(&clusters), NAMED))));
+    let mut warned = BTreeMap::<_, Vec<_>>::new();
+    for cluster in &view.clusters {
+        for warning in warnings(cluster) {
+            warned.entry(warning).or_default().push(&cluster.name);
+        }
+    }
+    for (warning, clusters) in warned.iter().take(WARNINGS) {
+        lines.push(caution(&format!("on {}, {warning}", some_of(clusters, NAMED))));
+    }
+    if warned.len() > WARNINGS {
+        lines.push(format!("`switchyard rollout report` has {} further warnings", warned.len() - WARNINGS));
+    }
+    let waits = grouped(&view.clusters, |cluster| unless_empty(without_cluster(&cluster.waits_for, &cluster.name)));
+    for (why, clusters) in waits.iter().take(CAUSES) {
+        lines.push(paragraph(&format!("waiting on {}: ", paint(WARY, &some_of(&names(clusters), NAMED))), why, ""));
     }
     let causes = grouped(&view.clusters, |cluster| unless_empty(without_cluster(&cluster.cause, &cluster.name)));
     for (cause, clusters) in causes.iter().take(CAUSES) {
@@ -215,6 +240,9 @@ fn next_steps(view: &View) -> Vec<String> {
     if view.is_unattended {
         let advice = "  no executor works on it at the moment. If its command was killed, go on with:";
         vec![advice.into(), command("resume", "")]
+    } else if is_paused && view.is_held_by_unknown() {
+        let advice = "  nothing shows that the version does harm. Try the unknown clusters again, go on without them, or go back:";
+        vec![advice.into(), command("resume", ""), command("resume", " --skip"), command("abort", "")]
     } else if is_paused && view.has_failed() {
         let advice = "  go on with one of:";
         vec![advice.into(), command("resume", " --retry"), command("resume", " --skip"), command("abort", "")]
@@ -223,7 +251,7 @@ fn next_steps(view: &View) -> Vec<String> {
     } else if let Some(stage) = view.awaited() {
         let advice = escape(&format!("  approve the diffs of stage {} with:", stage_name(stage)));
         vec![advice, command("approve", &format!(" --digest {}", stage.digest))]
-    } else if view.has_ended() && view.clusters.iter().any(|cluster| cluster.state() == State::NotRolledBack) {
+    } else if view.has_ended() && view.has_stuck_cluster() {
         let advice = "  where changes remain, `switchyard rollback` deploys the former revision, and `switchyard undeploy` \
                       removes a first one";
         vec![advice.into()]
@@ -242,6 +270,35 @@ pub(crate) fn conclusion(view: &View, diffs: &str, format: Format) -> String {
         Format::Json => json::line("status", &view.message()),
         Format::Markdown => markdown::of_rollout(&subject(&view.info), &status(view), diffs),
         Format::Text => format!("{diffs}{}", status(view)),
+    }
+}
+
+/// Returns what an abort does, for each group of clusters.
+pub(crate) fn reversals(view: &View, groups: &[(Reversal, Vec<String>)], format: Format) -> String {
+    if format == Format::Json {
+        let group = |(reversal, clusters): &(Reversal, Vec<String>)| {
+            let Reversal { reverted, deleted, kept } = reversal;
+            serde_json::json!({"clusters": clusters, "revert": reverted, "delete": deleted, "keepIfBound": kept})
+        };
+        return json::safe(&serde_json::json!({"abort": Vec::from_iter(groups.iter().map(group))}).to_string());
+    }
+    let mut lines = Vec::new();
+    for (Reversal { reverted, deleted, kept }, clusters) in groups {
+        lines.push(paint(STRONG, &format!("On {}:", some_of(clusters, NAMED))));
+        lines.extend(reverted.iter().map(|object| paint(WARY, &format!("~ revert {object}"))));
+        lines.extend(deleted.iter().map(|object| paint(BAD, &format!("- DELETE {object}"))));
+        lines.extend(kept.iter().map(|object| escape(&format!("  keep {object} if it is bound"))));
+    }
+    if groups.is_empty() {
+        lines.push("no cluster is rolled back".into());
+    } else if groups.iter().any(|(reversal, _)| !reversal.deleted.is_empty()) {
+        lines.push("An object is not deleted if it is marked to be kept, or something that stays needs it.".into());
+    }
+    let text = lines.join("\n");
+    if format == Format::Markdown {
+        markdown::of_rollout(&subject(&view.info), "an abort would do this", &text)
+    } else {
+        text
     }
 }
 

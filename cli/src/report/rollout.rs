@@ -10,6 +10,7 @@ use crate::{
         names::time,
         rollout::{
             Badge, View, cluster_badge, grouped, on_failure, purpose, rollout_badge, rules, stage_name, subject,
+            warnings,
         },
         wording::with_flags,
     },
@@ -102,7 +103,7 @@ fn cluster(cluster: &RolloutCluster, links: &HashMap<String, String>) -> Cluster
     Cluster {
         name: cluster.name.clone(),
         state: cluster_badge(cluster),
-        note: format!("{}\n{}", with_flags(&cluster.cause), cluster.warning).trim().into(),
+        note: format!("{}\n{}", with_flags(&cluster.cause), warnings(cluster).join("\n")).trim().into(),
         runs: runs.collect(),
     }
 }

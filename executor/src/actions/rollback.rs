@@ -6,6 +6,7 @@
 //! is a conflict, and the object stays. What then still differs is repaired or reported.
 
 mod absent;
+mod claims;
 mod restore;
 
 use std::{
@@ -44,10 +45,11 @@ use crate::{
     },
     plan::{
         self,
+        relations::may_have_pods,
         target::{ClusterIx, StepIx, Target},
     },
     policy::{
-        deletion::Live,
+        deletion::{Kept, Live},
         fields,
         ownership::tracking::User,
         proof::revert,
@@ -100,12 +102,18 @@ impl Before {
 }
 
 impl Formers {
-    /// Returns the states that earlier owners of the run have recorded.
-    pub(super) fn recorded(Context { earlier, state, plan, .. }: &Context) -> Self {
+    /// Returns the states that earlier owners of the run have recorded. It has the former values of Secrets masked from now on, since
+    /// the cluster no longer shows them.
+    pub(super) fn recorded(Context { earlier, state, plan, secrets, .. }: &Context) -> Self {
         let results: HashMap<_, _> = earlier.units.iter().map(|unit| (unit.at, unit.own())).collect();
         let mut all = HashMap::new();
         for (&(step, target), checkpoint::Former { object, in_planned_version, .. }) in &earlier.formers {
             let Target::Cluster(at) = target else { continue };
+            if let Some(json) = object
+                && plan.steps[step].is_secret()
+            {
+                secrets.add_former(&plan.clusters[at], &serde_json::from_slice(json).unwrap_or_default());
+            }
             let result = results.get(&(step, target)).filter(|it| it.outcome() == v1::Outcome::Succeeded);
             // After several attempts, an earlier one may have created what the last one found.
             let known = result.filter(|it| object.is_some() || it.change() == v1::Change::Created || it.attempts == 1);
@@ -278,6 +286,16 @@ impl Formers {
 
     async fn revert(&self, task: &Task<'_>, before: &Before) -> Attempt {
         let Some(object) = &before.object else {
+            if task.cx.earlier.keeps_claims {
+                match Box::pin(claims::reason_to_keep(task)).await {
+                    Ok(Some(kept)) => {
+                        let refusal = Attempt::ended(not_deleted(&task.subject, &kept));
+                        return Attempt { kept: Some(Box::new(kept)), ..refusal };
+                    }
+                    Ok(None) => {}
+                    Err(verdict) => return Attempt::ended(verdict),
+                }
+            }
             self.await_pods(task).await;
             return revert_creation(task, before.written.get()).await;
         };
@@ -383,8 +401,12 @@ async fn restore_use(task: &Task<'_>, before: &Value) -> Result<(), Verdict> {
 
 /// Fails if an object that the run has created is marked to be kept.
 async fn check_deletion(task: &Task<'_>) -> Result<(), Verdict> {
-    let Some(metadata) = &task.read_metadata().await? else { return Ok(()) };
     let Subject { api_version, kind, .. } = task.subject;
+    // A kept claim or CRD must not keep a rollout from restoring its namespace, or the cluster could never be tried again.
+    if task.cx.earlier.is_of_rollout && !may_have_pods(api_version, kind) {
+        return Ok(());
+    }
+    let Some(metadata) = &task.read_metadata().await? else { return Ok(()) };
     let live = Live { api_version, kind, plural: &task.resource.plural, metadata };
     if live.is_kept() { Err(refused(Reason::Cancelled, "it is marked to be kept".into())) } else { Ok(()) }
 }
@@ -417,11 +439,15 @@ async fn revert_creation(task: &Task<'_>, written: Option<&Written>) -> Attempt 
     let outcome = remove::remove(task.cluster, &removal, None, answer_deadline, order.deadline, || {}).await;
     let mut attempt = delete::into_attempt(task, outcome);
     if let (Ok(_), Some(kept)) = (&attempt.result, &attempt.kept) {
-        let reason = if kept.shared_with.is_some() { Reason::OwnedByDesign } else { Reason::Cancelled };
-        let text = format!("not rolled back, because {}", kept.about(&classify::name(subject)));
-        attempt.result = Err(Verdict::Refused(Failure { retryable: false, ..Failure::new(reason, text) }));
+        attempt.result = Err(not_deleted(subject, kept));
     }
     attempt
+}
+
+fn not_deleted(subject: &Subject<'_>, kept: &Kept) -> Verdict {
+    let reason = if kept.shared_with.is_some() { Reason::OwnedByDesign } else { Reason::Cancelled };
+    let text = format!("not rolled back, because {}", kept.about(&classify::name(subject)));
+    Verdict::Refused(Failure { retryable: false, ..Failure::new(reason, text) })
 }
 
 fn refused(reason: Reason, text: String) -> Verdict {

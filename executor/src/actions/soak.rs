@@ -1,95 +1,210 @@
-//! One check of a cluster during a soak: the health of a deployment's objects, and the restarts of their pods.
+//! One check of a cluster during a soak: the health of a deployment's objects, whether they are as applied, and their pods.
 
 use std::{
-    collections::{BTreeSet, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     ops::ControlFlow,
 };
 
-use switchyard_service::status::capped;
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use serde_json::Value;
 
-use super::status::{ObjectStatus, Status};
+use super::{
+    ObjectId,
+    status::{ObjectStatus, Status},
+};
 use crate::{
-    kubernetes::objects::{lease::list::Recorded, listing::Unlisted, owners::Owners},
-    policy::deletion::Live,
-    rollout::{
-        outcome::MAX_CAUSE,
-        soak::{Object, Pod, Seen},
+    kubernetes::objects::{
+        diagnosis,
+        lease::list::Recorded,
+        listing::Unlisted,
+        object::{self, Found},
+        owners::{self, Owners},
     },
+    policy::{
+        deletion::Live,
+        readiness::{
+            Idle,
+            pod_health::{self, PodHealth},
+        },
+        responses::classify::Subject,
+    },
+    rollout::{
+        outcome::{CONTAINER_LOG, with_last_words},
+        soak::{Object, Pod, Seen},
+        version::{Applied, Comparison, Version},
+    },
+    wire::Metadata,
 };
 
-impl Status<'_> {
-    /// The error says why the pods cannot be read now.
-    pub(crate) async fn for_soak(&self, recorded: &Recorded) -> Result<Seen, String> {
-        let mut objects = self.of(recorded).await.objects;
-        objects.retain(|it| it.counts);
+/// Number of objects that are read concurrently.
+const AT_ONCE: usize = 16;
+
+/// What the checks of one cluster look for, and what they remember.
+pub(crate) struct Watch {
+    recorded: Recorded,
+    version: Version,
+    /// The last comparison of each object by its uid, with the `resourceVersion` that it was made for.
+    compared: HashMap<String, (String, Comparison)>,
+    /// The uids of the pods that the last check has found ready, by namespace.
+    ready: HashMap<String, HashSet<String>>,
+}
+
+impl Watch {
+    pub(crate) fn new(recorded: Recorded, version: Version) -> Self {
+        Self { recorded, version, compared: HashMap::new(), ready: HashMap::new() }
+    }
+
+    /// The error says what cannot be read now.
+    pub(crate) async fn check(&mut self, status: &Status<'_>) -> Result<Seen, String> {
+        let mut objects = status.of(&self.recorded).await.objects;
+        objects.retain(|object| object.counts);
+        self.compare(status, &objects).await?;
         // Only an object with a spec can lead to pods.
-        let parents: Vec<_> =
-            objects.iter().filter(|it| it.generation > 0 || it.object.kind == "Pod").map(|it| &it.object).collect();
-        let uids: HashSet<_> = parents.iter().map(|it| &it.uid).collect();
-        let judge = |it: Live<'_>| {
-            if uids.contains(&it.metadata.uid) { ControlFlow::Break(Some(())) } else { ControlFlow::Continue(()) }
-        };
+        let with_spec = objects.iter().filter(|found| found.generation > 0 || found.object.kind == "Pod");
+        let parents: Vec<_> = with_spec.map(|found| &found.object).collect();
+        let mut namespaces: BTreeSet<_> = parents.iter().map(|parent| parent.namespace.as_str()).collect();
+        namespaces.remove("");
         let mut seen = Seen::default();
-        let mut owners = Owners::new(self.cluster, self.deadline);
-        let namespaces: BTreeSet<_> = parents.iter().map(|it| &it.namespace).filter(|it| !it.is_empty()).collect();
         for namespace in namespaces {
-            let pods = match self.cluster.pods(namespace, self.deadline).await {
-                Err(Unlisted::Forbidden(_)) => {
-                    seen.warning = format!(
-                        "restarts were not watched, because the credentials may not list pods in namespace {namespace}"
-                    );
-                    continue;
+            match pods_of(status, namespace, &parents).await {
+                Ok(mut pods) => {
+                    self.add_evicted(status, namespace, &mut pods).await;
+                    seen.pods.extend(pods);
                 }
-                pods => pods?,
-            };
-            for pod in pods.iter() {
-                let metadata = &pod.metadata;
-                let restarts = pod.restarts;
-                if restarts == 0 || metadata.deletion_timestamp.is_some() {
-                    continue;
-                }
-                // For credentials that may not read a ReplicaSet: its name is that of its Deployment and a hash.
-                let is_named = |owner: &str| {
-                    let name = owner.rsplit_once('-').unwrap_or_default().0;
-                    parents.iter().any(|it| it.kind == "Deployment" && it.namespace == *namespace && it.name == name)
-                };
-                let is_named =
-                    metadata.owner_references.iter().any(|owner| owner.kind == "ReplicaSet" && is_named(&owner.name));
-                let found = if uids.contains(&metadata.uid) || is_named {
-                    Ok(Some(()))
-                } else {
-                    owners.find(metadata, &judge).await
-                };
-                if found != Ok(None) {
-                    let name = format!("{namespace}/{}", metadata.name);
-                    seen.pods.push(Pod { name, uid: metadata.uid.clone(), restarts, owner_error: found.err() });
-                }
+                Err(Unlisted::Forbidden(_)) => seen.closed_namespace = Some(namespace.to_owned()),
+                Err(failed @ Unlisted::Failed(_)) => return Err(failed.into()),
             }
         }
-        Ok(Seen { objects: objects.into_iter().map(object).collect(), ..seen })
+        seen.objects = objects.into_iter().map(|found| self.object(found)).collect();
+        Ok(seen)
+    }
+
+    fn applied(&self, object: &ObjectId) -> Option<&Applied> {
+        self.version.find(&object.api_version, &object.kind, &object.namespace, &object.name)
+    }
+
+    /// Compares the objects that have changed since the last check with what was applied.
+    async fn compare(&mut self, status: &Status<'_>, objects: &[ObjectStatus]) -> Result<(), String> {
+        let mut reads = Vec::new();
+        let mut outdated = Vec::new();
+        for ObjectStatus { object, is_paused, .. } in objects.iter().filter(|found| !found.object.uid.is_empty()) {
+            if self.compared.get(&object.uid).is_some_and(|(version, _)| *version == object.resource_version) {
+                continue;
+            }
+            outdated.push(&object.uid);
+            if let Some(applied) = self.applied(object).filter(|applied| applied.can_be_undone() || *is_paused) {
+                let comparing = async move {
+                    let comparison = applied.compare(&read(status, object).await?);
+                    Ok::<_, String>((object.uid.clone(), (object.resource_version.clone(), comparison)))
+                };
+                reads.push(comparing.boxed());
+            }
+        }
+        let compared: Vec<_> = stream::iter(reads).buffer_unordered(AT_ONCE).try_collect().await?;
+        for uid in outdated {
+            self.compared.remove(uid);
+        }
+        self.compared.extend(compared);
+        Ok(())
+    }
+
+    /// Adds the pods that were ready at the last check, and have been evicted for their own limits since. A StatefulSet or DaemonSet
+    /// deletes such a pod at once, so only an event tells.
+    async fn add_evicted(&mut self, status: &Status<'_>, namespace: &str, pods: &mut Vec<Pod>) {
+        let ready = pods.iter().filter(|pod| pod.health == PodHealth::Ready).map(|pod| pod.uid.clone()).collect();
+        let mut lost = self.ready.remove(namespace).unwrap_or_default();
+        lost.retain(|uid| !HashSet::contains(&ready, uid));
+        self.ready.insert(namespace.to_owned(), ready);
+        if lost.is_empty() {
+            return;
+        }
+        for event in diagnosis::evictions(status.cluster, namespace, status.deadline).await {
+            let [uid, name] = ["uid", "name"].map(|field| event["involvedObject"][field].as_str().unwrap_or_default());
+            if lost.contains(uid)
+                && let Some(message) = pod_health::eviction_for_own_limits(&event)
+            {
+                let name = format!("{namespace}/{name}");
+                pods.retain(|pod| pod.uid != uid);
+                pods.push(Pod { name, uid: uid.to_owned(), health: PodHealth::Evicted(message), ..Pod::default() });
+            }
+        }
+    }
+
+    fn object(&self, found: ObjectStatus) -> Object {
+        let ObjectStatus { object, generation, health, readiness, cause, log, is_on_its_way, mut idle, .. } = found;
+        if idle == Some(Idle::ScaledToZero) && self.applied(&object).is_none_or(|applied| applied.asks_for_no_pods) {
+            idle = None;
+        }
+        let log = log.filter(|log| log.reason == CONTAINER_LOG);
+        Object {
+            label: format!("{} {}", object.kind, object.name),
+            comparison: self.compared.get(&object.uid).map(|(_, comparison)| comparison.clone()),
+            uid: object.uid,
+            generation,
+            health,
+            readiness,
+            cause: with_last_words(&cause, log.as_ref().map(|log| log.message.as_str())),
+            is_on_its_way,
+            idle,
+        }
     }
 }
 
-fn object(
-    ObjectStatus { object, generation, health, readiness, mut cause, log, changed_by, .. }: ObjectStatus,
-) -> Object {
-    // The cause of a cluster's failure is short, and the last words of a container tell most.
-    if let Some(last_line) =
-        log.as_ref().filter(|log| log.reason == "ContainerLog").and_then(|log| log.message.lines().last())
-    {
-        cause =
-            format!("{}; its log ends with: {}", capped(&cause, MAX_CAUSE / 2 - 32), capped(last_line, MAX_CAUSE / 4));
+async fn read(Status { cluster, deadline, .. }: &Status<'_>, id: &ObjectId) -> Result<Value, String> {
+    let resource = owners::resource_of(cluster, &id.api_version, &id.kind, *deadline).await?;
+    let subject = Subject::new(&cluster.name, &id.api_version, &id.kind, &id.namespace, &id.name);
+    match object::read(cluster, &subject, &resource, "application/json", *deadline).await {
+        Ok(Found::There(object)) => Ok(object),
+        Ok(Found::NotThere) => Err(format!("{} {} has just been deleted", id.kind, id.name)),
+        Err(verdict) => Err(verdict.failure().message.clone()),
     }
-    let foreign_fields =
-        changed_by.iter().flat_map(|(_, paths)| paths).filter(|it| it.starts_with("spec.template.spec.")).count()
-            as u64;
-    Object {
-        label: format!("{} {}", object.kind, object.name),
-        uid: object.uid,
-        generation,
-        health,
-        readiness,
-        cause,
-        foreign_fields,
+}
+
+/// Returns the pods of a namespace that belong to these objects. Of those that they own only through others, it returns the ones in
+/// trouble, since finding such an owner takes requests.
+async fn pods_of(status: &Status<'_>, namespace: &str, parents: &[&ObjectId]) -> Result<Vec<Pod>, Unlisted> {
+    let uids: HashSet<_> = parents.iter().map(|parent| &parent.uid).collect();
+    let judge = |owner: Live<'_>| {
+        let uid = &owner.metadata.uid;
+        if uids.contains(uid) { ControlFlow::Break(Some(uid.clone())) } else { ControlFlow::Continue(()) }
+    };
+    let mut owners = Owners::new(status.cluster, status.deadline);
+    let mut pods = Vec::new();
+    for pod in status.cluster.pods(namespace, status.deadline).await?.iter() {
+        let Some(health) = pod.health.clone() else { continue };
+        let metadata = &pod.metadata;
+        let parent = match evident_parent(metadata, parents) {
+            Some(parent) => Ok(Some(parent.uid.clone())),
+            None if health == PodHealth::Ready && pod.restarts == 0 => continue,
+            None => owners.find(metadata, &judge).await,
+        };
+        if parent == Ok(None) {
+            continue;
+        }
+        pods.push(Pod {
+            name: format!("{namespace}/{}", metadata.name),
+            uid: metadata.uid.clone(),
+            restarts: pod.restarts,
+            was_restarted_by_node: pod.restarted.as_ref().is_some_and(pod_health::was_restarted_by_node),
+            health,
+            owner_error: parent.clone().err(),
+            parent: parent.ok().flatten().unwrap_or_default(),
+        });
     }
+    Ok(pods)
+}
+
+/// Returns the object that a pod belongs to, if the pod itself shows that.
+fn evident_parent<'a>(pod: &Metadata, parents: &[&'a ObjectId]) -> Option<&'a ObjectId> {
+    let is_parent = |parent: &&ObjectId| {
+        // The name of a ReplicaSet is that of its Deployment and a hash.
+        let names_it = |replica_set: &str| {
+            let name = replica_set.rsplit_once('-').unwrap_or_default().0;
+            parent.kind == "Deployment" && parent.namespace == pod.namespace && parent.name == name
+        };
+        let mut owners = pod.owner_references.iter();
+        parent.uid == pod.uid
+            || owners.any(|owner| owner.uid == parent.uid || (owner.kind == "ReplicaSet" && names_it(&owner.name)))
+    };
+    parents.iter().copied().find(is_parent)
 }

@@ -32,8 +32,10 @@ use crate::{
             objects::{Object, Objects},
         },
         diff::owners::FieldOwner,
+        fields,
         ownership::{self, Instance},
         proof::DESIGN_LABEL,
+        readiness::{Idle, idleness},
         responses::{
             classify::Subject,
             failure::{Cause, Reason, capped},
@@ -79,6 +81,10 @@ pub(crate) struct ObjectStatus {
     /// Whether it counts for the health of the deployment.
     pub(super) counts: bool,
     pub(super) generation: u64,
+    /// Whether its pods show that more time may be all that it needs.
+    pub(super) is_on_its_way: bool,
+    pub(super) idle: Option<Idle>,
+    pub(super) is_paused: bool,
 }
 
 /// The work on one kind.
@@ -303,7 +309,7 @@ impl OfKind<'_> {
         {
             report = of_restarts;
         }
-        let readiness::Report { mut readiness, mut note, blamed, .. } = report;
+        let readiness::Report { mut readiness, mut note, blamed, is_on_its_way } = report;
         if deletion_timestamp.is_some() && readiness == Readiness::Ready {
             readiness = Readiness::Progressing;
             note = Some("it is being deleted".into());
@@ -326,6 +332,9 @@ impl OfKind<'_> {
             blamed,
             counts: !left_over,
             generation: object["metadata"]["generation"].as_u64().unwrap_or_default(),
+            is_on_its_way,
+            idle: idleness(&object),
+            is_paused: fields::is_paused(&object),
             object: ObjectId {
                 api_version: api_version.clone(),
                 kind: kind.clone(),
@@ -356,6 +365,9 @@ impl ObjectStatus {
             blamed: None,
             counts,
             generation: 0,
+            is_on_its_way: false,
+            idle: None,
+            is_paused: false,
         }
     }
 

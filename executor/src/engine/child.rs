@@ -5,7 +5,11 @@ use switchyard_proto::v1::DeploymentState;
 use switchyard_service::status::capped;
 
 use super::error::Error;
-use crate::{kubernetes::locks::MAX_QUOTED, policy::deployment::Deployment, store::tasks::Task};
+use crate::{
+    kubernetes::locks::{Lookup, MAX_QUOTED},
+    policy::deployment::Deployment,
+    store::tasks::Task,
+};
 
 /// Labels of a rollout's runs.
 pub(super) const ROLLOUT: &str = "switchyard.dev/rollout";
@@ -28,6 +32,19 @@ pub(super) struct Child {
 }
 
 impl Child {
+    /// Does the same as [`check`](Self::check) for a record that was read without a lock, and returns it.
+    pub(super) fn check_lookup(&self, cluster: &str, lookup: Lookup) -> Result<Option<Deployment>, Error> {
+        match lookup {
+            Lookup::Found(record) => self.check(Some(&record)).map(|()| Some(*record)),
+            Lookup::Absent => self.check(None).map(|()| None),
+            // A right that was lost must not look like an undeploy, which would take the rollout back.
+            Lookup::Forbidden if self.check(None).is_err() => {
+                Err(Error::Unusable(vec![(cluster.to_owned(), "the credentials may no longer read its Lease".into())]))
+            }
+            Lookup::Forbidden => Ok(None),
+        }
+    }
+
     /// Fails if the cluster's record shows a run from outside the rollout.
     pub(super) fn check(&self, record: Option<&Deployment>) -> Result<(), Error> {
         let Some(known_runs) = &self.known_runs else { return Ok(()) };

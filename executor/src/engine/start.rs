@@ -206,8 +206,8 @@ impl Start {
         } else if let Some(locking) = &self.engine.locking {
             // A dry run locks nothing, so it has not read the record yet.
             let read = locking.recorded(&self.recording.deployment, cluster).instrument(self.span.clone()).await;
-            record = read.map_err(|why| Error::Unusable(vec![(cluster.name.clone(), why)]))?;
-            child.check(record.as_ref())?;
+            let lookup = read.map_err(|why| Error::Unusable(vec![(cluster.name.clone(), why)]))?;
+            record = child.check_lookup(&cluster.name, lookup)?;
         }
         if child.inherited.is_empty() {
             let earlier = ResumeState { is_of_rollout: true, ..ResumeState::default() };

@@ -166,6 +166,14 @@ struct Taking {
     errors: Vec<(String, lease::Error)>,
 }
 
+/// The result of looking for the record of a deployment.
+pub(crate) enum Lookup {
+    Found(Box<Deployment>),
+    Absent,
+    /// None was found, and the credentials may not read the Lease that would have it.
+    Forbidden,
+}
+
 impl Locking {
     /// Locks all clusters for the run, or none. Where the credentials have no rights to Leases nothing is locked: the
     /// log and the run's warnings report it, and the runs of this executor are still kept apart. A removal also goes on
@@ -248,18 +256,26 @@ impl Locking {
         join_all(read).await
     }
 
-    /// Returns what a cluster records of a deployment, without locking it; nothing if the credentials may read no Lease.
-    pub(crate) async fn recorded(&self, run: &Deployment, cluster: &Cluster) -> Result<Option<Deployment>, String> {
+    /// Returns what a cluster records of a deployment, without locking it.
+    pub(crate) async fn recorded(&self, run: &Deployment, cluster: &Cluster) -> Result<Lookup, String> {
         let mut all = Vec::new();
+        // Only the last Lease counts for this, the one beside the objects. Many teams may never read the one in the lock namespace.
+        let mut is_forbidden = false;
         for claim in self.leases_of(run, "") {
-            match claim.read(cluster, &mut lease::deadline()).await {
+            let read = claim.read(cluster, &mut lease::deadline()).await;
+            is_forbidden = read.is_err();
+            match read {
                 Ok(Some(lease)) if all.is_empty() => all = lease.deployments_before(&run.design, ""),
                 Ok(Some(lease)) => deployment::merge(&mut all, lease.deployments_before(&run.design, "")),
                 Err(lease::Error::Failed(why)) => return Err(format!("cannot read its Lease: {why}")),
                 Ok(None) | Err(_) => {}
             }
         }
-        Ok(deployment::position(&all, run).map(|ix| all.swap_remove(ix)))
+        Ok(match deployment::position(&all, run) {
+            Some(ix) => Lookup::Found(Box::new(all.swap_remove(ix))),
+            None if is_forbidden => Lookup::Forbidden,
+            None => Lookup::Absent,
+        })
     }
 
     /// Records that the revision which the run with this id has deployed has passed its soak and its tests.

@@ -413,7 +413,7 @@ impl Permit {
 }
 
 impl Kept {
-    fn new(reason: KeepReason, message: impl Into<String>) -> Self {
+    pub(crate) fn new(reason: KeepReason, message: impl Into<String>) -> Self {
         Self { reason, message: capped(&message.into()), failure: None, shared_with: None }
     }
 

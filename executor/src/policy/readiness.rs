@@ -12,6 +12,7 @@ mod fresh;
 mod hints;
 pub(crate) mod log;
 pub(crate) mod output;
+pub(crate) mod pod_health;
 pub(crate) mod pods;
 pub(crate) mod restarts;
 mod rules;
@@ -25,7 +26,7 @@ use switchyard_proto::references;
 
 use self::rules::Rule;
 pub(crate) use self::{
-    builtin::{expires, has_ended, pod_counts},
+    builtin::{Idle, expires, has_ended, idleness, pod_counts},
     fresh::{SinceWrite, Written, time_to_recover},
     hints::Hints,
     rules::Rules,

@@ -100,6 +100,8 @@ pub(crate) struct ResumeState {
     pub(crate) is_of_rollout: bool,
     /// Why the run only rolls back the steps that it has [`inherited`].
     pub(crate) reverts: Option<String>,
+    /// Whether that rollback keeps what holds data, because the version has been in use.
+    pub(crate) keeps_claims: bool,
     /// The cluster's record of the deployment before these steps, and that of its hooks if they have read it.
     pub(crate) former_record: Option<Deployment>,
     pub(crate) former_hooks: Option<Option<hook_record::Record>>,
@@ -363,6 +365,7 @@ impl ResumeState {
                 let by = v1::CancelledBy::Caller.into();
                 self.stopped = Some((checkpoint::Stopped { by, reason, after: u64::MAX, by_first_owner: true }, 0));
             }
+            Checkpoint::KeepsClaims(()) => self.keeps_claims = true,
             Checkpoint::Searched(searched) => self.searched = Some(searched),
             Checkpoint::Expected(checkpoint::Expected { step, cluster, uid }) => {
                 self.expected.insert((names.step_at(step)?, names.cluster_at(cluster)?), uid);

@@ -1,11 +1,14 @@
 //! Takes a rollout as far as it can go without a further result or a person.
 
-use std::{collections::BTreeMap, time::SystemTime};
+use std::{collections::BTreeMap, ops::Range, time::SystemTime};
 
 use sha2::{Digest as _, Sha256};
 use switchyard_proto::v1::{self, OnStageFailure, RolloutClusterState as State, RolloutState, StageState};
 
-use super::state::{Cluster, Entry, Machine, Phase, Snapshot, only};
+use super::{
+    state::{Cluster, Entry, Machine, Phase, Snapshot, only},
+    verdict::Stop,
+};
 
 /// Number of clusters that a message names.
 const NAMED: usize = 5;
@@ -88,7 +91,7 @@ impl Machine {
     }
 
     fn is_busy(&self) -> bool {
-        self.clusters.iter().any(Cluster::has_task)
+        self.has_tasks_in(self.all_stages())
     }
 
     /// Refuses the rollout or begins its first stage, once every cluster has had its dry run.
@@ -97,7 +100,7 @@ impl Machine {
             return;
         }
         for stage in self.all_stages() {
-            if let Some(why) = self.too_many_failures(stage, Cluster::counts_as_failed) {
+            if let Some(Stop { why, .. }) = self.stop_of(stage, Cluster::counts_as_failed) {
                 self.stages[stage].set_state(StageState::Failed);
                 self.end(RolloutState::Refused, format!("in the dry run, {why}; nothing was changed"));
                 return;
@@ -113,38 +116,26 @@ impl Machine {
         }
     }
 
-    /// Returns a sentence that names the failed clusters of a stage, if there are more of them than the stage allows.
-    pub(super) fn too_many_failures(&self, stage: usize, has_failed: impl Fn(&Cluster) -> bool) -> Option<String> {
-        let failed = self.find(only(stage), has_failed);
-        let v1::PlannedStage { name, max_failures, .. } = self.settings(stage);
-        if failed.len() <= max_failures as usize {
-            return None;
-        }
-        let allowed = if max_failures == 0 { "no failure".into() } else { format!("only {max_failures}") };
-        Some(format!("{} failed, and stage {name} allows {allowed}", self.names(&failed)))
-    }
-
     fn step_in_stage(&mut self) {
         let stage = self.current();
-        if let Some(why) = self.too_many_failures(stage, Cluster::counts_as_failed) {
+        if let Some(Stop { why, is_harm, .. }) = self.stop_of(stage, Cluster::counts_as_failed) {
             self.stages[stage].set_state(StageState::Failed);
-            match self.head.info.on_failure() {
+            let on_failure = if is_harm { self.head.info.on_failure() } else { OnStageFailure::Pause };
+            match on_failure {
                 OnStageFailure::RollBackAll => return self.go_back(0, why),
                 OnStageFailure::RollBackStage => return self.go_back(stage, why),
                 OnStageFailure::Pause | OnStageFailure::Unspecified => self.pause(why),
             }
         }
         if self.head.is_paused {
-            self.move_all(State::Soaking, State::Deployed);
+            self.stop_watching();
             return;
-        }
-        for ix in self.in_states(only(stage), &[State::Deployed]) {
-            self.verify(ix);
         }
         match self.stages[stage].state() {
             StageState::Pending | StageState::Failed => self.begin_stage(stage),
             StageState::Checking => self.ask_for_approval_or_run(stage),
             StageState::Running => {
+                self.verify_deployed(stage);
                 let is_waiting = |cluster: &Cluster| cluster.state() == State::Waiting;
                 if self.start_tasks(stage, is_waiting, State::Deploying) == Progress::Finished {
                     self.stages[stage].set_state(StageState::Passed);
@@ -160,7 +151,11 @@ impl Machine {
     }
 
     fn needs_approval(&self, stage: usize) -> bool {
-        self.settings(stage).approval && self.stages[stage].approved.is_none()
+        self.settings(stage).approval && self.stages[stage].approved.is_none() && !self.changes_nothing()
+    }
+
+    fn changes_nothing(&self) -> bool {
+        self.clusters.iter().all(|cluster| cluster.shown.unchanged)
     }
 
     fn begin_stage(&mut self, stage: usize) {
@@ -172,20 +167,61 @@ impl Machine {
     }
 
     fn ask_for_approval_or_run(&mut self, stage: usize) {
-        let has_cluster_in = |states: &[State]| !self.in_states(only(stage), states).is_empty();
-        if has_cluster_in(&[State::Checking]) {
+        // The stage has to be at rest. A cluster whose run is interrupted waits again, and an approval has to cover its diff too. And
+        // a recheck may give the turn back to an earlier stage.
+        self.move_all(State::Soaking, State::Deployed);
+        if self.has_tasks_in(only(stage)) {
             return;
         }
-        let needs_approval = self.needs_approval(stage);
-        // A cluster whose run is interrupted waits again, and the approval has to cover its diff too.
-        if needs_approval && has_cluster_in(&[State::Deploying, State::RollingBack]) {
-            return;
-        }
-        if needs_approval && has_cluster_in(&[State::Waiting]) {
+        if self.needs_approval(stage) && !self.in_states(only(stage), &[State::Waiting]).is_empty() {
             self.stages[stage].digest = self.digest_of_diffs(stage);
             self.stages[stage].set_state(StageState::AwaitingApproval);
         } else {
-            self.stages[stage].set_state(StageState::Running);
+            self.recheck_and_run(stage);
+        }
+    }
+
+    /// Lets a stage run if the earlier stages still pass. Their soaks may have ended days ago.
+    fn recheck_and_run(&mut self, stage: usize) {
+        if !self.head.has_begun_rechecks {
+            self.head.has_begun_rechecks = true;
+            for ix in self.in_states(0..stage, &[State::Passed]) {
+                self.cluster_mut(ix).begin_recheck();
+            }
+        }
+        if self.has_tasks_in(0..stage) {
+            return;
+        }
+        self.head.has_begun_rechecks = false;
+        match self.stop_of_earlier_stage() {
+            Some(stop) => {
+                self.stages[stage].set_state(StageState::Pending);
+                self.head.current = stop.stage as u32;
+            }
+            None => self.stages[stage].set_state(StageState::Running),
+        }
+    }
+
+    fn has_tasks_in(&self, stages: Range<usize>) -> bool {
+        self.clusters[self.members(stages)].iter().any(Cluster::has_task)
+    }
+
+    fn is_stage_running(&self) -> bool {
+        let is_running = self.stages[self.current()].state() == StageState::Running;
+        is_running && self.head.phase() == Phase::Stages && !self.head.is_paused
+    }
+
+    /// Goes on with the clusters whose soak or tests were stopped, as far as the stage has room for them.
+    fn verify_deployed(&mut self, stage: usize) {
+        let mut active = self.find(only(stage), Cluster::has_task).len();
+        for ix in self.find(only(stage), |cluster| cluster.state() == State::Deployed && !cluster.shown.failed) {
+            if active >= self.at_once(stage) {
+                return;
+            }
+            self.verify(ix);
+            if self.clusters[ix].has_task() {
+                active += 1;
+            }
         }
     }
 
@@ -209,7 +245,7 @@ impl Machine {
             comparable(cluster.shown.soaked.unwrap_or_default()) < comparable(settings.soak.unwrap_or_default());
         let state = if !needs_soak && !settings.run_tests {
             State::Passed
-        } else if self.head.is_paused || self.head.phase() != Phase::Stages {
+        } else if !self.is_stage_running() {
             State::Deployed
         } else if needs_soak {
             State::Soaking
@@ -225,16 +261,19 @@ impl Machine {
     fn start_tasks(&mut self, stage: usize, wanted: impl Fn(&Cluster) -> bool, state: State) -> Progress {
         let active = self.find(only(stage), Cluster::has_task).len();
         let candidates = self.find(only(stage), |cluster| !cluster.has_task() && wanted(cluster));
-        let at_once = match self.settings(stage).at_once {
-            0 => usize::MAX,
-            limit => limit as usize,
-        };
-        for ix in candidates.iter().take(at_once.saturating_sub(active)) {
+        for ix in candidates.iter().take(self.at_once(stage).saturating_sub(active)) {
             let cluster = self.cluster_mut(*ix);
             cluster.is_due = false;
             cluster.enter(state);
         }
         if active == 0 && candidates.is_empty() { Progress::Finished } else { Progress::Busy }
+    }
+
+    fn at_once(&self, stage: usize) -> usize {
+        match self.settings(stage).at_once {
+            0 => usize::MAX,
+            limit => limit as usize,
+        }
     }
 
     /// Prunes one stage after the other.
@@ -254,18 +293,27 @@ impl Machine {
         let failed = self.find(self.all_stages(), |cluster| cluster.shown.failed);
         let unpruned =
             self.find(self.all_stages(), |cluster| cluster.state() == State::Passed && !cluster.shown.cause.is_empty());
-        let flaws = self.sentences([(failed, "failed"), (unpruned, "could not be pruned")]);
-        let state = if flaws.is_empty() { RolloutState::Succeeded } else { RolloutState::Partial };
-        self.end(state, flaws.join("; "));
+        let flaws = [self.failures(failed), self.sentences([(unpruned, "could not be pruned")])].concat();
+        if !flaws.is_empty() {
+            self.end(RolloutState::Partial, flaws.join("; "));
+        } else if self.changes_nothing() {
+            self.end(RolloutState::Succeeded, "every cluster has this version already".into());
+        } else {
+            self.end(RolloutState::Succeeded, String::new());
+        }
     }
 
     /// Stops the rollout, and has the stages from `first` on rolled back.
     pub(super) fn go_back(&mut self, first: usize, because: String) {
-        self.move_all(State::Soaking, State::Deployed);
+        self.stop_watching();
         self.mark_due(|cluster| {
             let may_have_changes = !cluster.deployed_by.is_empty() || cluster.state() == State::Deploying;
             cluster.stage as usize >= first && may_have_changes
         });
+        // Whoever has gone on without a cluster has not given up its way back.
+        for ix in self.find(self.all_stages(), |cluster| cluster.is_due && cluster.shown.skipped) {
+            self.cluster_mut(ix).shown.skipped = false;
+        }
         self.head.back_to = first as u32;
         self.head.is_paused = false;
         self.head.info.message = because.clone();
@@ -293,15 +341,15 @@ impl Machine {
         let unchanged = self.find(self.head.back_to as usize..self.stages.len(), Cluster::has_version_from_before);
         // Many clusters have no changes if a version differs only in an override. That is no failure to go back, unless the version
         // has failed on one of them.
-        let keeps_failed_version = unchanged.iter().any(|ix| self.clusters[*ix].shown.failed);
+        let keeps_failed_version = unchanged.iter().any(|ix| self.clusters[*ix].shows_harm());
         let unchanged =
             self.sentences([(unchanged, "had the objects of this version before the rollout, so they stay")]);
         let message = [std::slice::from_ref(&self.head.because), &remains[..], &unchanged[..]].concat().join("; ");
-        if self.head.is_aborted {
-            self.end(RolloutState::Aborted, message);
-        } else if !self.stuck().is_empty() {
+        if !self.stuck().is_empty() {
             // The end of a rollout erases the former states of its objects, so only a person may give up on a cluster.
             self.pause(message);
+        } else if self.head.is_aborted {
+            self.end(RolloutState::Aborted, message);
         } else if remains.is_empty() && !keeps_failed_version {
             self.end(RolloutState::RolledBack, message);
         } else {
@@ -329,6 +377,15 @@ impl Machine {
         self.head.set_phase(Phase::Ended);
     }
 
+    /// Ends the soaks and the rechecks. They begin again when the rollout goes on.
+    fn stop_watching(&mut self) {
+        self.move_all(State::Soaking, State::Deployed);
+        for ix in self.find(self.all_stages(), |cluster| cluster.is_rechecked) {
+            self.cluster_mut(ix).enter(State::Passed);
+        }
+        self.head.has_begun_rechecks = false;
+    }
+
     /// Changes the state of clusters of the current stage.
     pub(super) fn move_all(&mut self, from: State, to: State) {
         for ix in self.in_states(only(self.current()), &[from]) {
@@ -345,7 +402,7 @@ impl Machine {
     }
 
     /// Returns a sentence for each group that has clusters: their names, and what is said of them.
-    fn sentences<const N: usize>(&self, groups: [(Vec<usize>, &str); N]) -> Vec<String> {
+    pub(super) fn sentences<const N: usize>(&self, groups: [(Vec<usize>, &str); N]) -> Vec<String> {
         let with_clusters = groups.iter().filter(|(clusters, _)| !clusters.is_empty());
         with_clusters.map(|(clusters, what)| format!("{} {what}", self.names(clusters))).collect()
     }

@@ -97,18 +97,21 @@ impl Machine {
             }
             return Ok(());
         }
-        let retries = failed == FailedClusters::Retry;
+        let retries_all = failed == FailedClusters::Retry;
+        // After an outage or a new login, going on can only mean to try the unknown clusters again.
+        let retries_unknown = self.stop_of(stage, Cluster::counts_as_failed).is_some();
         let is_retried = |cluster: &Cluster| {
+            let is_meant = retries_all || (retries_unknown && cluster.shown.unknown);
             let has_plan = cluster.tasks > 0;
-            retries && cluster.counts_as_failed() && has_plan && cluster.state() != State::Superseded
+            is_meant && cluster.counts_as_failed() && has_plan && cluster.state() != State::Superseded
         };
-        if let Some(why) = self.too_many_failures(stage, |cluster| cluster.counts_as_failed() && !is_retried(cluster)) {
-            let advice = if retries {
+        if let Some(stop) = self.stop_of(stage, |cluster| cluster.counts_as_failed() && !is_retried(cluster)) {
+            let advice = if retries_all {
                 "a cluster with no plan, or with a run from outside, cannot be retried, so"
             } else {
                 "retry or"
             };
-            return Err(format!("{why}; {advice} skip the failed clusters, or abort the rollout"));
+            return Err(format!("{}; {advice} skip the failed clusters, or abort the rollout", stop.why));
         }
         for ix in self.find(stage..self.stages.len(), is_retried) {
             self.retry(ix);
@@ -117,19 +120,25 @@ impl Machine {
     }
 
     fn retry(&mut self, ix: usize) {
-        let stage = self.current();
+        let current = self.current();
         let cluster = self.cluster_mut(ix);
-        cluster.shown.failed = false;
-        cluster.shown.cause.clear();
-        cluster.digest.clear();
+        cluster.forget_failure();
         cluster.losses = 0;
-        // The changes of the failed attempt have to be gone before the next one begins with its dry run.
-        if cluster.state() == State::NotRolledBack {
-            cluster.enter(State::RollingBack);
-        } else if cluster.state() != State::RollingBack {
-            cluster.enter(State::Checking);
+        // An unknown cluster that has the version goes on with its soak.
+        if cluster.state() != State::Deployed {
+            cluster.digest.clear();
+            // The changes of the failed attempt have to be gone before the next one begins with its dry run.
+            if cluster.state() == State::NotRolledBack {
+                cluster.enter(State::RollingBack);
+            } else if cluster.state() != State::RollingBack {
+                cluster.enter(State::Checking);
+            }
         }
-        if cluster.stage as usize == stage && self.stages[stage].state() != StageState::Pending {
+        let stage = cluster.stage as usize;
+        // A later stage has had its turn if a recheck has taken the rollout back to this one.
+        if stage > current {
+            self.stages[stage].set_state(StageState::Pending);
+        } else if self.stages[stage].state() != StageState::Pending {
             self.stages[stage].set_state(StageState::Checking);
         }
     }

@@ -8,9 +8,12 @@ use switchyard_proto::v1::{self, CancelledBy, Change, DeploymentState, Readiness
 use switchyard_service::status::capped;
 
 use super::{purpose::Purpose, soak::Counters};
+use crate::policy::responses::failure::Failure;
 
 /// Longest cause of a failure, in bytes. The run has the whole text.
 pub(crate) const MAX_CAUSE: usize = 512;
+/// The reason of a `Cause` that is the end of a container's log.
+pub(crate) const CONTAINER_LOG: &str = "ContainerLog";
 /// The reason with which a rollout cancels its runs. A cancel by anybody else fails the cluster.
 pub(crate) const STOPPED: &str = "its rollout has failed or was aborted";
 
@@ -26,11 +29,17 @@ pub(crate) enum Outcome {
     },
     /// The task goes on, and has something to say of its cluster.
     Warned(String),
+    /// The task goes on, and stands still for this reason.
+    Waits(String),
     Checked(Preview),
     Done,
+    /// A deployment has found every object as planned, and ready.
+    Unchanged,
     /// A rollback has found that the deployment had changed nothing.
     NothingToRevert,
     Failed(String, Left),
+    /// The task has failed for a reason that says nothing about the version.
+    Unknown(String, Left),
     /// The run was not started, was cancelled by the rollout, or has lost its executor.
     Interrupted(Left),
     /// An object is no longer as the dry run has found it.
@@ -57,14 +66,18 @@ pub(crate) struct Preview {
     pub(super) removals: u32,
     /// Whether the plan has objects, and the cluster has every one as planned. Hooks are not compared.
     pub(super) has_version: bool,
+    /// Whether a deployment would change nothing, run no hook and prune nothing, and the cluster has passed with this version before.
+    pub(crate) is_unchanged: bool,
     /// The run that the cluster's record names.
     pub(crate) recorded_run: String,
     pub(super) refusal: Option<String>,
+    /// Whether the refusal says nothing about the version.
+    pub(super) is_unknown: bool,
 }
 
 /// The two sets of results that a run has.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Pass {
+pub(super) enum Pass {
     Forward,
     Rollback,
 }
@@ -73,7 +86,7 @@ impl Outcome {
     /// Judges a run that has ended.
     pub(crate) fn of(purpose: Purpose, events: &[Event]) -> Self {
         let Some(Event::Summary(summary)) = events.last() else {
-            return Self::Failed("its run has ended with an internal error".into(), Left::Changed);
+            return Self::Unknown("its run has ended with an internal error".into(), Left::Changed);
         };
         let left = Left::of(summary.state());
         if purpose == Purpose::RollBack && left != Left::Changed {
@@ -95,32 +108,47 @@ impl Outcome {
             Purpose::RollBack => Self::Failed(remains(events), left),
             Purpose::DryRun => {
                 let refusal = refuses(summary, events).then(|| why_failed(summary, events));
-                Self::Checked(preview(events, refusal))
+                let is_unknown = refusal.is_some() && says_nothing_of_version(summary, events);
+                Self::Checked(Preview { is_unknown, ..preview(events, refusal) })
             }
             Purpose::Test if has_succeeded && results(events, Pass::Forward).next().is_none() => {
-                Self::Failed("the cluster has no record of the test hooks, so none has run".into(), left)
+                Self::Unknown("the cluster has no record of the test hooks, so none has run".into(), left)
             }
-            Purpose::Deploy | Purpose::Soak | Purpose::Test | Purpose::Prune => {
+            Purpose::Deploy if has_succeeded && changes_nothing(events) => Self::Unchanged,
+            Purpose::Deploy | Purpose::Soak | Purpose::Test | Purpose::Recheck | Purpose::Prune => {
                 if has_succeeded {
-                    Self::Done
-                } else if is_not_ready_again(summary)
-                    && let Some(why) = first_cause(events, Pass::Rollback)
+                    return Self::Done;
+                }
+                let mut why = why_failed(summary, events);
+                if is_not_ready_again(summary)
+                    && let Some(then) = first_cause(events, Pass::Rollback)
                 {
-                    let half = MAX_CAUSE / 2;
-                    Self::Failed(
-                        format!("{}; after the rollback: {why}", capped(&why_failed(summary, events), half)),
-                        left,
-                    )
+                    why = format!("{}; after the rollback: {then}", capped(&why, MAX_CAUSE / 2));
+                }
+                if says_nothing_of_version(summary, events) {
+                    Self::Unknown(why, left)
                 } else {
-                    Self::Failed(why_failed(summary, events), left)
+                    Self::Failed(why, left)
                 }
             }
         }
     }
+
+    /// Reports whether a deployment with this outcome has left the version on its cluster, or may have left a part of it.
+    pub(super) fn leaves_version(&self) -> bool {
+        matches!(
+            self,
+            Self::Done
+                | Self::Unchanged
+                | Self::Failed(_, Left::Changed)
+                | Self::Unknown(_, Left::Changed)
+                | Self::Interrupted(Left::Changed)
+        )
+    }
 }
 
 impl Left {
-    fn of(state: DeploymentState) -> Self {
+    pub(super) fn of(state: DeploymentState) -> Self {
         match state {
             DeploymentState::Untouched | DeploymentState::Unspecified => Self::Untouched,
             DeploymentState::RolledBack => Self::RolledBack,
@@ -154,12 +182,37 @@ fn is_interrupted(summary: &v1::RunSummary) -> bool {
     }
 }
 
+/// Reports whether a run has failed only because of its surroundings: an outage, an expired login, a missing permission.
+fn says_nothing_of_version(summary: &v1::RunSummary, events: &[Event]) -> bool {
+    let is_of_surroundings = |result: &v1::TargetResult| match &result.error {
+        Some(error) => Failure::recorded(error).reason.is_of_surroundings(),
+        None => result.readiness() == Readiness::Unknown,
+    };
+    let troubled: Vec<_> = results(events, Pass::Forward).filter(|result| is_cause(result, Pass::Forward)).collect();
+    if troubled.is_empty() {
+        return summary.cancelled_by() == CancelledBy::LockLost;
+    }
+    troubled.into_iter().all(is_of_surroundings)
+}
+
+/// Reports whether a run has found every object as planned, and has run no hook and no chart. A dry run reports the same in advance.
+fn changes_nothing(events: &[Event]) -> bool {
+    let is_idle = |result: &v1::TargetResult| {
+        result.change() == Change::Unchanged && result.hook.as_ref().is_none_or(|hook| hook.event.is_empty())
+    };
+    let installs_chart = |event: &Event| {
+        let Event::StepResult(step) = event else { return false };
+        step.prerequisites.iter().any(|chart| matches!(chart.change(), Change::Created | Change::Configured))
+    };
+    results(events, Pass::Forward).all(is_idle) && !events.iter().any(installs_chart)
+}
+
 fn is_not_ready_again(summary: &v1::RunSummary) -> bool {
     summary.clusters.iter().any(|cluster| cluster.not_ready_after_rollback)
 }
 
 /// Returns the results of one pass, and with either pass those of recorded hooks.
-fn results(events: &[Event], pass: Pass) -> impl Iterator<Item = &v1::TargetResult> {
+pub(super) fn results(events: &[Event], pass: Pass) -> impl Iterator<Item = &v1::TargetResult> {
     events.iter().flat_map(move |event| match event {
         Event::TargetResult(result) | Event::NoLongerReady(result) if pass == Pass::Forward => {
             std::slice::from_ref(result)
@@ -170,7 +223,7 @@ fn results(events: &[Event], pass: Pass) -> impl Iterator<Item = &v1::TargetResu
     })
 }
 
-fn left_overs(events: &[Event]) -> impl Iterator<Item = &v1::LeftOver> {
+pub(super) fn left_overs(events: &[Event]) -> impl Iterator<Item = &v1::LeftOver> {
     events.iter().filter_map(|event| match event {
         Event::LeftOver(left_over) => Some(left_over),
         _ => None,
@@ -202,26 +255,39 @@ fn why_failed(summary: &v1::RunSummary, events: &[Event]) -> String {
 /// Returns what has gone wrong first.
 fn first_cause(events: &[Event], pass: Pass) -> Option<String> {
     let of_left_overs = || left_overs(events).find_map(|left_over| Some(left_over.error.clone()?.message));
-    results(events, pass).find_map(|result| cause_in(result, pass)).or_else(of_left_overs)
+    results(events, pass).find(|result| is_cause(result, pass)).map(cause_in).or_else(of_left_overs)
 }
 
-fn cause_in(result: &v1::TargetResult, pass: Pass) -> Option<String> {
-    if let Some(error) = &result.error {
+/// Reports whether something has gone wrong with the object of a result.
+fn is_cause(result: &v1::TargetResult, pass: Pass) -> bool {
+    if result.error.is_none() {
+        return result.object.is_some() && !matches!(result.readiness(), Readiness::Unspecified | Readiness::Ready);
+    }
+    match pass {
         // A cancelled step is only the consequence of another failure.
-        let is_consequence = pass == Pass::Forward && result.outcome() == v1::Outcome::Cancelled;
-        return if is_consequence { None } else { Some(error.message.clone()) };
-    }
-    let object = result.object.as_ref()?;
-    match result.readiness() {
-        Readiness::Unspecified | Readiness::Ready => None,
-        Readiness::Progressing | Readiness::Stalled | Readiness::Unknown => {
-            let why = result.warnings.last().map_or("not ready", String::as_str);
-            Some(format!("{} {}: {why}", object.kind, object.name))
-        }
+        Pass::Forward => result.outcome() != v1::Outcome::Cancelled,
+        Pass::Rollback => result.kept.is_none(),
     }
 }
 
-/// Says how far a rollback has got. Often only one object stays, such as a CRD that its chart wants kept.
+fn cause_in(result: &v1::TargetResult) -> String {
+    if let Some(error) = &result.error {
+        let log = error.causes.iter().find(|cause| cause.reason == CONTAINER_LOG);
+        return with_last_words(&error.message, log.map(|log| log.message.as_str()));
+    }
+    let v1::ObjectRef { kind, name, .. } = result.object.clone().unwrap_or_default();
+    let why = result.warnings.last().map_or("not ready", String::as_str);
+    let log = result.container_log.as_ref().filter(|log| log.reason == CONTAINER_LOG);
+    with_last_words(&format!("{kind} {name}: {why}"), log.map(|log| log.message.as_str()))
+}
+
+/// Adds the last line of a container's log to a cause. The cause of a cluster's failure is short, and that line tells most.
+pub(crate) fn with_last_words(cause: &str, log: Option<&str>) -> String {
+    let Some(last_line) = log.and_then(|log| log.lines().last()) else { return cause.to_owned() };
+    format!("{}; its log ends with: {}", capped(cause, MAX_CAUSE / 2), capped(last_line, MAX_CAUSE / 4))
+}
+
+/// Says how far a rollback has got.
 fn remains(events: &[Event]) -> String {
     let cause = first_cause(events, Pass::Rollback);
     let why = cause.as_deref().unwrap_or("its last run names the changes that may remain");
@@ -259,7 +325,8 @@ fn preview(events: &[Event], refusal: Option<String>) -> Preview {
     let objects = results(events, Pass::Forward).filter(|result| result.hook.is_none());
     let changes: BTreeSet<_> = objects.map(v1::TargetResult::change).collect();
     let has_version = refusal.is_none() && changes == BTreeSet::from([Change::Unchanged]);
-    Preview { digest, diff_id, removals, has_version, recorded_run: String::new(), refusal }
+    let is_unchanged = has_version && removals == 0 && changes_nothing(events);
+    Preview { digest, diff_id, removals, has_version, is_unchanged, refusal, ..Preview::default() }
 }
 
 #[cfg(test)]

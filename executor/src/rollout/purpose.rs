@@ -9,6 +9,8 @@ pub(crate) enum Purpose {
     Deploy,
     Soak,
     Test,
+    /// One more check of a cluster that has passed, before a later stage begins. No state names it.
+    Recheck,
     Prune,
     RollBack,
 }

@@ -6,6 +6,7 @@ use switchyard_proto::v1::{self, RolloutClusterState as State, StageState};
 use switchyard_service::status::capped;
 
 use super::{
+    notes::{self, Notes},
     outcome::{Left, MAX_CAUSE, Outcome, Preview, add_warning},
     purpose::Purpose,
     state::{Cluster, Entry, Machine, Phase, Task},
@@ -16,6 +17,9 @@ const MOST_RUNS: usize = 20;
 /// Number of runs on one cluster that may lose their executor and be repeated. Without a limit, a plan that crashes its executor
 /// would crash all executors in turn.
 const MOST_LOSSES: u32 = 5;
+/// Stands between the cause of a cluster's failure and that of its rollback's.
+const THEN: &str = "; then: ";
+const HAS_CHANGED: &str = "has changed since its diff was shown";
 const NOTHING_TO_REVERT: &str = "nothing was rolled back, because the cluster had the objects of this version before the rollout; \
                                  to change them, roll back to an earlier revision once the rollout has ended";
 
@@ -28,11 +32,13 @@ pub(crate) struct Report {
     /// Empty if the task has no run.
     pub(crate) run_id: String,
     pub(crate) outcome: Outcome,
+    /// Present once the task's run has ended.
+    pub(crate) notes: Option<Notes>,
 }
 
 impl Machine {
     pub(crate) fn report(&mut self, report: &Report, now: SystemTime) -> Vec<Entry> {
-        let Report { cluster: ix, task, run_id, mut outcome } = report.clone();
+        let Report { cluster: ix, task, run_id, mut outcome, notes } = report.clone();
         let Some(Task { purpose, .. }) = self.clusters.get(ix).and_then(|cluster| cluster.task_with_number(task))
         else {
             return Vec::new();
@@ -47,39 +53,47 @@ impl Machine {
                 cluster.losses += 1;
             }
             if cluster.losses > MOST_LOSSES {
-                outcome = Outcome::Failed(format!("its runs have lost their executor {} times", cluster.losses), left);
+                outcome = Outcome::Unknown(format!("its runs have lost their executor {} times", cluster.losses), left);
             }
         }
-        let has_changes =
-            matches!(outcome, Outcome::Done | Outcome::Failed(_, Left::Changed) | Outcome::Interrupted(Left::Changed));
-        if purpose == Purpose::Deploy && has_changes {
+        if let Some(notes) = notes {
+            take_notes(&mut cluster.shown, purpose, notes);
+        }
+        if purpose == Purpose::Deploy && outcome.leaves_version() {
             cluster.deployed_by = run_id.clone();
             cluster.shown.soaked = None;
             cluster.counters = None;
         }
-        self.take(ix, purpose, run_id, outcome);
+        self.take(ix, purpose, run_id, outcome, now);
         // A watcher has to see that a cluster has passed before it sees the next one start.
         let mut entries = self.cluster_entries(now.into());
         entries.extend(self.advance(&before, now));
         entries
     }
 
-    fn take(&mut self, ix: usize, purpose: Purpose, run_id: String, outcome: Outcome) {
+    fn take(&mut self, ix: usize, purpose: Purpose, run_id: String, outcome: Outcome, now: SystemTime) {
         match outcome {
-            Outcome::Started => {}
+            Outcome::Started => self.cluster_mut(ix).stop_waiting(),
+            Outcome::Waits(why) => {
+                let cluster = self.cluster_mut(ix);
+                cluster.shown.waits_for = capped(&why, MAX_CAUSE);
+                cluster.waits_since.get_or_insert(now.into());
+            }
             Outcome::Checked(preview) => self.checked(ix, run_id, preview),
             Outcome::Watched { soaked, counters, warning } => {
                 let cluster = self.cluster_mut(ix);
                 cluster.shown.soaked = soaked.try_into().ok();
                 cluster.shown.warning = capped(&warning, MAX_CAUSE);
                 cluster.counters = Some(counters);
+                cluster.stop_waiting();
                 self.verify(ix);
             }
             Outcome::Warned(warning) => {
                 add_warning(&mut self.cluster_mut(ix).shown.warning, &capped(&warning, MAX_CAUSE))
             }
-            Outcome::Done => self.done(ix, purpose),
-            Outcome::NothingToRevert => self.restored(ix, Left::Untouched),
+            Outcome::Unchanged if self.clusters[ix].shown.unchanged => self.cluster_mut(ix).enter(State::Passed),
+            Outcome::Done | Outcome::Unchanged => self.done(ix, purpose),
+            Outcome::NothingToRevert => self.gone_back(ix, Left::Untouched),
             Outcome::Superseded(why) => {
                 let cluster = self.cluster_mut(ix);
                 cluster.deployed_by.clear();
@@ -89,6 +103,7 @@ impl Machine {
             Outcome::Outdated => self.outdated(ix),
             Outcome::Denied(why) => self.denied(ix, purpose, &why),
             Outcome::Failed(why, left) => self.failed(ix, purpose, &why, left),
+            Outcome::Unknown(why, left) => self.unknown(ix, purpose, &why, left),
             Outcome::Interrupted(left) => self.interrupted(ix, purpose, left),
         }
     }
@@ -97,9 +112,12 @@ impl Machine {
         match purpose {
             // Neither a dry run nor a soak ends like this: they have outcomes of their own.
             Purpose::DryRun | Purpose::Soak => self.interrupted(ix, purpose, Left::Untouched),
-            Purpose::Deploy => self.verify(ix),
-            Purpose::Test | Purpose::Prune => self.cluster_mut(ix).enter(State::Passed),
-            Purpose::RollBack => self.restored(ix, Left::RolledBack),
+            Purpose::Deploy => {
+                self.cluster_mut(ix).shown.unchanged = false;
+                self.verify(ix);
+            }
+            Purpose::Test | Purpose::Recheck | Purpose::Prune => self.cluster_mut(ix).enter(State::Passed),
+            Purpose::RollBack => self.gone_back(ix, Left::RolledBack),
         }
     }
 
@@ -108,8 +126,9 @@ impl Machine {
         let cluster = self.cluster_mut(ix);
         // No dry run has this digest, so whatever the next one shows counts as new.
         cluster.digest = "outdated".into();
+        cluster.shown.unchanged = false;
         cluster.enter(State::Checking);
-        self.withdraw_approval(ix);
+        self.withdraw_approval(ix, HAS_CHANGED);
         if self.head.phase() == Phase::Stages && !self.settings(self.current()).approval {
             self.pause(format!("an object on {} has changed since its dry run", self.names(&[ix])));
         }
@@ -121,7 +140,7 @@ impl Machine {
             return self.failed(ix, purpose, why, Left::Changed);
         }
         match self.head.phase() {
-            Phase::Checking | Phase::GoingBack | Phase::Ended => self.failed(ix, purpose, why, Left::Untouched),
+            Phase::Checking | Phase::GoingBack | Phase::Ended => self.unknown(ix, purpose, why, Left::Untouched),
             // A missing permission says nothing about the version, and a rollback would lack the permission too.
             Phase::Stages | Phase::Pruning => {
                 self.pause(capped(&format!("{} cannot go on: {why}", self.names(&[ix])), MAX_CAUSE));
@@ -129,7 +148,7 @@ impl Machine {
                     self.interrupted(ix, purpose, Left::Untouched);
                 } else if self.clusters[ix].digest.is_empty() {
                     // The cluster is being retried, and would otherwise be deployed without any dry run.
-                    self.failed(ix, purpose, why, Left::Untouched);
+                    self.unknown(ix, purpose, why, Left::Untouched);
                 } else {
                     self.cluster_mut(ix).enter(State::Waiting);
                 }
@@ -139,9 +158,11 @@ impl Machine {
 
     /// Handles the result of a dry run.
     fn checked(&mut self, ix: usize, run_id: String, preview: Preview) {
-        let Preview { diff_id, digest, removals, has_version, recorded_run, refusal } = preview;
+        let Preview { diff_id, digest, removals, has_version, is_unchanged, recorded_run, refusal, is_unknown } =
+            preview;
         let stage = &self.stages[self.clusters[ix].stage as usize];
-        let was_shown = !stage.digest.is_empty() && !self.clusters[ix].digest.is_empty();
+        let begins_again = self.clusters[ix].digest.is_empty();
+        let was_shown = !stage.digest.is_empty() && !begins_again;
         let cluster = self.cluster_mut(ix);
         if cluster.first_dry_run.is_empty() {
             cluster.first_dry_run = run_id.clone();
@@ -152,22 +173,26 @@ impl Machine {
         cluster.digest = digest;
         cluster.removals = removals;
         cluster.had_version = has_version;
+        cluster.shown.unchanged = is_unchanged;
         cluster.shown.diff_id = diff_id;
         cluster.shown.cause = capped(refusal.as_deref().unwrap_or_default(), MAX_CAUSE);
         // A change by hand often makes the dry run report a conflict. The person who has just approved gets to see the new diff
         // before the conflict fails the stage.
-        cluster.shown.failed = refusal.is_some() && !(differs && was_shown);
+        cluster.shown.failed = refusal.is_some() && (is_unknown || !(differs && was_shown));
         if cluster.shown.failed {
+            cluster.shown.unknown = is_unknown;
+            cluster.is_refused = true;
             cluster.enter(State::Untouched);
             return;
         }
         cluster.enter(State::Waiting);
         if differs {
-            self.withdraw_approval(ix);
+            self.withdraw_approval(ix, if begins_again { "is tried again" } else { HAS_CHANGED });
         }
     }
 
-    fn withdraw_approval(&mut self, ix: usize) {
+    /// `because` follows the name of the cluster.
+    fn withdraw_approval(&mut self, ix: usize, because: &str) {
         let position = self.clusters[ix].stage as usize;
         if self.head.phase() != Phase::Stages || !self.settings(position).approval {
             return;
@@ -176,8 +201,7 @@ impl Machine {
         let stage = &mut self.stages[position];
         let was_approved = stage.approved.take().is_some();
         if was_approved && !self.head.is_paused {
-            self.head.info.message =
-                format!("the approval is void, because {name} has changed since its diff was shown");
+            self.head.info.message = format!("the approval is void, because {name} {because}");
         }
         stage.approved_by.clear();
         if matches!(stage.state(), StageState::Running | StageState::AwaitingApproval) {
@@ -194,19 +218,44 @@ impl Machine {
                 cluster.enter(State::Passed);
             }
             Purpose::RollBack => {
+                if !self.clusters[ix].shown.failed {
+                    self.cluster_mut(ix).has_failed_only_to_go_back = true;
+                }
                 self.blame(ix, why);
                 match left {
                     Left::RolledBack => self.restored(ix, left),
                     Left::Untouched | Left::Changed => self.cluster_mut(ix).enter(State::NotRolledBack),
                 }
             }
-            Purpose::DryRun | Purpose::Deploy | Purpose::Soak | Purpose::Test => {
+            Purpose::DryRun | Purpose::Deploy | Purpose::Soak | Purpose::Test | Purpose::Recheck => {
                 self.blame(ix, why);
-                if self.clusters[ix].deployed_by.is_empty() {
-                    self.restored(ix, left);
+                let cluster = self.cluster_mut(ix);
+                cluster.is_refused = purpose == Purpose::DryRun;
+                if !cluster.deployed_by.is_empty() {
+                    cluster.enter(State::RollingBack);
+                } else if purpose == Purpose::Deploy && left == Left::Changed {
+                    // Its run cannot be found, so nothing says what to restore.
+                    cluster.enter(State::NotRolledBack);
                 } else {
-                    self.cluster_mut(ix).enter(State::RollingBack);
+                    self.restored(ix, left);
                 }
+            }
+        }
+    }
+
+    /// Handles a failure that says nothing about the version. A cluster that has the whole version keeps it.
+    fn unknown(&mut self, ix: usize, purpose: Purpose, why: &str, left: Left) {
+        match purpose {
+            Purpose::Prune | Purpose::RollBack => self.failed(ix, purpose, why, left),
+            Purpose::DryRun | Purpose::Deploy => {
+                self.cluster_mut(ix).shown.unknown = true;
+                self.failed(ix, purpose, why, left);
+            }
+            Purpose::Soak | Purpose::Test | Purpose::Recheck => {
+                self.blame(ix, why);
+                let cluster = self.cluster_mut(ix);
+                cluster.shown.unknown = true;
+                cluster.enter(State::Deployed);
             }
         }
     }
@@ -224,6 +273,7 @@ impl Machine {
                 Left::Changed => cluster.enter(State::RollingBack),
             },
             Purpose::Soak | Purpose::Test => cluster.enter(State::Deployed),
+            Purpose::Recheck => cluster.begin_recheck(),
             Purpose::Prune => {
                 cluster.is_due = !goes_back;
                 cluster.enter(State::Passed);
@@ -232,12 +282,24 @@ impl Machine {
         }
     }
 
+    /// Handles a rollback that has succeeded. What was said of an earlier attempt is no longer true.
+    fn gone_back(&mut self, ix: usize, left: Left) {
+        let cluster = self.cluster_mut(ix);
+        if cluster.has_failed_only_to_go_back {
+            cluster.forget_failure();
+        } else if let Some(end_of_first_cause) = cluster.shown.cause.find(THEN) {
+            cluster.shown.cause.truncate(end_of_first_cause);
+        }
+        self.restored(ix, left);
+    }
+
     /// Notes that a cluster has no changes of the rollout. A cluster that has not failed begins again, unless the rollout goes back.
     fn restored(&mut self, ix: usize, left: Left) {
         let goes_on = self.head.phase() == Phase::Stages;
         let cluster = self.cluster_mut(ix);
         cluster.deployed_by.clear();
         if goes_on && !cluster.shown.failed {
+            cluster.digest.clear();
             cluster.enter(State::Checking);
             return;
         }
@@ -245,7 +307,7 @@ impl Machine {
             Left::RolledBack => State::RolledBack,
             Left::Untouched | Left::Changed => State::Untouched,
         });
-        if cluster.shown.failed && cluster.has_version_from_before() {
+        if cluster.shows_harm() && cluster.has_version_from_before() {
             self.blame(ix, NOTHING_TO_REVERT);
         }
     }
@@ -254,10 +316,19 @@ impl Machine {
     fn blame(&mut self, ix: usize, why: &str) {
         let shown = &mut self.cluster_mut(ix).shown;
         let why = capped(why, MAX_CAUSE);
-        let first_cause = shown.cause.split("; then: ").next().unwrap_or_default();
-        shown.cause = if shown.failed && !first_cause.is_empty() { format!("{first_cause}; then: {why}") } else { why };
+        let first_cause = shown.cause.split(THEN).next().unwrap_or_default();
+        shown.cause = if shown.failed && !first_cause.is_empty() { format!("{first_cause}{THEN}{why}") } else { why };
         shown.failed = true;
     }
+}
+
+fn take_notes(shown: &mut v1::RolloutCluster, purpose: Purpose, Notes { warnings, kept }: Notes) {
+    // What was said of the version is no longer true once it has been replaced.
+    if matches!(purpose, Purpose::Deploy | Purpose::RollBack) {
+        shown.notes.clear();
+    }
+    notes::add(&mut shown.notes, warnings);
+    notes::add(&mut shown.kept, kept);
 }
 
 /// Adds the run of the current task to those that the cluster lists, unless it is there.

@@ -1,25 +1,31 @@
 //! Judges what is seen of a cluster during its soak, and counts the time for which it was seen healthy.
 
+#[cfg(test)]
+mod tests;
+
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashSet},
     time::{Duration, Instant},
 };
 
 use prost::Message;
 use switchyard_proto::v1::{Health, Readiness};
 
+use super::version::Comparison;
+use crate::{
+    plan::Extension,
+    policy::readiness::{Idle, pod_health::PodHealth},
+};
+
 /// Time that one check of a cluster may take.
 pub(crate) const CHECK_LIMIT: Duration = Duration::from_secs(10);
 
-/// What later checks are compared with, by uid. This is a stored format, so fields may only be added.
+/// What later checks are compared with, by uid. This is a stored format, so fields may only be added. Tag 2 is taken.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Counters {
-    /// Restarts of each pod's containers when the soak began.
+    /// Restarts and evictions of each pod that are not held against the version.
     #[prost(btree_map = "string, uint64", tag = "1")]
     restarts: BTreeMap<String, u64>,
-    /// Number of fields that others owned in each pod template then.
-    #[prost(btree_map = "string, uint64", tag = "2")]
-    foreign_fields: BTreeMap<String, u64>,
     /// The generation in which each object was last healthy.
     #[prost(btree_map = "string, uint64", tag = "3")]
     generations: BTreeMap<String, u64>,
@@ -29,9 +35,10 @@ pub(crate) struct Counters {
 #[derive(Clone, Default)]
 pub(crate) struct Seen {
     pub(crate) objects: Vec<Object>,
-    /// The pods whose containers have restarted, unless they are known to belong to other objects.
+    /// The pods that are meant to keep running, unless they are known to belong to other objects.
     pub(crate) pods: Vec<Pod>,
-    pub(crate) warning: String,
+    /// A namespace whose pods the credentials may not list.
+    pub(crate) closed_namespace: Option<String>,
 }
 
 #[derive(Clone, Default)]
@@ -43,16 +50,38 @@ pub(crate) struct Object {
     pub(crate) health: Health,
     pub(crate) readiness: Readiness,
     pub(crate) cause: String,
-    pub(crate) foreign_fields: u64,
+    pub(crate) is_on_its_way: bool,
+    pub(crate) idle: Option<Idle>,
+    /// `None` if the version has nothing in it that could be undone.
+    pub(crate) comparison: Option<Comparison>,
 }
 
 #[derive(Clone, Default)]
 pub(crate) struct Pod {
     pub(crate) name: String,
     pub(crate) uid: String,
+    /// Uid of the object of the plan that it belongs to.
+    pub(crate) parent: String,
     pub(crate) restarts: u64,
+    pub(crate) was_restarted_by_node: bool,
+    pub(crate) health: PodHealth,
     /// Why its owner cannot be read. It may then be the pod of another application.
     pub(crate) owner_error: Option<String>,
+}
+
+/// Time for which a cluster's health may be in doubt.
+#[derive(Clone, Copy)]
+pub(crate) struct Patience {
+    pub(crate) timeout: Duration,
+    /// Gives more time to pods that are starting.
+    pub(crate) extension: Option<Extension>,
+}
+
+/// Why a cluster does not pass.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Ending {
+    Harm(String),
+    Unknown(String),
 }
 
 /// The soak of one cluster in one executor.
@@ -63,32 +92,57 @@ pub(crate) struct Soak {
     pub(crate) warning: String,
     /// Pause between checks.
     pub(crate) interval: Duration,
-    /// Time for which the cluster's health may be in doubt.
-    timeout: Duration,
-    /// Time of the last check, if that has shown the cluster healthy.
-    healthy_at: Option<Instant>,
-    in_doubt_since: Option<Instant>,
+    patience: Patience,
+    state: State,
+    /// Uids of the pods that have been ready, and have not been disrupted since.
+    ready_pods: HashSet<String>,
+    /// Uids of the objects that have been seen with pods.
+    parents: HashSet<String>,
 }
 
-/// What one check says of a cluster.
+enum State {
+    New,
+    /// The time of the last check.
+    Healthy(Instant),
+    InDoubt {
+        since: Instant,
+        deadline: Instant,
+        why: String,
+    },
+}
+
+/// What one check says of a cluster, or of one of its objects.
 enum Judgement {
     Healthy,
-    /// Why its health is not known. That becomes a failure only if it lasts.
-    InDoubt(String),
-    Failed(String),
+    InDoubt(Doubt, String),
+    Harm(String),
+}
+
+/// Why the clock stands.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Doubt {
+    /// Pods are starting, and nothing has gone wrong with them.
+    Starting,
+    NotKnown,
+    /// An object is not healthy, and its pods cannot be read to find out why. That is harm if it lasts.
+    Unexplained,
 }
 
 impl Counters {
     fn of(Seen { objects, pods, .. }: &Seen) -> Self {
-        let of_objects = |number: fn(&Object) -> u64| {
-            let numbers = objects.iter().map(|object| (object.uid.clone(), number(object)));
-            numbers.filter(|(_, number)| *number > 0).collect()
-        };
+        let troubled = pods.iter().filter(|pod| pod.troubles() > 0);
+        let with_spec = objects.iter().filter(|object| object.generation > 0);
         Self {
-            restarts: pods.iter().map(|pod| (pod.uid.clone(), pod.restarts)).collect(),
-            foreign_fields: of_objects(|object| object.foreign_fields),
-            generations: of_objects(|object| object.generation),
+            restarts: troubled.map(|pod| (pod.uid.clone(), pod.troubles())).collect(),
+            generations: with_spec.map(|object| (object.uid.clone(), object.generation)).collect(),
         }
+    }
+}
+
+impl Pod {
+    /// Returns a number that grows with each restart, and with an eviction.
+    fn troubles(&self) -> u64 {
+        if matches!(self.health, PodHealth::Evicted(_)) { u64::MAX } else { self.restarts }
     }
 }
 
@@ -98,162 +152,174 @@ fn has_grown(number: u64, known: &BTreeMap<String, u64>, uid: &str) -> bool {
 }
 
 impl Soak {
-    pub(crate) fn new(length: Duration, timeout: Duration, soaked: Duration, counters: Option<Counters>) -> Self {
-        let interval = (length / 40).clamp(Duration::from_millis(500), Duration::from_secs(10));
-        Self { soaked, counters, warning: String::new(), interval, timeout, healthy_at: None, in_doubt_since: None }
+    pub(crate) fn new(length: Duration, patience: Patience, soaked: Duration, counters: Option<Counters>) -> Self {
+        Self {
+            soaked,
+            counters,
+            warning: String::new(),
+            interval: (length / 40).clamp(Duration::from_millis(500), Duration::from_secs(10)),
+            patience,
+            state: State::New,
+            ready_pods: HashSet::new(),
+            parents: HashSet::new(),
+        }
     }
 
-    /// Takes a check, or why it could not be made. The error is why the cluster has failed.
-    pub(crate) fn take(&mut self, seen: Result<&Seen, &String>, now: Instant) -> Result<(), String> {
-        let previous_check = self.healthy_at.take();
+    /// Returns why the clock stands; `None` if the last check has shown the cluster healthy.
+    pub(crate) fn doubt(&self) -> Option<&str> {
+        match &self.state {
+            State::New => Some("it has not been checked yet"),
+            State::Healthy(_) => None,
+            State::InDoubt { why, .. } => Some(why),
+        }
+    }
+
+    /// Takes a check, or why it could not be made.
+    pub(crate) fn take(&mut self, seen: Result<&Seen, &String>, now: Instant) -> Result<(), Ending> {
         let judgement = match seen {
             Ok(seen) => self.judge(seen),
-            Err(why) => Judgement::InDoubt(why.clone()),
+            Err(why) => Judgement::InDoubt(Doubt::NotKnown, why.clone()),
         };
         match judgement {
-            Judgement::Failed(why) => return Err(why),
-            Judgement::InDoubt(why) => {
-                let since = *self.in_doubt_since.get_or_insert(now);
-                if now - since >= self.timeout {
-                    let timeout = humantime::format_duration(self.timeout);
-                    return Err(format!("it was not seen healthy for {timeout}: {why}"));
-                }
-            }
+            Judgement::Harm(why) => Err(Ending::Harm(why)),
+            Judgement::InDoubt(doubt, why) => self.wait(doubt, why, now),
             Judgement::Healthy => {
-                let gap = previous_check.map_or(Duration::ZERO, |previous| now - previous);
                 // Nobody has watched the cluster during a longer gap: the process was stopped, or has waited for its store.
-                if gap <= self.interval + CHECK_LIMIT {
-                    self.soaked += gap;
+                if let State::Healthy(previous) = self.state
+                    && now - previous <= self.interval + CHECK_LIMIT
+                {
+                    self.soaked += now - previous;
                 }
-                self.healthy_at = Some(now);
-                self.in_doubt_since = None;
+                self.state = State::Healthy(now);
+                Ok(())
             }
         }
-        Ok(())
+    }
+
+    fn wait(&mut self, doubt: Doubt, why: String, now: Instant) -> Result<(), Ending> {
+        let Patience { timeout, extension } = self.patience;
+        let (since, mut deadline) = match self.state {
+            State::InDoubt { since, deadline, .. } => (since, deadline),
+            State::New | State::Healthy(_) => (now, now + timeout),
+        };
+        if doubt == Doubt::Starting
+            && let Some(extension) = extension
+        {
+            deadline = extension.of(since + timeout, now);
+        }
+        if now < deadline {
+            self.state = State::InDoubt { since, deadline, why };
+            return Ok(());
+        }
+        let waited = humantime::format_duration(Duration::from_secs((deadline - since).as_secs().max(1)));
+        let why = format!("it was not seen healthy for {waited}: {why}");
+        Err(if doubt == Doubt::Unexplained { Ending::Harm(why) } else { Ending::Unknown(why) })
     }
 
     fn judge(&mut self, seen: &Seen) -> Judgement {
-        let Seen { objects, pods, warning } = seen;
-        if !warning.is_empty() {
-            self.warning.clone_from(warning);
+        let Seen { objects, pods, closed_namespace } = seen;
+        if let Some(namespace) = closed_namespace {
+            self.warning = format!(
+                "restarts were not watched, because the credentials may not list pods in namespace {namespace}"
+            );
         }
         // The pods of an object that cannot be read are missing. If the counters began now, the old restarts of these pods would
         // later count as new ones.
-        let is_too_early = self.counters.is_none() && objects.iter().any(|object| object.health == Health::Unknown);
-        if !is_too_early {
-            self.counters.get_or_insert_with(|| Counters::of(seen));
-            if let Some(restart) = self.new_restart(pods) {
+        if self.counters.is_none()
+            && let Some(unread) = objects.iter().find(|object| object.health == Health::Unknown)
+        {
+            return Judgement::InDoubt(Doubt::NotKnown, format!("{}: {}", unread.label, unread.cause));
+        }
+        let mut counters = self.counters.take().unwrap_or_else(|| Counters::of(seen));
+        let judgement = match self.harm_to_pods(pods, &mut counters) {
+            Some(harm) => {
                 // The rollback deletes the pod, so this is the only chance to say why it has crashed.
                 let unhealthy = objects.iter().find(|object| object.health == Health::Unhealthy);
                 let details = unhealthy.map(|object| format!("; {}: {}", object.label, object.cause));
-                return Judgement::Failed(restart + &details.unwrap_or_default());
+                Judgement::Harm(harm + &details.unwrap_or_default())
             }
-            if let Some(harm) = self.harm_to(objects) {
-                return Judgement::Failed(harm);
-            }
-        }
-        match objects.iter().find(|object| object.health != Health::Healthy) {
-            Some(object) => Judgement::InDoubt(format!("{}: {}", object.label, object.cause)),
-            None if objects.is_empty() => Judgement::InDoubt("none of its objects can be read".into()),
-            None => Judgement::Healthy,
-        }
+            None => self.judge_objects(seen, &mut counters),
+        };
+        self.counters = Some(counters);
+        judgement
     }
 
-    /// Names a pod of the deployment that has restarted since the soak began.
-    fn new_restart(&mut self, pods: &[Pod]) -> Option<String> {
-        let known = self.counters.as_ref()?;
-        for pod in pods.iter().filter(|pod| has_grown(pod.restarts, &known.restarts, &pod.uid)) {
-            let restart = format!("a container of pod {} has restarted", pod.name);
-            let Some(why) = &pod.owner_error else { return Some(restart) };
-            self.warning = format!("{restart}, which was not counted because its owner cannot be read: {why}");
+    /// Names a pod of the deployment that has crashed, was evicted for its own limits, or has ceased to be ready.
+    fn harm_to_pods(&mut self, pods: &[Pod], known: &mut Counters) -> Option<String> {
+        let were_ready = std::mem::take(&mut self.ready_pods);
+        for pod in pods {
+            let Pod { name, uid, health, .. } = pod;
+            self.parents.insert(pod.parent.clone());
+            if pod.was_restarted_by_node {
+                known.restarts.insert(uid.clone(), pod.restarts);
+            }
+            if *health == PodHealth::Ready {
+                self.ready_pods.insert(uid.clone());
+            }
+            let is_new = has_grown(pod.troubles(), &known.restarts, uid);
+            let harm = match health {
+                PodHealth::Disrupted => continue,
+                PodHealth::Evicted(message) if is_new => format!("pod {name} was evicted: {message}"),
+                _ if is_new => format!("a container of pod {name} has restarted"),
+                PodHealth::CrashLoop => format!("a container of pod {name} keeps crashing"),
+                PodHealth::NotReady if were_ready.contains(uid) => format!("pod {name} is no longer ready"),
+                PodHealth::Ready | PodHealth::NotReady | PodHealth::Evicted(_) => continue,
+            };
+            let Some(why) = &pod.owner_error else { return Some(harm) };
+            self.warning = format!("{harm}, which was not counted because its owner cannot be read: {why}");
         }
         None
     }
 
-    /// Names an object that has become unhealthy, or whose pods somebody else has changed.
-    fn harm_to(&mut self, objects: &[Object]) -> Option<String> {
-        let known = self.counters.as_mut()?;
-        for Object { label, uid, generation, health, readiness, cause, foreign_fields } in objects {
-            if has_grown(*foreign_fields, &known.foreign_fields, uid) {
-                let harm = format!("somebody else has changed the pods of {label}, so they no longer run this version");
-                return Some(harm);
+    /// Returns the worst that is said of an object.
+    fn judge_objects(&self, seen: &Seen, known: &mut Counters) -> Judgement {
+        let mut worst = None;
+        for object in &seen.objects {
+            match self.judge_object(object, seen.closed_namespace.is_some(), known) {
+                Judgement::Healthy => {}
+                Judgement::InDoubt(doubt, why) => worst = worst.max(Some((doubt, why))),
+                harm @ Judgement::Harm(_) => return harm,
             }
-            let is_newer = has_grown(*generation, &known.generations, uid);
-            match health {
-                Health::Healthy if is_newer => {
+        }
+        worst.map_or(Judgement::Healthy, |(doubt, why)| Judgement::InDoubt(doubt, why))
+    }
+
+    fn judge_object(&self, object: &Object, are_pods_hidden: bool, known: &mut Counters) -> Judgement {
+        let Object { label, uid, generation, health, readiness, cause, .. } = object;
+        let not_known = |why: &str| Judgement::InDoubt(Doubt::NotKnown, format!("{label}: {why}"));
+        match &object.comparison {
+            Some(Comparison::Undone(field)) => {
+                return Judgement::Harm(format!(
+                    "somebody else has changed {field} of {label}, so it no longer has this version"
+                ));
+            }
+            Some(Comparison::Paused) => return not_known("it is paused, and does not have this version"),
+            Some(Comparison::AsApplied) | None => {}
+        }
+        let is_newer = has_grown(*generation, &known.generations, uid);
+        match health {
+            Health::Healthy => {
+                if is_newer {
                     known.generations.insert(uid.clone(), *generation);
                 }
-                // New pods need time to start after an autoscaler has added them.
-                Health::Unhealthy if is_newer && *readiness == Readiness::Progressing => {}
-                Health::Unhealthy => return Some(format!("{label} is not healthy: {cause}")),
-                Health::Healthy | Health::Unknown | Health::Unspecified => {}
+                match object.idle {
+                    Some(Idle::ScaledToZero) => not_known("it is scaled to zero, so no pod runs this version"),
+                    Some(Idle::NotUpdated) => {
+                        not_known("its update strategy has replaced no pod, so none runs this version")
+                    }
+                    None => Judgement::Healthy,
+                }
             }
+            Health::Unknown | Health::Unspecified => not_known(cause),
+            // No pod has shown harm, so new ones are being started: by an autoscaler, after a drain, or on a new node.
+            Health::Unhealthy if *readiness == Readiness::Progressing && (is_newer || self.parents.contains(uid)) => {
+                let doubt = if object.is_on_its_way { Doubt::Starting } else { Doubt::NotKnown };
+                Judgement::InDoubt(doubt, format!("{label}: {cause}"))
+            }
+            Health::Unhealthy if *readiness == Readiness::Progressing && are_pods_hidden => {
+                Judgement::InDoubt(Doubt::Unexplained, format!("{label}: {cause}"))
+            }
+            Health::Unhealthy => Judgement::Harm(format!("{label} is not healthy: {cause}")),
         }
-        None
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn web(generation: u64, readiness: Readiness, restarts: u64) -> Option<Seen> {
-        let health = crate::policy::deployment::health::of_object(readiness);
-        let object = Object { label: "Deployment web".into(), generation, health, readiness, ..Object::default() };
-        Some(Seen {
-            objects: vec![object],
-            pods: vec![Pod { name: "web-1".into(), restarts, ..Pod::default() }],
-            ..Seen::default()
-        })
-    }
-
-    /// Returns the seconds that count. A check is `None` if the cluster is down.
-    fn soak(checks: &[(u64, Option<Seen>)]) -> Result<u64, String> {
-        let start = Instant::now();
-        let seconds = Duration::from_secs;
-        let mut soak = Soak::new(seconds(600), seconds(60), Duration::ZERO, None);
-        for (at, seen) in checks {
-            soak.take(seen.as_ref().ok_or(&"down".to_owned()), start + seconds(*at))?;
-        }
-        Ok(soak.soaked.as_secs())
-    }
-
-    #[test]
-    fn only_time_between_two_healthy_checks_counts() {
-        let well = || web(1, Readiness::Ready, 3);
-        assert_eq!(soak(&[(0, well()), (10, well()), (20, well())]), Ok(20));
-        assert_eq!(soak(&[(0, well()), (5, None), (10, well()), (20, well())]), Ok(10));
-        assert_eq!(soak(&[(0, well()), (500, well()), (510, well())]), Ok(10));
-        assert_eq!(soak(&[(0, well()), (10, None), (70, None)]), Err("it was not seen healthy for 1m: down".into()));
-    }
-
-    #[test]
-    fn only_new_restarts_count_once_the_owner_of_a_pod_can_be_read() {
-        let mut first = web(1, Readiness::Ready, 3).unwrap();
-        first.pods[0].owner_error = Some("timeout".into());
-        let then = |restarts| soak(&[(0, Some(first.clone())), (10, web(1, Readiness::Ready, restarts))]);
-        assert_eq!((then(3), then(4)), (Ok(10), Err("a container of pod web-1 has restarted".into())));
-    }
-
-    #[test]
-    fn scaling_gets_time_and_all_other_trouble_is_harm() {
-        let after = |seen| soak(&[(0, web(1, Readiness::Ready, 3)), (10, seen)]);
-        let mut edited = web(2, Readiness::Ready, 3).unwrap();
-        edited.objects[0].foreign_fields = 1;
-        for (seen, harm) in [
-            (web(1, Readiness::Ready, 4), "has restarted"),
-            (web(1, Readiness::Progressing, 3), "is not healthy"),
-            (web(2, Readiness::Stalled, 3), "is not healthy"),
-            (Some(edited), "no longer run this version"),
-        ] {
-            assert!(after(seen).unwrap_err().contains(harm), "{harm}");
-        }
-        assert_eq!(after(web(2, Readiness::Progressing, 3)), Ok(0));
-        let scaled = [
-            (0, web(1, Readiness::Ready, 0)),
-            (5, web(2, Readiness::Ready, 0)),
-            (9, web(2, Readiness::Progressing, 0)),
-        ];
-        assert!(soak(&scaled).is_err());
     }
 }

@@ -1,6 +1,10 @@
 //! The state of a rollout, and its log. The messages are a stored format, so fields may only be added.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{
+    collections::BTreeMap,
+    ops::Range,
+    time::{Duration, SystemTime},
+};
 
 use prost::{Enumeration, Message, Oneof};
 use prost_types::Timestamp;
@@ -52,6 +56,9 @@ pub(crate) struct Head {
     /// Why the rollout goes back.
     #[prost(string, tag = "8")]
     pub(crate) because: String,
+    /// Whether the current stage, which is about to run, has had the clusters of earlier stages begin their recheck.
+    #[prost(bool, tag = "9")]
+    pub(super) has_begun_rechecks: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
@@ -104,6 +111,18 @@ pub(crate) struct Cluster {
     /// Whether the last dry run has found every object as planned. Going back then leaves the cluster with the rollout's version.
     #[prost(bool, tag = "13")]
     pub(super) had_version: bool,
+    /// Whether its task is a recheck. Its state stays `Passed` meanwhile, so that callers of earlier releases see what they expect.
+    #[prost(bool, tag = "14")]
+    pub(super) is_rechecked: bool,
+    /// Since when its task has waited. It is stored, since another executor may make the next attempt.
+    #[prost(message, optional, tag = "15")]
+    pub(super) waits_since: Option<Timestamp>,
+    /// Whether it has failed in a dry run.
+    #[prost(bool, tag = "16")]
+    pub(super) is_refused: bool,
+    /// Whether its only failure is that of a rollback, so that it has none once a repeated rollback succeeds.
+    #[prost(bool, tag = "17")]
+    pub(super) has_failed_only_to_go_back: bool,
 }
 
 /// The work that a cluster has now.
@@ -120,7 +139,8 @@ impl Cluster {
     }
 
     pub(crate) fn task(&self) -> Option<Task> {
-        Some(Task { number: self.tasks, purpose: Purpose::of(self.state())? })
+        let purpose = if self.is_rechecked { Purpose::Recheck } else { Purpose::of(self.state())? };
+        Some(Task { number: self.tasks, purpose })
     }
 
     /// Returns the current task if it has this number.
@@ -134,10 +154,30 @@ impl Cluster {
 
     /// Ends the current task, and begins a new one if the state has one.
     pub(super) fn enter(&mut self, state: State) {
+        // Earlier releases have not stored `has_passed`, so the former state counts too.
+        self.shown.has_passed |= state == State::Passed || self.state() == State::Passed;
         self.shown.set_state(state);
+        self.is_rechecked = false;
+        self.stop_waiting();
         if self.has_task() {
             self.tasks += 1;
         }
+    }
+
+    pub(super) fn begin_recheck(&mut self) {
+        self.is_rechecked = true;
+        self.tasks += 1;
+    }
+
+    pub(super) fn stop_waiting(&mut self) {
+        self.shown.waits_for.clear();
+        self.waits_since = None;
+    }
+
+    /// Returns for how long its task has waited.
+    pub(crate) fn waited(&self, now: SystemTime) -> Duration {
+        let since = self.waits_since.and_then(|since| SystemTime::try_from(since).ok());
+        since.and_then(|since| now.duration_since(since).ok()).unwrap_or_default()
     }
 
     /// Reports whether the cluster has the rollout's version from an earlier run, and no changes of the rollout.
@@ -147,6 +187,19 @@ impl Cluster {
 
     pub(super) fn counts_as_failed(&self) -> bool {
         self.shown.failed && !self.shown.skipped
+    }
+
+    pub(super) fn forget_failure(&mut self) {
+        self.shown.failed = false;
+        self.shown.unknown = false;
+        self.shown.cause.clear();
+        self.is_refused = false;
+        self.has_failed_only_to_go_back = false;
+    }
+
+    /// Reports whether the version has done harm on the cluster. Neither a dry run nor a rollback can show that.
+    pub(super) fn shows_harm(&self) -> bool {
+        self.shown.failed && !self.shown.unknown && !self.is_refused && !self.has_failed_only_to_go_back
     }
 }
 
@@ -195,8 +248,8 @@ impl Machine {
             for name in std::mem::take(&mut settings.clusters) {
                 let failed = unplanned.contains_key(&name);
                 let cause = unplanned.get(&name).cloned().unwrap_or_default();
-                let shown =
-                    v1::RolloutCluster { name, stage: settings.name.clone(), failed, cause, ..Default::default() };
+                let stage = settings.name.clone();
+                let shown = v1::RolloutCluster { name, stage, failed, unknown: failed, cause, ..Default::default() };
                 let mut cluster = Cluster { shown, stage: position, ..Cluster::default() };
                 cluster.enter(if failed { State::Untouched } else { State::Checking });
                 clusters.push(cluster);
@@ -305,13 +358,20 @@ impl Machine {
         match purpose {
             Purpose::Deploy => !self.head.is_paused && self.stages[self.current()].state() == StageState::Running,
             Purpose::Prune => !self.head.is_paused,
-            Purpose::DryRun | Purpose::Soak | Purpose::Test | Purpose::RollBack => true,
+            Purpose::DryRun | Purpose::Soak | Purpose::Test | Purpose::Recheck | Purpose::RollBack => true,
         }
     }
 
     /// Reports whether a person has agreed to the diffs of a stage, so that its runs are held to them.
     pub(crate) fn is_reviewed(&self, stage: usize) -> bool {
         self.settings(stage).approval || (stage == 0 && self.head.starts_paused)
+    }
+}
+
+impl Head {
+    /// Reports whether the first dry runs are in progress, so that no cluster has been changed.
+    pub(crate) fn is_checking(&self) -> bool {
+        self.phase() == Phase::Checking
     }
 }
 

@@ -15,7 +15,7 @@ use switchyard_proto::v1::{self, FailedClusters, RolloutClusterState as State, R
 use super::{
     Entry, Machine, Order, Purpose, Report,
     outcome::{Left, Outcome, Preview},
-    state::Cluster,
+    state::{Cluster, Part, Phase},
 };
 
 /// What is true of a cluster, whatever the machine believes.
@@ -24,7 +24,13 @@ struct Truth {
     has_changes: bool,
     /// Whether it had the rollout's version before, so that no run changes it.
     had_version: bool,
+    /// Whether that version had also passed there.
+    had_passed: bool,
     is_ready: bool,
+    /// Whether the version has ceased to run after the cluster had passed.
+    is_broken: bool,
+    /// Whether a task has found that the version does harm there, or that somebody has undone it.
+    has_shown_harm: bool,
     watched: u64,
     is_tested: bool,
     is_foreign: bool,
@@ -50,6 +56,7 @@ struct World {
     replica: Machine,
     truths: Vec<Truth>,
     has_pruned: bool,
+    is_aborted: bool,
 }
 
 impl World {
@@ -75,9 +82,14 @@ impl World {
         let now = SystemTime::UNIX_EPOCH;
         let luck = [4, 10, 40][below(3) as usize];
         let (machine, entries) = Machine::begin(info, stages, &unplanned, below(4) == 0, now);
-        let truths =
-            machine.clusters.iter().map(|_| Truth { had_version: below(8) == 0, ..Truth::default() }).collect();
-        let mut world = Self { seed, dice, luck, now, machine, replica: Machine::default(), truths, has_pruned: false };
+        let is_repeated = below(16) == 0;
+        let truth = |_| {
+            let had_version = is_repeated || below(8) == 0;
+            Truth { had_version, had_passed: had_version && below(4) > 0, ..Truth::default() }
+        };
+        let truths = machine.clusters.iter().map(truth).collect();
+        let replica = Machine::default();
+        let mut world = Self { seed, dice, luck, now, machine, replica, truths, has_pruned: false, is_aborted: false };
         world.logged(&entries);
         world
     }
@@ -94,9 +106,16 @@ impl World {
     fn has_passed(&self, ix: usize) -> bool {
         let truth = &self.truths[ix];
         let settings = self.machine.settings(self.machine.clusters[ix].stage as usize);
-        truth.is_ready
-            && truth.watched as i64 >= settings.soak.unwrap().seconds
-            && (truth.is_tested || !settings.run_tests)
+        let is_verified =
+            truth.watched as i64 >= settings.soak.unwrap().seconds && (truth.is_tested || !settings.run_tests);
+        truth.is_ready && (is_verified || truth.had_passed)
+    }
+
+    /// Reports whether a cluster of the stage runs the version, or a person has gone on without all of them.
+    fn still_runs_version(&self, stage: usize) -> bool {
+        let members = || self.machine.members(stage..stage + 1);
+        members().any(|ix| self.has_passed(ix) && !self.truths[ix].is_broken && !self.truths[ix].is_foreign)
+            || members().all(|ix| self.machine.clusters[ix].shown.skipped)
     }
 
     fn has_stage_passed(&self, stage: usize) -> bool {
@@ -108,6 +127,16 @@ impl World {
 
     fn logged(&mut self, entries: &[Entry]) {
         for entry in entries {
+            if let Some(Part::Stage(stage)) = &entry.part
+                && stage.state() == StageState::Running
+                && self.replica.stages.get(entry.position as usize).is_some_and(|before| before.state != stage.state)
+            {
+                let is_allowed = (0..entry.position as usize).all(|earlier| self.still_runs_version(earlier));
+                self.check(
+                    is_allowed,
+                    "no stage begins while an earlier one has no cluster that still runs the version",
+                );
+            }
             self.replica.apply(&Entry::decode(&*entry.encode_to_vec()).unwrap());
             let is_active = |cluster: &&Cluster| {
                 matches!(cluster.state(), State::Deploying | State::Soaking | State::Testing | State::Pruning)
@@ -129,6 +158,11 @@ impl World {
         self.check(
             if machine.has_ended() { !info.busy } else { info.busy || waits },
             "it works, waits for a person, or has ended",
+        );
+        let has_reason = self.is_aborted || self.truths.iter().any(|truth| truth.has_shown_harm);
+        self.check(
+            machine.head.phase() != Phase::GoingBack || has_reason,
+            "only harm or a person takes the rollout back",
         );
         self.check(machine.has_ended() == info.finished.is_some(), "its end has a time");
         for (ix, (cluster, truth)) in machine.clusters.iter().zip(&self.truths).enumerate() {
@@ -193,7 +227,9 @@ impl World {
         match cluster.state() {
             State::Deploying => {
                 self.check((0..stage).all(|earlier| self.has_stage_passed(earlier)), "earlier stages have passed");
-                self.check(!settings.approval || truth.approved == Some(truth.edits), "what is deployed was approved");
+                let changes_nothing = self.truths.iter().all(|truth| truth.had_passed);
+                let is_approved = !settings.approval || truth.approved == Some(truth.edits) || changes_nothing;
+                self.check(is_approved, "what is deployed was approved");
                 let failed = machine.find(stage..stage + 1, |cluster| cluster.shown.failed && !cluster.shown.skipped);
                 self.check(failed.len() <= settings.max_failures as usize, "the budget is kept");
                 self.check(
@@ -209,7 +245,12 @@ impl World {
                 let later = machine.find(stage + 1..machine.stages.len(), |cluster| {
                     matches!(cluster.state(), State::Passed | State::Deployed)
                 });
-                self.check(later.is_empty() && !self.has_pruned, "later stages have gone back, and nothing is pruned");
+                let is_in_order = later.is_empty() || truth.has_shown_harm || !truth.is_ready;
+                self.check(is_in_order && !self.has_pruned, "later stages have gone back, and nothing is pruned");
+                self.check(
+                    !truth.is_ready || truth.has_shown_harm || machine.head.phase() == Phase::GoingBack,
+                    "a cluster that has the version goes back by itself only for its own harm",
+                );
             }
             _ => {}
         }
@@ -221,6 +262,7 @@ impl World {
         let ix = busy[self.below(busy.len())];
         let state = self.machine.clusters[ix].state();
         let task = self.machine.clusters[ix].tasks;
+        let purpose = self.machine.clusters[ix].task().unwrap().purpose;
         let is_reviewed = self.machine.is_reviewed(self.machine.clusters[ix].stage as usize);
         let trouble = (self.below(self.luck as usize) == 0).then(|| self.below(6));
         let seconds = self.below(15) as u64;
@@ -231,7 +273,7 @@ impl World {
         }
         let outcome = if truth.running != Some(task) {
             match trouble {
-                _ if !self.machine.may_start(Purpose::of(state).unwrap()) => Outcome::Interrupted(Left::Untouched),
+                _ if !self.machine.may_start(purpose) => Outcome::Interrupted(Left::Untouched),
                 Some(0) => Outcome::Denied("denied".into()),
                 Some(1) => Outcome::Superseded("foreign".into()),
                 _ if state == State::Deploying && is_reviewed && truth.checked != Some(truth.edits) => {
@@ -250,6 +292,7 @@ impl World {
                     truth.has_changes = !truth.had_version && (trouble.is_none() || left == Left::Changed);
                     truth.watched = 0;
                     truth.is_tested = false;
+                    truth.is_broken = false;
                 }
                 (State::RollingBack, _) => {
                     truth.is_ready = false;
@@ -269,7 +312,9 @@ impl World {
                     digest: truth.edits.to_string(),
                     removals: ix as u32 % 2,
                     has_version: truth.had_version && trouble.is_none(),
+                    is_unchanged: truth.had_passed && trouble.is_none(),
                     refusal: trouble.map(|_| "refused".into()),
+                    is_unknown: trouble.is_some() && seconds.is_multiple_of(2),
                     ..Preview::default()
                 }),
                 (State::Soaking, None) => Outcome::Watched {
@@ -278,17 +323,25 @@ impl World {
                     warning: String::new(),
                 },
                 (State::RollingBack, None) if truth.had_version => Outcome::NothingToRevert,
+                (State::Deploying, None) if truth.had_version => Outcome::Unchanged,
+                (State::Passed, None) if truth.is_broken && seconds.is_multiple_of(2) => {
+                    Outcome::Failed("crashed".into(), left)
+                }
+                (State::Passed, None) if truth.is_broken => Outcome::Unknown("scaled to zero".into(), left),
                 (_, None) => Outcome::Done,
                 (_, Some(0 | 1)) => Outcome::Interrupted(left),
+                (State::Checking, _) | (_, Some(2)) => Outcome::Unknown("down".into(), left),
                 _ => Outcome::Failed("failed".into(), left),
             }
         };
         self.truths[ix].is_foreign |= matches!(outcome, Outcome::Superseded(_));
-        let judges_version = matches!(state, State::Deploying | State::Soaking | State::Testing);
-        self.truths[ix].has_failed_with_it |= judges_version && matches!(outcome, Outcome::Failed(..));
+        let judges_version = matches!(purpose, Purpose::Deploy | Purpose::Soak | Purpose::Test | Purpose::Recheck);
+        let is_harm = judges_version && matches!(outcome, Outcome::Failed(..));
+        self.truths[ix].has_failed_with_it |= is_harm;
+        self.truths[ix].has_shown_harm |= is_harm || self.truths[ix].is_foreign;
         self.now += Duration::from_secs(seconds);
         let run_id = if self.truths[ix].running == Some(task) { task.to_string() } else { String::new() };
-        let report = Report { cluster: ix, task, run_id, outcome };
+        let report = Report { cluster: ix, task, run_id, outcome, notes: None };
         let entries = self.machine.report(&report, self.now);
         let repeated = if seconds == 1 { self.machine.report(&report, self.now) } else { Vec::new() };
         self.check(repeated.is_empty(), "a repeated report changes nothing");
@@ -302,6 +355,10 @@ impl World {
             1 => {
                 let ix = self.below(self.truths.len());
                 self.truths[ix].edits += 1;
+                // Nothing can notice what breaks between its recheck and the beginning of the stage.
+                let can_break =
+                    self.machine.clusters[ix].state() == State::Passed && !self.machine.head.has_begun_rechecks;
+                self.truths[ix].is_broken |= can_break && self.below(2) == 0;
             }
             2 | 3 => _ = self.order(&Order::Resume(failed), ""),
             4..7 => self.approve(),
@@ -311,17 +368,19 @@ impl World {
 
     fn abort(mut self) {
         let keeps = self.below(4) == 0;
-        let stays = keeps || self.machine.head.phase() == super::state::Phase::Pruning;
+        let stays = keeps || self.machine.head.phase() == Phase::Pruning;
+        self.is_aborted = true;
         let is_accepted = self.order(&Order::Abort { reason: String::new(), keeps }, "");
         for _ in 0..1_000 {
             if self.machine.head.info.busy {
                 self.work();
             }
         }
-        self.check(
-            is_accepted && self.machine.head.info.state() == RolloutState::Aborted,
-            "an abort ends it without a person",
-        );
+        if self.machine.head.info.state() == RolloutState::Paused {
+            self.check(!self.machine.stuck().is_empty(), "an abort pauses only for a cluster that has not gone back");
+            self.order(&Order::Resume(FailedClusters::Skip), "");
+        }
+        self.check(is_accepted && self.machine.head.info.state() == RolloutState::Aborted, "an abort ends it");
         let is_named = |cluster: &Cluster| matches!(cluster.state(), State::NotRolledBack | State::Superseded);
         let mut all = self.truths.iter().zip(&self.machine.clusters);
         self.check(stays || all.all(|(truth, cluster)| !truth.has_changes || is_named(cluster)), "an abort rolls back");

@@ -68,6 +68,13 @@ pub(crate) struct Change {
     pub(crate) begun: Vec<NewTask>,
 }
 
+/// Returns the statement that erases the former states which the runs of a rollout have kept.
+fn erase_checkpoints(rollout: i64) -> String {
+    format!(
+        "DELETE FROM run_parts WHERE kind = '{CHECKPOINTS}' AND run IN (SELECT run FROM rollout_runs WHERE rollout = {rollout})"
+    )
+}
+
 impl Store {
     /// Stores a rollout. Returns `None` if another one has its request id or one of its deployments.
     pub(crate) async fn create_rollout(&self, new: &NewRollout) -> Result<Option<Key>, Error> {
@@ -164,13 +171,19 @@ impl Store {
         );
         if change.info.finished.is_some() {
             sql += &format!(
-                "; DELETE FROM run_parts WHERE kind = '{CHECKPOINTS}' AND run IN (SELECT run FROM rollout_runs WHERE rollout = {number}); \
-                 DELETE FROM rollout_runs WHERE rollout = {number}; DELETE FROM rollout_deployments WHERE rollout = {number}; \
+                "; {}; DELETE FROM rollout_runs WHERE rollout = {number}; DELETE FROM rollout_deployments WHERE rollout = {number}; \
                  DELETE FROM rollout_parts WHERE rollout = {number} AND kind NOT IN ('{LOG}', '{SETUP}'); \
-                 UPDATE rollouts SET finished = {{now}} WHERE number = {number}"
+                 UPDATE rollouts SET finished = {{now}} WHERE number = {number}",
+                erase_checkpoints(number)
             );
         }
         session.commit_after(&sql).await
+    }
+
+    /// Deletes a rollout with its tasks and its reservations. Nothing has to be decrypted for that.
+    pub(crate) async fn delete_rollout(&self, Key { number, .. }: &Key) -> Result<(), Error> {
+        let sql = format!("{}; DELETE FROM rollouts WHERE number = {number}", erase_checkpoints(*number));
+        self.database.transaction().await?.commit_after(&sql).await
     }
 
     pub(crate) async fn find_rollout(&self, by: By<'_>) -> Result<Option<Key>, Error> {

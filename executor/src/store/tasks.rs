@@ -23,10 +23,12 @@ const KEY: &str = "rollout, position, task";
 pub(crate) enum Kind {
     Run = 0,
     Soak = 1,
+    /// Executors of a56267d would hold such a task for ever if they took it for a soak.
+    Recheck = 2,
 }
 
 impl Kind {
-    const ALL: [Self; 2] = [Self::Run, Self::Soak];
+    const ALL: [Self; 3] = [Self::Run, Self::Soak, Self::Recheck];
 
     fn stored(self) -> i64 {
         self as i64
@@ -56,6 +58,14 @@ pub(crate) struct NewTask {
     pub(crate) kind: Kind,
     /// Whether the task comes before those that have waited longer.
     pub(crate) is_urgent: bool,
+}
+
+/// Which tasks have to wait.
+#[derive(Clone, Copy)]
+pub(crate) enum Deferred {
+    Task,
+    /// Also the unclaimed tasks of the same rollout and kind, which would meet the same obstacle.
+    Rollout,
 }
 
 /// The columns of [`KEY`], and the kind.
@@ -159,10 +169,31 @@ impl Store {
         self.database.session(Work::Renew).await?.execute(&sql, &[Text(owner), Int(millis(term))]).await.map(drop)
     }
 
-    /// Reports whether a rollout has tasks, and no executor has one of them.
-    pub(crate) async fn is_unattended(&self, rollout: i64) -> Result<bool, Error> {
+    /// Gives a task that has to wait back to the queue, behind all others and for at least `pause`.
+    pub(crate) async fn defer_task(
+        &self,
+        owner: &str,
+        task: Task,
+        whom: Deferred,
+        pause: Duration,
+    ) -> Result<(), Error> {
+        let others = match whom {
+            Deferred::Task => String::new(),
+            Deferred::Rollout => format!("OR (is_soak = {} AND expires <= {{now}})", task.kind.stored()),
+        };
+        let sql = format!(
+            "UPDATE rollout_tasks SET owner = NULL, turn = {{now}}, expires = {{now}} + $5 WHERE ({KEY}) IN (SELECT {KEY} FROM \
+             rollout_tasks WHERE rollout = $2 AND ((owner = $1 AND position = $3 AND task = $4) {others}) {{skip_updated}})"
+        );
+        let values =
+            [Text(owner), Int(task.rollout), Int(task.cluster.into()), Int(task.number.into()), Int(millis(pause))];
+        self.database.writer().await?.execute(&sql, &values).await.map(drop)
+    }
+
+    /// Reports whether a rollout has tasks, and no executor has had one of them for this time.
+    pub(crate) async fn is_unattended(&self, rollout: i64, time: Duration) -> Result<bool, Error> {
         let sql = "SELECT max(expires) - {now} FROM rollout_tasks WHERE rollout = $1";
         let left = self.database.reader().await?.row::<(Option<i64>,)>(sql, &[Int(rollout)]).await?;
-        Ok(left.and_then(|(left,)| left).is_some_and(|left| left <= 0))
+        Ok(left.and_then(|(left,)| left).is_some_and(|left| left <= -millis(time)))
     }
 }

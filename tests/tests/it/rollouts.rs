@@ -3,6 +3,7 @@
 mod api;
 mod command;
 mod disturbed;
+mod verdicts;
 
 use std::sync::Arc;
 

@@ -12,7 +12,7 @@ use crate::{
         runs::ReportFile,
         session::{Mode, Session},
     },
-    connect::Executor,
+    connect::{Executor, IN_CLUSTER},
     deployment::{Deployment, Source, origin::Origin},
     error::{Error, Exit},
     interrupt::interruptible,
@@ -32,8 +32,12 @@ pub(in crate::commands) struct Staged {
 
 impl Staged {
     /// Also narrows the deployment to the clusters that get a plan: those in a stage, and for a chart only those that can be reached,
-    /// since helm needs the cluster to render it.
-    pub(in crate::commands) async fn new(deployment: &mut Deployment<'_>, executor: &Executor) -> Result<Self, Error> {
+    /// since helm needs the cluster to render it. `named` are the contexts of `--context`.
+    pub(in crate::commands) async fn new(
+        deployment: &mut Deployment<'_>,
+        named: &[String],
+        executor: &Executor,
+    ) -> Result<Self, Error> {
         if !executor.has_feature("rollouts").await? {
             let advice = if executor.is_server() {
                 "the server of --executor has none, or is too old"
@@ -44,6 +48,7 @@ impl Staged {
         }
         let strategy = deployment.fleet.as_ref().and_then(|fleet| fleet.strategy(&deployment.request.clusters));
         let strategy = strategy.unwrap_or_default();
+        check_exist(strategy.without_stage.iter().filter(|name| named.contains(name)).collect(), executor).await?;
         let mut clusters: Vec<_> = strategy.stages.iter().flat_map(|stage| stage.clusters.clone()).collect();
         let unplanned = match deployment.source {
             Source::Chart(_) => unreachable_among(&clusters, executor).await,
@@ -125,6 +130,24 @@ impl Staged {
     }
 }
 
+/// Fails if a cluster that gets nothing is no context. Nothing else would look it up, so a misspelled name would pass.
+async fn check_exist(clusters: Vec<&String>, executor: &Executor) -> Result<(), Error> {
+    if clusters.is_empty() {
+        return Ok(());
+    }
+    let contexts = match executor.all_contexts().await {
+        // The server has more contexts than it lists. The rollout still names the clusters that get nothing.
+        Err(Error::Usage(_)) => return Ok(()),
+        contexts => contexts?,
+    };
+    match clusters.into_iter().find(|name| !contexts.contains(name) && *name != IN_CLUSTER) {
+        Some(name) => Err(Error::Usage(format!(
+            "--context names {name}, which is neither in a stage of the fleet nor a context; check its spelling"
+        ))),
+        None => Ok(()),
+    }
+}
+
 async fn unreachable_among(clusters: &[String], executor: &Executor) -> Vec<v1::UnplannedCluster> {
     let checks = stream::iter(clusters).map(async |name| {
         let cause = executor.cluster(name).await.err()?;
@@ -149,7 +172,7 @@ async fn confirm(follower: &mut Follower<'_>, terminal: Terminal) -> Result<(), 
 async fn ask(follower: &mut Follower<'_>, terminal: Terminal) -> Result<(), Error> {
     interruptible(follower.stop, follower.watch(View::is_at_rest)).await?;
     let Follower { view, screen, stop, .. } = &*follower;
-    if view.has_ended() {
+    if view.has_ended() || view.clusters.iter().all(|cluster| cluster.unchanged) {
         return Ok(());
     }
     let diffs = follower.diffs(|_| true).await?;

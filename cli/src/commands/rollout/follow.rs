@@ -156,7 +156,7 @@ impl Follower<'_> {
     }
 
     /// Reads a run that has ended. An interrupt does not stop this, since the command shows the diffs also after one.
-    async fn events(&self, run_id: &str) -> Result<Vec<v1::ExecuteResponse>, Error> {
+    pub(super) async fn events(&self, run_id: &str) -> Result<Vec<v1::ExecuteResponse>, Error> {
         runs::events(self.executor, run_id.into(), self.screen, &CancellationToken::new()).await
     }
 

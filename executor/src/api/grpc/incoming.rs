@@ -8,7 +8,10 @@ use std::{
     time::Duration,
 };
 
-use switchyard_proto::v1::{self, ExecuteRequest, execute_request::Part};
+use switchyard_proto::{
+    KeptStartRolloutRequest,
+    v1::{self, ExecuteRequest, execute_request::Part},
+};
 use switchyard_service::{auth::Identity, received::Received};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -124,7 +127,7 @@ impl Incoming {
     pub(super) async fn receive_rollout(
         &self,
         caller: Option<&Identity>,
-        mut requests: Streaming<v1::StartRolloutRequest>,
+        mut requests: Streaming<KeptStartRolloutRequest>,
         waiting: Option<Received>,
     ) -> Result<intake::rollout::Request, Status> {
         let place = self.enter(caller)?;
@@ -132,7 +135,7 @@ impl Incoming {
         let mut request = intake::rollout::Request::new(self.engine.budget.clone(), self.max_plan_bytes);
         while let Some(message) = self.next(&place, &mut requests, end, None).await? {
             waiting.iter().for_each(Received::taken_out);
-            request.take(message.part).map_err(|error| refuse::intake(&error))?;
+            request.take(message).map_err(|error| refuse::intake(&error))?;
         }
         request.finish().map_err(|error| refuse::intake(&error))
     }

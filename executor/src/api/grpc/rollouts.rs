@@ -3,9 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use switchyard_proto::v1::{
-    self,
-    rollout_service_server::{RolloutService, RolloutServiceServer},
+use switchyard_proto::{
+    KeptStartRolloutRequest,
+    serving::rollout_service_server::{RolloutService, RolloutServiceServer},
+    v1::{self, watch_rollout_response::Event},
 };
 use switchyard_service::{
     auth::Credential,
@@ -70,7 +71,7 @@ impl RolloutService for Rollouts {
 
     async fn start_rollout(
         &self,
-        request: Request<Streaming<v1::StartRolloutRequest>>,
+        request: Request<Streaming<KeptStartRolloutRequest>>,
     ) -> Result<Response<v1::StartRolloutResponse>, Status> {
         let stored = self.stored()?;
         let caller = caller(&self.engine, &request)?;
@@ -92,7 +93,7 @@ impl RolloutService for Rollouts {
         let engine = self.engine.clone();
         let caller = caller(&self.engine, &request)?;
         let (_, mut extensions, v1::WatchRolloutRequest { rollout_id, after_sequence }) = request.into_parts();
-        let (rollout, permissions) = self.stored()?.read(caller.as_deref(), &rollout_id).await?;
+        let (rollout, sight) = self.stored()?.read(caller.as_deref(), &rollout_id).await?;
         let last = rollout.last_sequence().await?;
         if after_sequence > last {
             let text = format!("cannot read after event {after_sequence}: rollout {rollout_id} has only {last} events");
@@ -106,7 +107,12 @@ impl RolloutService for Rollouts {
             let reading = async {
                 let mut after = after_sequence;
                 loop {
-                    let events = rollout.events(after).await?;
+                    let mut events = rollout.events(after).await?;
+                    for response in &mut events {
+                        if let Some(Event::Cluster(cluster)) = &mut response.event {
+                            sight.limit(cluster);
+                        }
+                    }
                     after += events.len() as u64;
                     if events.is_empty() || sender.send(Ok(events)).await.is_err() {
                         return Ok::<_, Status>(());
@@ -117,7 +123,7 @@ impl RolloutService for Rollouts {
             let ended = tokio::select! {
                 ended = reading => ended,
                 () = sender.closed() => Ok(()),
-                status = revoked(&engine, caller.as_deref().zip(extensions.remove::<Credential>()), &permissions) => Err(status),
+                status = revoked(&engine, caller.as_deref().zip(extensions.remove::<Credential>()), &sight.permissions) => Err(status),
                 () = engine.shutdown.draining() => Err(refusal(Reason::ShuttingDown, elsewhere).retry_after(Duration::from_secs(1)).into_status()),
             };
             if let Err(status) = ended {
@@ -133,7 +139,9 @@ impl RolloutService for Rollouts {
         request: Request<v1::GetRolloutRequest>,
     ) -> Result<Response<v1::GetRolloutResponse>, Status> {
         let caller = caller(&self.engine, &request)?;
-        let mut state = self.stored()?.read(caller.as_deref(), &request.get_ref().rollout_id).await?.0.state().await?;
+        let (rollout, sight) = self.stored()?.read(caller.as_deref(), &request.get_ref().rollout_id).await?;
+        let mut state = rollout.state().await?;
+        state.clusters.iter_mut().for_each(|cluster| sight.limit(cluster));
         let all = state.clusters.len();
         keep_within(&mut state.clusters, MOST_CLUSTERS);
         Ok(Response::new(v1::GetRolloutResponse { clusters_left_out: (all - state.clusters.len()) as u32, ..state }))

@@ -8,7 +8,7 @@ use std::{
 use bytes::Bytes;
 use prost::Message;
 use switchyard_proto::{
-    LONGEST_SOAK, MAX_STAGES, hooks,
+    KeptStartRolloutRequest, LONGEST_SOAK, MAX_STAGES, hooks,
     v1::{self, execute_request::Part as OfPlan, start_rollout_request::Part},
 };
 use switchyard_service::{
@@ -16,7 +16,7 @@ use switchyard_service::{
     status::capped,
 };
 
-use super::{Accepted, Error, Intake, bounds, invalid, known, revision, start, stored};
+use super::{Accepted, Error, Intake, bounds, decode, invalid, known, revision, start, stored};
 use crate::{plan::target::ClusterIx, policy::deployment::Deployment, rollout::outcome::MAX_CAUSE};
 
 const MAX_CLUSTERS: usize = 10_000;
@@ -75,7 +75,12 @@ impl Request {
         }
     }
 
-    pub(crate) fn take(&mut self, part: Option<Part>) -> Result<(), Error> {
+    pub(crate) fn take(&mut self, message: KeptStartRolloutRequest) -> Result<(), Error> {
+        // A stage must not run without a setting that this executor does not know, such as a condition for passing.
+        let part = match &message.strategy {
+            Some(encoded) => Some(Part::Strategy(decode("switchyard.v1.Strategy", "strategy", encoded)?)),
+            None => message.other.part,
+        };
         match part {
             None => return invalid("part", "the message is empty; send the strategy or a part of a plan"),
             Some(Part::Header(header)) => self.of_plan(OfPlan::Header(header))?,

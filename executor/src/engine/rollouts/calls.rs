@@ -1,6 +1,6 @@
 //! Calls about stored rollouts: who may make them, and what they do.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc, time::SystemTime};
 
 use switchyard_proto::v1;
 use switchyard_service::{
@@ -14,7 +14,7 @@ use super::{
     setup::{self, Setup},
 };
 use crate::{
-    engine::{callers, error::Error, history::Role, permissions},
+    engine::{callers, error::Error, history::Role, permissions::Origin},
     kubernetes::client::access::Source,
     rollout::{Order, state::only},
     store::{
@@ -29,25 +29,60 @@ const PAGE: usize = 100;
 /// Maximum number of rollouts that are decrypted and checked for one page.
 const SEARCHED: usize = 500;
 
+/// What a caller may see of a rollout.
+pub(crate) struct Sight {
+    /// The permissions that allow it.
+    pub(crate) permissions: Vec<Permission>,
+    /// The stages whose clusters an approver sees in full; `None` for a caller who sees all.
+    only_stages: Option<BTreeSet<String>>,
+}
+
+impl Sight {
+    /// Leaves only the state of a cluster that the caller may not read. Its texts may quote its objects and logs.
+    pub(crate) fn limit(&self, cluster: &mut v1::RolloutCluster) {
+        if self.only_stages.as_ref().is_some_and(|stages| !stages.contains(&cluster.stage)) {
+            let v1::RolloutCluster { name, stage, state, failed, skipped, unknown, soaked, .. } =
+                std::mem::take(cluster);
+            *cluster =
+                v1::RolloutCluster { name, stage, state, failed, skipped, unknown, soaked, ..Default::default() };
+        }
+    }
+}
+
 impl Rollouts {
     async fn find(&self, id: &str) -> Result<Arc<Rollout>, Error> {
         let key = self.history.counted(self.history.store.find_rollout(By::Id(id)).await)?;
         key.map(|key| self.get(key)).ok_or(Error::UnknownRollout)
     }
 
-    /// Returns a rollout that the caller may see, and the permissions that allow that.
-    pub(crate) async fn read(
-        &self,
-        caller: Option<&Identity>,
-        id: &str,
-    ) -> Result<(Arc<Rollout>, Vec<Permission>), Error> {
+    /// Returns a rollout that the caller may see, and how much of it.
+    pub(crate) async fn read(&self, caller: Option<&Identity>, id: &str) -> Result<(Arc<Rollout>, Sight), Error> {
         let rollout = self.find(id).await?;
-        let needed = rollout.setup().await?.origin().needs(callers::name(caller), Verb::Get);
-        match self.engine.callers.require(caller, &needed).await {
-            Err(Error::Auth(auth::Error::Denied { .. })) => Err(Error::UnknownRollout),
-            Err(error) => Err(error),
-            Ok(()) => Ok((rollout, needed)),
+        let setup = rollout.setup().await?;
+        let permissions = setup.origin().needs(callers::name(caller), Verb::Get);
+        let sight = match self.engine.callers.require(caller, &permissions).await {
+            Ok(()) => Sight { permissions, only_stages: None },
+            Err(Error::Auth(auth::Error::Denied { .. })) => {
+                self.sight_of_approver(caller, setup).await?.ok_or(Error::UnknownRollout)?
+            }
+            Err(error) => return Err(error),
+        };
+        Ok((rollout, sight))
+    }
+
+    /// Returns `None` unless the caller may approve a stage and read its runs.
+    async fn sight_of_approver(&self, caller: Option<&Identity>, setup: &Setup) -> Result<Option<Sight>, Error> {
+        let Some((auth, caller)) = self.engine.callers.to_check(caller)? else { return Ok(None) };
+        let mut stages = BTreeSet::new();
+        let mut permissions = Vec::new();
+        for stage in &setup.with_approval {
+            let needed = setup.needed_to_review(stage);
+            if auth.for_lists().missing(caller, &needed).await?.is_empty() {
+                stages.insert(stage.name.clone());
+                permissions.extend(needed);
+            }
         }
+        Ok(if stages.is_empty() { None } else { Some(Sight { permissions, only_stages: Some(stages) }) })
     }
 
     /// `before` is what the page token stands for.
@@ -75,13 +110,19 @@ impl Rollouts {
     }
 
     async fn is_visible(&self, caller: Option<&Identity>, key: Key) -> Result<bool, Error> {
-        let Some((auth, caller)) = self.engine.callers.to_check(caller)? else { return Ok(true) };
-        let origin = match self.get(key).setup().await {
-            // Without its setup, only a caller who may read all clusters sees the rollout.
-            Err(store::Error::Unreadable(_)) => permissions::Origin::default(),
-            setup => setup?.origin(),
+        let Some((auth, identity)) = self.engine.callers.to_check(caller)? else { return Ok(true) };
+        let may_get = async |origin: Origin| {
+            Ok::<_, Error>(
+                auth.for_lists().missing(identity, &origin.needs(&identity.name, Verb::Get)).await?.is_empty(),
+            )
         };
-        Ok(auth.for_lists().missing(caller, &origin.needs(&caller.name, Verb::Get)).await?.is_empty())
+        let rollout = self.get(key);
+        let setup = match rollout.setup().await {
+            // Without its setup, only a caller who may read all clusters sees the rollout.
+            Err(store::Error::Unreadable(_)) => return may_get(Origin::default()).await,
+            setup => setup?,
+        };
+        Ok(may_get(setup.origin()).await? || self.sight_of_approver(caller, setup).await?.is_some())
     }
 
     /// Fails if the rollout's runs would not work here as where it was started.
@@ -99,13 +140,32 @@ impl Rollouts {
         if !missing.is_empty() {
             return refuse(&format!("with {}; pass that here too", missing.join(" and ")));
         }
-        // With another kubeconfig, every cluster would fail.
-        for target in &setup.targets {
-            if !target.has_access && !target.server.is_empty() {
-                target.locate(&self.engine, &Source::Name).await?;
+        // With another kubeconfig, every cluster would fail. A single cluster that was retired must not hold up the others.
+        let mut first_error = None;
+        for target in setup.targets.iter().filter(|target| !target.has_access && !target.server.is_empty()) {
+            match target.locate(&self.engine, &Source::Name).await {
+                Ok(_) => return Ok(()),
+                Err(error) => _ = first_error.get_or_insert(error),
             }
         }
-        Ok(())
+        first_error.map_or(Ok(()), Err)
+    }
+
+    /// Deletes a rollout that cannot be decrypted, since it would keep other runs from its deployment for ever.
+    async fn discard(&self, caller: Option<&Identity>, rollout: &Rollout) -> Result<v1::RolloutInfo, Error> {
+        let by = callers::name(caller);
+        self.engine.callers.require(caller, &Origin::default().needs(by, Verb::Cancel)).await?;
+        self.history.written(self.history.store.delete_rollout(&rollout.key).await)?;
+        let rollout_id = rollout.key.id.clone();
+        let message = "the rollout could not be read, and was deleted from the store; its clusters keep what they have";
+        tracing::warn!({ attributes::ROLLOUT_ID } = rollout_id, { CALLER } = attributes::non_empty(by), "{message}");
+        Ok(v1::RolloutInfo {
+            rollout_id,
+            state: v1::RolloutState::Aborted.into(),
+            message: message.into(),
+            finished: Some(SystemTime::now().into()),
+            ..Default::default()
+        })
     }
 
     /// Carries out an order, and returns the rollout after it.
@@ -117,8 +177,13 @@ impl Rollouts {
     ) -> Result<v1::RolloutInfo, Error> {
         let rollout = self.find(id).await?;
         let by = callers::name(caller);
-        let setup = rollout.setup().await?;
-        let log = rollout.current().await?;
+        let reading = async { Ok((rollout.setup().await?, rollout.current().await?)) };
+        let (setup, log) = match reading.await {
+            Err(store::Error::Unreadable(_)) if matches!(order, Order::Abort { keeps: true, .. }) => {
+                return self.discard(caller, &rollout).await;
+            }
+            read => read?,
+        };
         let stage = log.machine.current();
         let needed = setup.needed_for(&order, by, log.machine.members(only(stage)), log.machine.head.info.dry_run);
         drop(log);

@@ -11,7 +11,7 @@ use tracing::Span;
 
 use super::{
     Rollouts, log,
-    setup::{self, Setup, Target},
+    setup::{self, Setup, StageWithApproval, Target},
     task::link,
 };
 use crate::{
@@ -23,7 +23,7 @@ use crate::{
         permissions::{self, UNNAMED, request_key},
         reservations::{self, Reserved},
     },
-    rollout::Machine,
+    rollout::{Machine, state::only},
     store::rollouts::{By, NewRollout, SETUP},
     telemetry::attributes,
 };
@@ -59,6 +59,7 @@ impl Rollouts {
             is_of_command: history.role == Role::Command,
             author: info.caller.clone(),
             flags: setup::flags(engine),
+            with_approval: with_approval(&machine),
         };
         let impersonated = engine.callers.impersonates;
         let stored_caller = caller.map(|identity| StoredCaller { identity: identity.clone(), impersonated });
@@ -133,6 +134,22 @@ impl Rollouts {
         }
         if unusable.is_empty() { Ok(targets) } else { Err(Error::Unusable(unusable)) }
     }
+}
+
+fn with_approval(machine: &Machine) -> Vec<StageWithApproval> {
+    let mut stages = Vec::new();
+    for stage in 0..machine.stages.len() {
+        let settings = machine.settings(stage);
+        if settings.approval {
+            let members = machine.members(only(stage));
+            stages.push(StageWithApproval {
+                name: settings.name,
+                start: members.start as u32,
+                end: members.end as u32,
+            });
+        }
+    }
+    stages
 }
 
 /// Returns what tells a repeated request from another one with the same request id.

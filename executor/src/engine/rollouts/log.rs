@@ -122,6 +122,7 @@ pub(super) fn change(before: &Machine, after: &Machine, entries: &[Entry], is_of
 fn queued(cluster: u32, Task { number, purpose }: Task) -> NewTask {
     let kind = match purpose {
         Purpose::Soak => Kind::Soak,
+        Purpose::Recheck => Kind::Recheck,
         Purpose::DryRun | Purpose::Deploy | Purpose::Test | Purpose::Prune | Purpose::RollBack => Kind::Run,
     };
     NewTask { cluster, number, kind, is_urgent: purpose == Purpose::RollBack }
@@ -281,7 +282,8 @@ impl Rollout {
 
     /// Returns the state of the rollout, with all its clusters.
     pub(crate) async fn state(&self) -> Result<v1::GetRolloutResponse, store::Error> {
-        let has_no_claim = self.history.counted(self.history.store.is_unattended(self.key.number).await)?;
+        let has_no_claim =
+            self.history.counted(self.history.store.is_unattended(self.key.number, CLAIMED_WITHIN).await)?;
         let log = self.current().await?;
         let quiet_for = log.changed_at().and_then(|time| time.elapsed().ok());
         Ok(v1::GetRolloutResponse {

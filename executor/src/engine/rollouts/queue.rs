@@ -19,15 +19,19 @@ use crate::{
     store::{
         self,
         rollouts::By,
-        tasks::{Kind, Task},
+        tasks::{Deferred, Kind, Task},
     },
     telemetry::attributes,
 };
 
 /// Number of clusters that one executor watches in their soak.
 const SOAKS: usize = 1024;
+/// Number of clusters that it checks once more, before a later stage begins.
+const RECHECKS: usize = 256;
 /// Pause between searches for tasks while no rollout is in use, and before a task is tried again.
 const PAUSE: Duration = Duration::from_secs(1);
+/// Time for which a task is left in the queue once it has met an obstacle that may last.
+const DEFERRAL: Duration = Duration::from_secs(2);
 /// Least pause between two searches, so that tasks which end together cause one search.
 const GATHER: Duration = Duration::from_millis(40);
 /// Time for which a rollout stays in memory after its last task here. Reading its whole log for each task would take quadratic time.
@@ -75,6 +79,7 @@ impl Queue {
             // The other half of the executor's runs stays free for callers of Execute.
             Kind::Run => engine.runs.most.div_ceil(2),
             Kind::Soak => SOAKS,
+            Kind::Recheck => RECHECKS,
         };
         let mut own = BTreeSet::new();
         let queues = queues.lock().expect("nothing panics while it holds the lock").clone();
@@ -104,38 +109,79 @@ impl Queue {
 }
 
 /// Does a task, and tries again as long as something fails that says nothing about its cluster.
+///
+/// A task whose obstacle may last goes back to the queue. It would otherwise keep its place in the executor from other rollouts.
 async fn perform(rollouts: Arc<Rollouts>, rollout: Arc<Rollout>, task: Task) {
-    let began = Instant::now();
+    let history = &rollouts.history;
     let mut logged = String::new();
-    while let Err(error) = Box::pin(attempt(&rollouts, &rollout, task, began)).await {
-        let text = error.to_string();
-        if text != logged {
-            tracing::warn!({ attributes::ROLLOUT_ID } = rollout.key.id, %error, "a task of the rollout has to wait");
-            logged = text;
+    loop {
+        let deferred = match Box::pin(attempt(&rollouts, &rollout, task)).await {
+            Ok(Attempted::Ended) => return,
+            Ok(Attempted::Waits) => Some(Deferred::Task),
+            Err(Error::TooManyOfCaller(_)) => Some(Deferred::Rollout),
+            Err(error) => {
+                log_once(&rollout, &error, &mut logged);
+                // Another executor may have the key that this one lacks.
+                if matches!(error, Error::Store(store::Error::Unreadable(_))) { Some(Deferred::Rollout) } else { None }
+            }
+        };
+        if let Some(whom) = deferred
+            && history.counted(history.store.defer_task(&history.owner, task, whom, DEFERRAL).await).is_ok()
+        {
+            return;
         }
         sleep(PAUSE).await;
     }
 }
 
-async fn attempt(rollouts: &Rollouts, rollout: &Rollout, task: Task, began: Instant) -> Result<(), Error> {
-    let Some(work) = Work::load(rollouts, rollout, task, began).await? else { return Ok(()) };
+fn log_once(rollout: &Rollout, error: &Error, logged: &mut String) {
+    let text = error.to_string();
+    if text != *logged {
+        tracing::warn!({ attributes::ROLLOUT_ID } = rollout.key.id, %error, "a task of the rollout has to wait");
+        *logged = text;
+    }
+}
+
+enum Attempted {
+    Ended,
+    /// The task's cluster cannot be used at the moment.
+    Waits,
+}
+
+async fn attempt(rollouts: &Rollouts, rollout: &Rollout, task: Task) -> Result<Attempted, Error> {
+    let Some(work) = Work::load(rollouts, rollout, task).await? else { return Ok(Attempted::Ended) };
     let working = async {
         let ended = match task.kind {
             Kind::Run => run::carry_out(&work).await,
-            Kind::Soak => soak::watch(&work).await.map(|outcome| (String::new(), outcome)),
+            Kind::Soak | Kind::Recheck => soak::watch(&work).await.map(|outcome| work.report_of("", outcome)),
         };
-        let (run_id, outcome) = match ended {
-            Ok(ended) => ended,
-            Err(error) => (String::new(), work.judge(error)?),
+        let report = match ended {
+            Ok(report) => report,
+            Err(error) => work.report_of("", work.judge(error)?),
         };
-        if let Outcome::Failed(why, _) | Outcome::Superseded(why) | Outcome::Denied(why) = &outcome {
-            crate::telemetry::errors::mark(&work.span, why);
+        match &report.outcome {
+            Outcome::Waits(_) => {
+                // The texts of errors may differ at each attempt, and must not fill the log.
+                if work.cluster.shown.waits_for.is_empty() {
+                    work.commit(&report).await?;
+                }
+                return Ok(Attempted::Waits);
+            }
+            Outcome::Failed(why, _) | Outcome::Unknown(why, _) | Outcome::Superseded(why) | Outcome::Denied(why) => {
+                crate::telemetry::errors::mark(&work.span, why);
+            }
+            _ => {}
         }
-        // A second soak might not see the harm that the first has seen, so the outcome waits for the store.
-        while work.report(&run_id, outcome.clone()).await.is_err() {
+        // A second soak might not see the harm that the first has seen, so the outcome waits for a store that is down.
+        let mut logged = String::new();
+        while let Err(error) = work.commit(&report).await {
+            if matches!(error, store::Error::Unreadable(_)) {
+                return Err(error.into());
+            }
+            log_once(rollout, &error.into(), &mut logged);
             sleep(PAUSE).await;
         }
-        Ok(())
+        Ok(Attempted::Ended)
     };
     working.instrument(work.span.clone()).await
 }

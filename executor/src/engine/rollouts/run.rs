@@ -3,7 +3,7 @@
 use std::{collections::HashMap, convert::Infallible, time::Duration};
 
 use bytes::Bytes;
-use switchyard_proto::v1::execute_response::Event;
+use switchyard_proto::v1::{DeploymentState, execute_response::Event};
 use tokio::time::sleep;
 use tracing::Instrument as _;
 
@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     engine::{
+        child::FOLLOWED_BY,
         error::Error,
         feed::{End, Feed},
         permissions::request_key,
@@ -21,9 +22,10 @@ use crate::{
         runs::Follower,
     },
     plan::{self, Expected, Plan},
-    policy::resume::inherited,
+    policy::{deployment::Deployment, resume::inherited},
     rollout::{
-        Purpose,
+        Purpose, Report,
+        notes::Notes,
         outcome::{Left, Outcome, STOPPED},
     },
     store,
@@ -34,8 +36,8 @@ const LISTED_AFTER: Duration = Duration::from_secs(2);
 /// Pause between two looks at whether the run has to be cancelled.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Returns the id of the run, which is empty if none was started, and its outcome.
-pub(super) async fn carry_out(work: &Work<'_>) -> Result<(String, Outcome), Error> {
+/// Returns the task's last report.
+pub(super) async fn carry_out(work: &Work<'_>) -> Result<Report, Error> {
     let Work { engine, history, .. } = work;
     let key = request_key(&work.head.info.caller, &work.request_id());
     // An earlier attempt of this executor may still be starting the run.
@@ -45,7 +47,7 @@ pub(super) async fn carry_out(work: &Work<'_>) -> Result<(String, Outcome), Erro
     let follower = match history.counted(history.store.requested(&key).await)? {
         Some(run) => Follower::elsewhere(run.run_id),
         None if work.may_start => Box::pin(start(work)).instrument(trace.clone()).await?,
-        None => return Ok((String::new(), Outcome::Interrupted(Left::Untouched))),
+        None => return Ok(work.report_of("", Outcome::Interrupted(Left::Untouched))),
     };
     let run_id = follower.run_id();
     let events = tokio::select! {
@@ -55,6 +57,7 @@ pub(super) async fn carry_out(work: &Work<'_>) -> Result<(String, Outcome), Erro
     let mut outcome = Outcome::of(work.purpose, &events);
     if let Outcome::Checked(preview) = &mut outcome {
         let record = inherited::record_in(&history.counted(history.store.checkpoints(run_id).await)?);
+        preview.is_unchanged &= record.as_ref().is_some_and(has_passed);
         preview.recorded_run = record.map(|record| record.run).unwrap_or_default();
     }
     if work.purpose == Purpose::Test
@@ -63,7 +66,20 @@ pub(super) async fn carry_out(work: &Work<'_>) -> Result<(String, Outcome), Erro
     {
         work.report(run_id, Outcome::Warned(warning)).await?;
     }
-    Ok((run_id.to_owned(), outcome))
+    let mut report = work.report_of(run_id, outcome);
+    if work.purpose != Purpose::DryRun {
+        let is_pruned_later = work.purpose != Purpose::Prune && work.cluster.removals > 0;
+        report.notes = Some(Notes::of(&events, is_pruned_later));
+    }
+    Ok(report)
+}
+
+/// Reports whether what a cluster has was deployed successfully, and has passed any soak and tests that were to follow.
+fn has_passed(record: &Deployment) -> bool {
+    match record.applied() {
+        Some(revision) => revision.is_good(),
+        None => record.state == DeploymentState::Deployed && !record.labels.contains_key(FOLLOWED_BY),
+    }
 }
 
 async fn start(work: &Work<'_>) -> Result<Follower, Error> {
@@ -109,11 +125,14 @@ async fn inheritance(work: &Work<'_>) -> Result<Vec<Bytes>, Error> {
         Purpose::RollBack if cluster.shown.failed => Some(cluster.shown.cause.clone()),
         Purpose::RollBack if head.because.is_empty() => Some("the rollout deploys it again".into()),
         Purpose::RollBack => Some(head.because.clone()),
-        Purpose::DryRun | Purpose::Deploy | Purpose::Soak | Purpose::Test => return Ok(Vec::new()),
+        Purpose::DryRun | Purpose::Deploy | Purpose::Soak | Purpose::Test | Purpose::Recheck => return Ok(Vec::new()),
     };
     let before = inherited::record_in(&history.counted(history.store.checkpoints(&cluster.first_dry_run).await)?);
     let checkpoints = history.counted(history.store.checkpoints(&cluster.deployed_by).await)?;
-    let rest = inherited::after(ended(work, &cluster.deployed_by).await?, checkpoints, reverts);
+    let mut rest = inherited::after(ended(work, &cluster.deployed_by).await?, checkpoints, reverts);
+    if work.purpose == Purpose::RollBack && cluster.shown.has_passed {
+        rest.push(inherited::keeping_claims());
+    }
     Ok([vec![inherited::of_record(before.as_ref())], rest].concat())
 }
 

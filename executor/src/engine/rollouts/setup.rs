@@ -50,6 +50,19 @@ pub(super) struct Setup {
     /// The [`flags`] of the executor that has started the rollout.
     #[prost(string, repeated, tag = "6")]
     pub(super) flags: Vec<String>,
+    #[prost(message, repeated, tag = "7")]
+    pub(super) with_approval: Vec<StageWithApproval>,
+}
+
+#[derive(Clone, Message)]
+pub(super) struct StageWithApproval {
+    #[prost(string, tag = "1")]
+    pub(super) name: String,
+    /// Position of its first cluster, and of the first one after it.
+    #[prost(uint32, tag = "2")]
+    pub(super) start: u32,
+    #[prost(uint32, tag = "3")]
+    pub(super) end: u32,
 }
 
 #[derive(Clone, Message)]
@@ -76,6 +89,13 @@ impl Setup {
         }
         let contexts = self.targets.iter().map(|target| target.context.clone()).collect();
         Origin { caller: self.author.clone(), contexts }
+    }
+
+    /// Returns the permissions with which the approver of a stage may read the rollout.
+    pub(super) fn needed_to_review(&self, stage: &StageWithApproval) -> Vec<Permission> {
+        let targets = &self.targets[stage.start as usize..stage.end as usize];
+        let on = |target: &Target| [Verb::Approve, Verb::Get].map(|verb| permissions::on(verb, &target.context));
+        targets.iter().flat_map(on).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Returns the permissions that the caller `by` needs for an order. `current` are the clusters of the current stage.

@@ -1,6 +1,9 @@
 //! What the work on one cluster of a rollout needs: its plan, its rights, its span, and the way to report.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use bytes::Bytes;
 use switchyard_proto::v1;
@@ -9,7 +12,7 @@ use switchyard_service::{
     auth::{self, Identity},
     telemetry,
 };
-use tokio::{sync::OnceCell, time::Instant};
+use tokio::sync::OnceCell;
 use tracing::{Span, field::Empty};
 
 use super::{
@@ -27,6 +30,7 @@ use crate::{
         state::Engine,
     },
     kubernetes::locks::TIMES,
+    plan::ON_CLUSTER,
     rollout::{
         Purpose, Report,
         outcome::{Left, Outcome},
@@ -36,8 +40,8 @@ use crate::{
     telemetry::attributes,
 };
 
-/// Time for which a rollback waits for a cluster that cannot be reached.
-const UNREACHABLE: Duration = Duration::from_secs(5);
+/// Longest time for which a rollback waits for a cluster that cannot be used. The earlier stages keep the bad version meanwhile.
+const PATIENCE_OF_ROLLBACK: Duration = Duration::from_secs(30);
 
 /// A task, with the state of its rollout when the work began.
 pub(super) struct Work<'a> {
@@ -55,8 +59,6 @@ pub(super) struct Work<'a> {
     /// The task's span, in the trace of its stage.
     pub(super) span: Span,
     template: Arc<OnceCell<Template>>,
-    /// Time of the task's first attempt in this executor.
-    began: Instant,
 }
 
 /// Links two spans of different traces to each other.
@@ -70,12 +72,7 @@ pub(super) fn link(one: &Span, other: &Span) {
 
 impl<'a> Work<'a> {
     /// Returns `None` if the task has ended.
-    pub(super) async fn load(
-        rollouts: &'a Rollouts,
-        rollout: &'a Rollout,
-        task: Task,
-        began: Instant,
-    ) -> Result<Option<Self>, Error> {
+    pub(super) async fn load(rollouts: &'a Rollouts, rollout: &'a Rollout, task: Task) -> Result<Option<Self>, Error> {
         rollout.pause_if_restored().await?;
         let setup = rollout.setup().await?;
         let ix = task.cluster as usize;
@@ -98,7 +95,6 @@ impl<'a> Work<'a> {
             purpose,
             target,
             cluster: cluster.clone(),
-            began,
         };
         work.span = work.root_span();
         telemetry::set_parent_from_plan(&work.span, &setup.traceparents[stage]);
@@ -111,6 +107,7 @@ impl<'a> Work<'a> {
             Purpose::Deploy => "deploy to",
             Purpose::Soak => "soak",
             Purpose::Test => "test",
+            Purpose::Recheck => "check again",
             Purpose::Prune => "prune",
             Purpose::RollBack => "roll back",
         };
@@ -127,9 +124,16 @@ impl<'a> Work<'a> {
     }
 
     pub(super) async fn report(&self, run_id: &str, outcome: Outcome) -> Result<(), store::Error> {
-        let report =
-            Report { cluster: self.task.cluster as usize, task: self.task.number, run_id: run_id.into(), outcome };
-        self.rollout.commit(|machine, now| machine.report(&report, now)).await.map(drop)
+        self.commit(&self.report_of(run_id, outcome)).await
+    }
+
+    pub(super) fn report_of(&self, run_id: &str, outcome: Outcome) -> Report {
+        let cluster = self.task.cluster as usize;
+        Report { cluster, task: self.task.number, run_id: run_id.into(), outcome, notes: None }
+    }
+
+    pub(super) async fn commit(&self, report: &Report) -> Result<(), store::Error> {
+        self.rollout.commit(|machine, now| machine.report(report, now)).await.map(drop)
     }
 
     /// Returns the rollout's author, if they may still deploy to the cluster.
@@ -204,7 +208,9 @@ impl<'a> Work<'a> {
 
     /// Returns the first of what a cluster of this stage has to pass after its deployment; `None` if there is nothing.
     fn verification(&self) -> Option<&'static str> {
-        if self.settings.soak.unwrap_or_default() != prost_types::Duration::default() {
+        if self.cluster.shown.unchanged {
+            None
+        } else if self.settings.soak.unwrap_or_default() != prost_types::Duration::default() {
             Some("soak")
         } else if self.settings.run_tests {
             Some("tests")
@@ -230,7 +236,9 @@ impl<'a> Work<'a> {
         options.set_on_disconnect(v1::OnDisconnect::Continue);
         options.set_on_failure(match purpose {
             Purpose::Prune | Purpose::Test => v1::OnFailure::Stop,
-            Purpose::DryRun | Purpose::Deploy | Purpose::Soak | Purpose::RollBack => v1::OnFailure::RollBack,
+            Purpose::DryRun | Purpose::Deploy | Purpose::Soak | Purpose::Recheck | Purpose::RollBack => {
+                v1::OnFailure::RollBack
+            }
         });
         // With room for one revision, the new one would push out the one that a rollback returns to.
         if options.history_max == 1 {
@@ -240,7 +248,7 @@ impl<'a> Work<'a> {
             Purpose::DryRun => {}
             Purpose::Prune => options.prune_at_most = self.cluster.removals,
             // A rollback cannot bring deleted objects back, so nothing is pruned before every stage has passed.
-            Purpose::Deploy | Purpose::Soak | Purpose::Test | Purpose::RollBack => {
+            Purpose::Deploy | Purpose::Soak | Purpose::Test | Purpose::Recheck | Purpose::RollBack => {
                 if options.prune() == v1::Prune::Delete {
                     options.set_prune(v1::Prune::Report);
                 }
@@ -251,10 +259,11 @@ impl<'a> Work<'a> {
 
     /// Returns what it means for the cluster that its work could not begin, or the error if that is worth another attempt.
     pub(super) fn judge(&self, error: Error) -> Result<Outcome, Error> {
-        let waited = self.began.elapsed();
-        let rolls_back = self.purpose == Purpose::RollBack;
-        let left = if rolls_back { Left::Changed } else { Left::Untouched };
-        let failed = |why: String| Outcome::Failed(why, left);
+        let left = if self.purpose == Purpose::RollBack { Left::Changed } else { Left::Untouched };
+        let after = |patience: Duration, why: String| {
+            let has_waited = self.cluster.waited(SystemTime::now()) >= patience;
+            if has_waited { Outcome::Unknown(why, left) } else { Outcome::Waits(why) }
+        };
         Ok(match error {
             Error::Changed(_) => Outcome::Outdated,
             Error::Superseded(why) => Outcome::Superseded(why),
@@ -262,16 +271,29 @@ impl<'a> Work<'a> {
             Error::OtherRights(why) => Outcome::Denied(why.into()),
             Error::InRollout { .. } => Outcome::Denied(error.to_string()),
             // After two terms the Lease of a lost executor would have expired, so a live run holds this one.
-            Error::Conflict(_) if waited > TIMES.term * 2 => failed(error.to_string()),
-            Error::Unusable(clusters) if !rolls_back || waited > UNREACHABLE => {
-                failed(clusters.into_iter().map(|(_, why)| why).collect())
-            }
-            Error::AdaptersNotAllowed(_) | Error::ExpectationUnchecked(_) | Error::Rollout(_) | Error::Internal => {
-                failed(error.to_string())
+            Error::Conflict(_) => after(TIMES.term * 2, error.to_string()),
+            Error::Unusable(clusters) => after(self.patience(), clusters.into_iter().map(|(_, why)| why).collect()),
+            Error::ExpectationUnchecked(_) => after(self.patience(), error.to_string()),
+            Error::AdaptersNotAllowed(_) | Error::Rollout(_) | Error::Internal => {
+                Outcome::Unknown(error.to_string(), left)
             }
             // The run of a deployment may have written objects, so its cluster must not be reported as untouched.
-            Error::Store(store::Error::Unreadable(why)) if self.purpose != Purpose::Deploy => failed(why),
+            Error::Store(store::Error::Unreadable(why)) if self.purpose == Purpose::Deploy => {
+                Outcome::Unknown(why, Left::Changed)
+            }
+            Error::Store(store::Error::Unreadable(why)) => Outcome::Unknown(why, left),
             _ => return Err(error),
         })
+    }
+
+    /// Returns for how long a cluster that cannot be used is tried again.
+    fn patience(&self) -> Duration {
+        // Somebody waits for the first dry runs, and nothing is at stake yet.
+        if self.head.is_checking() {
+            return Duration::ZERO;
+        }
+        let timeout = self.template.get().and_then(|template| template.header.options.as_ref()?.step_timeout);
+        let timeout = timeout.and_then(|timeout| timeout.try_into().ok()).unwrap_or(ON_CLUSTER);
+        if self.purpose == Purpose::RollBack { timeout.min(PATIENCE_OF_ROLLBACK) } else { timeout }
     }
 }

@@ -88,6 +88,12 @@ pub(crate) async fn of_restarts(
     Some((unstable.stability, reads.diagnose_restart(&unstable).await))
 }
 
+/// Returns the events of a namespace that tell of an evicted pod; none if they cannot be read.
+pub(crate) async fn evictions(cluster: &Cluster, namespace: &str, deadline: Instant) -> Vec<Value> {
+    let reads = Reads { cluster, workload: &Value::Null, namespace, deadline };
+    reads.list(["v1", "Event", "events"], ["fieldSelector", "reason=Evicted"]).await.unwrap_or_default()
+}
+
 /// Why something that only helps to explain could not be read.
 pub(crate) enum Unread {
     Forbidden,

@@ -83,12 +83,7 @@ pub(super) async fn read(
     namespace: &str,
     deadline: Instant,
 ) -> Result<Option<Metadata>, String> {
-    let resource = cluster.find(api_version, kind, Instant::now(), deadline).await.map_err(|error| match error {
-        discovery::Error::Failed(why) => why,
-        discovery::Error::NoVersion | discovery::Error::Unknown { .. } => {
-            format!("{kind} of {api_version} is not served")
-        }
-    })?;
+    let resource = resource_of(cluster, api_version, kind, deadline).await?;
     let subject =
         Subject::new(&cluster.name, api_version, kind, if resource.namespaced { namespace } else { "" }, name);
     match object::read::<Bare>(cluster, &subject, &resource, METADATA_ONLY, deadline).await {
@@ -96,6 +91,21 @@ pub(super) async fn read(
         Ok(_) => Ok(None),
         Err(verdict) => Err(verdict.failure().message.clone()),
     }
+}
+
+/// Returns the resource of a kind, or a message.
+pub(crate) async fn resource_of(
+    cluster: &Cluster,
+    api_version: &str,
+    kind: &str,
+    deadline: Instant,
+) -> Result<Resource, String> {
+    cluster.find(api_version, kind, Instant::now(), deadline).await.map_err(|error| match error {
+        discovery::Error::Failed(why) => why,
+        discovery::Error::NoVersion | discovery::Error::Unknown { .. } => {
+            format!("{kind} of {api_version} is not served")
+        }
+    })
 }
 
 /// Returns the claims that the garbage collector would delete with an object, as `namespace/name`. Those of its pods are scratch

@@ -1,4 +1,4 @@
-//! The pods of a namespace that have not ended, and what they use.
+//! The pods of a namespace that have not ended, and what they use. Pods that were evicted for their own limits are listed too.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -15,13 +15,17 @@ use super::{
 use crate::{
     kubernetes::client::discovery::Resource,
     plan::relations::{Name, Relations},
+    policy::readiness::{
+        containers::Container,
+        pod_health::{self, PodHealth},
+    },
     wire::Metadata,
 };
 
 /// Time for which a list serves all who ask, since many deletions in one namespace begin together.
 pub(crate) const FRESH: Duration = Duration::from_millis(500);
 
-/// A pod that runs, is about to, or is shutting down.
+/// A pod that runs, is about to, is shutting down, or was evicted.
 pub(crate) struct Pod {
     pub(crate) metadata: Metadata,
     pub(crate) uses: Vec<Name>,
@@ -29,6 +33,8 @@ pub(crate) struct Pod {
     pub(crate) restarts: u64,
     /// The whole pod, if there were any.
     pub(crate) restarted: Option<Value>,
+    /// `None` for a pod that is meant to end.
+    pub(crate) health: Option<PodHealth>,
 }
 
 type Listed = Result<Arc<Vec<Pod>>, Unlisted>;
@@ -57,14 +63,16 @@ impl Cluster {
         let kind = Kind { api_version: "v1".into(), kind: "Pod".into(), resource };
         let mut pods = Vec::new();
         let keep = |pod: &Value| {
-            if !matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed")) {
-                let metadata = Metadata { annotations: Default::default(), ..Metadata::of(pod) };
-                let statuses = ["containerStatuses", "initContainerStatuses"].map(|it| pod["status"][it].as_array());
-                let restarts = statuses.into_iter().flatten().flatten().filter_map(|it| it["restartCount"].as_u64());
-                let restarts =
-                    restarts.filter(|_| pod["spec"]["restartPolicy"] == "Always").fold(0, u64::saturating_add);
+            let health = PodHealth::of(pod);
+            let metadata = || Metadata { annotations: Default::default(), ..Metadata::of(pod) };
+            if !pod_health::has_ended(pod) {
+                let restarts = Container::all(pod).map(Container::restarts).fold(0, u64::saturating_add);
+                let restarts = if health.is_some() { restarts } else { 0 };
                 let restarted = (restarts > 0).then(|| pod.clone());
-                pods.push(Pod { metadata, restarts, restarted, uses: Relations::of("v1", "Pod", namespace, pod).uses });
+                let uses = Relations::of("v1", "Pod", namespace, pod).uses;
+                pods.push(Pod { metadata: metadata(), uses, restarts, restarted, health });
+            } else if health.is_some() {
+                pods.push(Pod { metadata: metadata(), uses: Vec::new(), restarts: 0, restarted: None, health });
             }
         };
         listing::each(self, &kind, namespace, deadline, keep).await?;

@@ -28,7 +28,7 @@ pub(crate) struct Revision {
 }
 
 impl Revision {
-    fn is_good(&self) -> bool {
+    pub(crate) fn is_good(&self) -> bool {
         self.state == State::Deployed && !self.is_unverified
     }
 

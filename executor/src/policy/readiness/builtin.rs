@@ -62,6 +62,29 @@ pub(crate) fn pod_counts(workload: &Value) -> [i64; 7] {
     FIELDS.map(|field| count(workload, "status", field, 0))
 }
 
+/// Why a workload that is ready has no pod of its present version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Idle {
+    ScaledToZero,
+    /// Its strategy leaves the pods of the former version in place.
+    NotUpdated,
+}
+
+/// Returns `None` if the object has a pod of its present version, or is not meant to have any.
+pub(crate) fn idleness(object: &Value) -> Option<Idle> {
+    let has_none = |field: &str| count(object, "status", field, 0) == 0;
+    let is_of_pods = object["spec"]["template"]["spec"].is_object();
+    if is_of_pods && object["spec"]["replicas"] == 0 {
+        return Some(Idle::ScaledToZero);
+    }
+    let is_not_updated = match (text(&object["apiVersion"]), text(&object["kind"])) {
+        ("apps/v1", "StatefulSet") => has_none("updatedReplicas"),
+        ("apps/v1", "DaemonSet") => has_none("updatedNumberScheduled") && !has_none("desiredNumberScheduled"),
+        _ => false,
+    };
+    if is_not_updated { Some(Idle::NotUpdated) } else { None }
+}
+
 fn by_condition(object: &Value, kind: &str, generation: i64) -> Option<State> {
     let condition = condition(object, kind)?;
     Some(match condition["status"] == "True" && !is_behind(condition, generation) {
@@ -333,6 +356,18 @@ mod tests {
         assert_eq!(judge(1, 2), progressing("its pods are updated on 1 of 2 nodes"));
         assert_eq!(judge(2, 1), progressing("its pods are available on 1 of 2 nodes"));
         assert_eq!(judge(2, 2), State::Ready);
+    }
+
+    #[test]
+    fn workload_without_a_pod_of_its_version_is_idle() {
+        let of = |kind: &str, replicas: i64, status: Value| {
+            idleness(&object("apps/v1", kind, json!({"replicas": replicas, "template": {"spec": {}}}), status))
+        };
+        assert_eq!(of("Deployment", 0, json!({})), Some(Idle::ScaledToZero));
+        assert_eq!(of("StatefulSet", 3, json!({"readyReplicas": 3})), Some(Idle::NotUpdated));
+        assert_eq!(of("StatefulSet", 3, json!({"updatedReplicas": 1})), None);
+        assert_eq!(of("DaemonSet", 1, json!({"desiredNumberScheduled": 2})), Some(Idle::NotUpdated));
+        assert_eq!(of("DaemonSet", 1, json!({"desiredNumberScheduled": 0})), None);
     }
 
     #[test]

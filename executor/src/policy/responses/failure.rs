@@ -105,6 +105,28 @@ impl Reason {
     pub(crate) fn is_overload(self) -> bool {
         matches!(self, Self::Throttled | Self::ApiUnavailable | Self::Timeout)
     }
+
+    /// Reports whether any version of a design would have failed: something does not respond, or the credentials are not enough.
+    pub(crate) fn is_of_surroundings(self) -> bool {
+        self.is_overload()
+            || matches!(
+                self,
+                Self::Unreachable
+                    | Self::AnswerLost
+                    | Self::ServerError
+                    | Self::UnexpectedAnswer
+                    | Self::CredentialsRejected
+                    | Self::Forbidden
+                    | Self::WebhookUnavailable
+                    | Self::ConversionUnavailable
+                    | Self::AdapterUnreachable
+                    | Self::AdapterTimeout
+                    | Self::NotGrpc
+                    | Self::ChartUnfetchable
+                    | Self::HelmMissing
+                    | Self::Internal
+            )
+    }
 }
 
 /// A failure and its reason. Holds no secret value.

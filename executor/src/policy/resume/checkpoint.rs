@@ -17,7 +17,7 @@ use crate::{
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Envelope {
-    #[prost(oneof = "Checkpoint", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20")]
+    #[prost(oneof = "Checkpoint", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21")]
     pub(super) checkpoint: Option<Checkpoint>,
 }
 
@@ -79,6 +79,9 @@ pub(crate) enum Checkpoint {
     /// Why the inherited steps are rolled back.
     #[prost(string, tag = "20")]
     Reverts(String),
+    /// The rollback keeps bound claims. An executor that does not know this cannot continue the run, and so deletes none.
+    #[prost(message, tag = "21")]
+    KeepsClaims(()),
 }
 
 /// Which hooks run on a cluster. [`hooks`](crate::policy::hooks) defines the numbers in it.

@@ -3,12 +3,14 @@
 //! A rollout prunes, or rolls back, long after the run that has deployed. A new run then inherits the record of that one up to its last
 //! step, and goes on as it would have. So there is one way to prune and one to roll back, and no step is carried out twice.
 
+use std::collections::HashMap;
+
 use bytes::Bytes;
 use prost::Message as _;
 use switchyard_proto::v1::{self, execute_response::Event};
 
 use super::checkpoint::{Checkpoint, decoded, encoded};
-use crate::policy::deployment::Deployment;
+use crate::{plan::target::StepIx, policy::deployment::Deployment};
 
 /// Returns the checkpoint for what a cluster records when a run begins.
 pub(crate) fn of_record(record: Option<&Deployment>) -> Bytes {
@@ -21,6 +23,24 @@ pub(crate) fn record_in(checkpoints: &[Bytes]) -> Option<Deployment> {
     serde_json::from_str(&json).ok()
 }
 
+/// Returns the objects that the run with these checkpoints has found and may have changed, as JSON.
+pub(crate) fn formers_in(checkpoints: &[Bytes]) -> HashMap<StepIx, Bytes> {
+    let mut formers = HashMap::new();
+    for checkpoint in checkpoints {
+        if let Some(Checkpoint::Former(former)) = decoded(checkpoint)
+            && let Some(object) = former.in_planned_version.or(former.object)
+        {
+            formers.entry(StepIx(former.unit.step)).or_insert(object);
+        }
+    }
+    formers
+}
+
+/// Returns the checkpoint that has a rollback keep bound claims.
+pub(crate) fn keeping_claims() -> Bytes {
+    encoded(Checkpoint::KeepsClaims(()))
+}
+
 /// Returns the checkpoints of a run that follows the one with this record. It rolls back if there is a reason for that.
 pub(crate) fn after(events: Vec<Event>, mut checkpoints: Vec<Bytes>, reverts: Option<String>) -> Vec<Bytes> {
     checkpoints.retain(|it| match decoded(it) {
@@ -30,7 +50,8 @@ pub(crate) fn after(events: Vec<Event>, mut checkpoints: Vec<Bytes>, reverts: Op
         // A rollout deploys without pruning, so that run has noted left-overs that stay and the objects that they need. A rollback
         // drops these notes, or it could not delete such an object after creating it. It keeps only the facts about deleted objects.
         Some(Checkpoint::Fact(fact)) => reverts.is_none() || !fact.gone.is_empty(),
-        Some(Checkpoint::Former(_) | Checkpoint::Changed(_)) => reverts.is_some(),
+        Some(Checkpoint::Changed(_)) => reverts.is_some(),
+        // A prune keeps the former objects too, to mask the former values of Secrets.
         _ => true,
     });
     let of_steps = events.into_iter().filter(|event| match event {

@@ -494,7 +494,7 @@ impl Account {
     /// may have changed, in order.
     pub(crate) fn step_reverted(&mut self, step: StepIx, ending: Ending, changed: &[Target]) {
         self.rollback.complete(step, ending, changed);
-        self.states.step_reverted(&self.plan, step, changed, self.rollback.results(step));
+        self.states.step_reverted(&self.plan, step, changed, self.rollback.results(step), self.earlier.is_of_rollout);
         if let Some(result) = self.ended[step].as_mut().and_then(|row| self.rollback.step_reverted(step, row)) {
             self.journal.append(Event::StepResult(result));
         }

@@ -22,6 +22,7 @@ use crate::{
         target::{ClusterIx, StepIx, Target},
     },
     policy::{
+        deletion::Kept,
         responses::failure::{Failure, Reason},
         resume::ResumeState,
     },
@@ -104,7 +105,12 @@ impl Rollback {
         let by = &self.plan.steps[by];
         let needs = if by.depends_on.contains(&step) { "depends on" } else { "uses" };
         let why = format!("{}, which {needs} it, was not rolled back either", repeated(&by.component.name));
-        let result = self.not_reverted(step, target, &why);
+        let mut result = self.not_reverted(step, target, &why);
+        let mut first_results = self.first.get(&step).into_iter().flat_map(|first| &first.targets);
+        if self.earlier.is_of_rollout && first_results.any(|first| first.change() == v1::Change::Created) {
+            let message = format!("it is needed by the component {}, which stays", repeated(&by.component.name));
+            result.kept = Some(kept_object(&Kept::new(v1::KeepReason::StillNeeded, message)));
+        }
         self.targets.entry(step).or_default().insert(target, result);
     }
 

@@ -97,6 +97,7 @@ impl States {
         ix: StepIx,
         changed: &[Target],
         results: Option<&BTreeMap<Target, v1::TargetResult>>,
+        is_of_rollout: bool,
     ) {
         let step = &plan.steps[ix];
         for (&at, mark) in step.clusters().iter().zip(self.revertible.get_mut(&ix).into_iter().flatten()) {
@@ -104,7 +105,10 @@ impl States {
             let result = results.and_then(|results| results.get(&target));
             // What a hook did stays, and does not keep a cluster from counting as rolled back.
             let is_of_hook = step.hook().is_some() && mark.effect == Effect::Changed;
-            if result.is_some() || changed.binary_search(&target).is_ok() || is_of_hook {
+            // Nor does a new object that is kept. A rollout would otherwise wait for ever for it to go.
+            if is_of_rollout && result.is_some_and(|result| result.kept.is_some()) {
+                *mark = Mark { is_reached: false, effect: Effect::Reverted };
+            } else if result.is_some() || changed.binary_search(&target).is_ok() || is_of_hook {
                 *mark = mark.reverted(result);
             }
         }

@@ -19,12 +19,16 @@ const RESERVED: Refusal = (Code::Aborted, "RUN_CONFLICT");
 const REVIEWS: &str = "/selfsubjectaccessreviews";
 
 /// Returns the client of a caller who may deploy to all clusters, and whom east lets write in one namespace, and write PriorityClasses.
+/// On west the caller may write all ConfigMaps and PriorityClasses.
 async fn team(stage: &Stage, executor: &Running, account: &str, namespace: &str) -> Client {
     let tenant = stage.tenant(account, &["deploy"], &[]).await;
     let east = Sandbox::shared().await.unwrap().east();
     let verbs = ["get", "list", "watch", "create", "patch", "delete"];
     east.grant_in(namespace, &tenant.name, &verbs, "", &["configmaps"]).await.unwrap();
     east.grant(&tenant.name, &verbs, "scheduling.k8s.io", &["priorityclasses"]).await.unwrap();
+    let west = Sandbox::shared().await.unwrap().west();
+    west.grant(&tenant.name, &verbs, "", &["configmaps"]).await.unwrap();
+    west.grant(&tenant.name, &verbs, "scheduling.k8s.io", &["priorityclasses"]).await.unwrap();
     connect(executor, &tenant).await
 }
 
@@ -58,17 +62,23 @@ async fn others_are_kept_out_only_where_the_author_may_write(stage: Stage, store
     let colleague = team(&stage, &executor, "colleague", home).await;
     let stranger = team(&stage, &executor, "stranger", &elsewhere).await;
     let design = uuid::Uuid::new_v4().to_string();
-    let draft = |default_namespace: &str, of_object: &str| {
+    let draft = |clusters: &[&str], default_namespace: &str, of_object: &str| {
         let mut object = stage.config_map(&design, "settings");
         object["metadata"]["namespace"] = json!(of_object);
-        let draft = Draft::on(&["east"]).design(&design).apply("settings", &[], &object);
+        let draft = Draft::on(clusters).design(&design).apply("settings", &[], &object);
         draft.options(|options| options.default_namespace = default_namespace.into())
     };
-    let of_owner = draft(home, home);
+    let of_owner = draft(&["east"], home, home);
     let class = json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": design}});
-    let with_class = of_owner.clone().apply("class", &[], &class);
+    // A rollout stays open only if one of its clusters passes the dry run.
+    let on_both = |default_namespace: &str, of_object: &str| draft(&["east", "west"], default_namespace, of_object);
+    let with_class = on_both(home, home).apply("class", &[], &class);
+    let namespace = json!({"metadata": {"name": elsewhere}}).to_string().into_bytes();
+    let request = http::Request::post("/api/v1/namespaces").header("content-type", "application/json");
+    let west = Sandbox::shared().await.unwrap().west().client().await.unwrap();
+    west.request::<serde_json::Value>(request.body(namespace).unwrap()).await.unwrap();
 
-    for of_stranger in [of_owner.clone(), draft(home, &elsewhere), draft(&elsewhere, home), with_class] {
+    for of_stranger in [on_both(home, home), on_both(home, &elsewhere), on_both(&elsewhere, home), with_class] {
         let mut rollout = Rollout::start(&stranger, paused(&of_stranger, 1)).await.unwrap();
         assert_eq!(at_rest(&mut rollout).await.rollout.unwrap().state(), RolloutState::Paused);
         deploys(&owner, &of_owner).await;

@@ -1,10 +1,14 @@
 //! Who may approve or resume a stage, and with whose rights it runs.
 
-use switchyard_proto::v1::{self, RolloutState};
-use switchyard_tests::{programs::Program, rollout::Rollout};
+use switchyard_proto::v1::{self, RolloutState, start_rollout_request::Part, watch_rollout_response::Event};
+use switchyard_tests::{
+    fault::{Fault, Gate, Rule},
+    programs::Program,
+    rollout::Rollout,
+};
 use tonic::Code;
 
-use super::stage::{DENIED, Stage, connect, get, refused, within};
+use super::stage::{DENIED, Stage, connect, get, refused, rollout_of, within};
 use crate::world::eventually;
 
 #[tokio::test]
@@ -48,4 +52,62 @@ async fn author_cannot_approve_and_needs_the_right_to_deploy_at_each_stage() {
         get(&author, &end.clusters[0].runs.last().unwrap().run_id).await.unwrap().run.unwrap().caller,
         tenant.name
     );
+}
+
+#[tokio::test]
+async fn approver_of_one_stage_reads_the_rollout_without_the_details_of_other_clusters() {
+    let stage = Stage::set().await;
+    let executor = stage.start(stage.storing(Program::Executor.prepare())).await;
+    let author = connect(&executor, &stage.tenant("author", &["deploy"], &[]).await).await;
+    let mut parts = rollout_of(&stage.draft(&["east", "west"]), v1::PlannedStage::default());
+    let on = |name: &str, approval| v1::PlannedStage {
+        name: name.into(),
+        clusters: vec![name.into()],
+        approval,
+        ..Default::default()
+    };
+    let stages = vec![on("east", false), on("west", true)];
+    *parts.last_mut().unwrap() = Part::Strategy(v1::Strategy { stages, ..Default::default() });
+    let mut rollout = Rollout::start(&author, parts).await.unwrap();
+    within(rollout.rest()).await.unwrap();
+
+    let request = v1::GetRolloutRequest { rollout_id: rollout.id.clone() };
+    for (account, verbs, context) in [("reader", &["get"][..], "west"), ("other", &["approve", "get"], "east")] {
+        let client = connect(&executor, &stage.tenant(account, verbs, &[context]).await).await;
+        refused(client.rollouts().get_rollout(request.clone()).await, (Code::NotFound, "ROLLOUT_UNKNOWN"));
+    }
+    let mut lead = connect(&executor, &stage.tenant("lead", &["approve", "get"], &["west"]).await).await.rollouts();
+    let seen = lead.get_rollout(request).await.unwrap().into_inner();
+    assert_eq!(Vec::from_iter(seen.clusters.iter().map(|cluster| cluster.runs.is_empty())), [true, false]);
+    assert_eq!(lead.list_rollouts(v1::ListRolloutsRequest::default()).await.unwrap().into_inner().rollouts.len(), 1);
+    let watch = v1::WatchRolloutRequest { rollout_id: rollout.id.clone(), after_sequence: 0 };
+    let mut events = lead.watch_rollout(watch).await.unwrap().into_inner();
+    for _ in 0..seen.last_sequence {
+        if let Some(Event::Cluster(cluster)) = events.message().await.unwrap().unwrap().event {
+            assert!(cluster.name == "west" || cluster.runs.is_empty(), "{cluster:?}");
+        }
+    }
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn tasks_that_wait_for_their_callers_limit_leave_room_for_other_rollouts() {
+    let stage = Stage::set().await;
+    // Rollouts get two of these runs.
+    let limited = Program::Executor.prepare().arg("--max-runs=4").arg("--max-runs-per-caller=1");
+    let executor = stage.start(stage.storing(limited)).await;
+    let busy = connect(&executor, &stage.tenant("busy", &["deploy"], &[]).await).await;
+    let other = connect(&executor, &stage.tenant("other", &["deploy"], &[]).await).await;
+    let gate = Gate::shut();
+    stage.east.add(Rule::patch("/configmaps/", Fault::Hold(gate.clone())));
+    let mut held = Vec::new();
+    for _ in 0..3 {
+        held.push(Rollout::start(&busy, stage.rollout("east")).await.unwrap());
+    }
+    let mut rollout = Rollout::start(&other, stage.rollout("west")).await.unwrap();
+    assert_eq!(within(rollout.rest()).await.unwrap().rollout.unwrap().state(), RolloutState::AwaitingApproval);
+    gate.open();
+    for mut rollout in held {
+        assert_eq!(within(rollout.rest()).await.unwrap().rollout.unwrap().state(), RolloutState::AwaitingApproval);
+    }
 }

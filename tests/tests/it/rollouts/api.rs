@@ -1,7 +1,10 @@
 //! RolloutService of a server: its input, its queue, its metrics and its traces.
 
-use switchyard_proto::v1::{
-    self, RolloutClusterState as State, RolloutState, start_rollout_request::Part, watch_rollout_response::Event,
+use switchyard_proto::{
+    Kept,
+    v1::{
+        self, RolloutClusterState as State, RolloutState, start_rollout_request::Part, watch_rollout_response::Event,
+    },
 };
 use switchyard_service::status::reason_and_message;
 use switchyard_tests::{
@@ -49,7 +52,7 @@ async fn serve(site: &Site, executor: Preparation) -> (Client, Running, Running)
 #[tokio::test]
 async fn bad_requests_contact_no_cluster_and_a_repeated_one_starts_nothing() {
     let site = Site::new("requests").await;
-    let (client, planner, _executor) = serve(&site, Program::Executor.prepare()).await;
+    let (client, planner, executor) = serve(&site, Program::Executor.prepare()).await;
     let good = plan(&client, &site, config_map("one", "1"), &fleet(["approval: true", "", ""], "")).await;
     let changed = |change: fn(&mut v1::Strategy)| {
         let mut parts = good.clone();
@@ -72,6 +75,18 @@ async fn bad_requests_contact_no_cluster_and_a_repeated_one_starts_nothing() {
         let refusal = Rollout::start(&client, parts).await.unwrap_err();
         assert_eq!(reason_and_message(&refusal).0, wanted, "{refusal}");
     }
+    // A stage with field 1000, as a later planner might send it.
+    let strategy = [0x0a, 3, 0xc0, 0x3e, 1];
+    let request = [&[0x52, strategy.len() as u8], &strategy[..]].concat();
+    let mut raw =
+        tonic::client::Grpc::new(tonic::transport::Endpoint::new(executor.url()).unwrap().connect().await.unwrap());
+    raw.ready().await.unwrap();
+    let sent = raw.unary(
+        tonic::Request::new(Kept::<v1::StartRolloutRequest>::from_encoded(request.into())),
+        "/switchyard.v1.RolloutService/StartRollout".parse().unwrap(),
+        tonic_prost::ProstCodec::<_, v1::StartRolloutResponse>::default(),
+    );
+    assert_eq!(reason_and_message(&sent.await.unwrap_err()).0, "PLAN_TOO_NEW");
     let bare = reaching(&site, Program::Executor.prepare()).start().await.unwrap();
     let refusal =
         Rollout::start(&Client::connect(&planner.url(), &bare.url()).await.unwrap(), good.clone()).await.unwrap_err();

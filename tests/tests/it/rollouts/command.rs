@@ -85,7 +85,8 @@ async fn soak_warns_of_a_restart_in_a_pod_whose_owner_cannot_be_read() {
     let pods = "/api/v1/namespaces/owner/pods";
     site.proxies[0].forget();
     site.proxies[0].add(Rule::get(pods, Fault::Hold(gate.clone())).whole().after(1));
-    let going = site.user.start(&format!("{} --yes", site.line(&web("1"), &fleet(["soak: 3s", "", ""], "")))).await;
+    let line = site.line(&(web("1") + &config_map("one", "1")), &fleet(["soak: 3s", "", ""], ""));
+    let going = site.user.start(&format!("{line} --yes")).await;
     site.proxies[0].wait_for(2, |it| it.path == pods).await.unwrap();
     restart(2).await;
     gate.open();
@@ -190,9 +191,12 @@ async fn unreachable_cluster_stops_nothing_within_the_budget() {
     site.proxies[1].close();
     site.roll_out(&config_map("one", "1"), &fleet([""; 3], ""))
         .await
-        .ends(3, &["cluster b failed", "nothing was changed"]);
+        .ends(3, &["cluster b could not be judged", "nothing was changed"]);
     assert_eq!([0, 2].map(|it| site.writes(it)), [0, 0]);
-    site.roll_out(&config_map("one", "1"), &fleet(["", "maxFailures: 1", ""], "")).await.ends(7, &["cluster b failed"]);
+    let alone = fleet(["", "maxFailures: 1", ""], "");
+    site.roll_out(&config_map("one", "1"), &alone).await.ends(3, &["stage second needs one cluster that passes"]);
+    let with_another = alone.replace("select: is=b,", "").replace("- {name: third", "#");
+    site.roll_out(&config_map("one", "1"), &with_another).await.ends(7, &["cluster b could not be judged"]);
     assert_eq!(site.contents().await, ["one=1", "", "one=1"]);
 
     site.user.install(Tool::Helm, "helm").await;
@@ -200,7 +204,7 @@ async fn unreachable_cluster_stops_nothing_within_the_budget() {
     site.user
         .run("switchyard deploy --chart chart --name down -n down --fleet fleet.yaml -y")
         .await
-        .ends(7, &["cluster b failed"]);
+        .ends(7, &["cluster b could not be judged"]);
     assert_eq!(site.contents().await, ["one=chart", "", "one=chart"]);
 }
 
@@ -209,8 +213,13 @@ async fn unreachable_cluster_stops_nothing_within_the_budget() {
 async fn run_from_another_store_is_overwritten_neither_by_a_later_stage_nor_by_going_back() {
     let site = Site::new("foreign").await;
     site.roll_out(&config_map("one", "2"), &fleet(["", APPROVAL, ""], "onFailure: rollBackAll")).await.ends(6, &[]);
-    site.deploy(&config_map("one", "fix"), "--context a,c --store none").await.ends(0, &[]);
-    site.rollout("approve --yes").await.ends(4, &["clusters a, c had a run from outside", "1 rolled back b"]);
+    site.deploy(&config_map("one", "fix"), "--context c --store none").await.ends(0, &[]);
+    site.rollout("approve --yes").await.ends(4, &["cluster c had a run from outside", "1 rolled back b"]);
+    assert_eq!(site.contents().await, ["", "", "one=fix"]);
+
+    site.roll_out(&config_map("one", "3"), &fleet(["", APPROVAL, ""], "onFailure: rollBackAll")).await.ends(6, &[]);
+    site.deploy(&config_map("one", "fix"), "--context a --store none").await.ends(0, &[]);
+    site.rollout("approve --yes").await.ends(4, &["cluster a had a run from outside", "second not started"]);
     assert_eq!(site.contents().await, ["one=fix", "", "one=fix"]);
 }
 
@@ -218,7 +227,7 @@ async fn run_from_another_store_is_overwritten_neither_by_a_later_stage_nor_by_g
 async fn paused_rollout_retries_and_skips_and_waits_for_a_cluster_that_cannot_go_back() {
     let site = Site::new("paused").await;
     let refuse =
-        |cluster: usize| site.proxies[cluster].add(Rule::patch("/configmaps/one", Fault::Answer(Canned::status(403))));
+        |cluster: usize| site.proxies[cluster].add(Rule::patch("/configmaps/one", Fault::Answer(Canned::status(422))));
     site.roll_out(&config_map("one", "1"), &fleet([APPROVAL, "", ""], "")).await.ends(6, &[]);
     [1, 2].into_iter().for_each(refuse);
     site.rollout("approve --yes").await.ends(4, &["paused", "cluster b failed", "--retry"]);

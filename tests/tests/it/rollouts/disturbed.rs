@@ -16,6 +16,7 @@ use switchyard_tests::{
 
 use super::{FAILS_LAST, FIRST, SECOND, Site, api, fleet, hook, version};
 use crate::{
+    command::config_map,
     dice::Dice,
     world::{eventually, heavy, within},
 };
@@ -87,6 +88,36 @@ async fn disturb(name: &'static str, seed: u64) {
     assert!(rollout.events.iter().map(|it| it.sequence).eq(1..=end.last_sequence));
     let kept = "SELECT kind FROM rollout_parts UNION SELECT kind FROM run_parts WHERE kind IN ('checkpoints', 'secrets') ORDER BY 1";
     assert_eq!(postgres.sql(&url, kept).await.unwrap(), "log\nsetup");
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn former_owner_of_a_soak_that_wakes_up_changes_nothing() {
+    let Some(postgres) = Postgres::shared().await.unwrap() else { return };
+    let site = Site::new("woken").await;
+    let key = KeyFile::random().unwrap();
+    let url = postgres.database().await.unwrap();
+    let executor = api::reaching(&site, fleet::with_term(fleet::executor(&url, &key), 6));
+    let mut former = Fleet::start(1, executor.clone()).await.unwrap();
+    let planner = Program::Planner.prepare().start().await.unwrap();
+    let client = Client::connect(&planner.url(), &former.url()).await.unwrap();
+    let parts = api::plan(&client, &site, config_map("one", "1"), &fleet(["soak: 5s", "", ""], "")).await;
+    let mut rollout = Rollout::start(&client, parts).await.unwrap();
+    let soaks = |event: &v1::WatchRolloutResponse| matches!(&event.event, Some(Event::Cluster(cluster)) if cluster.soaked.is_some());
+    assert!(within(rollout.until(soaks)).await.unwrap());
+    former.pause(0).await.unwrap();
+
+    let successor = executor.start_serving().await.unwrap();
+    let watch = format!("watch --executor {}", successor.url());
+    let before = site.rollout(&format!("{watch} -o json")).await.ends(0, &["ROLLOUT_STATE_SUCCEEDED"]).out.clone();
+    // Its next check would fail the cluster, and roll it back.
+    site.kubectl("a", "delete configmap one").await;
+    site.proxies[0].forget();
+    former.resume(0);
+    assert!(!within(rollout.until(|_| false)).await.unwrap());
+    assert!(former.drain(0).await.unwrap().success());
+    assert_eq!(site.rollout(&format!("{watch} -o json")).await.out, before);
+    assert_eq!(site.proxies[0].count(|seen| seen.is_write() && !seen.is_about_a_lock()), 0);
 }
 
 /// Returns the even seed that `SWITCHYARD_SEED` stands for.

@@ -1,0 +1,81 @@
+//! What going back does to the objects on the clusters of a rollout.
+
+use std::collections::BTreeMap;
+
+use switchyard_proto::v1::{Change, RolloutCluster, RolloutClusterState as State, StageState};
+
+use super::{names::object_label, rollout::View, run::Run};
+
+/// The objects of one cluster, each with its kind and name.
+#[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Reversal {
+    pub(crate) reverted: Vec<String>,
+    pub(crate) deleted: Vec<String>,
+    /// New claims and volumes, which stay if they are bound.
+    pub(crate) kept: Vec<String>,
+}
+
+impl Reversal {
+    /// `run` has deployed to the cluster, or is the dry run of that.
+    pub(crate) fn of(cluster: &RolloutCluster, run: &Run<'_>) -> Self {
+        let has_passed = cluster.has_passed || cluster.state() == State::Passed;
+        let mut reversal = Self::default();
+        for result in run.targets.iter().filter(|result| result.hook.is_none()) {
+            let Some(object) = &result.object else { continue };
+            let is_volume = matches!(object.kind.as_str(), "PersistentVolumeClaim" | "PersistentVolume");
+            let objects = match result.change() {
+                Change::Configured => &mut reversal.reverted,
+                Change::Created if is_volume && has_passed => &mut reversal.kept,
+                Change::Created => &mut reversal.deleted,
+                Change::Unspecified | Change::Unchanged | Change::Removed | Change::Absent | Change::Acknowledged => {
+                    continue;
+                }
+            };
+            objects.push(object_label(Some(object)));
+        }
+        for objects in [&mut reversal.reverted, &mut reversal.deleted, &mut reversal.kept] {
+            objects.sort();
+        }
+        reversal
+    }
+}
+
+/// Returns the clusters that an abort rolls back, each with the id of the run that shows its changes.
+pub(crate) fn runs_to_revert(view: &View) -> Vec<(&RolloutCluster, &str)> {
+    // Pruning has begun then, and nothing is rolled back.
+    if view.stages.iter().all(|stage| stage.state() == StageState::Passed) {
+        return Vec::new();
+    }
+    view.clusters.iter().filter_map(|cluster| Some((cluster, run_to_revert(cluster)?))).collect()
+}
+
+fn run_to_revert(cluster: &RolloutCluster) -> Option<&str> {
+    let purpose = match cluster.state() {
+        // Its run has not ended.
+        State::Deploying => State::Checking,
+        State::Soaking
+        | State::Testing
+        | State::Passed
+        | State::Deployed
+        | State::RollingBack
+        | State::NotRolledBack => State::Deploying,
+        State::Unspecified
+        | State::Checking
+        | State::Waiting
+        | State::Pruning
+        | State::RolledBack
+        | State::Untouched
+        | State::Superseded => return None,
+    };
+    Some(&cluster.runs.iter().rfind(|run| run.purpose() == purpose)?.run_id)
+}
+
+/// Returns each reversal that changes something once, with the names of its clusters.
+pub(crate) fn grouped(by_cluster: Vec<(Reversal, String)>) -> Vec<(Reversal, Vec<String>)> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for (reversal, cluster) in by_cluster {
+        groups.entry(reversal).or_default().push(cluster);
+    }
+    groups.remove(&Reversal::default());
+    groups.into_iter().collect()
+}

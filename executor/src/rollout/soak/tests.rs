@@ -1,0 +1,170 @@
+use proptest::{prelude::*, test_runner::RngSeed};
+
+use super::*;
+
+/// A check of the Deployment `web` with one pod.
+fn web(generation: u64, readiness: Readiness, pod: Pod) -> Seen {
+    let health = crate::policy::deployment::health::of_object(readiness);
+    let label = "Deployment web".into();
+    let object = Object { label, uid: "web".into(), generation, health, readiness, ..Object::default() };
+    Seen { objects: vec![object], pods: vec![pod], closed_namespace: None }
+}
+
+fn pod(name: &str, health: PodHealth, restarts: u64) -> Pod {
+    Pod { name: name.into(), uid: name.into(), parent: "web".into(), health, restarts, ..Pod::default() }
+}
+
+fn well() -> Seen {
+    web(1, Readiness::Ready, pod("web-1", PodHealth::Ready, 3))
+}
+
+fn late(pod: Pod) -> Seen {
+    web(1, Readiness::Progressing, pod)
+}
+
+/// Returns [`well`] with a change of its object.
+fn with(change: impl FnOnce(&mut Object)) -> Seen {
+    let mut seen = well();
+    change(&mut seen.objects[0]);
+    seen
+}
+
+fn new_soak() -> Soak {
+    let patience = Patience { timeout: Duration::from_secs(60), extension: Some(Extension) };
+    Soak::new(Duration::from_secs(600), patience, Duration::ZERO, None)
+}
+
+/// Returns the seconds that count. A check is `None` if the cluster is down.
+fn soak(checks: &[(u64, Option<Seen>)]) -> Result<u64, Ending> {
+    let start = Instant::now();
+    let mut soak = new_soak();
+    for (at, seen) in checks {
+        soak.take(seen.as_ref().ok_or(&"down".to_owned()), start + Duration::from_secs(*at))?;
+    }
+    Ok(soak.soaked.as_secs())
+}
+
+/// Returns the checks that say nothing about the version.
+fn not_known() -> Vec<Option<Seen>> {
+    let rebooted = Pod { was_restarted_by_node: true, ..pod("web-1", PodHealth::Disrupted, 4) };
+    vec![
+        None,
+        Some(late(pod("web-1", PodHealth::Disrupted, 3))),
+        Some(late(pod("web-2", PodHealth::NotReady, 0))),
+        Some(late(rebooted)),
+        Some(Seen { pods: Vec::new(), ..late(Pod::default()) }),
+        Some(web(2, Readiness::Progressing, pod("web-1", PodHealth::Ready, 3))),
+        Some(web(1, Readiness::Unknown, pod("web-1", PodHealth::Ready, 3))),
+        Some(with(|object| object.idle = Some(Idle::ScaledToZero))),
+        Some(with(|object| object.idle = Some(Idle::NotUpdated))),
+        Some(with(|object| object.comparison = Some(Comparison::Paused))),
+    ]
+}
+
+#[test]
+fn only_time_between_two_healthy_checks_counts() {
+    let well = || Some(well());
+    assert_eq!(soak(&[(0, well()), (10, well()), (20, well())]), Ok(20));
+    assert_eq!(soak(&[(0, well()), (5, None), (10, well()), (20, well())]), Ok(10));
+    assert_eq!(soak(&[(0, well()), (500, well()), (510, well())]), Ok(10));
+}
+
+#[test]
+fn what_is_not_known_for_the_timeout_is_no_harm() {
+    for seen in not_known() {
+        let ending = soak(&[(0, Some(well())), (10, seen.clone()), (70, seen)]);
+        assert!(matches!(&ending, Err(Ending::Unknown(why)) if why.contains("for 1m")), "{ending:?}");
+    }
+}
+
+#[test]
+fn pod_that_is_on_its_way_gets_ten_minutes() {
+    let mut starting = late(pod("web-2", PodHealth::NotReady, 0));
+    starting.objects[0].is_on_its_way = true;
+    let until = |end: u64| soak(&Vec::from_iter((0..=end).step_by(10).map(|at| (at, Some(starting.clone())))));
+    assert_eq!(until(590), Ok(0));
+    assert!(matches!(until(600), Err(Ending::Unknown(_))));
+}
+
+#[test]
+fn trouble_of_the_version_itself_is_harm() {
+    for (seen, harm) in [
+        (web(1, Readiness::Ready, pod("web-1", PodHealth::Ready, 4)), "has restarted"),
+        (late(pod("web-2", PodHealth::NotReady, 1)), "has restarted"),
+        (late(pod("web-1", PodHealth::NotReady, 3)), "is no longer ready"),
+        (web(1, Readiness::Ready, pod("web-1", PodHealth::Evicted("too large".into()), 0)), "was evicted: too large"),
+        (web(2, Readiness::Stalled, pod("web-1", PodHealth::Ready, 3)), "is not healthy"),
+        (with(|object| object.comparison = Some(Comparison::Undone("spec".into()))), "no longer has this version"),
+    ] {
+        let ending = soak(&[(0, Some(well())), (10, Some(seen))]);
+        assert!(matches!(&ending, Err(Ending::Harm(why)) if why.contains(harm)), "{harm}: {ending:?}");
+    }
+    let in_crash_loop = late(pod("web-1", PodHealth::CrashLoop, 3));
+    assert!(matches!(soak(&[(0, Some(in_crash_loop))]), Err(Ending::Harm(_))));
+}
+
+#[test]
+fn object_without_pods_gets_time_only_after_a_change_or_if_pods_are_hidden() {
+    let bare = |generation, readiness| Some(Seen { pods: Vec::new(), ..web(generation, readiness, Pod::default()) });
+    let after = |later: &[_]| soak(&[&[(0, bare(1, Readiness::Ready))], later].concat());
+    assert!(matches!(after(&[(10, bare(1, Readiness::Progressing))]), Err(Ending::Harm(_))));
+    assert_eq!(after(&[(10, bare(2, Readiness::Progressing))]), Ok(0));
+    assert!(matches!(
+        after(&[(5, bare(2, Readiness::Ready)), (9, bare(2, Readiness::Progressing))]),
+        Err(Ending::Harm(_))
+    ));
+    let hidden = bare(1, Readiness::Progressing).map(|seen| Seen { closed_namespace: Some("shop".into()), ..seen });
+    assert_eq!(after(&[(10, hidden.clone())]), Ok(0));
+    assert!(matches!(after(&[(10, hidden.clone()), (70, hidden)]), Err(Ending::Harm(_))));
+}
+
+#[test]
+fn eviction_before_the_soak_does_not_count() {
+    let mut seen = well();
+    seen.pods.push(pod("web-0", PodHealth::Evicted("too large".into()), 0));
+    assert_eq!(soak(&[(0, Some(seen.clone())), (10, Some(seen))]), Ok(10));
+}
+
+#[test]
+fn only_new_restarts_count_once_the_owner_of_a_pod_can_be_read() {
+    let mut first = well();
+    first.pods[0].owner_error = Some("timeout".into());
+    let then = |restarts| {
+        soak(&[
+            (0, Some(first.clone())),
+            (10, Some(web(1, Readiness::Ready, pod("web-1", PodHealth::Ready, restarts)))),
+        ])
+    };
+    assert_eq!(then(3), Ok(10));
+    assert_eq!(then(4), Err(Ending::Harm("a container of pod web-1 has restarted".into())));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(57), ..ProptestConfig::default() })]
+
+    /// Each step is a pause in seconds, and the check after it: a healthy one, or one of [`not_known`].
+    #[test]
+    fn time_that_is_not_known_never_counts_and_is_never_harm(
+        steps in prop::collection::vec((1..30_u64, prop::option::of(0..not_known().len())), 1..60),
+    ) {
+        let mut now = Instant::now();
+        let mut soak = new_soak();
+        soak.take(Ok(&well()), now).unwrap();
+        let mut known = 0;
+        let mut was_healthy = true;
+        for (pause, trouble) in steps {
+            now += Duration::from_secs(pause);
+            let seen = trouble.map_or(Some(well()), |ix| not_known().swap_remove(ix));
+            if let Err(ending) = soak.take(seen.as_ref().ok_or(&"down".to_owned()), now) {
+                prop_assert!(matches!(ending, Ending::Unknown(_)), "{ending:?}");
+                break;
+            }
+            if was_healthy && trouble.is_none() {
+                known += pause;
+            }
+            was_healthy = trouble.is_none();
+            prop_assert_eq!(soak.doubt().is_none(), was_healthy);
+            prop_assert!(soak.soaked.as_secs() <= known);
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! Whether the failures of its clusters stop a stage, and whether they are a reason to go back.
+
+use switchyard_proto::v1;
+
+use super::state::{Cluster, Machine, only};
+
+/// Why a stage cannot go on.
+pub(super) struct Stop {
+    pub(super) stage: usize,
+    /// A sentence that names the clusters.
+    pub(super) why: String,
+    /// Whether the harm that the version has done would stop the stage by itself. Nothing else starts a rollback.
+    pub(super) is_harm: bool,
+}
+
+impl Machine {
+    /// Returns why a stage cannot go on: more of its clusters have failed than it allows, or none is left that could pass.
+    pub(super) fn stop_of(&self, stage: usize, has_failed: impl Fn(&Cluster) -> bool) -> Option<Stop> {
+        let failed = self.find(only(stage), &has_failed);
+        if failed.is_empty() {
+            return None;
+        }
+        let v1::PlannedStage { name, max_failures, .. } = self.settings(stage);
+        let unskipped = self.find(only(stage), |cluster| !cluster.shown.skipped).len();
+        let is_too_many = |count: usize| count > max_failures as usize || count == unskipped;
+        if !is_too_many(failed.len()) {
+            return None;
+        }
+        let rule = if max_failures == 0 {
+            "allows no failure".into()
+        } else if failed.len() > max_failures as usize {
+            format!("allows only {max_failures}")
+        } else {
+            "needs one cluster that passes".into()
+        };
+        let with_harm = failed.iter().filter(|ix| self.clusters[**ix].shows_harm()).count();
+        let why = format!("{}, and stage {name} {rule}", self.failures(failed).join(", "));
+        Some(Stop { stage, why, is_harm: is_too_many(with_harm) })
+    }
+
+    /// Returns why a stage before the current one no longer counts as passed. Harm comes first, since it may start a rollback.
+    pub(super) fn stop_of_earlier_stage(&self) -> Option<Stop> {
+        let stops = (0..self.current()).filter_map(|stage| self.stop_of(stage, Cluster::counts_as_failed));
+        stops.min_by_key(|stop| !stop.is_harm)
+    }
+
+    /// Returns the sentences that name these failed clusters.
+    pub(super) fn failures(&self, clusters: Vec<usize>) -> Vec<String> {
+        let (unknown, others) = clusters.into_iter().partition(|ix| self.clusters[*ix].shown.unknown);
+        self.sentences([(others, "failed"), (unknown, "could not be judged")])
+    }
+}
