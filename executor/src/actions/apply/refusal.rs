@@ -147,7 +147,7 @@ pub(super) async fn to_recreate(task: &Task<'_>, immutable: &Failure) -> Result<
 }
 
 /// Says which claims would be deleted with an object, or that this is not known; `None` if there are none.
-async fn claims_at_risk(task: &Task<'_>, object: &Metadata) -> Result<Option<String>, Verdict> {
+pub(in crate::actions) async fn claims_at_risk(task: &Task<'_>, object: &Metadata) -> Result<Option<String>, Verdict> {
     const NAMED: usize = 5;
     Ok(match owners::claims_of(task.cluster, object, task.order.answer_deadline).await {
         Ok(claims) if claims.is_empty() => None,

@@ -5,19 +5,18 @@ use switchyard_proto::v1::KeepReason;
 
 use super::read_value;
 use crate::{
-    actions::task::Task,
-    kubernetes::objects::{listing::Unlisted, owners},
+    actions::{apply::refusal::claims_at_risk, task::Task},
     plan::relations::is_custom,
     policy::{
         deletion::Kept,
-        responses::classify::{self, Subject, Verdict},
+        responses::classify::{Subject, Verdict},
     },
     wire::Metadata,
 };
 
 const ADVICE: &str = "delete it by hand if the data is not needed";
 
-/// Returns `None` if deleting the object destroys no volume.
+/// Returns `None` only if deleting the object is known to destroy no volume.
 pub(super) async fn reason_to_keep(task: &Task<'_>) -> Result<Option<Kept>, Verdict> {
     let Subject { api_version, kind, .. } = task.subject;
     let is_volume = api_version == "v1" && matches!(kind, "PersistentVolumeClaim" | "PersistentVolume");
@@ -26,7 +25,7 @@ pub(super) async fn reason_to_keep(task: &Task<'_>) -> Result<Option<Kept>, Verd
         return Ok(None);
     }
     let Some(object) = read_value(task, &task.subject).await? else { return Ok(None) };
-    let why = if is_volume { bound(&object) } else { owned_claim(task, &object).await? };
+    let why = if is_volume { bound(&object) } else { owned_claims(task, &object).await? };
     Ok(why.map(|why| Kept::new(KeepReason::HoldsData, format!("{why}; {ADVICE}"))))
 }
 
@@ -34,18 +33,12 @@ fn bound(volume: &Value) -> Option<String> {
     if volume["status"]["phase"] == "Bound" { Some("it is bound, and may hold data".into()) } else { None }
 }
 
-async fn owned_claim(task: &Task<'_>, object: &Value) -> Result<Option<String>, Verdict> {
-    match owners::claims_of(task.cluster, &Metadata::of(object), task.order.answer_deadline).await {
-        Ok(claims) => {
-            Ok(claims.first().map(|claim| format!("it owns PersistentVolumeClaim {claim}, which may hold data")))
-        }
-        Err(Unlisted::Forbidden(_))
-            if object["spec"]["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] == "Delete" =>
-        {
-            Ok(Some("its claims would be deleted with it, and may hold data".into()))
-        }
-        // Otherwise credentials that may not list claims could delete no custom resource.
-        Err(Unlisted::Forbidden(_)) => Ok(None),
-        Err(Unlisted::Failed(why)) => Err(classify::contents_unknown(&task.subject, &why)),
+async fn owned_claims(task: &Task<'_>, object: &Value) -> Result<Option<String>, Verdict> {
+    let spec = &object["spec"];
+    if spec["volumeClaimTemplates"][0].is_object()
+        && spec["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] == "Delete"
+    {
+        return Ok(Some("its PersistentVolumeClaims would be deleted with it".into()));
     }
+    claims_at_risk(task, &Metadata::of(object)).await
 }

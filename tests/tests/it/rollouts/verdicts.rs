@@ -117,6 +117,35 @@ async fn abort_shows_what_it_does_keeps_a_bound_claim_and_can_be_repeated() {
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn going_back_deletes_a_custom_resource_only_if_it_is_known_to_own_no_claim() {
+    let site = Site::new("owners").await;
+    let served =
+        json!({"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object"}}});
+    let definition = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": "databases.owners.test"}, "spec": {"group": "owners.test", "scope": "Namespaced",
+        "names": {"kind": "Database", "plural": "databases"}, "versions": [served]}});
+    let database =
+        |name: &str| format!("---\n{{apiVersion: owners.test/v1, kind: Database, metadata: {{name: {name}}}}}\n");
+    let stages = fleet(["", APPROVAL, ""], "");
+    let first = format!("---\n{definition}\n") + &database("full") + &database("empty");
+    site.roll_out(&first, &stages).await.ends(6, &[]);
+    let uid = site.kubectl("a", "get databases.owners.test full -o jsonpath={.metadata.uid}").await;
+    let owner = json!({"apiVersion": "owners.test/v1", "kind": "Database", "name": "full", "uid": uid});
+    let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data", "ownerReferences": [owner]},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}});
+    site.user.write("claim.json", &claim.to_string());
+    site.kubectl("a", "create -f claim.json").await;
+    site.rollout("abort").await.ends(0, &["Database owners/full is kept", "owners/data"]);
+    assert_eq!(site.kubectl("a", "get databases.owners.test -o jsonpath={..metadata.name}").await, "full");
+
+    site.roll_out(&first, &stages).await.ends(6, &[]);
+    site.proxies[0].add(Rule::get("/persistentvolumeclaims", Fault::Answer(Canned::status(403))));
+    site.rollout("abort").await.ends(0, &["Database owners/empty is kept", "could not be checked"]);
+    assert_eq!(site.kubectl("a", "get databases.owners.test -o jsonpath={..metadata.name}").await, "empty full");
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn stage_needs_a_cluster_that_passes_and_a_kept_object_does_not_prevent_a_retry() {
     let site = Site::new("kept").await;
     let kept = "---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: kept, annotations: {helm.sh/resource-policy: keep}}}\n";
