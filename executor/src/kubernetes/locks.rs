@@ -259,7 +259,8 @@ impl Locking {
     /// Returns what a cluster records of a deployment, without locking it.
     pub(crate) async fn recorded(&self, run: &Deployment, cluster: &Cluster) -> Result<Lookup, String> {
         let mut all = Vec::new();
-        // Only the last Lease counts for this, the one beside the objects. Many teams may never read the one in the lock namespace.
+        // Whether the last Lease is forbidden, the one beside the objects. That of the lock namespace says nothing, since many teams
+        // may never read it.
         let mut is_forbidden = false;
         for claim in self.leases_of(run, "") {
             let read = claim.read(cluster, &mut lease::deadline()).await;

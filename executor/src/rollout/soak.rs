@@ -20,7 +20,8 @@ use crate::{
 /// Time that one check of a cluster may take.
 pub(crate) const CHECK_LIMIT: Duration = Duration::from_secs(10);
 
-/// What later checks are compared with, by uid. This is a stored format, so fields may only be added. Tag 2 is taken.
+/// What later checks are compared with, by uid. This is a stored format, so fields may only be added.
+/// Tag 2 must stay unused, since stored rollouts have other counters in it.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Counters {
     /// Restarts and evictions of each pod that are not held against the version.
