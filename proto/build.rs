@@ -24,6 +24,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     tonic_prost_build::configure()
         // Files can have megabytes, and a request is copied when it is planned twice.
         .bytes(".switchyard.v1.File.content")
+        // Released with these traits, which prost does not derive for a message that has a list of messages.
+        .message_attribute(".switchyard.v1.Stage", "#[derive(Eq, Hash)]")
+        .message_attribute(".switchyard.v1.PlannedStage", "#[derive(Eq, Hash)]")
+        .message_attribute(".switchyard.v1.RolloutStage", "#[derive(Eq, Hash)]")
         // These hold kubeconfigs, designs, manifests or credentials, which their handwritten Debug leaves out.
         .skip_debug([
             ".switchyard.v1.Chart",

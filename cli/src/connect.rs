@@ -127,6 +127,7 @@ impl Executor {
             run_lock,
             helm,
             health_rules,
+            prometheus_config,
             adapter_allow,
             adapter_ca,
             store,
@@ -140,6 +141,7 @@ impl Executor {
         settings.run_lock = run_lock.unwrap_or(settings.run_lock);
         settings.helm.clone_from(helm);
         settings.health_rules.clone_from(health_rules);
+        settings.prometheus_config.clone_from(prometheus_config);
         settings.adapter_allow.clone_from(adapter_allow);
         settings.adapter_ca.clone_from(adapter_ca);
         settings.interactive = io::stdin().is_terminal();

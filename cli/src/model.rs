@@ -1,6 +1,7 @@
 //! What the command knows of a run or a rollout. Text, Markdown and HTML are rendered from this, and exit codes follow from it. Pure.
 
 pub(crate) mod changes;
+pub(crate) mod checks;
 pub(crate) mod lines;
 pub(crate) mod names;
 pub(crate) mod reversal;

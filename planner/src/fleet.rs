@@ -31,6 +31,7 @@ pub struct Fleet {
     overrides: Vec<Override>,
     stages: Vec<Stage>,
     on_failure: v1::OnStageFailure,
+    prometheus: Option<v1::Prometheus>,
 }
 
 /// An item of `clusters`.
@@ -128,6 +129,9 @@ impl Fleet {
 
     /// Returns the stages that have some of these clusters; `None` if the fleet has no stages.
     pub fn strategy(&self, clusters: &[String]) -> Option<v1::Strategy> {
+        if self.stages.is_empty() {
+            return None;
+        }
         let mut members = vec![Vec::new(); self.stages.len()];
         let mut without_stage = Vec::new();
         for cluster in clusters {
@@ -135,11 +139,28 @@ impl Fleet {
             stage.map_or(&mut without_stage, |ix| &mut members[ix]).push(cluster.clone());
         }
         let stages = self.stages.iter().zip(members).filter(|(_, it)| !it.is_empty()).map(|(stage, it)| stage.with(it));
-        (!self.stages.is_empty()).then(|| v1::Strategy {
+        let mut strategy = v1::Strategy {
             stages: stages.collect(),
             on_failure: self.on_failure.into(),
             without_stage,
-        })
+            ..Default::default()
+        };
+        if strategy.has_checks() {
+            strategy.set_on_failure(v1::OnStageFailure::WithChecks);
+            strategy.set_on_failure_with_checks(self.on_failure);
+            strategy.prometheus.clone_from(&self.prometheus);
+            strategy.labeled = clusters.iter().filter_map(|cluster| self.labeled(cluster)).collect();
+        }
+        Some(strategy)
+    }
+
+    /// Returns a cluster with the labels that the queries of its stage name; `None` if they name none.
+    fn labeled(&self, cluster: &str) -> Option<v1::FleetCluster> {
+        let entry = &self.entries[self.position(cluster)?];
+        let keys = self.stages[entry.stage?].checks.iter().flat_map(|check| &check.labels);
+        let labels: HashMap<_, _> =
+            keys.filter_map(|key| Some((key.clone(), entry.labels.get(key)?.clone()))).collect();
+        if labels.is_empty() { None } else { Some(v1::FleetCluster { name: cluster.to_owned(), labels }) }
     }
 
     fn position(&self, cluster: &str) -> Option<usize> {

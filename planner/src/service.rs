@@ -81,6 +81,7 @@ impl Planner {
                 "list_models",
                 "fleet",
                 "logs",
+                "checks",
             ]
             .map(String::from)
             .into(),

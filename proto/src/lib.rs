@@ -2,6 +2,7 @@
 //!
 //! The comments in the `.proto` files document every message; the generated types repeat them.
 
+mod checks;
 #[cfg(test)]
 mod comments;
 pub mod derived;

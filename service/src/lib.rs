@@ -11,6 +11,8 @@ pub mod attributes;
 pub mod auth;
 pub mod budget;
 #[doc(hidden)]
+pub mod checks;
+#[doc(hidden)]
 pub mod cluster;
 pub mod config;
 mod connection;

@@ -7,13 +7,15 @@ use std::{
     thread,
 };
 
-use crate::sandbox::{Node, Postgres, report};
+use crate::sandbox::{Node, Postgres, Prometheus, report};
 
 /// Something that has to be on the machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Prerequisite {
     /// The programs of a PostgreSQL server, installed or from conda-forge.
     Postgres,
+    /// Prometheus, from conda-forge or installed.
+    Prometheus,
     /// A browser for the tests in `cli/tests/report.rs`, which look for it under the same names.
     Chromium,
     /// Python with venv and pip.
@@ -32,8 +34,9 @@ pub enum Prerequisite {
 
 impl Prerequisite {
     /// All of them.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Postgres,
+        Self::Prometheus,
         Self::Chromium,
         Self::Python,
         Self::Node,
@@ -47,6 +50,7 @@ impl Prerequisite {
     pub fn is_met(self) -> bool {
         match self {
             Self::Postgres => Postgres::programs().is_ok(),
+            Self::Prometheus => Prometheus::program().is_ok(),
             Self::Chromium => {
                 let path = env::var_os("PATH").unwrap_or_default();
                 let is_on_path = |name| env::split_paths(&path).any(|folder| folder.join(name).is_file());
@@ -72,6 +76,7 @@ impl Prerequisite {
     pub fn advice(self) -> String {
         let (tests, what, command) = match self {
             Self::Postgres => ("the tests of the run store on PostgreSQL", "PostgreSQL", "apt-get install postgresql"),
+            Self::Prometheus => ("the tests of checks in rollouts", "Prometheus", "apt-get install prometheus"),
             Self::Chromium => ("the tests of the HTML report in a browser", "Chromium", "apt-get install chromium"),
             Self::Python => {
                 ("the tests of the Python client", "Python 3.10 or newer with venv", "apt-get install python3-venv")

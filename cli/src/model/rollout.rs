@@ -10,7 +10,7 @@ use switchyard_proto::v1::{
     StageState, watch_rollout_response::Event,
 };
 
-use super::{changes::without_cluster, names::deployment_name, states::Tone, wording::with_flags};
+use super::{changes::without_cluster, checks, names::deployment_name, states::Tone, wording::with_flags};
 use crate::error::Exit;
 
 const INCOMPLETE: &str = "not fully rolled back";
@@ -99,6 +99,12 @@ impl View {
 
     pub(crate) fn members(&self, stage: &RolloutStage) -> Vec<&RolloutCluster> {
         self.clusters.iter().filter(|cluster| cluster.stage == stage_name(stage)).collect()
+    }
+
+    /// Returns the checks of a stage, with what they have shown.
+    pub(crate) fn checks(&self, stage: &RolloutStage) -> Vec<checks::Summary> {
+        let planned = stage.settings.iter().flat_map(|settings| &settings.checks);
+        planned.map(|check| checks::Summary::new(check, &self.members(stage))).collect()
     }
 
     pub(crate) fn has_ended(&self) -> bool {
@@ -248,7 +254,8 @@ pub(crate) fn warnings(cluster: &RolloutCluster) -> Vec<String> {
     // An object that was kept is part of the version again once the cluster has been retried.
     let is_back = matches!(cluster.state(), State::RolledBack | State::Untouched | State::NotRolledBack);
     let kept = if is_back { &cluster.kept[..] } else { &[] };
-    let all = [&cluster.warning].into_iter().chain(&cluster.notes).chain(kept);
+    let of_checks = checks::warnings(cluster);
+    let all = [&cluster.warning].into_iter().chain(&cluster.notes).chain(kept).chain(&of_checks);
     all.filter(|text| !text.is_empty()).map(|text| with_flags(&without_cluster(text, &cluster.name))).collect()
 }
 
@@ -298,7 +305,9 @@ pub(crate) fn on_failure(choice: OnStageFailure) -> &'static str {
     match choice {
         OnStageFailure::RollBackAll => "If a stage fails, all stages are rolled back.",
         OnStageFailure::RollBackStage => "If a stage fails, it is rolled back.",
-        OnStageFailure::Pause | OnStageFailure::Unspecified => "If a stage fails, the rollout pauses.",
+        OnStageFailure::Pause | OnStageFailure::Unspecified | OnStageFailure::WithChecks => {
+            "If a stage fails, the rollout pauses."
+        }
     }
 }
 
@@ -332,6 +341,10 @@ pub(crate) fn rules(stage: &PlannedStage, clusters: usize) -> String {
     }
     if stage.soak.is_some_and(|soak| soak.seconds > 0) {
         rules.push(format!("soak {}", seconds(stage.soak)));
+    }
+    if !stage.checks.is_empty() {
+        let names: Vec<_> = stage.checks.iter().map(|check| check.name.as_str()).collect();
+        rules.push(format!("checks {}", names.join(" and ")));
     }
     if stage.run_tests {
         rules.push("tests".to_owned());

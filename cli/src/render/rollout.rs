@@ -1,11 +1,12 @@
 //! Rollouts as text: their stages and clusters, live and at rest. The size of a view depends on the stages, not on the clusters.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use anstyle::{AnsiColor, Style};
 use indicatif::{ProgressBar, ProgressStyle};
 use switchyard_proto::v1::{
-    self, RolloutCluster, RolloutClusterState as State, RolloutState, StageState, watch_rollout_response::Event,
+    self, CheckState, RolloutCluster, RolloutClusterState as State, RolloutState, StageState,
+    watch_rollout_response::Event,
 };
 
 use super::{
@@ -19,6 +20,7 @@ use crate::{
     args::Format,
     model::{
         changes::without_cluster,
+        checks::{self, Summary},
         names::time,
         reversal::Reversal,
         rollout::{
@@ -115,6 +117,11 @@ impl<'a> LiveRollout<'a> {
         }
         let is_quiet = self.bar.is_some() || badge.tone == Tone::Idle || cluster.state() == State::Checking;
         let is_known = before.is_some_and(|before| cluster_badge(before) == badge);
+        if self.bar.is_none()
+            && let Some(detail) = before.and_then(|before| news_of_checks(before, cluster))
+        {
+            return Some(News { subject, badge, detail });
+        }
         if is_quiet || is_known { None } else { Some(News { subject, badge, detail: String::new() }) }
     }
 
@@ -143,6 +150,20 @@ impl Drop for LiveRollout<'_> {
     }
 }
 
+/// Returns the warnings of a dry run, or the values once a further check passes. One that does not pass is a reason to wait.
+fn news_of_checks(before: &RolloutCluster, cluster: &RolloutCluster) -> Option<String> {
+    let passing =
+        |cluster: &RolloutCluster| cluster.checks.iter().filter(|result| result.state() == CheckState::Passed).count();
+    let mut news = Vec::new();
+    if before.checks_before != cluster.checks_before {
+        news.extend(checks::warnings(cluster).iter().map(|warning| format!("warning: {warning}")));
+    }
+    if passing(cluster) > passing(before) {
+        news.extend(checks::results(cluster));
+    }
+    if news.is_empty() { None } else { Some(news.join("; ")) }
+}
+
 fn painted(badge: &Badge) -> String {
     const BUSY: Style = AnsiColor::Cyan.on_default();
     let style = match badge.tone {
@@ -162,6 +183,7 @@ fn names(clusters: &[&RolloutCluster]) -> Vec<String> {
 /// Returns a line for each stage, and below it one for each state that its clusters are in.
 fn stages(view: &View) -> String {
     let mut lines = Vec::new();
+    let mut shown_queries = HashSet::new();
     for stage in &view.stages {
         let members = view.members(stage);
         let mut heading = format!("{}  {}", paint(STRONG, stage_name(stage)), painted(&view.stage_badge(stage)));
@@ -181,6 +203,17 @@ fn stages(view: &View) -> String {
             }
             let count = Badge::new(tone, format!("{:5} {text:23}", clusters.len()));
             lines.push(format!("{} {}", painted(&count), escape(&some_of(&names(&clusters), NAMED))));
+        }
+        for Summary { name, query, bounds, values, tone } in view.checks(stage) {
+            lines.push(format!(
+                "      {} {}",
+                escape(&format!("check {name} ({bounds}):")),
+                painted(&Badge::new(tone, values))
+            ));
+            // Stages often have the same checks.
+            if shown_queries.insert((name, query.clone())) {
+                lines.extend(query.lines().map(|line| paint(FAINT, &format!("        {line}"))));
+            }
         }
     }
     lines.join("\n")
@@ -314,7 +347,11 @@ pub(crate) fn strategy(strategy: &v1::Strategy) -> String {
     let rest = Some(&strategy.without_stage)
         .filter(|clusters| !clusters.is_empty())
         .map(|clusters| ["-".into(), some_of(clusters, NAMED), "not deployed".into()]);
-    format!("{}\n{}\n\n", table(["stage", "clusters", "settings"], rows.chain(rest)), on_failure(strategy.on_failure()))
+    format!(
+        "{}\n{}\n\n",
+        table(["stage", "clusters", "settings"], rows.chain(rest)),
+        on_failure(strategy.on_stage_failure())
+    )
 }
 
 pub(crate) fn list(all: &[v1::RolloutInfo]) -> String {

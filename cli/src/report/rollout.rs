@@ -7,6 +7,7 @@ use switchyard_proto::v1::{RolloutCluster, RolloutStage};
 
 use crate::{
     model::{
+        checks::{self, Summary},
         names::time,
         rollout::{
             Badge, View, cluster_badge, grouped, on_failure, purpose, rollout_badge, rules, stage_name, subject,
@@ -36,6 +37,7 @@ struct Stage {
     name: String,
     state: Badge,
     facts: Vec<(&'static str, String)>,
+    checks: Vec<Summary>,
     count: usize,
     clusters: Vec<Cluster>,
     /// Large groups of clusters in one state, which would push the next stage far down the page.
@@ -46,6 +48,8 @@ struct Cluster {
     name: String,
     state: Badge,
     note: String,
+    /// The latest result of each check.
+    checks: Vec<String>,
     /// What each run was for, its id, and the link to its report if it has one.
     runs: Vec<(&'static str, String, Option<String>)>,
 }
@@ -95,7 +99,15 @@ fn stage(view: &View, stage: &RolloutStage, links: &HashMap<String, String>) -> 
             clusters.extend(group);
         }
     }
-    Stage { name: stage_name(stage).into(), state: view.stage_badge(stage), facts, count, clusters, folded }
+    Stage {
+        name: stage_name(stage).into(),
+        state: view.stage_badge(stage),
+        facts,
+        checks: view.checks(stage),
+        count,
+        clusters,
+        folded,
+    }
 }
 
 fn cluster(cluster: &RolloutCluster, links: &HashMap<String, String>) -> Cluster {
@@ -104,6 +116,7 @@ fn cluster(cluster: &RolloutCluster, links: &HashMap<String, String>) -> Cluster
         name: cluster.name.clone(),
         state: cluster_badge(cluster),
         note: format!("{}\n{}", with_flags(&cluster.cause), warnings(cluster).join("\n")).trim().into(),
+        checks: checks::results(cluster),
         runs: runs.collect(),
     }
 }

@@ -1,4 +1,4 @@
-//! One check of a cluster during a soak: the health of a deployment's objects, whether they are as applied, and their pods.
+//! One look at a cluster during a soak: the health of a deployment's objects, whether they are as applied, and their pods.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
@@ -39,13 +39,13 @@ use crate::{
 /// Number of objects that are read concurrently.
 const AT_ONCE: usize = 16;
 
-/// What the checks of one cluster look for, and what they remember.
+/// What the looks at one cluster search for, and what they remember.
 pub(crate) struct Watch {
     recorded: Recorded,
     version: Version,
     /// The last comparison of each object by its uid, with the `resourceVersion` that it was made for.
     compared: HashMap<String, (String, Comparison)>,
-    /// The uids of the pods that the last check has found ready, by namespace.
+    /// The uids of the pods that the last look has found ready, by namespace.
     ready: HashMap<String, HashSet<String>>,
 }
 
@@ -55,7 +55,7 @@ impl Watch {
     }
 
     /// The error says what cannot be read now.
-    pub(crate) async fn check(&mut self, status: &Status<'_>) -> Result<Seen, String> {
+    pub(crate) async fn look(&mut self, status: &Status<'_>) -> Result<Seen, String> {
         let mut objects = status.of(&self.recorded).await.objects;
         objects.retain(|object| object.counts);
         self.compare(status, &objects).await?;
@@ -83,7 +83,7 @@ impl Watch {
         self.version.find(&object.api_version, &object.kind, &object.namespace, &object.name)
     }
 
-    /// Compares the objects that have changed since the last check with what was applied.
+    /// Compares the objects that have changed since the last look with what was applied.
     async fn compare(&mut self, status: &Status<'_>, objects: &[ObjectStatus]) -> Result<(), String> {
         let mut reads = Vec::new();
         let mut outdated = Vec::new();
@@ -108,7 +108,7 @@ impl Watch {
         Ok(())
     }
 
-    /// Adds the pods that were ready at the last check, and have been evicted for their own limits since. A StatefulSet or DaemonSet
+    /// Adds the pods that were ready at the last look, and have been evicted for their own limits since. A StatefulSet or DaemonSet
     /// deletes such a pod at once, so only an event tells.
     async fn add_evicted(&mut self, status: &Status<'_>, namespace: &str, pods: &mut Vec<Pod>) {
         let ready = pods.iter().filter(|pod| pod.health == PodHealth::Ready).map(|pod| pod.uid.clone()).collect();

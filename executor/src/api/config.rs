@@ -10,7 +10,7 @@ use switchyard_service::{config::ByteSize, program};
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 
 use crate::{
-    clients::helm::Helm,
+    clients::{helm::Helm, prometheus},
     engine::history::{History, Role},
     policy::readiness::Rules,
     store::{self, Store},
@@ -95,6 +95,16 @@ pub(crate) fn health_rules(file: Option<&Path>) -> Result<Rules, program::Error>
     let text = std::fs::read_to_string(path).map_err(|error| format!("it cannot be read: {error}"));
     text.and_then(|text| Rules::parse(&text))
         .map_err(|why| program::Error::usage(format!("--health-rules {}: {why}", path.display())))
+}
+
+/// Returns the Prometheus servers of `file`, if there is one.
+pub(crate) fn prometheus(
+    file: Option<&Path>,
+    unlisted: prometheus::Unlisted,
+) -> Result<prometheus::Servers, program::Error> {
+    prometheus::Servers::read(file, unlisted).map_err(|why| {
+        program::Error::usage(format!("--prometheus-config {}: {why}", file.unwrap_or(Path::new("")).display()))
+    })
 }
 
 /// Opens the store at `url`, if there is one.

@@ -26,6 +26,7 @@ use crate::{
         adapter::{Adapters, allow::AddressPattern},
         addresses::Reach,
         helm,
+        prometheus::Unlisted,
     },
     engine::{
         self, Engine,
@@ -57,6 +58,8 @@ pub struct Settings {
     pub adapter_ca: Option<PathBuf>,
     /// File with health rules, which add to the shipped ones.
     pub health_rules: Option<PathBuf>,
+    /// File with the credentials for URLs of Prometheus. Checks may name other URLs too, which get none.
+    pub prometheus_config: Option<PathBuf>,
     /// Whether exec plugins get this process's standard input and standard error, so that a person can log in. Set it only
     /// if standard input is a terminal that nothing else reads.
     pub interactive: bool,
@@ -86,6 +89,7 @@ impl Default for Settings {
             adapter_allow: Vec::new(),
             adapter_ca: None,
             health_rules: None,
+            prometheus_config: None,
             interactive: false,
             store: None,
             store_key_file: None,
@@ -119,6 +123,7 @@ impl Embedded {
             adapter_allow,
             adapter_ca,
             health_rules,
+            prometheus_config,
             interactive,
             store,
             store_key_file,
@@ -138,6 +143,7 @@ impl Embedded {
             adapters: Adapters::new(tls, adapter_allow.clone(), Reach::All),
             adapter_allow,
             helm: config::helm(helm)?,
+            prometheus: config::prometheus(prometheus_config.as_deref(), Unlisted::Allowed)?,
             rules: config::health_rules(health_rules.as_deref())?,
             default_objects: default_objects.collect(),
             lock_namespace: (run_lock == RunLock::Lease).then_some(lock_namespace),

@@ -104,6 +104,10 @@ pub struct Flags {
     /// take precedence over the shipped rules. Read at the start. Default: none.
     #[arg(long, env = "SWITCHYARD_HEALTH_RULES", value_name = "FILE")]
     pub health_rules: Option<PathBuf>,
+    /// YAML file with the URLs of Prometheus that the checks of rollouts may name, as a list whose items have `url`, and may have
+    /// `tokenFile`, `ca` and `headers`. Read at the start. Default: none; checks can name only a Service in each cluster.
+    #[arg(long, env = "SWITCHYARD_PROMETHEUS_CONFIG", value_name = "FILE")]
+    pub prometheus_config: Option<PathBuf>,
     /// Database for runs: sqlite://PATH on one machine, or postgres://… for any number of executors, which then answer for each
     /// other's runs and take them over. Default: none; runs are kept in memory.
     #[arg(long, env = "SWITCHYARD_STORE", value_name = "URL", hide_env_values = true)]

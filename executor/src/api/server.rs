@@ -17,7 +17,7 @@ use super::{
     grpc,
 };
 use crate::{
-    clients::{adapter::Adapters, addresses::Reach, helm},
+    clients::{adapter::Adapters, addresses::Reach, helm, prometheus::Unlisted},
     engine::{self, callers::Callers, history::Role},
     kubernetes::client::access::Access,
 };
@@ -70,6 +70,7 @@ pub async fn run(args: Args, listener: TcpListener, shutdown: Shutdown) -> Resul
     let flags = Flags {
         args,
         health_rules: None,
+        prometheus_config: None,
         store: None,
         store_key_file: None,
         retention,
@@ -90,6 +91,7 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
     let Flags {
         args,
         health_rules,
+        prometheus_config,
         store,
         store_key_file,
         retention,
@@ -128,6 +130,7 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
     }
     let helm = config::helm(helm)?;
     let rules = config::health_rules(health_rules.as_deref())?;
+    let prometheus = config::prometheus(prometheus_config.as_deref(), Unlisted::Refused)?;
     let url = store.as_ref().map(|url| url.0.as_str());
     let mut history = config::history(url, store_key_file.as_deref(), retention, Role::Server).await?;
     if let Some(history) = &mut history {
@@ -144,6 +147,7 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
         adapters: Adapters::new(tls, adapter_allow.clone(), reach),
         adapter_allow,
         helm,
+        prometheus,
         rules,
         default_objects: in_every_namespace.into_iter().collect(),
         lock_namespace: (run_lock == RunLock::Lease).then_some(namespace),

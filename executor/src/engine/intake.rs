@@ -5,6 +5,7 @@
 //! Pure: its caller owns the stream.
 
 mod bounds;
+pub(crate) mod checks;
 mod restore;
 pub(crate) mod revision;
 pub(crate) mod rollout;

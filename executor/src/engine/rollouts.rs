@@ -1,8 +1,10 @@
 //! Rollouts at work. [`create`] stores one, [`calls`] read and steer it, and its [`log`] commits what [`crate::rollout`] decides.
 //!
 //! No executor owns a rollout. Each claims tasks from a [`queue`]; a [`task`] is one [`run`] or one [`soak`] on a cluster.
+//! A soak looks at its [`watched`] cluster, and evaluates the [`checks`] of its stage.
 
 mod calls;
+mod checks;
 mod create;
 mod log;
 mod queue;
@@ -10,6 +12,7 @@ mod run;
 mod setup;
 mod soak;
 mod task;
+mod watched;
 
 use std::{
     collections::BTreeSet,

@@ -10,6 +10,7 @@ use crate::{
     clients::{
         adapter::{Adapters, allow::AddressPattern},
         helm::Helm,
+        prometheus,
     },
     in_use::InUse,
     kubernetes::{
@@ -28,6 +29,7 @@ pub(crate) struct Config {
     /// Adapters that may receive the executor's own credentials.
     pub(crate) adapter_allow: Vec<AddressPattern>,
     pub(crate) helm: Helm,
+    pub(crate) prometheus: prometheus::Servers,
     /// Health rules of the installation.
     pub(crate) rules: Rules,
     /// Objects that controllers create in every namespace.
@@ -67,6 +69,7 @@ pub(crate) struct Engine {
     pub(super) rules: Arc<Rules>,
     pub(super) adapters: Arc<Adapters>,
     pub(super) adapter_allow: Vec<AddressPattern>,
+    pub(super) prometheus: prometheus::Servers,
     pub(super) locking: Option<Locking>,
     pub(super) limits: Limits,
     pub(super) grace: Duration,
@@ -94,6 +97,7 @@ impl Engine {
             rules: Arc::new(config.rules),
             adapters: Arc::new(config.adapters),
             adapter_allow: config.adapter_allow,
+            prometheus: config.prometheus,
             locking: config.lock_namespace.map(locking),
             limits: Limits::default(),
             grace: config.grace,

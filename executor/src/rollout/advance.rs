@@ -124,7 +124,7 @@ impl Machine {
             match on_failure {
                 OnStageFailure::RollBackAll => return self.go_back(0, why),
                 OnStageFailure::RollBackStage => return self.go_back(stage, why),
-                OnStageFailure::Pause | OnStageFailure::Unspecified => self.pause(why),
+                OnStageFailure::Pause | OnStageFailure::Unspecified | OnStageFailure::WithChecks => self.pause(why),
             }
         }
         if self.head.is_paused {
@@ -154,7 +154,7 @@ impl Machine {
         self.settings(stage).approval && self.stages[stage].approved.is_none() && !self.changes_nothing()
     }
 
-    fn changes_nothing(&self) -> bool {
+    pub(crate) fn changes_nothing(&self) -> bool {
         self.clusters.iter().all(|cluster| cluster.shown.unchanged)
     }
 

@@ -75,6 +75,18 @@ pub(crate) struct Preview {
     pub(super) is_unknown: bool,
 }
 
+impl Preview {
+    pub(crate) fn is_refused(&self) -> bool {
+        self.refusal.is_some()
+    }
+
+    /// Fails the dry run if Prometheus has refused a query. The cluster could never pass its soak.
+    pub(crate) fn take_checks(&mut self, results: &[v1::CheckResult]) {
+        let refused = results.iter().find(|result| result.state() == v1::CheckState::Refused);
+        self.refusal = self.refusal.take().or(refused.map(|result| result.message.clone()));
+    }
+}
+
 /// The two sets of results that a run has.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pass {

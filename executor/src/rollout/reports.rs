@@ -34,11 +34,13 @@ pub(crate) struct Report {
     pub(crate) outcome: Outcome,
     /// Present once the task's run has ended.
     pub(crate) notes: Option<Notes>,
+    /// The latest results of the cluster's checks; empty if the task has evaluated none.
+    pub(crate) checks: Vec<v1::CheckResult>,
 }
 
 impl Machine {
     pub(crate) fn report(&mut self, report: &Report, now: SystemTime) -> Vec<Entry> {
-        let Report { cluster: ix, task, run_id, mut outcome, notes } = report.clone();
+        let Report { cluster: ix, task, run_id, mut outcome, notes, checks } = report.clone();
         let Some(Task { purpose, .. }) = self.clusters.get(ix).and_then(|cluster| cluster.task_with_number(task))
         else {
             return Vec::new();
@@ -59,9 +61,15 @@ impl Machine {
         if let Some(notes) = notes {
             take_notes(&mut cluster.shown, purpose, notes);
         }
+        if purpose == Purpose::DryRun {
+            cluster.shown.checks_before = checks;
+        } else if !checks.is_empty() {
+            cluster.shown.checks = checks;
+        }
         if purpose == Purpose::Deploy && outcome.leaves_version() {
             cluster.deployed_by = run_id.clone();
             cluster.shown.soaked = None;
+            cluster.shown.checks.clear();
             cluster.counters = None;
         }
         self.take(ix, purpose, run_id, outcome, now);

@@ -9,18 +9,21 @@ use std::{
 };
 
 use prost::Message;
-use switchyard_proto::v1::{Health, Readiness};
+use switchyard_proto::v1::{CheckResult, Health, Readiness};
 
-use super::version::Comparison;
+use super::{
+    checks::{Checks, Finding, QUERY_LIMIT, QUEUE_LIMIT},
+    version::Comparison,
+};
 use crate::{
     plan::Extension,
     policy::readiness::{Idle, pod_health::PodHealth},
 };
 
-/// Time that one check of a cluster may take.
-pub(crate) const CHECK_LIMIT: Duration = Duration::from_secs(10);
+/// Time that one look at a cluster may take.
+pub(crate) const LOOK_LIMIT: Duration = Duration::from_secs(10);
 
-/// What later checks are compared with, by uid. This is a stored format, so fields may only be added.
+/// What later looks are compared with, by uid. This is a stored format, so fields may only be added.
 /// Tag 2 must stay unused, since stored rollouts have other counters in it.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Counters {
@@ -32,7 +35,7 @@ pub(crate) struct Counters {
     generations: BTreeMap<String, u64>,
 }
 
-/// One check of a cluster.
+/// One look at a cluster.
 #[derive(Clone, Default)]
 pub(crate) struct Seen {
     pub(crate) objects: Vec<Object>,
@@ -40,6 +43,8 @@ pub(crate) struct Seen {
     pub(crate) pods: Vec<Pod>,
     /// A namespace whose pods the credentials may not list.
     pub(crate) closed_namespace: Option<String>,
+    /// The results of the checks that have begun.
+    pub(crate) checks: Vec<CheckResult>,
 }
 
 #[derive(Clone, Default)]
@@ -89,10 +94,12 @@ pub(crate) enum Ending {
 pub(crate) struct Soak {
     pub(crate) soaked: Duration,
     pub(crate) counters: Option<Counters>,
-    /// The latest thing that a check could not judge; empty if there was none.
+    /// The latest thing that a look could not judge; empty if there was none.
     pub(crate) warning: String,
-    /// Pause between checks.
+    /// Pause between looks.
     pub(crate) interval: Duration,
+    pub(crate) checks: Checks,
+    length: Duration,
     patience: Patience,
     state: State,
     /// Uids of the pods that have been ready, and have not been disrupted since.
@@ -103,7 +110,7 @@ pub(crate) struct Soak {
 
 enum State {
     New,
-    /// The time of the last check.
+    /// The time of the last look.
     Healthy(Instant),
     InDoubt {
         since: Instant,
@@ -112,7 +119,7 @@ enum State {
     },
 }
 
-/// What one check says of a cluster, or of one of its objects.
+/// What one look says of a cluster, or of one of its objects.
 enum Judgement {
     Healthy,
     InDoubt(Doubt, String),
@@ -125,6 +132,8 @@ enum Doubt {
     /// Pods are starting, and nothing has gone wrong with them.
     Starting,
     NotKnown,
+    /// A check fails, and may still turn out to have seen a spike.
+    FailingCheck,
     /// An object is not healthy, and its pods cannot be read to find out why. That is harm if it lasts.
     Unexplained,
 }
@@ -153,12 +162,20 @@ fn has_grown(number: u64, known: &BTreeMap<String, u64>, uid: &str) -> bool {
 }
 
 impl Soak {
-    pub(crate) fn new(length: Duration, patience: Patience, soaked: Duration, counters: Option<Counters>) -> Self {
+    pub(crate) fn new(
+        length: Duration,
+        patience: Patience,
+        soaked: Duration,
+        counters: Option<Counters>,
+        checks: Checks,
+    ) -> Self {
         Self {
             soaked,
             counters,
             warning: String::new(),
             interval: (length / 40).clamp(Duration::from_millis(500), Duration::from_secs(10)),
+            checks,
+            length,
             patience,
             state: State::New,
             ready_pods: HashSet::new(),
@@ -166,7 +183,7 @@ impl Soak {
         }
     }
 
-    /// Returns why the clock stands; `None` if the last check has shown the cluster healthy.
+    /// Returns why the clock stands; `None` if the last look has shown the cluster healthy.
     pub(crate) fn doubt(&self) -> Option<&str> {
         match &self.state {
             State::New => Some("it has not been checked yet"),
@@ -175,10 +192,15 @@ impl Soak {
         }
     }
 
-    /// Takes a check, or why it could not be made.
+    /// Reports whether the cluster has been healthy for the whole soak, and still is.
+    pub(crate) fn has_passed(&self) -> bool {
+        self.doubt().is_none() && self.soaked >= self.length
+    }
+
+    /// Takes a look, or why it could not be made.
     pub(crate) fn take(&mut self, seen: Result<&Seen, &String>, now: Instant) -> Result<(), Ending> {
         let judgement = match seen {
-            Ok(seen) => self.judge(seen),
+            Ok(seen) => self.judge_with_checks(seen),
             Err(why) => Judgement::InDoubt(Doubt::NotKnown, why.clone()),
         };
         match judgement {
@@ -187,9 +209,13 @@ impl Soak {
             Judgement::Healthy => {
                 // Nobody has watched the cluster during a longer gap: the process was stopped, or has waited for its store.
                 if let State::Healthy(previous) = self.state
-                    && now - previous <= self.interval + CHECK_LIMIT
+                    && now - previous <= self.longest_gap()
                 {
-                    self.soaked += now - previous;
+                    self.soaked = self.length.min(self.soaked + (now - previous));
+                }
+                // A check that begins at the very end of the soak has to be evaluated too.
+                if seen.is_ok_and(|seen| seen.checks.len() < self.checks.len()) {
+                    self.soaked = self.soaked.min(self.length.saturating_sub(Duration::from_nanos(1)));
                 }
                 self.state = State::Healthy(now);
                 Ok(())
@@ -197,11 +223,18 @@ impl Soak {
         }
     }
 
+    /// Returns the longest time that can lie between two looks while somebody watches the cluster.
+    fn longest_gap(&self) -> Duration {
+        let for_queries = if self.checks.len() == 0 { Duration::ZERO } else { QUEUE_LIMIT + QUERY_LIMIT };
+        self.interval + LOOK_LIMIT + for_queries
+    }
+
     fn wait(&mut self, doubt: Doubt, why: String, now: Instant) -> Result<(), Ending> {
         let Patience { timeout, extension } = self.patience;
         let (since, mut deadline) = match self.state {
-            State::InDoubt { since, deadline, .. } => (since, deadline),
-            State::New | State::Healthy(_) => (now, now + timeout),
+            // A failing check ends by itself, in harm or with good values, and that can take longer than the timeout.
+            State::InDoubt { since, deadline, .. } if doubt != Doubt::FailingCheck => (since, deadline),
+            State::InDoubt { .. } | State::New | State::Healthy(_) => (now, now + timeout),
         };
         if doubt == Doubt::Starting
             && let Some(extension) = extension
@@ -217,8 +250,22 @@ impl Soak {
         Err(if doubt == Doubt::Unexplained { Ending::Harm(why) } else { Ending::Unknown(why) })
     }
 
+    fn judge_with_checks(&mut self, seen: &Seen) -> Judgement {
+        let of_objects = self.judge(seen);
+        // The metrics of a workload that is paused, scaled to zero or without its node say nothing about the version.
+        if !matches!(of_objects, Judgement::Healthy | Judgement::InDoubt(Doubt::Starting, _)) {
+            return of_objects;
+        }
+        match (self.checks.take(&seen.checks), of_objects) {
+            (Finding::Harm(why), _) => Judgement::Harm(why),
+            (Finding::Tolerated(why), _) => Judgement::InDoubt(Doubt::FailingCheck, why),
+            (Finding::NotKnown(why), Judgement::Healthy) => Judgement::InDoubt(Doubt::NotKnown, why),
+            (Finding::NotKnown(_) | Finding::Passed, of_objects) => of_objects,
+        }
+    }
+
     fn judge(&mut self, seen: &Seen) -> Judgement {
-        let Seen { objects, pods, closed_namespace } = seen;
+        let Seen { objects, pods, closed_namespace, .. } = seen;
         if let Some(namespace) = closed_namespace {
             self.warning = format!(
                 "restarts were not watched, because the credentials may not list pods in namespace {namespace}"

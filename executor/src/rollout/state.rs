@@ -20,7 +20,7 @@ pub(crate) struct Entry {
     /// Position of the part among the stages, or among the clusters.
     #[prost(uint32, tag = "2")]
     pub(crate) position: u32,
-    #[prost(oneof = "Part", tags = "3, 4, 5")]
+    #[prost(oneof = "Part", tags = "3, 4, 5, 6")]
     pub(crate) part: Option<Part>,
 }
 
@@ -32,6 +32,9 @@ pub(crate) enum Part {
     Stage(v1::RolloutStage),
     #[prost(message, tag = "5")]
     Cluster(Cluster),
+    /// An executor of a56267d would drop the checks from a `Stage`. It does not touch a log that has a part which it does not know.
+    #[prost(message, tag = "6")]
+    StageWithChecks(v1::RolloutStage),
 }
 
 /// The state of the rollout as a whole.
@@ -207,7 +210,7 @@ impl Entry {
     pub(crate) fn event(&self, sequence: u64) -> v1::WatchRolloutResponse {
         let event = self.part.as_ref().map(|part| match part {
             Part::Head(head) => Event::Rollout(head.info.clone()),
-            Part::Stage(stage) => Event::Stage(stage.clone()),
+            Part::Stage(stage) | Part::StageWithChecks(stage) => Event::Stage(stage.clone()),
             Part::Cluster(cluster) => Event::Cluster(cluster.shown.clone()),
         });
         v1::WatchRolloutResponse { sequence, time: Some(self.time), event }
@@ -269,7 +272,7 @@ impl Machine {
         }
         match entry.part.clone() {
             Some(Part::Head(head)) => self.head = head,
-            Some(Part::Stage(stage)) => put(&mut self.stages, entry.position, stage),
+            Some(Part::Stage(stage) | Part::StageWithChecks(stage)) => put(&mut self.stages, entry.position, stage),
             Some(Part::Cluster(cluster)) => put(&mut self.clusters, entry.position, cluster),
             None => {}
         }
@@ -284,7 +287,8 @@ impl Machine {
         let mut entries = Vec::new();
         for (ix, stage) in self.stages.iter().enumerate() {
             if before.stages.get(ix) != Some(stage) {
-                entries.push(Entry { time, position: ix as u32, part: Some(Part::Stage(stage.clone())) });
+                let part = if has_checks(stage) { Part::StageWithChecks } else { Part::Stage };
+                entries.push(Entry { time, position: ix as u32, part: Some(part(stage.clone())) });
             }
         }
         entries.extend(self.cluster_entries(time));
@@ -373,6 +377,10 @@ impl Head {
     pub(crate) fn is_checking(&self) -> bool {
         self.phase() == Phase::Checking
     }
+}
+
+pub(crate) fn has_checks(stage: &v1::RolloutStage) -> bool {
+    stage.settings.as_ref().is_some_and(|settings| !settings.checks.is_empty())
 }
 
 /// Returns the range of stages that has only this one.

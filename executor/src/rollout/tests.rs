@@ -73,6 +73,7 @@ impl World {
                 run_tests: below(3) == 0,
                 approval: below(3) == 0,
                 separate_approver: below(2) == 0,
+                checks: vec![v1::PlannedCheck::default(); (seed % 2) as usize],
             }),
             ..Default::default()
         });
@@ -127,7 +128,7 @@ impl World {
 
     fn logged(&mut self, entries: &[Entry]) {
         for entry in entries {
-            if let Some(Part::Stage(stage)) = &entry.part
+            if let Some(Part::Stage(stage) | Part::StageWithChecks(stage)) = &entry.part
                 && stage.state() == StageState::Running
                 && self.replica.stages.get(entry.position as usize).is_some_and(|before| before.state != stage.state)
             {
@@ -341,7 +342,7 @@ impl World {
         self.truths[ix].has_shown_harm |= is_harm || self.truths[ix].is_foreign;
         self.now += Duration::from_secs(seconds);
         let run_id = if self.truths[ix].running == Some(task) { task.to_string() } else { String::new() };
-        let report = Report { cluster: ix, task, run_id, outcome, notes: None };
+        let report = Report { cluster: ix, task, run_id, outcome, notes: None, checks: Vec::new() };
         let entries = self.machine.report(&report, self.now);
         let repeated = if seconds == 1 { self.machine.report(&report, self.now) } else { Vec::new() };
         self.check(repeated.is_empty(), "a repeated report changes nothing");
@@ -415,4 +416,29 @@ fn rollouts_keep_their_rules_and_can_be_aborted_in_every_state() {
     assert!(ends.len() == 5 && ends.values().all(|count| *count > seeds / 100), "{ends:?}");
     assert_eq!(aborted.iter().map(|combination| combination.0).collect::<BTreeSet<_>>().len(), 6, "{aborted:?}");
     assert!(aborted.contains(&(RolloutState::Paused, StageState::Failed, false)));
+}
+
+/// An executor of a56267d takes a log for damaged if an entry has none of the parts that it knows.
+#[test]
+fn only_a_rollout_with_checks_has_a_log_that_a56267d_cannot_read() {
+    #[derive(prost::Message)]
+    struct EntryOfRelease {
+        #[prost(bytes, optional, tag = "3")]
+        head: Option<Vec<u8>>,
+        #[prost(bytes, optional, tag = "4")]
+        stage: Option<Vec<u8>>,
+        #[prost(bytes, optional, tag = "5")]
+        cluster: Option<Vec<u8>>,
+    }
+    let is_known = |entry: &Entry| {
+        let EntryOfRelease { head, stage, cluster } = EntryOfRelease::decode(&*entry.encode_to_vec()).unwrap();
+        head.or(stage).or(cluster).is_some()
+    };
+    for checks in [Vec::new(), vec![v1::PlannedCheck::default()]] {
+        let is_readable = checks.is_empty();
+        let settings = Some(v1::PlannedStage { clusters: vec!["a".into()], checks, ..Default::default() });
+        let stages = vec![v1::RolloutStage { settings, ..Default::default() }];
+        let (_, entries) = Machine::begin(Default::default(), stages, &BTreeMap::new(), false, SystemTime::UNIX_EPOCH);
+        assert_eq!(entries.iter().all(is_known), is_readable);
+    }
 }

@@ -63,6 +63,7 @@ pub(crate) struct Change {
     pub(crate) info: v1::RolloutInfo,
     /// Whether servers leave its tasks alone.
     pub(crate) is_of_command: bool,
+    pub(crate) has_checks: bool,
     /// The clusters whose tasks have ended.
     pub(crate) ended: Vec<u32>,
     pub(crate) begun: Vec<NewTask>,
@@ -163,12 +164,9 @@ impl Store {
                 &[Int(number), Int(version), Blob(&info)],
             )
             .await?;
-        let mut sql = tasks::replace(
-            number,
-            if change.is_of_command { number } else { OF_SERVERS },
-            &change.ended,
-            &change.begun,
-        );
+        let queue = if change.is_of_command { number } else { OF_SERVERS };
+        let queue = if change.has_checks { tasks::with_checks(queue) } else { queue };
+        let mut sql = tasks::replace(number, queue, &change.ended, &change.begun);
         if change.info.finished.is_some() {
             sql += &format!(
                 "; {}; DELETE FROM rollout_runs WHERE rollout = {number}; DELETE FROM rollout_deployments WHERE rollout = {number}; \

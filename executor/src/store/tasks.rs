@@ -16,6 +16,12 @@ use super::{
 pub(crate) const OF_SERVERS: i64 = 0;
 const KEY: &str = "rollout, position, task";
 
+/// Returns the number under which a queue has the tasks of rollouts with checks. Executors of a56267d do not look there. They cannot
+/// read such a rollout, and would hold its tasks for ever.
+pub(super) fn with_checks(queue: i64) -> i64 {
+    -1 - queue
+}
+
 /// How an executor performs a task. Each kind has a limit of its own, so that long soaks cannot keep runs waiting.
 ///
 /// The numbers are stored, in the column `is_soak`.
@@ -110,9 +116,9 @@ pub(super) fn replace(rollout: i64, queue: i64, ended: &[u32], begun: &[NewTask]
     statements.join("; ")
 }
 
-/// Returns the end of a query for the tasks of a kind that can be claimed. `$2` is their queue.
+/// Returns the end of a query for the tasks of a kind that can be claimed. `$2` and `$3` are the numbers of their queue.
 fn claimable(kind: Kind) -> String {
-    format!("FROM rollout_tasks WHERE queue = $2 AND is_soak = {} AND expires <= {{now}}", kind.stored())
+    format!("FROM rollout_tasks WHERE queue IN ($2, $3) AND is_soak = {} AND expires <= {{now}}", kind.stored())
 }
 
 impl Store {
@@ -132,12 +138,12 @@ impl Store {
                 continue;
             }
             let sql = format!(
-                "WITH due AS MATERIALIZED (SELECT {KEY} {} ORDER BY turn, position LIMIT $3 {{skip_locked}}) \
-                 UPDATE rollout_tasks SET owner = $1, turn = 0, expires = {{now}} + $4 WHERE ({KEY}) IN (SELECT * FROM due) \
+                "WITH due AS MATERIALIZED (SELECT {KEY} {} ORDER BY turn, position LIMIT $4 {{skip_locked}}) \
+                 UPDATE rollout_tasks SET owner = $1, turn = 0, expires = {{now}} + $5 WHERE ({KEY}) IN (SELECT * FROM due) \
                  RETURNING {KEY}, is_soak",
                 claimable(kind)
             );
-            let values = [Text(owner), Int(queue), Int(integer(room)), Int(millis(term))];
+            let values = [Text(owner), Int(queue), Int(with_checks(queue)), Int(integer(room)), Int(millis(term))];
             let claimed = self.database.writer().await?.rows::<Row>(&sql, &values).await?;
             own.extend(claimed.into_iter().filter_map(Task::of_row));
         }
@@ -149,12 +155,13 @@ impl Store {
         // Every executor asks this several times a second, so one statement answers both questions. It adds a row for each kind
         // that can be claimed, with a number that no rollout has.
         const NO_ROLLOUT: i64 = 0;
-        let mut sql = format!("SELECT {KEY}, is_soak FROM rollout_tasks WHERE owner = $1 AND queue = $2");
+        let mut sql = format!("SELECT {KEY}, is_soak FROM rollout_tasks WHERE owner = $1 AND queue IN ($2, $3)");
         for kind in Kind::ALL {
             let row = format!("{NO_ROLLOUT}, 0, 0, {}", kind.stored());
             sql += &format!(" UNION ALL SELECT {row} WHERE EXISTS (SELECT 1 {})", claimable(kind));
         }
-        let rows = self.database.session(Work::Poll).await?.rows::<Row>(&sql, &[Text(owner), Int(queue)]).await?;
+        let values = [Text(owner), Int(queue), Int(with_checks(queue))];
+        let rows = self.database.session(Work::Poll).await?.rows::<Row>(&sql, &values).await?;
         let tasks = rows.into_iter().filter_map(Task::of_row);
         let (own, added): (Vec<_>, Vec<_>) = tasks.partition(|task| task.rollout != NO_ROLLOUT);
         Ok((own, added.into_iter().map(|row| row.kind).collect()))

@@ -57,6 +57,7 @@ pub(crate) struct OfStore {
     taken_over: Counter<u64>,
     rollouts: Counter<u64>,
     clusters: Counter<u64>,
+    checks: Counter<u64>,
     tasks: Gauge<u64>,
 }
 
@@ -76,6 +77,7 @@ impl OfStore {
             taken_over: counter("switchyard.runs.taken_over", "Runs that were taken over, by result"),
             rollouts: counter("switchyard.rollouts", "Rollouts that have entered a state"),
             clusters: counter("switchyard.rollout.clusters", "Clusters of rollouts that have entered a state"),
+            checks: counter("switchyard.rollout.checks", "Evaluations of checks, by the state of their result"),
             tasks: meter
                 .u64_gauge("switchyard.rollout.tasks")
                 .with_description("Clusters of rollouts that it works on")
@@ -88,6 +90,9 @@ impl OfStore {
         }
         for state in (1..).map_while(|it| v1::RolloutState::try_from(it).ok()) {
             own.rollouts.add(0, &state_label(state.as_str_name()));
+        }
+        for state in (1..).map_while(|number| v1::CheckState::try_from(number).ok()) {
+            own.checks.add(0, &state_label(state.as_str_name()));
         }
         own.up.record(1, &[]);
         own
@@ -106,6 +111,10 @@ impl OfStore {
         self.clusters.add(1, &state_label(state.as_str_name()));
     }
 
+    pub(crate) fn check_evaluated(&self, state: v1::CheckState) {
+        self.checks.add(1, &state_label(state.as_str_name()));
+    }
+
     pub(crate) fn has_tasks(&self, number: usize) {
         self.tasks.record(number as u64, &[]);
     }
@@ -120,7 +129,12 @@ impl OfStore {
 }
 
 fn state_label(name: &str) -> [KeyValue; 1] {
-    [KeyValue::new("state", name.split_once("STATE_").unwrap_or_default().1.to_lowercase())]
+    [KeyValue::new("state", state_name(name))]
+}
+
+/// Turns `CHECK_STATE_NO_DATA` into `no_data`.
+pub(crate) fn state_name(name: &str) -> String {
+    name.split_once("STATE_").unwrap_or_default().1.to_lowercase()
 }
 
 /// Counts a run as active until it is dropped.

@@ -13,7 +13,7 @@ use crate::plan::Refusal;
 use crate::problem::shortened;
 
 pub(crate) fn fleet(source: Option<Source>, budget: &Budget) -> Result<Fleet, Invalid> {
-    let v1::Fleet { clusters, overrides, stages, on_failure } = match source {
+    let v1::Fleet { clusters, overrides, stages, on_failure, prometheus } = match source {
         Some(Source::File(file)) if file.name.len() > 1_024 => {
             return Fleet::read(&shortened(&file.name), &file.content, budget);
         }
@@ -28,21 +28,41 @@ pub(crate) fn fleet(source: Option<Source>, budget: &Budget) -> Result<Fleet, In
             patches.into_iter().map(|v1::Patch { target, merge }| json!({"target": target, "merge": merge})).collect();
         json!({"select": select, "patches": patches, "values": values})
     });
-    let set = |text: String| Some(text).filter(|it| !it.is_empty());
-    let stage = |it: v1::Stage| {
-        without_nulls(json!({
-            "name": it.name, "select": set(it.select), "atOnce": set(it.at_once), "maxFailures": set(it.max_failures),
-            "soak": set(it.soak), "runTests": it.run_tests, "approval": it.approval, "separateApprover": it.separate_approver,
-        }))
-    };
-    let stages = (!stages.is_empty()).then(|| stages.into_iter().map(stage).collect::<Value>());
+    let stages = (!stages.is_empty()).then(|| stages.into_iter().map(stage_as_json).collect::<Value>());
     let fields = [
         ("clusters", clusters),
         ("overrides", overrides.collect()),
         ("stages", stages.into()),
         ("onFailure", set(on_failure).into()),
+        ("prometheus", prometheus.map(prometheus_as_json).into()),
     ];
     Fleet::read("", without_nulls(Value::from_iter(fields)).to_string().as_bytes(), budget)
+}
+
+fn stage_as_json(stage: v1::Stage) -> Value {
+    let v1::Stage { name, select, at_once, max_failures, soak, run_tests, approval, separate_approver, checks } = stage;
+    without_nulls(json!({
+        "name": name, "select": set(select), "atOnce": set(at_once), "maxFailures": set(max_failures), "soak": set(soak),
+        "runTests": run_tests, "approval": approval, "separateApprover": separate_approver,
+        "checks": Value::from_iter(checks.into_iter().map(check_as_json)),
+    }))
+}
+
+fn check_as_json(v1::Check { name, query, min, max, on_no_data, max_failures, after }: v1::Check) -> Value {
+    // JSON has no NaN or infinity. As text they are refused, instead of leaving the check without that bound.
+    let [min, max] = [min, max].map(|bound| bound.map(|number| number.to_string()));
+    without_nulls(json!({
+        "name": set(name), "query": set(query), "min": min, "max": max, "onNoData": set(on_no_data), "maxFailures": max_failures,
+        "after": set(after),
+    }))
+}
+
+fn prometheus_as_json(v1::Prometheus { service, url }: v1::Prometheus) -> Value {
+    json!({"service": set(service), "url": set(url)})
+}
+
+fn set(text: String) -> Option<String> {
+    if text.is_empty() { None } else { Some(text) }
 }
 
 fn without_nulls(mut map: Value) -> Value {

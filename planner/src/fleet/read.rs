@@ -1,9 +1,13 @@
 //! Reads the JSON form of `switchyard.v1.Fleet`, written as JSON or YAML, and finds all its problems.
 
+mod checks;
 mod stages;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
+
+use switchyard_proto::LONGEST_SOAK;
 
 use super::patch::{Patch, Target, fixed_field};
 use super::selector::{Selector, is_word};
@@ -50,6 +54,7 @@ impl Fleet {
             overrides: Vec::new(),
             stages: Vec::new(),
             on_failure: switchyard_proto::v1::OnStageFailure::Pause,
+            prometheus: None,
         };
         let mut reader = Reader { fleet, problems: Vec::new(), budget };
         match text {
@@ -91,8 +96,8 @@ impl Reader<'_> {
 
     fn root(&mut self, root: &Node<'static>) -> Option<()> {
         let root = (root, Path::root());
-        let [clusters, overrides, _, on_failure] =
-            self.fields(&root, ["clusters", "overrides", "stages", "onFailure"])?;
+        let [clusters, overrides, _, on_failure, prometheus] =
+            self.fields(&root, ["clusters", "overrides", "stages", "onFailure", "prometheus"])?;
         for cluster in self.items(clusters, MAX_CLUSTERS) {
             self.cluster(&cluster);
         }
@@ -107,6 +112,8 @@ impl Reader<'_> {
         for it in self.items(overrides, MAX_OVERRIDES) {
             self.an_override(&it, keys.as_ref());
         }
+        // An invalid address is a problem of its own, and no reason to say that the checks have none.
+        self.fleet.prometheus = prometheus.map(|field| self.prometheus(&field).unwrap_or_default());
         // Also if it is null, as in a file that was cut short.
         let stages = root.0.as_map()?.get("stages").map(|it| (it, Path::root().key("stages")));
         self.stages(stages, on_failure, keys.as_ref())
@@ -242,6 +249,36 @@ impl Reader<'_> {
         Some(keys.map(|key| Some((map.get(key).filter(|it| !it.is_null())?, field.1.clone().key(key)))))
     }
 
+    /// A template with an unset variable must not remove a soak or a bound, or let the canary select every cluster.
+    fn refuse_empty_values(&mut self, (node, path): &Field<'_>, keys: &[&str]) {
+        for member in node.as_map().into_iter().flat_map(|map| map.iter()) {
+            if member.node.is_null() && keys.contains(&member.key.as_ref()) {
+                let why = format!("`{}` has no value; give it one, or remove it", member.key);
+                self.refuse::<()>(&(&member.node, path.clone().key(&member.key)), why);
+            }
+        }
+    }
+
+    /// `what` has the name: a stage or a check.
+    fn name(&mut self, field: &Field<'_>, what: &str, is_taken: impl Fn(&str) -> bool) -> Option<String> {
+        let name = self.text(field, 63)?;
+        if !is_word(name) {
+            return self.refuse(field, format!("the name of a {what} can only have letters, digits and `-_./`"));
+        }
+        if is_taken(name) {
+            return self.refuse(field, format!("an earlier {what} is named {} too; rename one", quoted(name)));
+        }
+        Some(name.to_owned())
+    }
+
+    fn duration(&mut self, field: &Field<'_>, key: &str) -> Option<Duration> {
+        let duration = humantime::parse_duration(&scalar(field)).ok().filter(|duration| *duration <= LONGEST_SOAK);
+        duration.or_else(|| {
+            let why = format!("`{key}` must be a duration with its unit, such as 90s, 10m or 2h, of at most 30 days");
+            self.refuse(field, why)
+        })
+    }
+
     fn items<'n>(&mut self, field: Option<Field<'n>>, most: usize) -> Vec<Field<'n>> {
         let Some(field) = field else { return Vec::new() };
         let list = match field.0.as_list() {
@@ -270,5 +307,13 @@ impl Reader<'_> {
             self.problems.push(problem(path.clone(), node.at, why));
         }
         None
+    }
+}
+
+/// Returns a string or a number as text, and nothing for other values.
+fn scalar((node, _): &Field<'_>) -> String {
+    match &node.value {
+        Value::Number(number) => number.to_string(),
+        _ => node.as_str().unwrap_or_default().to_owned(),
     }
 }

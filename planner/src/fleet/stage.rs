@@ -1,12 +1,25 @@
 //! A stage of a fleet, before the number of its clusters is known.
 
+use std::time::Duration;
+
 use switchyard_proto::v1;
+
+/// The soak of a stage whose checks need no time. Checks are evaluated only in a soak.
+const LEAST_SOAK_WITH_CHECKS: Duration = Duration::from_secs(1);
 
 pub(super) struct Stage {
     /// All that does not depend on the clusters.
     pub(super) settings: v1::PlannedStage,
     pub(super) at_once: Amount,
     pub(super) max_failures: Amount,
+    pub(super) checks: Vec<Check>,
+}
+
+pub(super) struct Check {
+    pub(super) settings: v1::PlannedCheck,
+    pub(super) after: Duration,
+    /// Keys of the labels that its query names.
+    pub(super) labels: Vec<String>,
 }
 
 /// A number of clusters.
@@ -38,6 +51,14 @@ impl Stage {
         let all = u32::try_from(clusters.len()).unwrap_or(u32::MAX);
         let at_once = self.at_once.of(all).max(1);
         let max_failures = self.max_failures.of(all);
-        v1::PlannedStage { clusters, at_once, max_failures, ..self.settings.clone() }
+        let checks = self.checks.iter().map(|check| check.settings.clone()).collect();
+        v1::PlannedStage { clusters, at_once, max_failures, soak: self.soak(), checks, ..self.settings.clone() }
+    }
+
+    /// Returns a soak that does not end before every check has begun.
+    fn soak(&self) -> Option<prost_types::Duration> {
+        let Some(last_begin) = self.checks.iter().map(|check| check.after).max() else { return self.settings.soak };
+        let written = Duration::try_from(self.settings.soak.unwrap_or_default()).unwrap_or_default();
+        written.max(last_begin).max(LEAST_SOAK_WITH_CHECKS).try_into().ok()
     }
 }

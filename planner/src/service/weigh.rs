@@ -105,6 +105,8 @@ fn part(shape: Shape, field: u32) -> (usize, Shape) {
         (Shape::Request, 19) => (0, Shape::FleetInput),
         (Shape::FleetInput, 2) => (0, Shape::Fleet),
         (Shape::Fleet, _) => (OF_FLEET, Shape::OfFleet),
+        // A check of a stage has as many fields as the stage.
+        (Shape::OfFleet, 9) => (2 * OF_FLEET, Shape::Flat),
         (Shape::OfFleet, _) => (OF_FLEET, Shape::Flat),
         _ => (OTHER, Shape::Flat),
     }

@@ -15,6 +15,7 @@ use super::{cache::Entry, postgres, progress, tools::Tool};
 type Package = (&'static str, &'static str);
 
 const POSTGRES: Package = ("postgresql=18.6", "hcb5e64f_3");
+const PROMETHEUS: Package = ("prometheus=2.34.0", "ha8f183a_0");
 const NODE: Package = ("kubernetes-node=1.34.3", "h6950dcc_0");
 pub(crate) const NODE_PROGRAMS: [&str; 2] = ["kubelet", "kube-proxy"];
 
@@ -55,6 +56,11 @@ fn installer() -> Option<&'static str> {
 pub(crate) fn postgres() -> anyhow::Result<PathBuf> {
     // The user that it runs as instead of root cannot read root's home folder.
     environment(POSTGRES, &postgres::PROGRAMS, postgres::unprivileged().is_some())
+}
+
+/// Installs Prometheus unless it is cached, and returns its path.
+pub(crate) fn prometheus() -> anyhow::Result<PathBuf> {
+    Ok(environment(PROMETHEUS, &["prometheus"], false)?.join("prometheus"))
 }
 
 /// Installs the programs of a node unless they are cached, and returns their folder.

@@ -26,6 +26,7 @@ mod ports;
 mod postgres;
 mod process;
 pub(crate) mod progress;
+mod prometheus;
 pub mod suite;
 pub(crate) mod tools;
 mod trace;
@@ -44,6 +45,7 @@ pub use ports::closed_address;
 pub use postgres::Postgres;
 pub use process::{Ended, Process, is_alive};
 pub(crate) use process::{POLL, START};
+pub use prometheus::Prometheus;
 pub use tools::{Tool, Toolbox, are_pinned, use_pinned};
 pub use trace::{Link, Span, SpanEvent, Trace};
 

@@ -122,6 +122,7 @@ async fn mistakes_have_their_line_and_no_cluster_is_contacted() {
     let east = "clusters:\n- {name: east, labels: {region: eu}}\n";
     let with = |line: &str| format!("{east}overrides:\n- {line}\n");
     let stage = |line: &str| format!("{east}stages:\n- {line}\n");
+    let check = |keys: &str| stage(&format!("name: a\n  checks:\n  - {{{keys}}}\nprometheus: {{service: 'm/p:9090'}}"));
     let patch = |target: &str, merge: &str| {
         with(&format!("select: region\n  patches:\n  - target: {target}\n    merge: {merge}"))
     };
@@ -152,6 +153,17 @@ async fn mistakes_have_their_line_and_no_cluster_is_contacted() {
         (stage("{name: a, separateApprover: true}"), "4:31", "needs `approval: true`"),
         (stage("{name: a}\n- {name: b}"), "5:3", "earlier stages have all"),
         (stage("{name: a}\n- {name: a}"), "5:10", "rename one"),
+        (stage("{name: a, checks: [{name: b, query: up, min: 1}]}"), "4:22", "needs a Prometheus"),
+        (format!("{east}prometheus: {{service: prometheus}}"), "3:23", "NAMESPACE/NAME:PORT"),
+        (format!("{east}prometheus: {{url: 'http://m.test', token: a}}"), "3:36", "unknown key"),
+        (check("name: b, query: up"), "6:5", "needs `min`, `max` or both"),
+        (check("name: b, query: up, max: 1%"), "6:31", "without a unit"),
+        (check("name: b, query: up, min: 0, max: "), "6:", "has no value"),
+        (check("name: b, query: up, min: 2, max: 1"), "6:31", "above `max`"),
+        (check("name: b, query: up, max: 1, onNoData: ok"), "6:44", "wait, pass or fail"),
+        (check("name: b, query: 'rate(a[$step])', max: 1"), "6:22", "no duration"),
+        (check("name: b, query: 'a{z=\"${{ cluster.labels.zone }}\"}', max: 1"), "6:22", "has no label \"zone\""),
+        (check("name: b, query: up, max: 1}\n  - {name: b, query: up, max: 1"), "7:12", "rename one"),
         (patch("web", "{}"), "6:13", "KIND/NAME"),
         (patch("Deployment/prod/web", "{}"), "6:13", "did you mean \"Deployment/shop/web\""),
         (patch("Deployment/web", "{metadata: {name: x}}"), "7:30", "cannot replace"),
@@ -177,6 +189,10 @@ async fn mistakes_have_their_line_and_no_cluster_is_contacted() {
     user.run("switchyard validate -f web.yaml --fleet fleet.yaml --strict")
         .await
         .ends(0, &["on canary, prod-eu-*", "on prod-us-*"]);
+    // The stage has no soak of its own, and gets that which the range of its query needs.
+    user.write("fleet.yaml", &examples("docs/checks.md", "yaml")[0].replace("soak: 10m", ""));
+    let planned = user.run("switchyard plan -f web.yaml --fleet fleet.yaml --context canary").await;
+    planned.ends(0, &["soak 1m, checks errors", "all stages are rolled back"]);
 }
 
 /// Returns a user of both clusters, and a line that prints `data` of the ConfigMap `one` on each.

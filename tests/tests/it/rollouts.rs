@@ -1,6 +1,7 @@
 //! Rollouts to three clusters with controllers and simulated pods.
 
 mod api;
+mod checks;
 mod command;
 mod disturbed;
 mod verdicts;

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "in a test a panic is the report")]
 
 mod causes;
+mod checks;
 mod helm;
 mod k8s;
 mod objects;

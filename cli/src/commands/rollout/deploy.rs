@@ -48,6 +48,12 @@ impl Staged {
         }
         let strategy = deployment.fleet.as_ref().and_then(|fleet| fleet.strategy(&deployment.request.clusters));
         let strategy = strategy.unwrap_or_default();
+        if strategy.has_checks() && !executor.has_feature("checks").await? {
+            let advice = "upgrade it, or leave --executor out";
+            return Err(Error::Usage(format!(
+                "the fleet has checks, and the server of --executor is too old for them; {advice}"
+            )));
+        }
         check_exist(strategy.without_stage.iter().filter(|name| named.contains(name)).collect(), executor).await?;
         let mut clusters: Vec<_> = strategy.stages.iter().flat_map(|stage| stage.clusters.clone()).collect();
         let unplanned = match deployment.source {

@@ -16,7 +16,7 @@ use switchyard_service::{
     status::capped,
 };
 
-use super::{Accepted, Error, Intake, bounds, decode, invalid, known, revision, start, stored};
+use super::{Accepted, Error, Intake, bounds, checks, decode, invalid, known, revision, start, stored};
 use crate::{plan::target::ClusterIx, policy::deployment::Deployment, rollout::outcome::MAX_CAUSE};
 
 const MAX_CLUSTERS: usize = 10_000;
@@ -99,7 +99,9 @@ impl Request {
                 return invalid("strategy", "the strategy was sent twice");
             }
             Some(Part::Strategy(strategy)) => {
-                self.share.take(strategy.encoded_len() + check(&strategy)? * OVERHEAD)?;
+                let labels: usize = strategy.labeled.iter().map(|cluster| 1 + cluster.labels.len()).sum();
+                self.share.take(strategy.encoded_len() + labels * OVERHEAD)?;
+                self.share.take(check(&strategy)? * OVERHEAD)?;
                 self.strategy = strategy;
             }
             Some(Part::Cluster(access)) => {
@@ -227,7 +229,8 @@ fn variant(Accepted { plan, parts, header, .. }: &Accepted, at: ClusterIx) -> Re
 }
 
 /// Returns the number of clusters.
-fn check(v1::Strategy { stages, on_failure, without_stage }: &v1::Strategy) -> Result<usize, Error> {
+fn check(strategy: &v1::Strategy) -> Result<usize, Error> {
+    let v1::Strategy { stages, on_failure, without_stage, .. } = strategy;
     known::<v1::OnStageFailure>(*on_failure, "strategy.on_failure")?;
     if !(1..=MAX_STAGES).contains(&stages.len()) {
         return invalid(
@@ -236,11 +239,10 @@ fn check(v1::Strategy { stages, on_failure, without_stage }: &v1::Strategy) -> R
         );
     }
     for (ix, stage) in stages.iter().enumerate() {
-        let is_word = (1..=63).contains(&stage.name.len()) && stage.name.bytes().all(start::is_plain);
         let is_soak =
             |soak| Duration::try_from(soak).is_ok_and(|length| length <= LONGEST_SOAK && length.try_into() == Ok(soak));
         for (field, holds, what) in [
-            ("name", is_word, "must be 1 to 63 letters, digits and `-_./`"),
+            ("name", start::is_name(&stage.name), "must be 1 to 63 letters, digits and `-_./`"),
             ("name", stages[..ix].iter().all(|other| other.name != stage.name), "an earlier stage has this name"),
             ("clusters", !stage.clusters.is_empty(), "a stage needs a cluster"),
             ("soak", stage.soak.is_none_or(is_soak), "must be between 0 and 30 days"),
@@ -261,5 +263,6 @@ fn check(v1::Strategy { stages, on_failure, without_stage }: &v1::Strategy) -> R
             return invalid("strategy", what);
         }
     }
+    checks::check(strategy)?;
     Ok(seen.len())
 }

@@ -42,6 +42,11 @@ pub(super) fn is_plain(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"-_./".contains(&byte)
 }
 
+/// Reports whether a stage or a check may have this name.
+pub(super) fn is_name(text: &str) -> bool {
+    (1..=63).contains(&text.len()) && text.bytes().all(is_plain)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

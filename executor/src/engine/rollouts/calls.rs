@@ -135,7 +135,7 @@ impl Rollouts {
             Role::Command if setup.is_of_command => {}
             Role::Command => return refuse("by a server; go on with --executor"),
         }
-        let given = setup::flags(&self.engine);
+        let given = setup::flags(&self.engine, &setup.prometheus);
         let missing: Vec<_> = setup.flags.iter().filter(|flag| !given.contains(flag)).cloned().collect();
         if !missing.is_empty() {
             return refuse(&format!("with {}; pass that here too", missing.join(" and ")));

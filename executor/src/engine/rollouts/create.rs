@@ -6,7 +6,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use switchyard_proto::v1;
-use switchyard_service::{attributes as common, auth::Identity, telemetry};
+use switchyard_service::{attributes as common, auth::Identity, checks::Address, telemetry};
 use tracing::Span;
 
 use super::{
@@ -19,7 +19,7 @@ use crate::{
         callers::{self, StoredCaller},
         error::Error,
         history::Role,
-        intake::rollout::Request,
+        intake::{checks, rollout::Request},
         permissions::{self, UNNAMED, request_key},
         reservations::{self, Reserved},
     },
@@ -44,6 +44,10 @@ impl Rollouts {
             )));
         }
         let targets = self.targets(caller, request).await?;
+        let prometheus = request.strategy.prometheus.clone().unwrap_or_default();
+        if let Ok(Address::Url(url)) = Address::of(&prometheus) {
+            engine.prometheus.get(&url).map_err(Error::Rollout)?;
+        }
         let info = info(caller, request);
         let (stages, traceparents) =
             request.strategy.stages.iter().map(|stage| traced(&info.rollout_id, stage)).unzip();
@@ -58,7 +62,8 @@ impl Rollouts {
             traceparents,
             is_of_command: history.role == Role::Command,
             author: info.caller.clone(),
-            flags: setup::flags(engine),
+            flags: setup::flags(engine, &prometheus),
+            prometheus,
             with_approval: with_approval(&machine),
         };
         let impersonated = engine.callers.impersonates;
@@ -106,6 +111,7 @@ impl Rollouts {
         let mut targets = Vec::new();
         let mut sources = Vec::new();
         let mut unusable = Vec::new();
+        let mut labels = checks::labels(&request.strategy);
         for name in request.strategy.stages.iter().flat_map(|stage| &stage.clusters) {
             let access = request.access.get(name);
             let variant = request.planned.get(name).copied().unwrap_or_default();
@@ -117,6 +123,7 @@ impl Rollouts {
                 server: String::new(),
                 variant,
                 has_access: access.is_some(),
+                labels: labels.remove(name.as_str()).unwrap_or_default(),
             });
             sources.push(source);
         }
@@ -154,6 +161,8 @@ fn with_approval(machine: &Machine) -> Vec<StageWithApproval> {
 
 /// Returns what tells a repeated request from another one with the same request id.
 fn digest(strategy: &v1::Strategy, plans: &[Bytes], targets: &[Target]) -> Vec<u8> {
+    // A map has no fixed order when it is encoded. The targets have the same labels, sorted.
+    let strategy = v1::Strategy { labeled: Vec::new(), ..strategy.clone() };
     let mut digest = Sha256::new_with_prefix(strategy.encode_length_delimited_to_vec());
     for plan in plans {
         digest.update(plan);
@@ -186,7 +195,7 @@ fn info(caller: Option<&Identity>, Request { strategy, variants, start, .. }: &R
         instance: header.instance.clone(),
         caller: callers::name(caller).to_owned(),
         labels: start.labels.clone(),
-        on_failure: strategy.on_failure().max(v1::OnStageFailure::Pause).into(),
+        on_failure: strategy.on_stage_failure().into(),
         without_stage: strategy.without_stage.iter().take(NAMED).cloned().collect(),
         without_stage_left_out: strategy.without_stage.len().saturating_sub(NAMED) as u32,
         dry_run: header.dry_run,

@@ -25,7 +25,7 @@ use crate::{
     in_use::InUse,
     rollout::{
         Entry, Machine, Order, Purpose,
-        state::{Cluster, Part, Task},
+        state::{Cluster, Part, Task, has_checks},
     },
     store::{
         self,
@@ -114,6 +114,7 @@ pub(super) fn change(before: &Machine, after: &Machine, entries: &[Entry], is_of
         entries: Row { entries: entries.to_vec() }.encode_to_vec(),
         info: after.head.info.clone(),
         is_of_command,
+        has_checks: after.stages.iter().any(has_checks),
         ended,
         begun,
     }
@@ -149,7 +150,7 @@ pub(super) fn announce(history: &History, id: &str, before: &Machine, entries: &
                     "the rollout has a new state"
                 );
             }
-            Some(Part::Head(_) | Part::Stage(_)) | None => {}
+            Some(Part::Head(_) | Part::Stage(_) | Part::StageWithChecks(_)) | None => {}
         }
     }
 }

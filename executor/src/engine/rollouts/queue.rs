@@ -153,7 +153,7 @@ async fn attempt(rollouts: &Rollouts, rollout: &Rollout, task: Task) -> Result<A
     let working = async {
         let ended = match task.kind {
             Kind::Run => run::carry_out(&work).await,
-            Kind::Soak | Kind::Recheck => soak::watch(&work).await.map(|outcome| work.report_of("", outcome)),
+            Kind::Soak | Kind::Recheck => soak::watch(&work).await,
         };
         let report = match ended {
             Ok(report) => report,

@@ -55,7 +55,12 @@ pub(super) async fn carry_out(work: &Work<'_>) -> Result<Report, Error> {
         never = attend(work, CancelPermit::of(&follower)) => match never {},
     };
     let mut outcome = Outcome::of(work.purpose, &events);
+    let mut checks = Vec::new();
     if let Outcome::Checked(preview) = &mut outcome {
+        if !preview.is_refused() && !work.settings.checks.is_empty() {
+            checks = Box::pin(soak::try_checks(work)).await?;
+            preview.take_checks(&checks);
+        }
         let record = inherited::record_in(&history.counted(history.store.checkpoints(run_id).await)?);
         preview.is_unchanged &= record.as_ref().is_some_and(has_passed);
         preview.recorded_run = record.map(|record| record.run).unwrap_or_default();
@@ -66,7 +71,7 @@ pub(super) async fn carry_out(work: &Work<'_>) -> Result<Report, Error> {
     {
         work.report(run_id, Outcome::Warned(warning)).await?;
     }
-    let mut report = work.report_of(run_id, outcome);
+    let mut report = Report { checks, ..work.report_of(run_id, outcome) };
     if work.purpose != Purpose::DryRun {
         let is_pruned_later = work.purpose != Purpose::Prune && work.cluster.removals > 0;
         report.notes = Some(Notes::of(&events, is_pruned_later));

@@ -1,11 +1,15 @@
 //! What is fixed when a rollout starts. The messages are a stored format, so fields may only be added.
 
-use std::{collections::BTreeSet, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use prost::Message;
 use switchyard_proto::v1::{self, cluster_access};
 use switchyard_service::{
     auth::{Permission, Verb},
+    checks::Address,
     status::capped,
 };
 
@@ -52,6 +56,9 @@ pub(super) struct Setup {
     pub(super) flags: Vec<String>,
     #[prost(message, repeated, tag = "7")]
     pub(super) with_approval: Vec<StageWithApproval>,
+    /// Empty if the rollout has no checks.
+    #[prost(message, required, tag = "8")]
+    pub(super) prometheus: v1::Prometheus,
 }
 
 #[derive(Clone, Message)]
@@ -80,6 +87,9 @@ pub(super) struct Target {
     /// Whether its `ClusterAccess` is stored.
     #[prost(bool, tag = "5")]
     pub(super) has_access: bool,
+    /// The labels that the queries of its checks name.
+    #[prost(btree_map = "string, string", tag = "6")]
+    pub(super) labels: BTreeMap<String, String>,
 }
 
 impl Setup {
@@ -141,9 +151,12 @@ impl Target {
 }
 
 /// Returns the flags that a later command has to repeat. Without them, it would read other Leases, take objects for ready that are
-/// not, or be refused the adapters.
-pub(super) fn flags(engine: &Engine) -> Vec<String> {
+/// not, or be refused by adapters or by the rollout's `prometheus`.
+pub(super) fn flags(engine: &Engine, prometheus: &v1::Prometheus) -> Vec<String> {
     let mut flags = Vec::new();
+    if matches!(Address::of(prometheus), Ok(Address::Url(url)) if engine.prometheus.lists(&url)) {
+        flags.push("--prometheus-config".to_owned());
+    }
     if !engine.rules.are_default() {
         flags.push("--health-rules".to_owned());
     }

@@ -81,11 +81,16 @@ impl<'a> Work<'a> {
         let Some(purpose) = cluster.task_with_number(task.number).map(|task| task.purpose) else { return Ok(None) };
         let stage = cluster.stage as usize;
         let target = &setup.targets[ix];
+        let mut settings = machine.settings(stage);
+        // A rollout that changes nothing ends at once, whatever the metrics are.
+        if purpose == Purpose::Recheck && machine.changes_nothing() {
+            settings.checks.clear();
+        }
         let mut work = Self {
             engine: &rollouts.engine,
             history: &rollouts.history,
             head: machine.head.clone(),
-            settings: machine.settings(stage),
+            settings,
             is_reviewed: machine.is_reviewed(stage),
             may_start: machine.may_start(purpose),
             span: Span::none(),
@@ -129,7 +134,7 @@ impl<'a> Work<'a> {
 
     pub(super) fn report_of(&self, run_id: &str, outcome: Outcome) -> Report {
         let cluster = self.task.cluster as usize;
-        Report { cluster, task: self.task.number, run_id: run_id.into(), outcome, notes: None }
+        Report { cluster, task: self.task.number, run_id: run_id.into(), outcome, notes: None, checks: Vec::new() }
     }
 
     pub(super) async fn commit(&self, report: &Report) -> Result<(), store::Error> {

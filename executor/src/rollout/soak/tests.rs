@@ -1,13 +1,15 @@
 use proptest::{prelude::*, test_runner::RngSeed};
 
+use switchyard_proto::v1::{CheckState, PlannedCheck};
+
 use super::*;
 
-/// A check of the Deployment `web` with one pod.
+/// A look at the Deployment `web` with one pod.
 fn web(generation: u64, readiness: Readiness, pod: Pod) -> Seen {
     let health = crate::policy::deployment::health::of_object(readiness);
     let label = "Deployment web".into();
     let object = Object { label, uid: "web".into(), generation, health, readiness, ..Object::default() };
-    Seen { objects: vec![object], pods: vec![pod], closed_namespace: None }
+    Seen { objects: vec![object], pods: vec![pod], ..Seen::default() }
 }
 
 fn pod(name: &str, health: PodHealth, restarts: u64) -> Pod {
@@ -31,20 +33,20 @@ fn with(change: impl FnOnce(&mut Object)) -> Seen {
 
 fn new_soak() -> Soak {
     let patience = Patience { timeout: Duration::from_secs(60), extension: Some(Extension) };
-    Soak::new(Duration::from_secs(600), patience, Duration::ZERO, None)
+    Soak::new(Duration::from_secs(600), patience, Duration::ZERO, None, Checks::default())
 }
 
-/// Returns the seconds that count. A check is `None` if the cluster is down.
-fn soak(checks: &[(u64, Option<Seen>)]) -> Result<u64, Ending> {
+/// Returns the seconds that count. A look is `None` if the cluster is down.
+fn soak(looks: &[(u64, Option<Seen>)]) -> Result<u64, Ending> {
     let start = Instant::now();
     let mut soak = new_soak();
-    for (at, seen) in checks {
+    for (at, seen) in looks {
         soak.take(seen.as_ref().ok_or(&"down".to_owned()), start + Duration::from_secs(*at))?;
     }
     Ok(soak.soaked.as_secs())
 }
 
-/// Returns the checks that say nothing about the version.
+/// Returns the looks that say nothing about the version.
 fn not_known() -> Vec<Option<Seen>> {
     let rebooted = Pod { was_restarted_by_node: true, ..pod("web-1", PodHealth::Disrupted, 4) };
     vec![
@@ -62,7 +64,7 @@ fn not_known() -> Vec<Option<Seen>> {
 }
 
 #[test]
-fn only_time_between_two_healthy_checks_counts() {
+fn only_time_between_two_healthy_looks_counts() {
     let well = || Some(well());
     assert_eq!(soak(&[(0, well()), (10, well()), (20, well())]), Ok(20));
     assert_eq!(soak(&[(0, well()), (5, None), (10, well()), (20, well())]), Ok(10));
@@ -139,10 +141,69 @@ fn only_new_restarts_count_once_the_owner_of_a_pod_can_be_read() {
     assert_eq!(then(4), Err(Ending::Harm("a container of pod web-1 has restarted".into())));
 }
 
+/// A soak of ten minutes with one check, which tolerates one failure and whose query reaches back for 90 seconds.
+struct WithCheck {
+    soak: Soak,
+    start: Instant,
+}
+
+impl WithCheck {
+    fn new(earlier: Vec<CheckResult>) -> Self {
+        let after = Duration::from_secs(90).try_into().ok();
+        let check = PlannedCheck { query: "rate(a[90s])".into(), max_failures: 1, after, ..Default::default() };
+        Self { soak: Soak { checks: Checks::new(vec![check], earlier), ..new_soak() }, start: Instant::now() }
+    }
+
+    /// Takes a look each 10 seconds of a span. Without a state, the check has not begun.
+    fn look(&mut self, seconds: std::ops::Range<u64>, seen: &Seen, state: Option<CheckState>) -> Result<(), Ending> {
+        for at in seconds.step_by(10).map(Duration::from_secs) {
+            let time = Some((std::time::UNIX_EPOCH + at).into());
+            let checks =
+                Vec::from_iter(state.map(|state| CheckResult { state: state.into(), time, ..Default::default() }));
+            self.soak.take(Ok(&Seen { checks, ..seen.clone() }), self.start + at)?;
+        }
+        Ok(())
+    }
+}
+
+#[test]
+fn spike_counts_once_and_a_second_failure_is_harm_also_for_another_executor() {
+    let mut first = WithCheck::new(Vec::new());
+    first.look(0..90, &well(), Some(CheckState::Failed)).unwrap();
+    assert_eq!(first.soak.soaked, Duration::ZERO);
+    first.look(90..200, &well(), Some(CheckState::Passed)).unwrap();
+    assert_eq!(first.soak.soaked.as_secs(), 100);
+    let mut second = WithCheck::new(first.soak.checks.results);
+    assert!(matches!(second.look(200..210, &well(), Some(CheckState::Failed)), Err(Ending::Harm(_))));
+}
+
+#[test]
+fn check_that_keeps_failing_is_harm_although_that_takes_longer_than_the_timeout() {
+    let ending = WithCheck::new(Vec::new()).look(0..100, &well(), Some(CheckState::Failed));
+    assert!(matches!(ending, Err(Ending::Harm(_))), "{ending:?}");
+}
+
+#[test]
+fn check_says_nothing_while_no_pod_runs_the_version() {
+    let scaled_to_zero = with(|object| object.idle = Some(Idle::ScaledToZero));
+    let mut watched = WithCheck::new(Vec::new());
+    assert!(matches!(watched.look(0..200, &scaled_to_zero, Some(CheckState::Failed)), Err(Ending::Unknown(_))));
+    assert_eq!(watched.soak.checks.results, []);
+}
+
+#[test]
+fn soak_does_not_end_before_its_check_has_been_evaluated() {
+    let mut watched = WithCheck::new(Vec::new());
+    watched.look(0..700, &well(), None).unwrap();
+    assert!(watched.soak.soaked < watched.soak.length);
+    watched.look(700..710, &well(), Some(CheckState::Passed)).unwrap();
+    assert!(watched.soak.has_passed());
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(57), ..ProptestConfig::default() })]
 
-    /// Each step is a pause in seconds, and the check after it: a healthy one, or one of [`not_known`].
+    /// Each step is a pause in seconds, and the look after it: a healthy one, or one of [`not_known`].
     #[test]
     fn time_that_is_not_known_never_counts_and_is_never_harm(
         steps in prop::collection::vec((1..30_u64, prop::option::of(0..not_known().len())), 1..60),
@@ -165,6 +226,28 @@ proptest! {
             was_healthy = trouble.is_none();
             prop_assert_eq!(soak.doubt().is_none(), was_healthy);
             prop_assert!(soak.soaked.as_secs() <= known);
+        }
+    }
+
+    /// Each number is the state of the check at one look.
+    #[test]
+    fn only_time_with_passing_checks_counts_and_only_repeated_failures_are_harm(
+        states in prop::collection::vec(prop_oneof![8 => Just(1), 1 => 2..=5], 1..120),
+    ) {
+        let states: Vec<_> = states.into_iter().map(|state| CheckState::try_from(state).unwrap()).collect();
+        let mut watched = WithCheck::new(Vec::new());
+        for (ix, state) in states.iter().enumerate() {
+            let at = 10 * ix as u64;
+            let ending = watched.look(at..at + 1, &well(), Some(*state));
+            let first_failure = states.iter().position(|state| *state == CheckState::Failed);
+            let is_repeated = *state == CheckState::Failed && first_failure.is_some_and(|first| ix >= first + 9);
+            prop_assert_eq!(matches!(ending, Err(Ending::Harm(_))), is_repeated);
+            if ending.is_err() {
+                break;
+            }
+            let good_gaps = states[..=ix].windows(2).filter(|pair| *pair == [CheckState::Passed; 2]).count() as u64;
+            prop_assert_eq!(watched.soak.soaked.as_secs(), 600.min(10 * good_gaps));
+            prop_assert_eq!(watched.soak.has_passed(), good_gaps >= 60 && *state == CheckState::Passed);
         }
     }
 }

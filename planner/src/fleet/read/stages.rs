@@ -2,16 +2,16 @@
 
 use std::collections::HashSet;
 
+use switchyard_proto::MAX_STAGES;
 use switchyard_proto::v1::{OnStageFailure, PlannedStage};
-use switchyard_proto::{LONGEST_SOAK, MAX_STAGES};
 
-use super::{Field, MAX_TEXT, Reader};
+use super::{Field, MAX_TEXT, Reader, scalar};
 use crate::document::Value;
-use crate::fleet::selector::is_word;
 use crate::fleet::stage::{Amount, Stage};
 use crate::problem::quoted;
 
-const KEYS: [&str; 8] = ["name", "select", "atOnce", "maxFailures", "soak", "runTests", "approval", "separateApprover"];
+const KEYS: [&str; 9] =
+    ["name", "select", "atOnce", "maxFailures", "soak", "runTests", "approval", "separateApprover", "checks"];
 
 impl Reader<'_> {
     /// `keys` are those of all labels, if they are known.
@@ -49,20 +49,17 @@ impl Reader<'_> {
 
     fn stage(&mut self, whole: &Field<'_>, keys: Option<&HashSet<String>>) -> Option<()> {
         let known = self.problems.len();
-        let [name, select, at_once, max_failures, soak, tests, approval, separate] = self.fields(whole, KEYS)?;
-        // A template with an unset variable must not remove a soak, or let the canary select every cluster.
-        for it in whole.0.as_map()?.iter().filter(|it| it.node.is_null() && KEYS.contains(&it.key.as_ref())) {
-            self.refuse::<()>(
-                &(&it.node, whole.1.clone().key(&it.key)),
-                format!("`{}` has no value; give it one, or remove it", it.key),
-            );
-        }
+        let [name, select, at_once, max_failures, soak, tests, approval, separate, checks] =
+            self.fields(whole, KEYS)?;
+        self.refuse_empty_values(whole, &KEYS);
         // Its `select` may be the key that is misspelled.
         let keys = keys.filter(|_| select.is_some() || self.problems.len() == known);
         let name = name.or_else(|| self.refuse(whole, "a stage needs a `name`, such as `name: canary`"));
+        let earlier: Vec<_> = self.fleet.stages.iter().map(|stage| stage.settings.name.clone()).collect();
+        let is_taken = |name: &str| earlier.iter().any(|other| other == name);
         let settings = PlannedStage {
-            name: name.and_then(|it| self.name(&it)).unwrap_or_default(),
-            soak: soak.and_then(|it| self.soak(&it)),
+            name: name.and_then(|field| self.name(&field, "stage", is_taken)).unwrap_or_default(),
+            soak: soak.and_then(|field| self.duration(&field, "soak")?.try_into().ok()),
             run_tests: self.flag(tests.as_ref()),
             approval: self.flag(approval.as_ref()),
             separate_approver: self.flag(separate.as_ref()),
@@ -73,35 +70,27 @@ impl Reader<'_> {
         }
         let at_once = at_once.and_then(|it| self.amount(&it, 1)).unwrap_or(Amount::Percent(100));
         let max_failures = max_failures.and_then(|it| self.amount(&it, 0)).unwrap_or(Amount::Number(0));
-        let position = self.fleet.stages.len();
-        self.fleet.stages.push(Stage { settings, at_once, max_failures });
+        let members = self.members(whole, select.as_ref(), keys).unwrap_or_default();
+        let checks = self.checks(checks, &members);
+        self.fleet.stages.push(Stage { settings, at_once, max_failures, checks });
+        Some(())
+    }
 
-        let mut selected = match &select {
+    /// Gives the next stage the entries that it selects and no earlier stage has, and returns their positions.
+    fn members(
+        &mut self,
+        whole: &Field<'_>,
+        select: Option<&Field<'_>>,
+        keys: Option<&HashSet<String>>,
+    ) -> Option<Vec<usize>> {
+        let position = self.fleet.stages.len();
+        let mut selected = match select {
             Some(field) => self.select(field, keys)?,
             None => keys.map(|_| (0..self.fleet.entries.len()).collect())?,
         };
         selected.retain(|ix| *self.fleet.entries[*ix].stage.get_or_insert(position) == position);
         let taken = "earlier stages have all clusters that this one selects; move it up, or narrow their selectors";
-        if selected.is_empty() { self.refuse(select.as_ref().unwrap_or(whole), taken) } else { Some(()) }
-    }
-
-    fn name(&mut self, field: &Field<'_>) -> Option<String> {
-        match self.text(field, 63)? {
-            name if !is_word(name) => {
-                self.refuse(field, "the name of a stage can only have letters, digits and `-_./`")
-            }
-            name if self.fleet.stages.iter().any(|it| it.settings.name == name) => {
-                self.refuse(field, format!("an earlier stage is named {} too; rename one", quoted(name)))
-            }
-            name => Some(name.to_owned()),
-        }
-    }
-
-    fn soak(&mut self, field: &Field<'_>) -> Option<prost_types::Duration> {
-        let soak = humantime::parse_duration(&scalar(field)).ok().filter(|it| *it <= LONGEST_SOAK);
-        soak.and_then(|it| it.try_into().ok()).or_else(|| {
-            self.refuse(field, "`soak` must be a duration with its unit, such as 90s, 10m or 2h, of at most 30 days")
-        })
+        if selected.is_empty() { self.refuse(select.unwrap_or(whole), taken) } else { Some(selected) }
     }
 
     fn amount(&mut self, field: &Field<'_>, least: u32) -> Option<Amount> {
@@ -117,13 +106,5 @@ impl Reader<'_> {
         field.and_then(
             |it| if let Value::Bool(flag) = it.0.value { Some(flag) } else { self.wrong(it, "true or false") },
         ) == Some(true)
-    }
-}
-
-/// Returns a string or a number as text, and nothing for other values.
-fn scalar((node, _): &Field<'_>) -> String {
-    match &node.value {
-        Value::Number(number) => number.to_string(),
-        _ => node.as_str().unwrap_or_default().to_owned(),
     }
 }

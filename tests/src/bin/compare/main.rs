@@ -19,6 +19,7 @@ mod apps;
 mod bound;
 mod callers;
 mod charts;
+mod checks;
 mod command;
 mod contestant;
 mod distance;
@@ -98,6 +99,8 @@ pub(crate) enum Named {
     Registrations,
     /// A rollout to 1,000 null API servers on three executors beside one run, and the cost of rollouts that wait.
     Rollouts(rollouts::Args),
+    /// The processor time of an executor while 1,000 null API servers soak with three checks each.
+    Checks(checks::Args),
     /// Three executors on PostgreSQL under load and with kills; fails if a run is lost or memory grows.
     Soak(soak::Args),
     /// Deployments with SQLite and PostgreSQL beside no store.
@@ -190,6 +193,11 @@ async fn run(args: Args) -> anyhow::Result<()> {
         let text = rollouts::measure(rollouts).await?;
         println!("{text}");
         return Ok(fs::write(out.join("rollouts.md"), text)?);
+    }
+    if let Some(Named::Checks(checks)) = &args.named {
+        let text = checks::measure(checks).await?;
+        println!("{text}");
+        return Ok(fs::write(out.join("checks.md"), text)?);
     }
     if let Some(Named::Watchers(watchers)) = &args.named {
         let text = watchers::measure(watchers).await?;

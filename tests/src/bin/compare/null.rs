@@ -3,7 +3,14 @@
 //! With them, the time of a run is that of the client and of the way. One listener serves any number of clusters, which differ in
 //! the path of their URL, as behind some proxies. Everything runs in a thread of its own, until the program ends.
 
-use std::{convert::Infallible, net::SocketAddr, sync::Arc, thread, time::Duration};
+use std::{
+    collections::HashMap,
+    convert::Infallible,
+    net::SocketAddr,
+    sync::{Arc, Mutex},
+    thread,
+    time::Duration,
+};
 
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -47,6 +54,9 @@ const KINDS: [&str; 17] = [
     "ServiceAccount",
 ];
 
+/// The objects that were applied, by their cluster and their resource.
+type Kept = Arc<Mutex<HashMap<(String, String), Vec<Value>>>>;
+
 /// The null API servers.
 pub(super) struct NullServers {
     address: SocketAddr,
@@ -56,6 +66,15 @@ pub(super) struct NullServers {
 impl NullServers {
     /// Starts them.
     pub(super) fn start() -> anyhow::Result<Self> {
+        Self::start_with(None)
+    }
+
+    /// Starts servers that list the ConfigMaps and pods which were applied, as a soak needs it. The pods are ready at once.
+    pub(super) fn keeping() -> anyhow::Result<Self> {
+        Self::start_with(Some(Kept::default()))
+    }
+
+    fn start_with(kept: Option<Kept>) -> anyhow::Result<Self> {
         let authority = Authority::new("null-ca")?;
         let identity = authority.server(&["127.0.0.1"])?;
         let certificate = CertificateDer::from_pem_slice(identity.certificate.as_bytes())?;
@@ -67,7 +86,7 @@ impl NullServers {
             .with_single_cert(vec![certificate], key)?;
         tls.alpn_protocols = vec![b"h2".to_vec()];
         let acceptor = TlsAcceptor::from(Arc::new(tls));
-        let address = listen(move |stream| serve(stream, acceptor.clone()))?;
+        let address = listen(move |stream| serve(stream, acceptor.clone(), kept.clone()))?;
         Ok(Self { address, authority })
     }
 
@@ -117,7 +136,7 @@ pub(super) fn relay(target: SocketAddr, away: Duration) -> anyhow::Result<Socket
 }
 
 /// Serves connections to a new address in a thread of its own.
-fn listen<F: Future<Output = ()> + Send + 'static>(
+pub(super) fn listen<F: Future<Output = ()> + Send + 'static>(
     serve: impl Fn(TcpStream) -> F + Send + 'static,
 ) -> anyhow::Result<SocketAddr> {
     let listener = std::net::TcpListener::bind(("127.0.0.1", 0))?;
@@ -141,31 +160,67 @@ fn listen<F: Future<Output = ()> + Send + 'static>(
     Ok(address)
 }
 
-async fn serve(stream: TcpStream, acceptor: TlsAcceptor) {
+async fn serve(stream: TcpStream, acceptor: TlsAcceptor, kept: Option<Kept>) {
     let Ok(stream) = acceptor.accept(stream).await else { return };
     let mut server = http2::Builder::new(TokioExecutor::new());
     server.timer(TokioTimer::new()).max_concurrent_streams(STREAMS);
     // Clients may leave at any time.
-    server.serve_connection(TokioIo::new(stream), service_fn(respond)).await.ok();
+    server.serve_connection(TokioIo::new(stream), service_fn(|request| respond(request, kept.clone()))).await.ok();
 }
 
-async fn respond(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
+async fn respond(request: Request<Incoming>, kept: Option<Kept>) -> Result<Response<Full<Bytes>>, Infallible> {
     let (head, body) = request.into_parts();
     let body = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
     // The first segment is the cluster's name.
-    let path = head.uri.path().trim_start_matches('/').split_once('/').map_or("", |(_, path)| path);
-    let (status, body) = answer(&head.method, path, &body);
+    let (cluster, path) = head.uri.path().trim_start_matches('/').split_once('/').unwrap_or_default();
+    let of_kept = kept.and_then(|kept| answer_from(&kept, cluster, path, &head, &body));
+    let (status, body) = of_kept.unwrap_or_else(|| answer(&head.method, path, &body));
     let mut response = Response::new(Full::new(body));
     *response.status_mut() = status;
     response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static("application/json"));
     Ok(response)
 }
 
+/// Keeps a ConfigMap or pod that is applied, or lists these. Returns `None` for any other request.
+fn answer_from(
+    kept: &Kept,
+    cluster: &str,
+    path: &str,
+    head: &http::request::Parts,
+    body: &[u8],
+) -> Option<(StatusCode, Bytes)> {
+    let resource = path.split('/').find(|segment| ["configmaps", "pods"].contains(segment))?;
+    let mut kept = kept.lock().expect("nothing panics while it holds the lock");
+    let objects = kept.entry((cluster.to_owned(), resource.to_owned())).or_default();
+    if head.method == Method::GET {
+        let found = if path.ends_with(resource) {
+            json!({"kind": "List", "metadata": {"resourceVersion": "1"}, "items": objects})
+        } else {
+            objects.iter().find(|object| object["metadata"]["name"].as_str() == path.rsplit('/').next())?.clone()
+        };
+        return Some((StatusCode::OK, found.to_string().into()));
+    }
+    let mut object: Value = serde_json::from_str(&as_created(body)).ok()?;
+    object["metadata"]["uid"] = uuid::Uuid::new_v4().to_string().into();
+    if resource == "pods" {
+        let container = json!({"name": "web", "ready": true, "restartCount": 0, "state": {"running": {}}});
+        let conditions = json!([{"type": "Ready", "status": "True"}]);
+        object["status"] = json!({"phase": "Running", "conditions": conditions, "containerStatuses": [container]});
+    }
+    if !head.uri.query().unwrap_or_default().contains("dryRun") {
+        objects.push(object.clone());
+    }
+    Some((StatusCode::CREATED, object.to_string().into()))
+}
+
+fn as_created(applied: &[u8]) -> String {
+    String::from_utf8_lossy(applied).replacen(r#""metadata":{"#, ADDED, 1)
+}
+
 fn answer(method: &Method, path: &str, body: &[u8]) -> (StatusCode, Bytes) {
     let is_write = *method == Method::PATCH;
     if is_write && path.contains("/configmaps/") {
-        let text = String::from_utf8_lossy(body).replacen(r#""metadata":{"#, ADDED, 1);
-        return (StatusCode::CREATED, text.into());
+        return (StatusCode::CREATED, as_created(body).into());
     }
     let (status, value) = match path {
         _ if path.contains("/leases") => lease(method, path, body),

@@ -41,7 +41,7 @@ pub(super) async fn plan(client: &Client, site: &Site, manifests: String, fleet:
 }
 
 /// Starts a planner, and the executor with a SQLite file.
-async fn serve(site: &Site, executor: Preparation) -> (Client, Running, Running) {
+pub(super) async fn serve(site: &Site, executor: Preparation) -> (Client, Running, Running) {
     let executor =
         reaching(site, executor).arg(format!("--store=sqlite://{}/server.db", site.user.folder.path().display()));
     let planner = Program::Planner.prepare().start().await.unwrap();

@@ -1,0 +1,123 @@
+//! Sends the queries of a cluster's checks to its Prometheus, and counts and traces their results.
+
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use futures::future::join_all;
+use http::Request;
+use kube::client::Body;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use switchyard_proto::v1::{CheckResult, CheckState, PlannedCheck};
+use switchyard_service::{
+    attributes as common,
+    checks::{Address, Query},
+};
+use tokio::time::Instant;
+use tracing::field::Empty;
+
+use super::task::Work;
+use crate::{
+    clients::prometheus::Server,
+    engine::error::Error,
+    kubernetes::client::{self, Connection},
+    mask::Unmasked,
+    rollout::checks::{
+        self, QUERY_LIMIT, QUEUE_LIMIT,
+        response::{self, Response},
+    },
+    telemetry::{attributes, errors, metrics},
+};
+
+/// The checks of one cluster, ready to be sent.
+pub(super) struct Queries<'a> {
+    work: &'a Work<'a>,
+    /// Each check with its query for this cluster.
+    queries: Vec<(&'a PlannedCheck, String)>,
+    prometheus: Prometheus,
+}
+
+enum Prometheus {
+    /// The path of its proxy on the API server.
+    InCluster(String),
+    Shared(Arc<Server>),
+    /// Why there is none that this executor can use.
+    Unusable(String),
+}
+
+impl<'a> Queries<'a> {
+    pub(super) async fn new(work: &'a Work<'a>) -> Result<Self, Error> {
+        let mut queries = Vec::new();
+        for check in &work.settings.checks {
+            let query = Query::parse(&check.query).map_err(|why| Error::Rollout(why.into()))?;
+            let sent = query.for_cluster(&work.target.name, &work.target.labels);
+            queries.push((check, sent.map_err(|key| Error::Rollout(format!("the cluster has no label {key}")))?));
+        }
+        let prometheus = match Address::of(&work.rollout.setup().await?.prometheus) {
+            Ok(Address::Proxy(path)) => Prometheus::InCluster(path),
+            Ok(Address::Url(url)) => {
+                work.engine.prometheus.get(&url).map_or_else(Prometheus::Unusable, Prometheus::Shared)
+            }
+            Err(why) => Prometheus::Unusable(why.into()),
+        };
+        Ok(Self { work, queries, prometheus })
+    }
+
+    /// Evaluates the checks that have begun once a soak has lasted for `elapsed`.
+    pub(super) async fn evaluate(&self, cluster: &Connection, elapsed: Duration) -> Vec<CheckResult> {
+        let begun = self.queries.iter().filter(|(check, _)| checks::after(check) <= elapsed);
+        join_all(begun.map(|(check, query)| self.evaluate_one(cluster, check, query))).await
+    }
+
+    async fn evaluate_one(&self, cluster: &Connection, check: &PlannedCheck, query: &str) -> CheckResult {
+        let response = self.send(cluster, query).await;
+        let render = |text: &Unmasked| match &self.prometheus {
+            Prometheus::Shared(server) => cluster.render(&server.secrets().render(text).into()),
+            Prometheus::InCluster(_) | Prometheus::Unusable(_) => cluster.render(text),
+        };
+        let result = response::judge(check, response, &render, SystemTime::now());
+        self.work.history.metrics.check_evaluated(result.state());
+        result
+    }
+
+    /// GET needs only the verb `get` on the proxy. Without `partial_response`, Thanos leaves out the stores that are down.
+    async fn send(&self, cluster: &Connection, query: &str) -> Response {
+        let query = utf8_percent_encode(query, NON_ALPHANUMERIC);
+        let path = format!("/api/v1/query?query={query}&timeout={}&partial_response=false", QUERY_LIMIT.as_secs());
+        match &self.prometheus {
+            Prometheus::InCluster(proxy) => {
+                let request =
+                    Request::get(format!("{proxy}{path}")).body(Body::empty()).map_err(|error| error.to_string())?;
+                let target = client::Target { method: "GET", resource: "services/proxy", ..Default::default() };
+                let reply = cluster.send(request, &target, Instant::now() + QUERY_LIMIT).await;
+                let reply = reply.map_err(|why| format!("no response through the API server: {why}"))?;
+                Ok((reply.status, reply.body))
+            }
+            Prometheus::Shared(server) => server.get(&path, QUEUE_LIMIT, QUERY_LIMIT).await,
+            Prometheus::Unusable(why) => Err(why.clone()),
+        }
+    }
+
+    /// Adds a span for each of these results to that of the task.
+    pub(super) fn trace(&self, results: &[CheckResult]) {
+        for result in results {
+            let query = self.queries.iter().find(|(check, _)| check.name == result.name).map(|(_, query)| query);
+            let span = tracing::info_span!(
+                parent: &self.work.span,
+                "check",
+                { common::OTEL_NAME } = format_args!("check {}", result.name),
+                { common::OTEL_STATUS_CODE } = Empty,
+                { common::OTEL_STATUS_DESCRIPTION } = Empty,
+                { attributes::CLUSTER } = self.work.target.name,
+                { attributes::CHECK_QUERY } = query,
+                { attributes::CHECK_STATE } = metrics::state_name(result.state().as_str_name()),
+                { attributes::CHECK_VALUE } = result.value,
+                { attributes::BECAUSE } = attributes::non_empty(&result.message),
+            );
+            if matches!(result.state(), CheckState::Failed | CheckState::Refused) {
+                errors::mark(&span, &result.message);
+            }
+        }
+    }
+}

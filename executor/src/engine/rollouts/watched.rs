@@ -1,0 +1,177 @@
+//! A cluster that a soak looks at: its connection, its objects, its checks and its record.
+
+use std::{sync::Arc, time::Duration};
+
+use switchyard_service::auth::Identity;
+use tokio::time::{Instant, timeout};
+use tracing::Instrument as _;
+
+use super::{checks::Queries, task::Work};
+use crate::{
+    actions::{soak::Watch, status::Status},
+    engine::{error::Error, intake::Accepted, preflight},
+    kubernetes::{
+        client::{self, access::Source},
+        objects::{Cluster, lease::list::Recorded},
+    },
+    mask::OfDesign,
+    plan::{Plan, Step},
+    policy::{
+        deployment::{
+            Deployment,
+            acknowledged::Call,
+            objects::{self, Object, Objects},
+        },
+        resume::inherited,
+    },
+    rollout::{
+        Purpose,
+        soak::{LOOK_LIMIT, Patience, Seen},
+        version::Version,
+    },
+};
+
+/// What a soak needs of the cluster's plan. The plan itself is not kept, since a thousand clusters may soak at once.
+pub(super) struct Watched<'a> {
+    pub(super) work: &'a Work<'a>,
+    pub(super) queries: Queries<'a>,
+    caller: Option<Arc<Identity>>,
+    deployment: Deployment,
+    watch: Watch,
+    /// Whether the plan has objects that stay, so that a look which finds none has not seen the deployment.
+    has_objects: bool,
+    source: Source,
+    secrets: Arc<OfDesign>,
+    pub(super) patience: Patience,
+    /// Kept from one look to the next, unless the look has failed.
+    cluster: Option<Cluster>,
+}
+
+/// What a look has seen, or why the cluster cannot be read now.
+type Look = Result<Seen, String>;
+
+impl<'a> Watched<'a> {
+    pub(super) async fn new(work: &'a Work<'a>) -> Result<Self, Error> {
+        let caller = work.caller().await?;
+        let Accepted { plan, mut access, .. } = work.plan(Purpose::Soak).await?;
+        let source = access.raw.remove(0);
+        work.target.locate(work.engine, &source).await?;
+        let checkpoints = if work.purpose == Purpose::DryRun {
+            Vec::new()
+        } else {
+            work.history.counted(work.history.store.checkpoints(&work.cluster.deployed_by).await)?
+        };
+        let formers = inherited::formers_in(&checkpoints);
+        // The status of an object may quote a password that this version has replaced.
+        let secrets = Arc::new(OfDesign::new(plan.secrets()));
+        for (step, former) in &formers {
+            if plan.steps.get(*step).is_some_and(Step::is_secret) {
+                secrets.add_former(&work.target.name, &serde_json::from_slice(former).unwrap_or_default());
+            }
+        }
+        let recorded = recorded(&plan);
+        Ok(Self {
+            work,
+            queries: Queries::new(work).await?,
+            caller,
+            deployment: recorded.deployment.clone(),
+            watch: Watch::new(recorded, Version::new(&plan, &formers)),
+            has_objects: plan.steps.iter().filter_map(Step::object).any(|object| object.head.kind != "Job"),
+            source,
+            secrets,
+            patience: Patience { timeout: plan.time_on_cluster(), extension: plan.extension() },
+            cluster: None,
+        })
+    }
+
+    pub(super) fn mask(&self, text: &str) -> String {
+        self.secrets.secrets().mask(text)
+    }
+
+    /// Looks at the cluster, when its soak has lasted for `elapsed`.
+    pub(super) async fn look(&mut self, elapsed: Duration) -> Result<Look, Error> {
+        Box::pin(self.connect_and_look(elapsed)).instrument(unsampled()).await
+    }
+
+    async fn connect_and_look(&mut self, elapsed: Duration) -> Result<Look, Error> {
+        let cluster = match self.cluster.take() {
+            Some(cluster) => cluster,
+            None => match self.connect().await {
+                Ok(cluster) => cluster,
+                Err(error) => return Ok(Err(error.to_string())),
+            },
+        };
+        // The queries come first, so that the cluster's record shows afterwards whether their values were those of this version.
+        let checks = self.queries.evaluate(&cluster, elapsed).await;
+        let Ok(look) = timeout(LOOK_LIMIT * 2, self.read(&cluster)).await else {
+            return Ok(Err("its API server does not respond".into()));
+        };
+        let look = look?;
+        if look.is_ok() {
+            self.cluster = Some(cluster);
+        }
+        Ok(look.map(|seen| Seen { checks, ..seen }))
+    }
+
+    pub(super) async fn record_passed(&self) -> Result<(), String> {
+        let Some(locking) = &self.work.engine.locking else { return Ok(()) };
+        let cluster = match &self.cluster {
+            Some(cluster) => cluster,
+            None => &self.connect().await.map_err(|error| error.to_string())?,
+        };
+        locking.verify(&self.deployment, &self.work.cluster.deployed_by, cluster).await
+    }
+
+    pub(super) async fn connect(&self) -> Result<Cluster, client::Error> {
+        let Work { engine, target, rollout, .. } = self.work;
+        let connection =
+            preflight::check(engine, (&target.name, &self.source), &rollout.key.id, self.caller.as_deref(), false)
+                .await?;
+        Ok(Cluster::new(connection.redacting(self.secrets.clone()), engine.rules.clone()))
+    }
+
+    async fn read(&mut self, cluster: &Cluster) -> Result<Look, Error> {
+        let engine = self.work.engine;
+        let deployment = &self.deployment;
+        let deadline = Instant::now() + LOOK_LIMIT;
+        let status = Status { cluster, budget: &engine.budget, fallback: &deployment.namespaces, deadline };
+        let seen = self.watch.look(&status).await;
+        // The record is read after the objects. If it still names a run of the rollout, the objects were of this version.
+        if let Some(locking) = &engine.locking {
+            let lookup = match locking.recorded(deployment, cluster).await {
+                Ok(lookup) => lookup,
+                Err(why) => return Ok(Err(why)),
+            };
+            match self.work.child(Vec::new()).check_lookup(&cluster.name, lookup) {
+                Ok(_) => {}
+                Err(Error::Unusable(clusters)) => return Ok(Err(clusters.into_iter().map(|(_, why)| why).collect())),
+                Err(superseded) => return Err(superseded),
+            }
+        }
+        if self.has_objects && seen.as_ref().is_ok_and(|seen| seen.objects.is_empty()) {
+            return Ok(Err("none of its objects can be read".into()));
+        }
+        Ok(seen)
+    }
+}
+
+/// Returns what a cluster records of a plan that has been deployed.
+fn recorded(plan: &Plan) -> Recorded {
+    let only_cluster = 0.into();
+    // A Job has completed before the soak, so it is no harm if somebody cleans it up.
+    let may_be_gone = |object: Object| Object { expires: object.expires || object.kind == "Job", ..object };
+    let objects: Vec<_> = objects::of_plan(plan, only_cluster).into_iter().map(may_be_gone).collect();
+    let mut deployment = Deployment { objects: Objects::pack(&objects), ..Deployment::of(plan) };
+    // The run has succeeded, so its adapters have acknowledged whatever the cluster cannot show.
+    deployment.acknowledged.note(plan.steps.iter().filter_map(|step| Call::of(step, true)));
+    Recorded { deployment, kinds: plan.kinds_on(only_cluster).collect(), in_progress: false }
+}
+
+/// Returns a span whose children are not recorded. The requests of a long soak would fill the trace of its stage.
+fn unsampled() -> tracing::Span {
+    let span = tracing::info_span!("look");
+    if let Some(parent) = switchyard_service::telemetry::traceparent_of(&tracing::Span::current()) {
+        switchyard_service::telemetry::set_parent_from_plan(&span, &format!("{}00", &parent[..parent.len() - 2]));
+    }
+    span
+}

@@ -1,0 +1,275 @@
+//! Judges a response of Prometheus' query API (<https://prometheus.io/docs/prometheus/latest/querying/api/>) by the bounds of a check.
+
+use std::{collections::BTreeMap, time::SystemTime};
+
+use bytes::Bytes;
+use http::StatusCode;
+use serde::{Deserialize, de::IgnoredAny};
+use serde_json::value::RawValue;
+use switchyard_proto::v1::{CheckResult, CheckState, OnNoData, PlannedCheck};
+use switchyard_service::{checks::rounded, status::capped};
+
+use crate::mask::Unmasked;
+
+/// Longest text from a response that a message quotes, in bytes. Every event of the cluster repeats the message.
+const MAX_QUOTED: usize = 320;
+
+/// The status and the body of a response, or why there is none.
+pub(crate) type Response = Result<(StatusCode, Bytes), String>;
+
+/// The body of Prometheus, or the `Status` of an API server that has not reached it.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Body {
+    status: String,
+    data: Option<Data>,
+    error: Option<Unmasked>,
+    warnings: Option<Vec<Unmasked>>,
+    /// VictoriaMetrics sets this instead of a warning.
+    is_partial: bool,
+    kind: String,
+    message: Unmasked,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Data {
+    result_type: String,
+    result: Box<RawValue>,
+}
+
+#[derive(Deserialize)]
+struct Series {
+    #[serde(default)]
+    metric: BTreeMap<String, String>,
+    /// A time and a number. A native histogram has none.
+    value: Option<(IgnoredAny, String)>,
+}
+
+struct Sample {
+    labels: BTreeMap<String, String>,
+    value: f64,
+}
+
+/// Why a response has no samples that can be judged.
+enum Trouble {
+    Unavailable(String),
+    Refused(String),
+}
+
+/// `render` masks the secret values in a text of the response.
+pub(crate) fn judge(
+    check: &PlannedCheck,
+    response: Response,
+    render: &dyn Fn(&Unmasked) -> String,
+    now: SystemTime,
+) -> CheckResult {
+    let quote = |text: &Unmasked| capped(&render(text), MAX_QUOTED);
+    let samples = response.map_err(Trouble::Unavailable).and_then(|(status, body)| samples(status, &body, &quote));
+    let result = match samples {
+        Ok(samples) => compare(check, &samples, &quote),
+        Err(Trouble::Unavailable(why)) => result(CheckState::Unavailable, format!("cannot be evaluated: {why}")),
+        Err(Trouble::Refused(why)) => result(CheckState::Refused, format!("is refused: {why}")),
+    };
+    let name = check.name.clone();
+    let message = if result.message.is_empty() { String::new() } else { format!("check {name} {}", result.message) };
+    CheckResult { name, message, time: Some(now.into()), ..result }
+}
+
+/// `message` follows the name of the check.
+fn result(state: CheckState, message: String) -> CheckResult {
+    CheckResult { state: state.into(), message, ..CheckResult::default() }
+}
+
+fn samples(status: StatusCode, body: &[u8], quote: &dyn Fn(&Unmasked) -> String) -> Result<Vec<Sample>, Trouble> {
+    let body: Body = serde_json::from_slice(body).unwrap_or_default();
+    if !status.is_success() {
+        return Err(error(status, &body, quote));
+    }
+    let malformed =
+        || Trouble::Refused("the response is not that of a Prometheus; check `prometheus` in the fleet".into());
+    if body.status != "success" {
+        return Err(body.error.map_or_else(malformed, |error| Trouble::Unavailable(quote(&error))));
+    }
+    let data = body.data.ok_or_else(malformed)?;
+    let series: Vec<Series> = match data.result_type.as_str() {
+        "vector" => serde_json::from_str::<Option<_>>(data.result.get()).map_err(|_| malformed())?.unwrap_or_default(),
+        "scalar" => {
+            let value = serde_json::from_str(data.result.get()).map_err(|_| malformed())?;
+            vec![Series { metric: BTreeMap::new(), value: Some(value) }]
+        }
+        "matrix" => {
+            return Err(Trouble::Refused("its result is a range; put the range into a function such as rate()".into()));
+        }
+        _ => return Err(Trouble::Refused("its result is no number".into())),
+    };
+    // A ratio of partial data can be wrong in both directions. Some versions put remarks on the style of a query here too.
+    if let Some(warning) = body.warnings.iter().flatten().find(|warning| !warning.contains("PromQL info:")) {
+        return Err(Trouble::Unavailable(format!("its result may be partial: {}", quote(warning))));
+    }
+    if body.is_partial {
+        return Err(Trouble::Unavailable("its result is partial".into()));
+    }
+    let sample = |Series { metric, value }| {
+        let advice = "its result is a native histogram; use histogram_quantile() or histogram_count()";
+        let (_, number) = value.ok_or_else(|| Trouble::Refused(advice.into()))?;
+        Ok(Sample { labels: metric, value: number.parse().map_err(|_| malformed())? })
+    };
+    series.into_iter().map(sample).collect()
+}
+
+/// Other bodies are not quoted. A caller could otherwise read any Service with the executor's credentials.
+fn error(status: StatusCode, body: &Body, quote: &dyn Fn(&Unmasked) -> String) -> Trouble {
+    let why = match &body.error {
+        Some(error) if body.status == "error" => format!("Prometheus says: {}", quote(error)),
+        _ if body.kind == "Status" => format!("the API server says: {}", quote(&body.message)),
+        _ => format!("the response is {status}"),
+    };
+    match status.as_u16() {
+        401 | 403 if body.kind == "Status" => {
+            Trouble::Refused(format!("{why}; grant `get` on services/proxy for that Service"))
+        }
+        401 | 403 => Trouble::Refused(format!("{why}; credentials go only to a `url` that --prometheus-config has")),
+        300..=399 | 404 => Trouble::Refused(format!("{why}; check `prometheus` in the fleet")),
+        408 | 429 | 499.. => Trouble::Unavailable(why),
+        _ => Trouble::Refused(why),
+    }
+}
+
+fn compare(check: &PlannedCheck, samples: &[Sample], quote: &dyn Fn(&Unmasked) -> String) -> CheckResult {
+    let excess = |value: f64| {
+        let above = check.max.map_or(f64::NEG_INFINITY, |max| value - max);
+        let below = check.min.map_or(f64::NEG_INFINITY, |min| min - value);
+        above.max(below)
+    };
+    let numbers = samples.iter().filter(|sample| !sample.value.is_nan());
+    let worst = numbers.max_by(|one, other| excess(one.value).total_cmp(&excess(other.value)));
+    let judged = if let Some(sample) = worst.filter(|sample| excess(sample.value) > 0.0) {
+        // Rounding must not bring the value that is shown within the bounds.
+        let shown = if excess(rounded(sample.value)) > 0.0 { rounded(sample.value) } else { sample.value };
+        let bound = match check.max {
+            Some(max) if sample.value > max => format!("above its max of {max}"),
+            _ => format!("below its min of {}", check.min()),
+        };
+        result(CheckState::Failed, format!("is {shown}{}, {bound}", sample.place(quote)))
+    } else if let Some(sample) = samples.iter().find(|sample| sample.value.is_nan()) {
+        no_data(check, format!("has no data: its value is NaN{}, as for 0 / 0", sample.place(quote)))
+    } else if samples.is_empty() {
+        no_data(check, "has no data: its query finds no series".into())
+    } else {
+        result(CheckState::Passed, String::new())
+    };
+    CheckResult { value: worst.map(|sample| sample.value), ..judged }
+}
+
+fn no_data(check: &PlannedCheck, message: String) -> CheckResult {
+    match check.on_no_data() {
+        OnNoData::Pass => result(CheckState::Passed, String::new()),
+        OnNoData::Fail => result(CheckState::Failed, message),
+        OnNoData::Wait | OnNoData::Unspecified => result(CheckState::NoData, message),
+    }
+}
+
+impl Sample {
+    /// Returns words such as ` for {pod="web-1"}`; empty for a series without labels.
+    fn place(&self, quote: &dyn Fn(&Unmasked) -> String) -> String {
+        let named = self.labels.iter().filter(|(key, _)| *key != "__name__");
+        let labels: Vec<_> = named.map(|(key, value)| format!("{key}=\"{value}\"")).collect();
+        if labels.is_empty() { String::new() } else { format!(" for {{{}}}", quote(&labels.join(", ").into())) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use CheckState::{Failed, NoData, Passed, Refused, Unavailable};
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::mask::Secrets;
+
+    fn judged(on_no_data: OnNoData, status: u16, body: &Value) -> CheckResult {
+        let name = "errors".into();
+        let check =
+            PlannedCheck { name, min: Some(0.0), max: Some(0.5), on_no_data: on_no_data.into(), ..Default::default() };
+        let response = Ok((StatusCode::from_u16(status).unwrap(), body.to_string().into()));
+        judge(&check, response, &|text| Secrets::of_values(["planted-value"]).render(text), SystemTime::UNIX_EPOCH)
+    }
+
+    fn success(result_type: &str, result: Value) -> Value {
+        json!({"status": "success", "data": {"resultType": result_type, "result": result}})
+    }
+
+    fn vector(values: &[&str]) -> Value {
+        let series = |(ix, value)| json!({"metric": {"pod": format!("web-{ix}")}, "value": [1.5, value]});
+        success("vector", values.iter().enumerate().map(series).collect())
+    }
+
+    fn with(mut body: Value, key: &str, value: Value) -> Value {
+        body[key] = value;
+        body
+    }
+
+    #[test]
+    fn every_series_must_be_within_the_bounds() {
+        for (body, state, value, message) in [
+            (vector(&["0.5", "0.2"]), Passed, Some(0.5), ""),
+            (success("scalar", json!([1, "0"])), Passed, Some(0.0), ""),
+            (
+                vector(&["0.6", "0.912345", "0.1"]),
+                Failed,
+                Some(0.912345),
+                "is 0.9123 for {pod=\"web-1\"}, above its max of 0.5",
+            ),
+            (vector(&["0.500001"]), Failed, Some(0.500001), "is 0.500001 for"),
+            (vector(&["NaN", "-1"]), Failed, Some(-1.0), "below its min of 0"),
+            (vector(&["+Inf"]), Failed, Some(f64::INFINITY), "above"),
+            (vector(&["0.1", "NaN"]), NoData, Some(0.1), "NaN for {pod=\"web-1\"}"),
+            (vector(&[]), NoData, None, "check errors has no data"),
+            (with(vector(&["0.1"]), "warnings", json!(["PromQL info: no counter"])), Passed, Some(0.1), ""),
+        ] {
+            let result = judged(OnNoData::Wait, 200, &body);
+            assert_eq!((result.state(), result.value), (state, value), "{body}");
+            assert!(result.message.contains(message) && result.message.is_empty() == (state == Passed), "{result:?}");
+        }
+        for body in [vector(&[]), vector(&["NaN"])] {
+            assert_eq!(
+                [OnNoData::Pass, OnNoData::Fail].map(|choice| judged(choice, 200, &body).state()),
+                [Passed, Failed]
+            );
+        }
+    }
+
+    #[test]
+    fn response_without_a_whole_result_neither_passes_nor_fails() {
+        let error = |text: &str| json!({"status": "error", "error": text});
+        let status = |text: &str| json!({"kind": "Status", "status": "Failure", "message": text});
+        for (code, body, state, message) in [
+            (
+                200,
+                with(vector(&["0.9"]), "warnings", json!(["a store is down"])),
+                Unavailable,
+                "partial: a store is down",
+            ),
+            (200, with(vector(&[]), "isPartial", true.into()), Unavailable, "partial"),
+            (503, error("timed out"), Unavailable, "Prometheus says: timed out"),
+            (503, status("no endpoints"), Unavailable, "the API server says: no endpoints"),
+            (429, json!("slow down"), Unavailable, "429"),
+            (400, error("unexpected planted-value"), Refused, "unexpected [redacted]"),
+            (422, error("many-to-many"), Refused, "many-to-many"),
+            (403, status("forbidden"), Refused, "services/proxy"),
+            (401, json!({"error": "private"}), Refused, "401 Unauthorized; credentials"),
+            (302, json!({"message": "private"}), Refused, "302 Found; check"),
+            (200, json!("private"), Refused, "not that of a Prometheus"),
+            (200, vector(&["private"]), Refused, "not that of a Prometheus"),
+            (200, success("matrix", json!([])), Refused, "rate()"),
+            (200, success("string", json!([1, "1"])), Refused, "no number"),
+            (200, success("vector", json!([{"metric": {}, "histogram": [1, {}]}])), Refused, "histogram_quantile"),
+        ] {
+            for on_no_data in [OnNoData::Pass, OnNoData::Fail] {
+                let result = judged(on_no_data, code, &body);
+                assert_eq!((result.state(), result.value), (state, None), "{body}");
+                assert!(result.message.contains(message) && !result.message.contains("private"), "{result:?}");
+            }
+        }
+    }
+}

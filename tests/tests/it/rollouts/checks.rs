@@ -1,0 +1,138 @@
+//! Checks with a Prometheus that all clusters share. `tests/node/checks.rs` has one in the cluster, which scrapes real pods.
+
+use serde_json::json;
+use switchyard_proto::v1::{self, CheckState, RolloutState, start_rollout_request::Part};
+use switchyard_service::status::reason_and_message;
+use switchyard_tests::{
+    fault::{Canned, Fault, Rule},
+    programs::Program,
+    rollout::Rollout,
+    sandbox::{Collector, Prometheus},
+};
+
+use super::{
+    Site,
+    api::{plan, serve},
+    fleet,
+};
+use crate::{
+    command::config_map,
+    metrics,
+    world::{LIMIT, within},
+};
+
+/// A query that is 1 on cluster `b`, and 0 on the others.
+const IS_B: &str = r#"count(label_replace(vector(1), "is", "${{ cluster.labels.is }}", "", "") and label_replace(vector(1), "is", "b", "", "")) or vector(0)"#;
+
+/// Returns a fleet whose first two stages have a check with this query.
+fn checked(prometheus: &str, query: &str) -> String {
+    let checks = format!("checks: [{}]", json!({"name": "errors", "query": query, "max": 0.5}));
+    fleet([&checks, &checks, ""], &format!("onFailure: rollBackAll\nprometheus: {prometheus}"))
+}
+
+#[tokio::test]
+async fn query_that_prometheus_refuses_stops_the_rollout_before_any_write() {
+    let Some(prometheus) = Prometheus::start().await.unwrap() else { return };
+    let site = Site::new("bad-query").await;
+    let url = format!("{{url: '{}'}}", prometheus.url());
+    let manifests = config_map("one", "1");
+    for (prometheus, query, wanted) in [
+        (url.as_str(), "sum(up", "1:7: parse error: unclosed left parenthesis"),
+        ("{service: 'default/none:9090'}", "up", "services \"none\" not found"),
+    ] {
+        site.roll_out(&manifests, &checked(prometheus, query)).await.ends(3, &["check errors is refused", wanted]);
+    }
+    assert_eq!([0, 1, 2].map(|cluster| site.writes(cluster)), [0; 3]);
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn url_gets_its_token_and_an_outage_only_pauses() {
+    let site = Site::new("credentials").await;
+    let gateway = &site.proxies[2];
+    let answer = |canned: Canned| {
+        gateway.clear();
+        gateway.add(Rule::get("/gateway/api/v1/query", Fault::Answer(canned)));
+    };
+    site.user.write("token", "planted-token\n");
+    site.user.write("ca.pem", gateway.authority());
+    site.user.write("servers.yaml", &format!("[{{url: '{}/gateway', tokenFile: token, ca: ca.pem}}]", gateway.url()));
+    let stages = checked(&format!("{{url: '{}/gateway/'}}", gateway.url()), "errors");
+    let line = site.line(&config_map("one", "1"), &stages).replace("2m", "8s");
+
+    answer(Canned::status(503).json(&json!({"status": "error", "error": "planted-token is busy"})));
+    let paused = site.user.run(&format!("{line} --context a --yes --prometheus-config servers.yaml")).await;
+
+    paused.ends(4, &["paused", "could not be judged", "Prometheus says: [redacted] is busy"]);
+    paused.notes(&["warning: before the change, check errors cannot be evaluated"]);
+    assert_eq!(site.contents().await, ["one=1", "", ""]);
+    assert!(gateway.seen().iter().all(|request| request.authorization == "Bearer planted-token"));
+    site.rollout("resume").await.ends(3, &[]).notes(&["with --prometheus-config"]);
+    let mut going = site.user.start("switchyard rollout resume --prometheus-config servers.yaml credentials").await;
+    going.until("a soaking").await;
+    // Executors of a56267d claim the tasks of the queues from 0 up, and would keep this one for ever.
+    let store = rusqlite::Connection::open(site.user.folder.path().join("state/switchyard/runs.db")).unwrap();
+    assert!(store.query_row("SELECT queue FROM rollout_tasks", [], |row| row.get::<_, i64>(0)).unwrap() < 0);
+    answer(
+        Canned::status(200)
+            .json(&json!({"status": "success", "data": {"resultType": "scalar", "result": [1, "0.25"]}})),
+    );
+    going.end().await.ends(0, &["check errors (at most 0.5): 0.25"]);
+}
+
+#[tokio::test]
+async fn server_judges_each_cluster_by_its_own_values_and_shows_them() {
+    let Some(prometheus) = Prometheus::start().await.unwrap() else { return };
+    let site = Site::new("own-values").await;
+    let collector = Collector::start().await.unwrap();
+    site.user.write("servers.yaml", &format!("[{{url: '{}'}}]", prometheus.url()));
+    let executor = Program::Executor.prepare().arg("--metrics-listen=127.0.0.1:0").traced(&collector.otlp_url());
+    let executor = executor.arg("--prometheus-config").arg(site.user.folder.path().join("servers.yaml"));
+    let (client, _planner, executor) = serve(&site, executor).await;
+    let stages = checked(&format!("{{url: '{}'}}", prometheus.url()), IS_B);
+    let parts = plan(&client, &site, config_map("one", "1"), &stages).await;
+    let changed = |change: fn(&mut v1::Strategy)| {
+        let mut parts = parts.clone();
+        let Part::Strategy(strategy) = &mut parts[0] else { panic!("the strategy comes first") };
+        change(strategy);
+        parts
+    };
+    for (parts, wanted) in [
+        (changed(|strategy| strategy.prometheus.as_mut().unwrap().url += "/other"), "--prometheus-config"),
+        (changed(|strategy| strategy.stages.iter_mut().for_each(|stage| stage.checks.clear())), "older protos"),
+        (changed(|strategy| strategy.set_on_failure(v1::OnStageFailure::Pause)), "must be WITH_CHECKS"),
+        (changed(|strategy| strategy.stages[0].soak = None), "needs a soak"),
+        (changed(|strategy| strategy.stages[0].checks[0].max = Some(f64::NAN)), "finite"),
+        (changed(|strategy| strategy.labeled.clear()), "the label `is`"),
+    ] {
+        let refusal = Rollout::start(&client, parts).await.unwrap_err();
+        assert!(reason_and_message(&refusal).1.contains(wanted), "{refusal}");
+    }
+
+    let mut rollout = Rollout::start(&client, parts).await.unwrap();
+    let end = within(rollout.rest()).await.unwrap();
+
+    assert_eq!(end.rollout.unwrap().state(), RolloutState::RolledBack);
+    assert_eq!((site.contents().await.concat(), site.writes(2)), (String::new(), 0));
+    let shown = |result: &v1::CheckResult| (result.state(), result.value, result.failures);
+    assert_eq!(shown(&end.clusters[0].checks[0]), (CheckState::Passed, Some(0.0), 0));
+    assert_eq!(shown(&end.clusters[1].checks_before[0]), (CheckState::Failed, Some(1.0), 0));
+    assert_eq!(shown(&end.clusters[1].checks[0]), (CheckState::Failed, Some(1.0), 2));
+    let counts = metrics::get(&metrics::address(&executor), "/metrics").replace(",otel_scope_name=\"switchyard\"", "");
+    assert!(counts.contains("switchyard_rollout_checks_total{state=\"failed\"} 3"), "{counts}");
+    // The dry run and each failure have a span.
+    let trace = collector.wait_for(&end.stages[1].trace_id, LIMIT, |trace| trace.named("check errors").count() == 3);
+    for span in trace.await.unwrap().named("check errors") {
+        assert_eq!(span.attribute("switchyard.check.state"), Some("failed"));
+        assert_eq!(span.attribute("switchyard.check.query"), Some(&*IS_B.replace("${{ cluster.labels.is }}", "b")));
+    }
+
+    let values =
+        ["check errors (at most 0.5): 0; before the change: 0", "check errors is 1, above its max of 0.5", IS_B];
+    site.rollout(&format!("status --executor {}", executor.url())).await.ends(0, &values);
+    site.rollout(&format!("report -o page.html --executor {}", executor.url())).await.ends(0, &[]);
+    site.user
+        .run("cat page.html")
+        .await
+        .ends(0, &["(at most 0.5)", "check errors: 1, failed", "vector(1), &#34;is&#34;"]);
+}
