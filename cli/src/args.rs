@@ -388,7 +388,7 @@ pub(crate) struct Approval {
 pub(crate) struct Executor {
     /// Use this executor instead of one in this process; --context then names its contexts
     #[arg(long = "executor", env = "SWITCHYARD_EXECUTOR", value_name = "URL", help_heading = "Services")]
-    #[arg(conflicts_with_all = ["kubeconfig", "lock_namespace", "run_lock", "helm", "adapter_allow", "adapter_ca", "health_rules", "prometheus_config"])]
+    #[arg(conflicts_with_all = ["kubeconfig", "lock_namespace", "run_lock", "helm", "adapter_allow", "adapter_ca", "health_rules"])]
     pub(crate) url: Option<String>,
     /// Kubeconfig [default: $KUBECONFIG, or ~/.kube/config]
     #[arg(long, value_name = "PATH", help_heading = "Target")]
@@ -406,7 +406,7 @@ pub(crate) struct Executor {
     #[arg(long, value_name = "FILE", help_heading = "Services")]
     pub(crate) health_rules: Option<PathBuf>,
     /// Token files, CAs and headers for the URLs of Prometheus that checks name
-    #[arg(long, value_name = "FILE", help_heading = "Services")]
+    #[arg(long, value_name = "FILE", conflicts_with = "url", help_heading = "Services")]
     pub(crate) prometheus_config: Option<PathBuf>,
     /// Adapters that may receive your cluster credentials
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', help_heading = "Services")]

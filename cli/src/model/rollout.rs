@@ -104,7 +104,8 @@ impl View {
     /// Returns the checks of a stage, with what they have shown.
     pub(crate) fn checks(&self, stage: &RolloutStage) -> Vec<checks::Summary> {
         let planned = stage.settings.iter().flat_map(|settings| &settings.checks);
-        planned.map(|check| checks::Summary::new(check, &self.members(stage))).collect()
+        let members = self.members(stage);
+        planned.map(|check| checks::Summary::new(check, &members)).collect()
     }
 
     pub(crate) fn has_ended(&self) -> bool {

@@ -100,7 +100,8 @@ impl Machine {
             return;
         }
         for stage in self.all_stages() {
-            if let Some(Stop { why, .. }) = self.stop_of(stage, Cluster::counts_as_failed) {
+            let stop = self.stop_of(stage, Cluster::counts_as_failed).map(|stop| stop.why);
+            if let Some(why) = self.refusal_of_checks(stage).or(stop) {
                 self.stages[stage].set_state(StageState::Failed);
                 self.end(RolloutState::Refused, format!("in the dry run, {why}; nothing was changed"));
                 return;

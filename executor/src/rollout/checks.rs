@@ -14,7 +14,7 @@ pub(crate) const QUERY_LIMIT: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub(crate) struct Checks {
     planned: Vec<PlannedCheck>,
-    /// The latest result of each check that has one.
+    /// The latest result of each check that has one, in the order of the checks.
     pub(crate) results: Vec<CheckResult>,
     /// The results that have a new state or a new failure, until somebody takes them.
     pub(crate) news: Vec<CheckResult>,
@@ -58,7 +58,9 @@ impl Checks {
 
     /// Takes the results of the checks that have begun.
     pub(super) fn take(&mut self, results: &[CheckResult]) -> Finding {
-        results.iter().map(|result| self.take_one(result.clone())).max().unwrap_or(Finding::Passed)
+        let worst = results.iter().map(|result| self.take_one(result.clone())).max();
+        self.results.sort_by_key(|result| self.planned.iter().position(|check| check.name == result.name));
+        worst.unwrap_or(Finding::Passed)
     }
 
     fn take_one(&mut self, mut result: CheckResult) -> Finding {

@@ -252,15 +252,15 @@ impl Soak {
 
     fn judge_with_checks(&mut self, seen: &Seen) -> Judgement {
         let of_objects = self.judge(seen);
-        // The metrics of a workload that is paused, scaled to zero or without its node say nothing about the version.
-        if !matches!(of_objects, Judgement::Healthy | Judgement::InDoubt(Doubt::Starting, _)) {
+        // The metrics of a workload that is paused, scaled to zero or being drained say nothing about the version.
+        if !matches!(of_objects, Judgement::Healthy) {
             return of_objects;
         }
-        match (self.checks.take(&seen.checks), of_objects) {
-            (Finding::Harm(why), _) => Judgement::Harm(why),
-            (Finding::Tolerated(why), _) => Judgement::InDoubt(Doubt::FailingCheck, why),
-            (Finding::NotKnown(why), Judgement::Healthy) => Judgement::InDoubt(Doubt::NotKnown, why),
-            (Finding::NotKnown(_) | Finding::Passed, of_objects) => of_objects,
+        match self.checks.take(&seen.checks) {
+            Finding::Passed => Judgement::Healthy,
+            Finding::NotKnown(why) => Judgement::InDoubt(Doubt::NotKnown, why),
+            Finding::Tolerated(why) => Judgement::InDoubt(Doubt::FailingCheck, why),
+            Finding::Harm(why) => Judgement::Harm(why),
         }
     }
 

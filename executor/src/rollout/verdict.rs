@@ -38,6 +38,14 @@ impl Machine {
         Some(Stop { stage, why, is_harm: is_too_many(with_harm) })
     }
 
+    /// Names the clusters of a stage whose dry run had a query refused. `max_failures` does not cover that: the query is likely to be
+    /// just as wrong on a cluster whose Prometheus was down.
+    pub(super) fn refusal_of_checks(&self, stage: usize) -> Option<String> {
+        let is_refused = |result: &v1::CheckResult| result.state() == v1::CheckState::Refused;
+        let refused = self.find(only(stage), |cluster| cluster.shown.checks_before.iter().any(is_refused));
+        if refused.is_empty() { None } else { Some(format!("a check was refused on {}", self.names(&refused))) }
+    }
+
     /// Returns why a stage before the current one no longer counts as passed. Harm comes first, since it may start a rollback.
     pub(super) fn stop_of_earlier_stage(&self) -> Option<Stop> {
         let stops = (0..self.current()).filter_map(|stage| self.stop_of(stage, Cluster::counts_as_failed));

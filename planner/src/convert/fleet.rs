@@ -94,3 +94,38 @@ pub fn on_clusters(all: &PlanRequest, clusters: Vec<String>) -> PlanRequest {
     request.except.extend(elsewhere.flat_map(|it| it.components));
     request
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn check_of_a_structured_fleet_keeps_its_settings_and_no_bound_is_dropped() {
+        let strategy = |min: f64| {
+            let check = v1::Check {
+                name: "errors".into(),
+                query: "rate(errors[2m])".into(),
+                min: Some(min),
+                max: Some(1e-7),
+                on_no_data: "fail".into(),
+                max_failures: Some(0),
+                after: String::new(),
+            };
+            let structured = v1::Fleet {
+                clusters: vec![v1::FleetCluster { name: "a".into(), ..Default::default() }],
+                stages: vec![v1::Stage { name: "all".into(), checks: vec![check], ..Default::default() }],
+                prometheus: Some(v1::Prometheus { service: "m/p:9090".into(), ..Default::default() }),
+                ..Default::default()
+            };
+            fleet(Some(Source::Structured(structured)), &Budget::of_document(0)).ok()?.strategy(&["a".into()])
+        };
+        let stage = strategy(0.0).unwrap().stages.remove(0);
+        let check = &stage.checks[0];
+        assert_eq!((check.min, check.max, check.max_failures), (Some(0.0), Some(1e-7), 0));
+        assert_eq!(
+            (check.on_no_data(), check.after.unwrap().seconds, stage.soak),
+            (v1::OnNoData::Fail, 120, check.after)
+        );
+        assert_eq!(strategy(f64::NAN), None);
+    }
+}

@@ -125,6 +125,10 @@ fn error(status: StatusCode, body: &Body, quote: &dyn Fn(&Unmasked) -> String) -
         _ if body.kind == "Status" => format!("the API server says: {}", quote(&body.message)),
         _ => format!("the response is {status}"),
     };
+    // An API server has the same status code for a wrong port as for a Prometheus that is down.
+    if body.kind == "Status" && body.message.contains("no service port") {
+        return Trouble::Refused(format!("{why}; check `prometheus` in the fleet"));
+    }
     match status.as_u16() {
         401 | 403 if body.kind == "Status" => {
             Trouble::Refused(format!("{why}; grant `get` on services/proxy for that Service"))

@@ -184,11 +184,15 @@ fn check_that_keeps_failing_is_harm_although_that_takes_longer_than_the_timeout(
 }
 
 #[test]
-fn check_says_nothing_while_no_pod_runs_the_version() {
-    let scaled_to_zero = with(|object| object.idle = Some(Idle::ScaledToZero));
-    let mut watched = WithCheck::new(Vec::new());
-    assert!(matches!(watched.look(0..200, &scaled_to_zero, Some(CheckState::Failed)), Err(Ending::Unknown(_))));
-    assert_eq!(watched.soak.checks.results, []);
+fn check_says_nothing_while_the_objects_are_not_known() {
+    let mut starting = late(pod("web-2", PodHealth::NotReady, 0));
+    starting.objects[0].is_on_its_way = true;
+    for seen in not_known().into_iter().flatten().chain([starting]) {
+        let mut watched = WithCheck::new(Vec::new());
+        watched.look(0..1, &well(), None).unwrap();
+        assert!(matches!(watched.look(10..700, &seen, Some(CheckState::Failed)), Err(Ending::Unknown(_))));
+        assert_eq!(watched.soak.checks.results, []);
+    }
 }
 
 #[test]

@@ -113,7 +113,10 @@ pub(super) async fn measure(&Args { clusters, objects }: &Args) -> anyhow::Resul
 }
 
 fn manifests(config_maps: u16) -> String {
-    let config_map = |number| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": format!("map-{number}")}, "data": {"text": "a"}});
+    let config_map = |number| {
+        let metadata = json!({"name": format!("map-{number}")});
+        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"text": "a"}})
+    };
     let container = json!({"name": "web", "image": "shop:1", "readinessProbe": {"tcpSocket": {"port": 80}}});
     let pod =
         json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web"}, "spec": {"containers": [container]}});

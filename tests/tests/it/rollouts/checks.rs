@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// A query that is 1 on cluster `b`, and 0 on the others.
-const IS_B: &str = r#"count(label_replace(vector(1), "is", "${{ cluster.labels.is }}", "", "") and label_replace(vector(1), "is", "b", "", "")) or vector(0)"#;
+const IS_B: &str = r#"count(absent(none{is="${{ cluster.labels.is }}"}) and absent(none{is="b"})) or vector(0)"#;
 
 /// Returns a fleet whose first two stages have a check with this query.
 fn checked(prometheus: &str, query: &str) -> String {
@@ -36,13 +36,23 @@ async fn query_that_prometheus_refuses_stops_the_rollout_before_any_write() {
     let site = Site::new("bad-query").await;
     let url = format!("{{url: '{}'}}", prometheus.url());
     let manifests = config_map("one", "1");
+    site.kubectl("a", "create service clusterip metrics --tcp 9090").await;
+    let writes_before = site.writes(0);
     for (prometheus, query, wanted) in [
         (url.as_str(), "sum(up", "1:7: parse error: unclosed left parenthesis"),
         ("{service: 'default/none:9090'}", "up", "services \"none\" not found"),
+        ("{service: 'bad-query/metrics:9091'}", "up", "no service port 9091"),
     ] {
         site.roll_out(&manifests, &checked(prometheus, query)).await.ends(3, &["check errors is refused", wanted]);
     }
-    assert_eq!([0, 1, 2].map(|cluster| site.writes(cluster)), [0; 3]);
+    // Only on cluster b is the name of the label empty, and the stage could do without that cluster.
+    let check = json!({"name": "errors", "query": r#"count_values("${{ cluster.labels.key }}", vector(1))"#, "max": 1});
+    let clusters = "[{name: b, labels: {key: ''}}, {name: '*', labels: {key: value}}]";
+    let stages = format!(
+        "{{clusters: {clusters}, prometheus: {url}, stages: [{{name: all, maxFailures: 1, checks: [{check}]}}]}}"
+    );
+    site.roll_out(&manifests, &stages).await.ends(3, &["a check was refused on cluster b;"]);
+    assert_eq!([0, 1, 2].map(|cluster| site.writes(cluster)), [writes_before, 0, 0]);
 }
 
 #[tokio::test]
@@ -131,8 +141,5 @@ async fn server_judges_each_cluster_by_its_own_values_and_shows_them() {
         ["check errors (at most 0.5): 0; before the change: 0", "check errors is 1, above its max of 0.5", IS_B];
     site.rollout(&format!("status --executor {}", executor.url())).await.ends(0, &values);
     site.rollout(&format!("report -o page.html --executor {}", executor.url())).await.ends(0, &[]);
-    site.user
-        .run("cat page.html")
-        .await
-        .ends(0, &["(at most 0.5)", "check errors: 1, failed", "vector(1), &#34;is&#34;"]);
+    site.user.run("cat page.html").await.ends(0, &["(at most 0.5)", "check errors: 1, failed", "none{is=&#34;b&#34;}"]);
 }
