@@ -30,6 +30,11 @@ fn checked(prometheus: &str, query: &str) -> String {
     fleet([&checks, &checks, ""], &format!("onFailure: rollBackAll\nprometheus: {prometheus}"))
 }
 
+/// Returns the response of a Prometheus whose result is this number.
+fn scalar(value: &str) -> Canned {
+    Canned::status(200).json(&json!({"status": "success", "data": {"resultType": "scalar", "result": [1, value]}}))
+}
+
 #[tokio::test]
 async fn query_that_prometheus_refuses_stops_the_rollout_before_any_write() {
     let Some(prometheus) = Prometheus::start().await.unwrap() else { return };
@@ -83,10 +88,7 @@ async fn url_gets_its_token_and_an_outage_only_pauses() {
     // Executors of a56267d claim the tasks of the queues from 0 up, and would keep this one for ever.
     let store = rusqlite::Connection::open(site.user.folder.path().join("state/switchyard/runs.db")).unwrap();
     assert!(store.query_row("SELECT queue FROM rollout_tasks", [], |row| row.get::<_, i64>(0)).unwrap() < 0);
-    answer(
-        Canned::status(200)
-            .json(&json!({"status": "success", "data": {"resultType": "scalar", "result": [1, "0.25"]}})),
-    );
+    answer(scalar("0.25"));
     going.end().await.ends(0, &["check errors (at most 0.5): 0.25"]);
 }
 
@@ -142,4 +144,26 @@ async fn server_judges_each_cluster_by_its_own_values_and_shows_them() {
     site.rollout(&format!("status --executor {}", executor.url())).await.ends(0, &values);
     site.rollout(&format!("report -o page.html --executor {}", executor.url())).await.ends(0, &[]);
     site.user.run("cat page.html").await.ends(0, &["(at most 0.5)", "check errors: 1, failed", "none{is=&#34;b&#34;}"]);
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn checks_are_evaluated_again_before_a_later_stage_unless_nothing_changes() {
+    let site = Site::new("checked-again").await;
+    let answer = |value: &str| {
+        site.proxies[0].clear();
+        site.proxies[0].add(Rule::get("/proxy/api/v1/query", Fault::Answer(scalar(value))));
+    };
+    let settings = ["checks: [{name: errors, query: errors, max: 0.5}]", "approval: true", ""];
+    let stages = fleet(settings, "onFailure: rollBackAll\nprometheus: {service: 'monitoring/prometheus:9090'}");
+    site.deploy(&config_map("one", "1"), "--context a --context b --context c").await.ends(0, &[]);
+
+    answer("1");
+    site.roll_out(&config_map("one", "1"), &stages).await.ends(0, &["every cluster has this version already"]);
+
+    answer("0");
+    site.roll_out(&config_map("one", "2"), &stages).await.ends(6, &["1 passed a"]);
+    answer("1");
+    site.rollout("approve --yes").await.ends(4, &["before the next stage, check errors is 1", "failed, rolled back"]);
+    assert_eq!(site.contents().await, ["one=1"; 3]);
 }
