@@ -15,7 +15,6 @@ use hyper_util::{
     client::legacy::{Client, connect::HttpConnector},
     rt::{TokioExecutor, TokioTimer},
 };
-use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 use serde::Deserialize;
 use switchyard_service::{
     checks::Address,
@@ -24,7 +23,7 @@ use switchyard_service::{
         proxy::{Connector, Proxy},
         token::{self, Bearer},
     },
-    telemetry,
+    telemetry, tls,
 };
 use tokio::{sync::Semaphore, time::timeout};
 use tower::BoxError;
@@ -127,7 +126,9 @@ impl Server {
         let url = Address::base_url(&url)?;
         let mut config = kube::Config::new(url.parse().expect("the URL has been checked"));
         if let Some(ca) = ca {
-            config.root_cert = Some(authorities(&folder.join(ca))?);
+            let authorities = tls::certificates(&folder.join(ca))
+                .map_err(|error| format!("`ca` cannot be used: {:#}", anyhow::Error::from(error)))?;
+            config.root_cert = Some(authorities.iter().map(|certificate| certificate.to_vec()).collect());
         } else if config.cluster_url.scheme_str() == Some("http") {
             // A machine without any authorities can still use plaintext.
             config.root_cert = Some(Vec::new());
@@ -183,17 +184,6 @@ impl Server {
     }
 }
 
-fn authorities(file: &Path) -> Result<Vec<Vec<u8>>, String> {
-    let read = CertificateDer::pem_file_iter(file).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-    match read {
-        Ok(certificates) if certificates.is_empty() => {
-            Err(format!("`ca` {} has no certificate in PEM", file.display()))
-        }
-        Ok(certificates) => Ok(certificates.iter().map(|certificate| certificate.to_vec()).collect()),
-        Err(error) => Err(format!("`ca` {} cannot be read: {error}", file.display())),
-    }
-}
-
 fn header_map(headers: BTreeMap<String, String>) -> Result<HeaderMap, String> {
     let mut map = HeaderMap::new();
     map.extend(HeaderValue::try_from(user_agent::program()).map(|agent| (header::USER_AGENT, agent)));
@@ -240,7 +230,7 @@ mod tests {
             ("[{url: 'http://u:planted@m.test'}]", "item 1: `url` must have no credentials"),
             ("[{url: 'http://m.test'}, {url: 'http://m.test/'}]", "item 2: an earlier item"),
             ("[{url: 'http://m.test', tokenFile: none}]", "`tokenFile` cannot be used"),
-            ("[{url: 'https://m.test', ca: token}]", "has no certificate"),
+            ("[{url: 'https://m.test', ca: token}]", "token contains no certificate"),
             ("[{url: 'http://m.test', headers: {X-Key: \"planted\\nx\"}}]", "the header x-key"),
         ] {
             let error = read(file, Unlisted::Refused).err().unwrap();
