@@ -22,7 +22,7 @@ pub(crate) use self::{
     deployments::{Clusters, List, Named},
     output::{Format, LogFlags, Output, PlanFormat, RunOutput},
     registry::{Import, Models, Registry},
-    rollout::{Abort, Reading, Rollout, Steering},
+    rollout::{Abort, Reading, Rollout, Steering, Webhooks},
 };
 use crate::token::TokenFile;
 
@@ -70,6 +70,8 @@ pub(crate) enum Command {
         apply: Apply,
         #[command(flatten)]
         approval: Approval,
+        #[command(flatten)]
+        webhooks: Webhooks,
     },
     /// Show what would be deleted, ask, and delete it; --name alone is enough for manifests
     #[command(after_help = examples::UNDEPLOY)]

@@ -27,7 +27,9 @@ pub(crate) async fn run(command: Command, screen: &Screen, stop: &CancellationTo
         Command::Validate { input, output } => interruptible(stop, plan::validate(&input, output, screen)).await,
         Command::Plan { input, output } => interruptible(stop, plan::plan(&input, output, screen)).await,
         Command::Diff { run, apply } => deploy(Verb::Diff, run, apply, Remove::default()).await,
-        Command::Deploy { run, apply, approval } => deploy(Verb::Deploy(approval), run, apply, Remove::default()).await,
+        Command::Deploy { run, apply, approval, webhooks } => {
+            deploy(Verb::Deploy(approval, webhooks), run, apply, Remove::default()).await
+        }
         Command::Undeploy { run, remove, approval } => {
             deploy(Verb::Undeploy(approval), run, Apply::default(), remove).await
         }

@@ -27,7 +27,7 @@ use crate::{
     args,
     error::{Error, reason},
     input::MAX_BYTES,
-    render::Screen,
+    render::{self, Screen},
     store::{self, Need},
     token::TokenFile,
 };
@@ -85,10 +85,20 @@ impl Executor {
 
     /// Returns an executor for reading and cancelling runs. It reads no kubeconfig.
     pub(crate) async fn history(flags: &args::History, screen: &Screen) -> Result<Self, Error> {
+        Self::history_with_webhooks(flags, None, screen).await
+    }
+
+    /// The same, and it sends the events of rollouts to the webhooks of this file.
+    pub(crate) async fn history_with_webhooks(
+        flags: &args::History,
+        webhooks: Option<PathBuf>,
+        screen: &Screen,
+    ) -> Result<Self, Error> {
         if let Some(url) = &flags.url {
             return Self::server(url, &flags.credentials).await;
         }
         let mut settings = Settings::default();
+        settings.webhooks = webhooks;
         store::configure(&mut settings, &flags.store, Need::History, screen)?;
         Self::embed(settings).await
     }
@@ -118,6 +128,7 @@ impl Executor {
         flags: &args::Executor,
         credentials: &args::Credentials,
         need: Need,
+        webhooks: Option<PathBuf>,
         screen: &Screen,
     ) -> Result<Self, Error> {
         let args::Executor {
@@ -142,6 +153,7 @@ impl Executor {
         settings.helm.clone_from(helm);
         settings.health_rules.clone_from(health_rules);
         settings.prometheus_config.clone_from(prometheus_config);
+        settings.webhooks = webhooks;
         settings.adapter_allow.clone_from(adapter_allow);
         settings.adapter_ca.clone_from(adapter_ca);
         settings.interactive = io::stdin().is_terminal();
@@ -255,6 +267,14 @@ impl Executor {
     /// Returns a client for a cluster of the executor in this process.
     pub(crate) async fn cluster(&self, context: &str) -> Result<kube::Client, String> {
         self.embedded.as_ref().ok_or("only the server of --executor reaches it")?.client(context).await
+    }
+
+    /// Lets an executor in this process send what its webhooks have not had, and warns of what remains.
+    pub(crate) async fn send_events(&self, screen: &Screen) {
+        let Some(embedded) = &self.embedded else { return };
+        for warning in embedded.send_events().await {
+            screen.note(&render::caution(&warning));
+        }
     }
 
     /// Waits until an executor in this process has released its locks, and returns how the command has `ended`.

@@ -1,7 +1,9 @@
-//! Clients of adapters, helm and Prometheus, and what they share with the client of API servers.
+//! Clients of adapters, helm, Prometheus and webhooks, and what they share with the client of API servers.
 
 pub(crate) mod adapter;
 pub(crate) mod addresses;
+mod endpoint;
 pub(crate) mod helm;
 pub(crate) mod prometheus;
 pub(crate) mod user_agent;
+pub(crate) mod webhook;

@@ -6,6 +6,7 @@
 mod advance;
 pub(crate) mod checks;
 pub(crate) mod notes;
+pub(crate) mod notice;
 mod orders;
 pub(crate) mod outcome;
 mod purpose;

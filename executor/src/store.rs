@@ -7,6 +7,7 @@ mod claims;
 mod connection;
 mod contexts;
 mod database;
+pub(crate) mod deliveries;
 mod expire;
 mod index;
 mod keys;
@@ -34,6 +35,9 @@ use self::{database::Database, keys::Keys};
 
 /// How the name of an owner begins that continues no runs. It claims only the runs of its like, and leaves the others to a server.
 pub(crate) const COMMAND: &str = "command:";
+
+/// The digest that stands for a webhook.
+pub(crate) type Subscriber = [u8; 16];
 
 /// An open store. Clones share its connections.
 #[derive(Clone)]

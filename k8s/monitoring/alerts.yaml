@@ -84,6 +84,14 @@ groups:
         annotations:
           summary: Runs of {{ $labels.job }} lost their executor and were not continued.
           description: Their designs may be deployed in part. Find them with ListRuns, and deploy again.
+      - alert: SwitchyardWebhookFails
+        expr: sum by (job) (increase(switchyard_webhook_events_total{result="failed"}[5m])) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: A webhook of {{ $labels.job }} does not accept the events of rollouts.
+          description: A rollout may wait for a person who does not know of it. The log names the webhook and the cause.
       - alert: SwitchyardAtCapacity
         expr: sum by (job, reason) (rate(switchyard_runs_refused_total{reason=~"TOO_MANY_RUNS|TOO_BUSY"}[5m])) > 0
         for: 15m

@@ -25,11 +25,15 @@ pub mod metrics;
 mod places;
 pub mod program;
 pub mod received;
+#[doc(hidden)]
+pub mod rollout;
 pub mod rpc;
 pub mod serve;
 pub mod shutdown;
 pub mod status;
 pub mod telemetry;
+#[doc(hidden)]
+pub mod text;
 pub mod tls;
 pub mod trace;
 mod web;

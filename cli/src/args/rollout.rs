@@ -1,6 +1,6 @@
 //! The subcommands of `switchyard rollout`.
 
-use std::path::PathBuf;
+use std::{env, path::PathBuf};
 
 use super::{Credentials, Executor, History, Output, RunOutput};
 
@@ -103,6 +103,8 @@ pub(crate) struct Reading {
     #[command(flatten)]
     pub(crate) history: History,
     #[command(flatten)]
+    pub(crate) webhooks: Webhooks,
+    #[command(flatten)]
     pub(crate) output: RunOutput,
 }
 
@@ -116,7 +118,24 @@ pub(crate) struct Steering {
     #[command(flatten)]
     pub(crate) credentials: Credentials,
     #[command(flatten)]
+    pub(crate) webhooks: Webhooks,
+    #[command(flatten)]
     pub(crate) output: RunOutput,
+}
+
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct Webhooks {
+    /// URLs that are told when a rollout waits for a person, goes back or ends [env: SWITCHYARD_WEBHOOKS]
+    #[arg(long = "webhooks", value_name = "FILE", conflicts_with = "url", help_heading = "Services")]
+    pub(crate) flag: Option<PathBuf>,
+}
+
+impl Webhooks {
+    pub(crate) fn file(&self) -> Option<PathBuf> {
+        // Not read by clap, for which the variable would conflict with --executor.
+        let variable = env::var_os("SWITCHYARD_WEBHOOKS").filter(|path| !path.is_empty());
+        self.flag.clone().or(variable.map(PathBuf::from))
+    }
 }
 
 impl Rollout {

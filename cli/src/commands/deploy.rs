@@ -1,5 +1,7 @@
 //! `diff`, `deploy`, `undeploy` and `test`: from their flags to a deployment, which a session or a rollout carries out.
 
+use std::path::PathBuf;
+
 use switchyard_proto::v1::Operation;
 use tokio_util::sync::CancellationToken;
 
@@ -28,7 +30,7 @@ const HISTORY_MAX: u32 = 10;
 
 pub(super) enum Verb {
     Diff,
-    Deploy(Approval),
+    Deploy(Approval, args::Webhooks),
     Undeploy(Approval),
     Test(args::LogFlags),
 }
@@ -60,8 +62,10 @@ impl Subcommand {
                        file says what the others do";
             screen.note(&render::caution(why));
         }
+        let webhooks = self.webhooks(rolls_out, screen);
         let need = if mode.only_shows() && !rolls_out { Need::Nothing } else { Need::Record };
-        let executor = interruptible(stop, Executor::start(&flags.executor, &input.credentials, need, screen)).await?;
+        let starting = Executor::start(&flags.executor, &input.credentials, need, webhooks, screen);
+        let executor = interruptible(stop, starting).await?;
         let working = async {
             let mut deployment = self.deployment(source, fleet, &executor, stop).await?;
             deployment.request.dry_run = mode.only_shows();
@@ -76,11 +80,11 @@ impl Subcommand {
                 executor: &executor,
                 labels: flags.labels.clone(),
                 format: flags.output.format,
-                shows_diff: matches!(&self.verb, Verb::Deploy(approval) if approval.show_diff),
+                shows_diff: matches!(&self.verb, Verb::Deploy(approval, _) if approval.show_diff),
                 logs: match &self.verb {
-                    Verb::Deploy(Approval { logs, .. }) | Verb::Undeploy(Approval { logs, .. }) | Verb::Test(logs) => {
-                        *logs
-                    }
+                    Verb::Deploy(Approval { logs, .. }, _)
+                    | Verb::Undeploy(Approval { logs, .. })
+                    | Verb::Test(logs) => *logs,
                     Verb::Diff => args::LogFlags::default(),
                 },
                 screen,
@@ -92,16 +96,28 @@ impl Subcommand {
             }
         };
         let ended = working.await;
+        executor.send_events(screen).await;
         executor.finish(ended).await
     }
 
+    /// Returns the file of the webhooks that get events of this command.
+    fn webhooks(&self, rolls_out: bool, screen: &Screen) -> Option<PathBuf> {
+        let Verb::Deploy(_, webhooks) = &self.verb else { return None };
+        if !rolls_out && webhooks.flag.is_some() {
+            screen.note(&render::caution(
+                "--webhooks has no effect: only a rollout sends events, and that needs a --fleet with stages",
+            ));
+        }
+        if rolls_out { webhooks.file() } else { None }
+    }
+
     fn deploys(&self) -> bool {
-        matches!(self.verb, Verb::Deploy(_))
+        matches!(self.verb, Verb::Deploy(..))
     }
 
     fn operation(&self) -> Operation {
         match self.verb {
-            Verb::Diff | Verb::Deploy(_) => Operation::Deploy,
+            Verb::Diff | Verb::Deploy(..) => Operation::Deploy,
             Verb::Undeploy(_) => Operation::Undeploy,
             Verb::Test(_) => Operation::Test,
         }
@@ -115,7 +131,7 @@ impl Subcommand {
         match &self.verb {
             Verb::Diff => Ok(Mode::Compare),
             Verb::Test(_) => Ok(Mode::Run),
-            Verb::Deploy(approval) | Verb::Undeploy(approval) => Mode::of(approval, self.stdin()),
+            Verb::Deploy(approval, _) | Verb::Undeploy(approval) => Mode::of(approval, self.stdin()),
         }
     }
 

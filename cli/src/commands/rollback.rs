@@ -30,7 +30,8 @@ pub(super) async fn run(flags: &args::Rollback, screen: &Screen, stop: &Cancella
         (Some(_), Mode::DryRun) => Need::Nothing,
         (Some(_), _) => Need::Record,
     };
-    let executor = interruptible(stop, Executor::start(&flags.executor, &flags.credentials, need, screen)).await?;
+    let starting = Executor::start(&flags.executor, &flags.credentials, need, None, screen);
+    let executor = interruptible(stop, starting).await?;
     let ended = async {
         let (origins, to) = match &flags.name {
             Some(name) => interruptible(stop, of_revisions(&executor, flags, name, screen)).await?,

@@ -56,20 +56,21 @@ pub(super) async fn run(command: Rollout, screen: &Screen, stop: &CancellationTo
         act(&command, Follower { executor: &executor, screen, stop, format, view }).await
     };
     let ended = ended.await;
+    executor.send_events(screen).await;
     executor.finish(ended).await
 }
 
 /// Only the subcommands that let the rollout go on need a kubeconfig.
 async fn executor_for(command: &Rollout, screen: &Screen) -> Result<Executor, Error> {
     match command {
-        Rollout::List { history, .. }
-        | Rollout::Report { history, .. }
-        | Rollout::Status(Reading { history, .. })
-        | Rollout::Watch { flags: Reading { history, .. }, .. }
-        | Rollout::Pause { flags: Reading { history, .. }, .. } => Executor::history(history, screen).await,
+        Rollout::List { history, .. } | Rollout::Report { history, .. } => Executor::history(history, screen).await,
+        Rollout::Status(flags) | Rollout::Watch { flags, .. } | Rollout::Pause { flags, .. } => {
+            let Reading { history, webhooks, .. } = flags;
+            Executor::history_with_webhooks(history, webhooks.file(), screen).await
+        }
         Rollout::Approve { flags, .. } | Rollout::Resume { flags, .. } | Rollout::Abort(Abort { flags, .. }) => {
-            let Steering { executor, credentials, .. } = flags;
-            Executor::start(executor, credentials, Need::History, screen).await
+            let Steering { executor, credentials, webhooks, .. } = flags;
+            Executor::start(executor, credentials, Need::History, webhooks.file(), screen).await
         }
     }
 }

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use switchyard_proto::v1::{
     self, Component, ObjectRef, PlanStep, StepResult, TargetResult, execute_response::Event, target_result::Target,
 };
+pub(crate) use switchyard_service::text::{deployment_name, design_name, recorded_name};
 
 /// Label of a run of `rollback`. Its value is the id of the run whose plan was deployed, or begins with [`REVISION`].
 pub(crate) const ROLLBACK_TO: &str = "switchyard.dev/rollback-to";
@@ -104,29 +105,6 @@ fn step_label(step: &PlanStep) -> String {
 
 pub(crate) fn object_label(object: Option<&ObjectRef>) -> String {
     object.map(|object| Label::of_object(object).text()).unwrap_or_default()
-}
-
-/// Returns the name of a design, or its id if it has no name.
-pub(crate) fn design_name(design: Option<&v1::DesignRef>) -> &str {
-    design.map_or("", |design| name_or_id(&design.name, &design.id))
-}
-
-/// Returns the name of a deployment, such as `shop (staging)`.
-pub(crate) fn deployment_name(design: Option<&v1::DesignRef>, instance: &str) -> String {
-    with_instance(design_name(design), instance)
-}
-
-/// The same for a deployment that a cluster has recorded.
-pub(crate) fn recorded_name(deployment: &v1::Deployment) -> String {
-    with_instance(name_or_id(&deployment.name, &deployment.design_id), &deployment.instance)
-}
-
-fn name_or_id<'a>(name: &'a str, id: &'a str) -> &'a str {
-    if name.is_empty() { id } else { name }
-}
-
-fn with_instance(name: &str, instance: &str) -> String {
-    if instance.is_empty() { name.to_owned() } else { format!("{name} ({instance})") }
 }
 
 /// Returns the name of the cluster, or the address of the adapter.

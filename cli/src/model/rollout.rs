@@ -9,8 +9,10 @@ use switchyard_proto::v1::{
     self, OnStageFailure, PlannedStage, RolloutCluster, RolloutClusterState as State, RolloutStage, RolloutState,
     StageState, watch_rollout_response::Event,
 };
+use switchyard_service::rollout::{has_failed, has_stuck_cluster, is_unknown};
+pub(crate) use switchyard_service::{rollout::stage_name, text::subject};
 
-use super::{changes::without_cluster, checks, names::deployment_name, states::Tone, wording::with_flags};
+use super::{changes::without_cluster, checks, states::Tone, wording::with_flags};
 use crate::error::Exit;
 
 const INCOMPLETE: &str = "not fully rolled back";
@@ -122,28 +124,12 @@ impl View {
         self.stages.iter().find(|stage| stage.state() == StageState::AwaitingApproval)
     }
 
-    /// Reports whether a stage has failed, or an abort has not got a cluster back.
     pub(crate) fn has_failed(&self) -> bool {
-        let has_stage = |state| self.stages.iter().any(|stage| stage.state() == state);
-        has_stage(StageState::Failed) || (has_stage(StageState::Stopped) && self.has_stuck_cluster())
+        has_failed(&self.stages, &self.clusters)
     }
 
-    /// Reports whether all clusters of a stage that count as failed are only unknown.
-    fn is_unknown(&self, stage: &RolloutStage) -> bool {
-        let mut failed = self.members(stage);
-        failed.retain(|cluster| cluster.failed && !cluster.skipped);
-        !failed.is_empty() && failed.iter().all(|cluster| cluster.unknown)
-    }
-
-    /// Reports whether the rollout has paused for clusters that are unknown, and no failure.
-    pub(crate) fn is_held_by_unknown(&self) -> bool {
-        let is_unknown = |stage: &RolloutStage| stage.state() == StageState::Failed && self.is_unknown(stage);
-        self.stages.iter().any(is_unknown) && !self.has_stuck_cluster()
-    }
-
-    /// Reports whether the rollback of a cluster has failed.
     pub(crate) fn has_stuck_cluster(&self) -> bool {
-        self.clusters.iter().any(|cluster| cluster.state() == State::NotRolledBack)
+        has_stuck_cluster(&self.clusters)
     }
 
     /// Returns the exit code for a rollout at rest.
@@ -174,7 +160,7 @@ impl View {
             StageState::Pending if self.has_ended() => {
                 self.badge_after_rollback(stage).unwrap_or(Badge::new(Tone::Idle, "not started"))
             }
-            StageState::Failed if self.is_unknown(stage) => Badge::new(Tone::Warn, "unknown"),
+            StageState::Failed if is_unknown(stage, &self.clusters) => Badge::new(Tone::Warn, "unknown"),
             StageState::Running if self.info.state() == RolloutState::Paused => Badge::new(Tone::Warn, "paused"),
             StageState::Failed => Badge::new(Tone::Bad, name),
             StageState::AwaitingApproval | StageState::Stopped => Badge::new(Tone::Warn, name),
@@ -212,17 +198,6 @@ impl View {
 pub(crate) fn in_no_stage(names: &[String], left_out: u32) -> String {
     let more = if left_out > 0 { format!(" and {left_out} more") } else { String::new() };
     format!("no stage selects {}{more}, so nothing is deployed there", names.join(", "))
-}
-
-pub(crate) fn stage_name(stage: &RolloutStage) -> &str {
-    stage.settings.as_ref().map_or("", |settings| &settings.name)
-}
-
-/// Returns the name and the version of what a rollout deploys.
-pub(crate) fn subject(info: &v1::RolloutInfo) -> String {
-    let name = deployment_name(info.design.as_ref(), &info.instance);
-    let version = info.design.as_ref().map_or("", |design| &design.version);
-    format!("{name} {version}").trim_end().to_owned()
 }
 
 /// Turns `ROLLOUT_STATE_ROLLED_BACK` into `rolled back`.

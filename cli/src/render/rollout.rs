@@ -8,6 +8,7 @@ use switchyard_proto::v1::{
     self, CheckState, RolloutCluster, RolloutClusterState as State, RolloutState, StageState,
     watch_rollout_response::Event,
 };
+use switchyard_service::rollout::{Pause, command};
 
 use super::{
     Screen, caution,
@@ -267,30 +268,32 @@ fn status(view: &View) -> String {
 
 /// Returns the lines that say what a person can do now.
 fn next_steps(view: &View) -> Vec<String> {
-    let command =
-        |verb: &str, flags: &str| escape(&format!("    switchyard rollout {verb} {:.8}{flags}", view.info.rollout_id));
-    let is_paused = view.info.state() == RolloutState::Paused;
-    if view.is_unattended {
-        let advice = "  no executor works on it at the moment. If its command was killed, go on with:";
-        vec![advice.into(), command("resume", "")]
-    } else if is_paused && view.is_held_by_unknown() {
-        let advice = "  nothing shows that the version does harm. Try the unknown clusters again, go on without them, or go back:";
-        vec![advice.into(), command("resume", ""), command("resume", " --skip"), command("abort", "")]
-    } else if is_paused && view.has_failed() {
-        let advice = "  go on with one of:";
-        vec![advice.into(), command("resume", " --retry"), command("resume", " --skip"), command("abort", "")]
-    } else if is_paused {
-        vec!["  go on with one of:".into(), command("resume", ""), command("abort", "")]
+    let id = &view.info.rollout_id;
+    let (advice, commands) = if view.is_unattended {
+        let advice = "no executor works on it at the moment. If its command was killed, go on with:";
+        (advice.into(), vec![command("resume", id)])
+    } else if view.info.state() == RolloutState::Paused {
+        let pause = Pause::of(&view.stages, &view.clusters);
+        let advice = match pause {
+            Pause::Unknown => {
+                "nothing shows that the version does harm. Try the unknown clusters again, go on without them, or go back:"
+            }
+            Pause::Failure | Pause::Other => "go on with one of:",
+        };
+        (advice.into(), pause.commands(id))
     } else if let Some(stage) = view.awaited() {
-        let advice = escape(&format!("  approve the diffs of stage {} with:", stage_name(stage)));
-        vec![advice, command("approve", &format!(" --digest {}", stage.digest))]
+        let approve = format!("{} --digest {}", command("approve", id), stage.digest);
+        (format!("approve the diffs of stage {} with:", stage_name(stage)), vec![approve])
     } else if view.has_ended() && view.has_stuck_cluster() {
-        let advice = "  where changes remain, `switchyard rollback` deploys the former revision, and `switchyard undeploy` \
+        let advice = "where changes remain, `switchyard rollback` deploys the former revision, and `switchyard undeploy` \
                       removes a first one";
-        vec![advice.into()]
+        (advice.into(), Vec::new())
     } else {
-        Vec::new()
-    }
+        return Vec::new();
+    };
+    let mut lines = vec![escape(&format!("  {advice}"))];
+    lines.extend(commands.iter().map(|command| escape(&format!("    {command}"))));
+    lines
 }
 
 /// Returns the diff of a dry run, which these clusters have in common.

@@ -3,6 +3,7 @@
 use std::{sync::LazyLock, time::Duration};
 
 use anstyle::{AnsiColor, Style};
+pub(super) use switchyard_service::text::is_unsafe;
 
 pub(super) const PLAIN: Style = Style::new();
 pub(super) const STRONG: Style = Style::new().bold();
@@ -44,11 +45,6 @@ fn wrapped(start: &str, message: &str, end: &str, columns: Option<usize>) -> Str
         textwrap::fill(line, options.break_words(false).word_splitter(textwrap::WordSplitter::NoHyphenation))
     };
     text.split('\n').enumerate().map(wrap).collect::<Vec<_>>().join("\n")
-}
-
-/// Reports whether a terminal would obey the character instead of showing it, or reorder the text around it.
-pub(super) fn is_unsafe(c: char) -> bool {
-    c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Returns the text as one line in which every character is visible.

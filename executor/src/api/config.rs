@@ -10,9 +10,14 @@ use switchyard_service::{config::ByteSize, program};
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 
 use crate::{
-    clients::{helm::Helm, prometheus},
+    clients::{
+        helm::Helm,
+        prometheus,
+        webhook::{self, Webhook},
+    },
     engine::history::{History, Role},
     policy::readiness::Rules,
+    rollout::notice,
     store::{self, Store},
 };
 
@@ -107,21 +112,36 @@ pub(crate) fn prometheus(
     })
 }
 
+/// Returns the webhooks of `file`, if there is one.
+pub(crate) fn webhooks(file: Option<&Path>) -> Result<Vec<Webhook>, program::Error> {
+    let Some(file) = file else { return Ok(Vec::new()) };
+    webhook::read(file, &notice::TYPES.map(|(_, event_type)| event_type))
+        .map_err(|why| program::Error::usage(format!("--webhooks {}: {why}", file.display())))
+}
+
 /// Opens the store at `url`, if there is one.
 pub(crate) async fn history(
     url: Option<&str>,
     key_file: Option<&Path>,
     retention: Duration,
     role: Role,
+    webhooks: Vec<Webhook>,
 ) -> Result<Option<History>, StartError> {
-    let Some(url) = url.filter(|url| *url != "none") else { return Ok(None) };
+    let Some(url) = url.filter(|url| *url != "none") else {
+        if webhooks.is_empty() {
+            return Ok(None);
+        }
+        return Err(
+            program::Error::usage("--webhooks is for rollouts, which need a store; name one with --store").into()
+        );
+    };
     if retention.is_zero() {
         return Err(
             program::Error::usage("--retention 0: runs would be deleted as they end; use a time such as 30d").into()
         );
     }
     match Store::open(url, key_file).await {
-        Ok(store) => Ok(Some(History::new(store, retention, role))),
+        Ok(store) => Ok(Some(History::new(store, retention, role, webhooks))),
         Err(store::Error::Unavailable(why)) => {
             Err(StartError::Store(program::Error::failed(format!("--store: {why}"))))
         }

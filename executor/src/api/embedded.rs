@@ -33,6 +33,7 @@ use crate::{
         callers::Callers,
         history::Role,
         preflight::{self, Ahead},
+        rollouts::Rollouts,
     },
     kubernetes::client::{
         access::{Access, Source},
@@ -60,6 +61,8 @@ pub struct Settings {
     pub health_rules: Option<PathBuf>,
     /// File with the credentials for URLs of Prometheus. Checks may name other URLs too, which get none.
     pub prometheus_config: Option<PathBuf>,
+    /// File with the webhooks that get the events of rollouts. It needs a store. See [`Embedded::send_events`].
+    pub webhooks: Option<PathBuf>,
     /// Whether exec plugins get this process's standard input and standard error, so that a person can log in. Set it only
     /// if standard input is a terminal that nothing else reads.
     pub interactive: bool,
@@ -76,6 +79,8 @@ pub struct Settings {
 pub struct Embedded {
     engine: Arc<Engine>,
     ahead: Arc<Ahead>,
+    /// `None` without a store.
+    rollouts: Option<Arc<Rollouts>>,
     routes: Routes,
 }
 
@@ -90,6 +95,7 @@ impl Default for Settings {
             adapter_ca: None,
             health_rules: None,
             prometheus_config: None,
+            webhooks: None,
             interactive: false,
             store: None,
             store_key_file: None,
@@ -124,6 +130,7 @@ impl Embedded {
             adapter_ca,
             health_rules,
             prometheus_config,
+            webhooks,
             interactive,
             store,
             store_key_file,
@@ -138,6 +145,7 @@ impl Embedded {
             .map_err(|error| program::Error::usage(format!("{}: {error}", kubeconfig.unwrap_or_default().display())))?;
         let default_objects =
             config::IN_EVERY_NAMESPACE.split(',').map(|object| object.parse().expect("the default is valid"));
+        let webhooks = config::webhooks(webhooks.as_deref())?;
         let engine = engine::open(engine::Config {
             access,
             adapters: Adapters::new(tls, adapter_allow.clone(), Reach::All),
@@ -152,7 +160,8 @@ impl Embedded {
             budget: Budget::new(MAX_HELD_BYTES.bytes()),
             shutdown: Shutdown::new(),
             grace: std::time::Duration::ZERO,
-            history: config::history(store.as_deref(), store_key_file.as_deref(), retention, Role::Command).await?,
+            history: config::history(store.as_deref(), store_key_file.as_deref(), retention, Role::Command, webhooks)
+                .await?,
             callers: Callers::default(),
         });
         // In the background, because the folder for temporary files can be large.
@@ -160,15 +169,16 @@ impl Embedded {
         let max_bytes = config::MAX_PLAN_BYTES.bytes();
         let timeout = duration(config::PLAN_TIMEOUT).expect("the default is valid");
         let limits = (Arc::new(grpc::Incoming::new(engine.clone(), max_bytes, timeout)), max_bytes);
-        let rollouts = grpc::Rollouts::server(engine.clone(), limits.clone());
+        let rollouts = Rollouts::open(&engine);
+        let rollout_service = grpc::Rollouts::server(engine.clone(), rollouts.clone(), limits.clone());
         let ahead = Arc::<Ahead>::default();
         let deployments = grpc::Deployments::server(engine.clone(), max_bytes);
         // `finish` does not wait for streams: its caller may hold one that it no longer reads.
         let routes = Routes::new(grpc::Executor::server(engine.clone(), ahead.clone(), limits, TaskTracker::new()))
             .add_service(deployments)
-            .add_service(rollouts)
+            .add_service(rollout_service)
             .prepare();
-        Ok(Self { engine, ahead, routes })
+        Ok(Self { engine, ahead, rollouts, routes })
     }
 
     /// Returns `ExecutorService`, `DeploymentService` and `RolloutService` as a tower service, which a tonic client takes in place of a channel.
@@ -219,6 +229,14 @@ impl Embedded {
     /// Returns the namespace of a context; `None` if it sets none or does not exist.
     pub fn namespace_of(&self, context: &str) -> Option<String> {
         self.engine.access.namespace_of(context)
+    }
+
+    /// Sends the events that the webhooks have not had yet, for up to 10 seconds, and returns warnings about those that it
+    /// could not send. Events are also sent in the background, but [`finish`](Self::finish) does not wait for that.
+    pub async fn send_events(&self) -> Vec<String> {
+        let Some(rollouts) = self.rollouts.clone() else { return Vec::new() };
+        // In a task without a span, for the same reason as in `finish`.
+        tokio::spawn(async move { rollouts.send_events().await }).await.unwrap_or_else(|error| vec![error.to_string()])
     }
 
     /// Cancels the runs in progress, and waits until their writes in flight have ended, their Leases are released and helm's

@@ -108,6 +108,10 @@ pub struct Flags {
     /// `tokenFile`, `ca` and `headers`. Read at the start. Default: none; checks can name only a Service in each cluster.
     #[arg(long, env = "SWITCHYARD_PROMETHEUS_CONFIG", value_name = "FILE")]
     pub prometheus_config: Option<PathBuf>,
+    /// YAML file with the webhooks that are told when a rollout waits for a person, goes back or ends, as a list whose items have
+    /// `name` and `url`, and a `secret` for signatures. Read at the start. Requires --store. Default: none.
+    #[arg(long, env = "SWITCHYARD_WEBHOOKS", value_name = "FILE", requires = "store")]
+    pub webhooks: Option<PathBuf>,
     /// Database for runs: sqlite://PATH on one machine, or postgres://… for any number of executors, which then answer for each
     /// other's runs and take them over. Default: none; runs are kept in memory.
     #[arg(long, env = "SWITCHYARD_STORE", value_name = "URL", hide_env_values = true)]

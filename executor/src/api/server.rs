@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     clients::{adapter::Adapters, addresses::Reach, helm, prometheus::Unlisted},
-    engine::{self, callers::Callers, history::Role},
+    engine::{self, callers::Callers, history::Role, rollouts::Rollouts},
     kubernetes::client::access::Access,
 };
 
@@ -71,6 +71,7 @@ pub async fn run(args: Args, listener: TcpListener, shutdown: Shutdown) -> Resul
         args,
         health_rules: None,
         prometheus_config: None,
+        webhooks: None,
         store: None,
         store_key_file: None,
         retention,
@@ -92,6 +93,7 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
         args,
         health_rules,
         prometheus_config,
+        webhooks,
         store,
         store_key_file,
         retention,
@@ -131,8 +133,9 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
     let helm = config::helm(helm)?;
     let rules = config::health_rules(health_rules.as_deref())?;
     let prometheus = config::prometheus(prometheus_config.as_deref(), Unlisted::Refused)?;
+    let webhooks = config::webhooks(webhooks.as_deref())?;
     let url = store.as_ref().map(|url| url.0.as_str());
-    let mut history = config::history(url, store_key_file.as_deref(), retention, Role::Server).await?;
+    let mut history = config::history(url, store_key_file.as_deref(), retention, Role::Server, webhooks).await?;
     if let Some(history) = &mut history {
         history.restored_at = restored_at;
     }
@@ -166,7 +169,7 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
     // The drain waits for streams as it does for runs.
     let tasks = engine.tasks.clone();
     let server = server.add(grpc::Deployments::server(engine.clone(), serve.max_message_bytes()));
-    let server = server.add(grpc::Rollouts::server(engine.clone(), limits.clone()));
+    let server = server.add(grpc::Rollouts::server(engine.clone(), Rollouts::open(&engine), limits.clone()));
     let service = grpc::Executor::server(engine.clone(), Arc::default(), limits, tasks.clone());
     let server = ABOUT_RUNS.into_iter().fold(server, Server::to_the_end);
     let drained = server.add(service).parent_in_first_message(EXECUTE).tasks(tasks).serve(listener).await?;

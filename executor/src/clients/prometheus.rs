@@ -8,35 +8,20 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, header};
-use http_body_util::{BodyExt as _, Empty, Limited};
-use hyper_rustls::HttpsConnector;
-use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
-    rt::{TokioExecutor, TokioTimer},
-};
+use http::{Request, StatusCode};
+use http_body_util::{BodyExt as _, Limited};
 use serde::Deserialize;
-use switchyard_service::{
-    checks::Address,
-    cluster::{
-        Version, connector, kubeconfig,
-        proxy::{Connector, Proxy},
-        token::{self, Bearer},
-    },
-    telemetry, tls,
-};
+use switchyard_service::checks::Address;
 use tokio::{sync::Semaphore, time::timeout};
 use tower::BoxError;
 
-use super::user_agent;
+use super::endpoint::{Credentials, Endpoint, read_items};
 use crate::mask::{Secrets, sources};
 
 /// Number of queries that one executor has in flight at one URL. By default, Prometheus works on 20 at once.
 const AT_ONCE: usize = 16;
 /// Largest response that is read, in bytes.
 const MAX_RESPONSE: usize = 4 << 20;
-/// Least length of a header's value that is masked. A shorter one, such as the name of a tenant, is often in labels too.
-const LEAST_SECRET: usize = 8;
 
 /// What becomes of a URL that the file does not list.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -67,9 +52,7 @@ struct Settings {
 
 pub(crate) struct Server {
     url: String,
-    client: Client<HttpsConnector<Connector>, Empty<Bytes>>,
-    headers: HeaderMap,
-    bearer: Bearer,
+    endpoint: Endpoint,
     places: Semaphore,
 }
 
@@ -78,14 +61,9 @@ impl Servers {
     pub(crate) fn read(file: Option<&Path>, unlisted: Unlisted) -> Result<Self, String> {
         let mut servers = Self { listed: BTreeMap::new(), unlisted, others: Mutex::default() };
         let Some(file) = file else { return Ok(servers) };
-        let text = std::fs::read_to_string(file).map_err(|error| format!("it cannot be read: {error}"))?;
-        let items: Vec<Settings> = serde_saphyr::from_str(&text).map_err(|error| {
-            let form = "it must be a list whose items have `url`, and may have `tokenFile`, `ca` and `headers`";
-            format!("{}; {form}", kubeconfig::unparsed(&error))
-        })?;
+        let items = read_items(file, "`url`, and may have `tokenFile`, `ca` and `headers`")?;
         for (settings, number) in items.into_iter().zip(1..) {
-            let folder = file.parent().unwrap_or(file);
-            let server = Server::new(settings, folder).map_err(|why| format!("item {number}: {why}"))?;
+            let server = Server::new(settings, file).map_err(|why| format!("item {number}: {why}"))?;
             if servers.listed.insert(server.url.clone(), Arc::new(server)).is_some() {
                 return Err(format!("item {number}: an earlier item has the same `url`; remove one"));
             }
@@ -122,25 +100,11 @@ impl Servers {
 }
 
 impl Server {
-    fn new(Settings { url, token_file, ca, headers }: Settings, folder: &Path) -> Result<Self, String> {
+    fn new(Settings { url, token_file, ca, headers }: Settings, file: &Path) -> Result<Self, String> {
         let url = Address::base_url(&url)?;
-        let mut config = kube::Config::new(url.parse().expect("the URL has been checked"));
-        if let Some(ca) = ca {
-            let authorities = tls::certificates(&folder.join(ca))
-                .map_err(|error| format!("`ca` cannot be used: {:#}", anyhow::Error::from(error)))?;
-            config.root_cert = Some(authorities.iter().map(|certificate| certificate.to_vec()).collect());
-        } else if config.cluster_url.scheme_str() == Some("http") {
-            // A machine without any authorities can still use plaintext.
-            config.root_cert = Some(Vec::new());
-        }
-        config.auth_info.token_file = token_file.map(|file| folder.join(file).display().to_string());
-        let (bearer, _) =
-            token::credentials(&config).map_err(|error| format!("`tokenFile` cannot be used: {error}"))?;
-        let proxy = Proxy::of(&config.cluster_url, None)?;
-        let https = connector(&config, proxy.as_ref(), HttpConnector::new(), Version::Http1)
-            .map_err(|error| format!("TLS cannot be set up for {url}: {error}"))?;
-        let client = Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(https);
-        Ok(Self { url, client, headers: header_map(headers)?, bearer, places: Semaphore::new(AT_ONCE) })
+        let parsed = url.parse().expect("the URL has been checked");
+        let endpoint = Endpoint::new(parsed, Credentials { token_file, ca, headers }, file)?;
+        Ok(Self { url, endpoint, places: Semaphore::new(AT_ONCE) })
     }
 
     /// Sends a GET request for a path below the URL, and returns the status and the body of its response. Redirects are not followed.
@@ -155,9 +119,8 @@ impl Server {
             return Err(format!("{url} is too slow for the queries of so many clusters; a lower `atOnce` sends fewer"));
         };
         let exchange = async {
-            let mut request = self.with_credentials(Request::get(format!("{url}{path}")).body(Empty::new())?);
-            telemetry::inject_current(request.headers_mut());
-            let (head, body) = self.client.request(request).await?.into_parts();
+            let request = Request::get(format!("{url}{path}")).body(Bytes::new())?;
+            let (head, body) = self.endpoint.send(request).await?.into_parts();
             Ok::<_, BoxError>((head.status, Limited::new(body, MAX_RESPONSE).collect().await?.to_bytes()))
         };
         match timeout(query_limit, exchange).await {
@@ -169,32 +132,10 @@ impl Server {
         }
     }
 
-    fn with_credentials<B>(&self, mut request: Request<B>) -> Request<B> {
-        request.headers_mut().clone_from(&self.headers);
-        self.bearer.add_to(request)
-    }
-
     /// Returns the credentials that a response might repeat.
     pub(crate) fn secrets(&self) -> Secrets {
-        let request = self.with_credentials(Request::new(()));
-        let values = request.headers().values().filter(|value| value.is_sensitive());
-        // The last word is the value without a scheme such as `Bearer`.
-        let last_words = values.filter_map(|value| value.to_str().ok()?.rsplit(' ').next());
-        Secrets::of_values(last_words.filter(|word| word.len() >= LEAST_SECRET))
+        self.endpoint.secrets()
     }
-}
-
-fn header_map(headers: BTreeMap<String, String>) -> Result<HeaderMap, String> {
-    let mut map = HeaderMap::new();
-    map.extend(HeaderValue::try_from(user_agent::program()).map(|agent| (header::USER_AGENT, agent)));
-    for (name, value) in headers {
-        let name = HeaderName::try_from(name).map_err(|_| "a key of `headers` is not the name of a header")?;
-        let value = HeaderValue::try_from(value.trim()).ok().filter(|value| !value.is_empty());
-        let mut value = value.ok_or_else(|| format!("the header {name} must have one line of text"))?;
-        value.set_sensitive(true);
-        map.insert(name, value);
-    }
-    Ok(map)
 }
 
 #[cfg(test)]
@@ -213,7 +154,7 @@ mod tests {
     async fn credentials_go_only_to_their_own_url() {
         let file = "[{url: 'http://m.test/a/', tokenFile: token, headers: {X-Scope-OrgID: 7, X-Key: planted-key}}]";
         let of_command = read(file, Unlisted::Allowed).unwrap();
-        let sent = |url| of_command.get(url).unwrap().with_credentials(Request::new(())).headers().clone();
+        let sent = |url| of_command.get(url).unwrap().endpoint.with_credentials(Request::new(())).headers().clone();
         assert_eq!(sent("http://m.test/a")["authorization"], "Bearer planted-token");
         assert_eq!(sent("http://m.test/a")["x-scope-orgid"], "7");
         assert_eq!(Vec::from_iter(sent("http://m.test/a/b").keys()), ["user-agent"]);

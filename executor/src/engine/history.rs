@@ -15,10 +15,11 @@ use switchyard_proto::{
 use tokio::sync::{Mutex, Semaphore};
 
 use crate::{
+    clients::webhook::Webhook,
     in_use::InUse,
     kubernetes::client::fence::Fence,
     plan::{Plan, design_key},
-    store::{self, Store},
+    store::{self, Store, Subscriber},
     telemetry::metrics,
 };
 
@@ -34,6 +35,8 @@ pub(crate) struct History {
     pub(super) loads: Semaphore,
     /// Runs that began before this time come from a backup.
     pub(crate) restored_at: Option<SystemTime>,
+    /// They get their events from the logs in the store.
+    pub(super) webhooks: Vec<Webhook>,
     /// The claims that are being renewed, by run id and epoch.
     pub(super) claims: InUse<(String, u32), Renewed>,
     /// Held while the claims are renewed together.
@@ -58,7 +61,7 @@ pub(crate) enum Role {
 }
 
 impl History {
-    pub(crate) fn new(store: Store, retention: Duration, role: Role) -> Self {
+    pub(crate) fn new(store: Store, retention: Duration, role: Role, webhooks: Vec<Webhook>) -> Self {
         let prefix = if role == Role::Command { store::COMMAND } else { "" };
         let owner = format!("{prefix}{}", uuid::Uuid::new_v4());
         let metrics = metrics::OfStore::new();
@@ -70,10 +73,25 @@ impl History {
             metrics,
             loads: Semaphore::new(2),
             restored_at: None,
+            webhooks,
             claims: InUse::default(),
             renewing: Mutex::default(),
             refuses_writes: AtomicBool::new(false),
         }
+    }
+
+    /// Returns what stands for a webhook in the store.
+    pub(super) fn subscriber(&self, webhook: &Webhook) -> Subscriber {
+        match self.role {
+            // An operator who mends a URL wants the events that have failed meanwhile.
+            Role::Server => store::digest(&[&webhook.name]),
+            // The commands of two teams may share a store, and both call their webhook `chat`.
+            Role::Command => store::digest(&[&webhook.name, &webhook.url.to_string()]),
+        }
+    }
+
+    pub(super) fn subscribers(&self) -> Vec<Subscriber> {
+        self.webhooks.iter().map(|webhook| self.subscriber(webhook)).collect()
     }
 
     /// Counts the result of a request to the store.

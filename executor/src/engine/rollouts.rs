@@ -1,7 +1,7 @@
 //! Rollouts at work. [`create`] stores one, [`calls`] read and steer it, and its [`log`] commits what [`crate::rollout`] decides.
 //!
 //! No executor owns a rollout. Each claims tasks from a [`queue`]; a [`task`] is one [`run`] or one [`soak`] on a cluster.
-//! A soak looks at its [`watched`] cluster, and evaluates the [`checks`] of its stage.
+//! A soak looks at its [`watched`] cluster, and evaluates the [`checks`] of its stage. [`webhooks`] are told of what is in the log.
 
 mod calls;
 mod checks;
@@ -13,10 +13,11 @@ mod setup;
 mod soak;
 mod task;
 mod watched;
+mod webhooks;
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, atomic::AtomicUsize},
 };
 
 use tokio::sync::Notify;
@@ -42,6 +43,8 @@ pub(crate) struct Rollouts {
     queues: Mutex<BTreeSet<i64>>,
     /// Notified when there may be a new task.
     wake: Arc<Notify>,
+    /// Number of events that were too old to be sent to their webhook. A command has no log in which its user would see that.
+    given_up: AtomicUsize,
 }
 
 impl Rollouts {
@@ -52,9 +55,16 @@ impl Rollouts {
             Role::Server => BTreeSet::from([OF_SERVERS]),
             Role::Command => BTreeSet::new(),
         });
-        let rollouts =
-            Arc::new(Self { engine: engine.clone(), history, in_use: InUse::default(), queues, wake: Arc::default() });
+        let rollouts = Arc::new(Self {
+            engine: engine.clone(),
+            history,
+            in_use: InUse::default(),
+            queues,
+            wake: Arc::default(),
+            given_up: AtomicUsize::new(0),
+        });
         engine.tasks.spawn(queue::serve(rollouts.clone()));
+        engine.tasks.spawn(webhooks::serve(rollouts.clone()));
         Some(rollouts)
     }
 

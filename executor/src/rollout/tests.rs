@@ -14,6 +14,7 @@ use switchyard_proto::v1::{self, FailedClusters, RolloutClusterState as State, R
 
 use super::{
     Entry, Machine, Order, Purpose, Report,
+    notice::{Notice, Reader, may_have_notice},
     outcome::{Left, Outcome, Preview},
     state::{Cluster, Part, Phase},
 };
@@ -54,7 +55,11 @@ struct World {
     machine: Machine,
     /// Knows only the log, as another executor does.
     replica: Machine,
+    reader: Reader,
+    notices: Vec<Notice>,
     truths: Vec<Truth>,
+    /// Whether the rollout has had another state since the last notice.
+    has_gone_on: bool,
     has_pruned: bool,
     is_aborted: bool,
 }
@@ -90,7 +95,20 @@ impl World {
         };
         let truths = machine.clusters.iter().map(truth).collect();
         let replica = Machine::default();
-        let mut world = Self { seed, dice, luck, now, machine, replica, truths, has_pruned: false, is_aborted: false };
+        let mut world = Self {
+            seed,
+            dice,
+            luck,
+            now,
+            machine,
+            replica,
+            reader: Reader::default(),
+            notices: Vec::new(),
+            truths,
+            has_gone_on: false,
+            has_pruned: false,
+            is_aborted: false,
+        };
         world.logged(&entries);
         world
     }
@@ -149,6 +167,9 @@ impl World {
             self.check(at_once == 0 || active.len() <= at_once, "after each event, atOnce is kept");
         }
         self.check(self.replica == self.machine, "the log has the whole state");
+        if !entries.is_empty() {
+            self.told(entries);
+        }
         let machine = &self.machine;
         let info = &self.machine.head.info;
         let waits = matches!(info.state(), RolloutState::Paused | RolloutState::AwaitingApproval);
@@ -193,6 +214,38 @@ impl World {
             info.state() != RolloutState::RolledBack || !keeps_failed_version,
             "a version that has failed and stays is not rolled back",
         );
+    }
+
+    /// Checks what webhooks are told of a row of the log.
+    fn told(&mut self, entries: &[Entry]) {
+        let info = &self.machine.head.info;
+        let stage = &self.machine.stages[self.machine.current()];
+        if let Some(notice) = self.reader.take(entries) {
+            self.check(entries.iter().any(may_have_notice), "a row with a notice is not skipped");
+            self.check(self.notices.iter().all(|earlier| earlier.id != notice.id), "a notice has its own id");
+            let is_repeated =
+                self.notices.last().is_some_and(|last| last.info.state == info.state && !self.has_gone_on);
+            self.check(
+                !is_repeated || !info.busy || stage.state() == StageState::AwaitingApproval,
+                "clusters cause no flood",
+            );
+            self.notices.push(notice);
+            self.has_gone_on = false;
+        }
+        self.has_gone_on |= self.notices.last().is_none_or(|last| last.info.state != info.state);
+        let is_unconfirmed = self.machine.head.starts_paused && self.machine.stages[0].state() == StageState::Pending;
+        let goes_back = info.state() == RolloutState::RollingBack
+            && (self.machine.head.back_to as usize) < self.machine.stages.len();
+        let waits = matches!(info.state(), RolloutState::Paused | RolloutState::AwaitingApproval);
+        if is_unconfirmed && info.state() != RolloutState::Refused {
+            self.check(self.notices.is_empty(), "nobody is told of a rollout that its author has not confirmed");
+        } else if waits || goes_back || self.machine.has_ended() {
+            self.check(!self.has_gone_on, "webhooks know that the rollout waits, goes back or has ended");
+            let last = self.notices.last().unwrap().json("");
+            self.check(info.busy || last["data"]["message"] == info.message, "they know why it has come to rest");
+            let is_awaited = info.state() == RolloutState::AwaitingApproval;
+            self.check(!is_awaited || last["data"]["digest"] == stage.digest, "they know the digest to approve");
+        }
     }
 
     fn order(&mut self, order: &Order, by: &str) -> bool {

@@ -13,7 +13,7 @@ use super::{
         Value::{Blob, Int},
         Values,
     },
-    digest, millis,
+    deliveries, digest, millis,
 };
 
 /// Number of expired runs with different plans that stay for each deployment.
@@ -35,7 +35,11 @@ impl Store {
         // A new run locks its plan or sets `used`, so a plan is not deleted under a run that is not committed yet.
         let unused = "used <= {now} - $1 AND NOT EXISTS (SELECT 1 FROM runs WHERE plan = plans.number)";
         self.delete("plans", "number", unused, age, 4).await?;
-        self.delete("rollouts", "number", "finished <= {now} - $1", age, 4).await?;
+        let has_no_events = format!(
+            "finished <= {{now}} - {} OR NOT EXISTS (SELECT 1 FROM webhook_deliveries WHERE rollout = rollouts.number)",
+            millis(deliveries::MAX_AGE)
+        );
+        self.delete("rollouts", "number", &format!("finished <= {{now}} - $1 AND ({has_no_events})"), age, 4).await?;
         self.delete("reservations", "request", "expires <= {now} - $1", 0, 1024).await?;
         Ok(runs)
     }

@@ -9,7 +9,7 @@ use prost::Message;
 use switchyard_proto::v1;
 
 use super::{
-    Error, Store,
+    Error, Store, Subscriber,
     claims::request,
     database::{
         Session,
@@ -67,6 +67,8 @@ pub(crate) struct Change {
     /// The clusters whose tasks have ended.
     pub(crate) ended: Vec<u32>,
     pub(crate) begun: Vec<NewTask>,
+    /// The webhooks that follow the log from this row on, unless they do already.
+    pub(crate) subscribers: Vec<Subscriber>,
 }
 
 /// Returns the statement that erases the former states which the runs of a rollout have kept.
@@ -157,6 +159,11 @@ impl Store {
     ) -> Result<(), Error> {
         self.put_row(&mut session, key, (LOG, version), &change.entries).await?;
         let number = key.number;
+        for subscriber in &change.subscribers {
+            let sql =
+                "INSERT INTO webhook_deliveries (webhook, rollout, version) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING";
+            session.execute(sql, &[Blob(subscriber), Int(number), Int(version - 1)]).await?;
+        }
         let info = self.keys.encrypt(Place { of: &key.id, kind: INFO, position: 0 }, &change.info.encode_to_vec());
         session
             .execute(

@@ -1,5 +1,6 @@
 //! Tests of the whole interface, on SQLite.
 
+mod deliveries;
 mod history;
 mod input;
 

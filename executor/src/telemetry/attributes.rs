@@ -20,6 +20,7 @@ pub(crate) const LABELS: &str = "switchyard.run.labels";
 pub(crate) const REQUEST_ID: &str = "switchyard.request.id";
 pub(crate) const ROLLOUT_ID: &str = "switchyard.rollout.id";
 pub(crate) const STAGE: &str = "switchyard.rollout.stage";
+pub(crate) const EVENT_TYPE: &str = "switchyard.webhook.event";
 pub(crate) const CHECK_QUERY: &str = "switchyard.check.query";
 pub(crate) const CHECK_STATE: &str = "switchyard.check.state";
 pub(crate) const CHECK_VALUE: &str = "switchyard.check.value";

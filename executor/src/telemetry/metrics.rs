@@ -58,7 +58,28 @@ pub(crate) struct OfStore {
     rollouts: Counter<u64>,
     clusters: Counter<u64>,
     checks: Counter<u64>,
+    events: Counter<u64>,
     tasks: Gauge<u64>,
+}
+
+/// What has become of an event for a webhook.
+#[derive(Clone, Copy)]
+pub(crate) enum Sent {
+    Accepted,
+    /// It is sent again.
+    Failed,
+    GivenUp,
+}
+
+impl Sent {
+    fn label(self) -> [KeyValue; 1] {
+        let result = match self {
+            Self::Accepted => "accepted",
+            Self::Failed => "failed",
+            Self::GivenUp => "given_up",
+        };
+        [KeyValue::new("result", result)]
+    }
 }
 
 impl OfStore {
@@ -78,6 +99,7 @@ impl OfStore {
             rollouts: counter("switchyard.rollouts", "Rollouts that have entered a state"),
             clusters: counter("switchyard.rollout.clusters", "Clusters of rollouts that have entered a state"),
             checks: counter("switchyard.rollout.checks", "Evaluations of checks, by the state of their result"),
+            events: counter("switchyard.webhook.events", "Attempts to send an event to a webhook, by result"),
             tasks: meter
                 .u64_gauge("switchyard.rollout.tasks")
                 .with_description("Clusters of rollouts that it works on")
@@ -93,6 +115,9 @@ impl OfStore {
         }
         for state in (1..).map_while(|number| v1::CheckState::try_from(number).ok()) {
             own.checks.add(0, &state_label(state.as_str_name()));
+        }
+        for sent in [Sent::Accepted, Sent::Failed, Sent::GivenUp] {
+            own.events.add(0, &sent.label());
         }
         own.up.record(1, &[]);
         own
@@ -113,6 +138,10 @@ impl OfStore {
 
     pub(crate) fn check_evaluated(&self, state: v1::CheckState) {
         self.checks.add(1, &state_label(state.as_str_name()));
+    }
+
+    pub(crate) fn event_sent(&self, sent: Sent) {
+        self.events.add(1, &sent.label());
     }
 
     pub(crate) fn has_tasks(&self, number: usize) {

@@ -16,6 +16,8 @@ pub struct Seen {
     pub query: String,
     /// Its body.
     pub body: Bytes,
+    /// All its headers.
+    pub headers: http::HeaderMap,
     /// Its `authorization` header, empty if there is none.
     pub authorization: String,
     /// Its `traceparent` header, empty if there is none.

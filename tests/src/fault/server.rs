@@ -128,6 +128,7 @@ async fn answer(
         path: head.uri.path().to_owned(),
         query: head.uri.query().unwrap_or_default().to_owned(),
         body,
+        headers: head.headers.clone(),
         authorization: header("authorization"),
         traceparent: header("traceparent"),
         at: Instant::now(),

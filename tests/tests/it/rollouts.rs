@@ -5,6 +5,7 @@ mod checks;
 mod command;
 mod disturbed;
 mod verdicts;
+mod webhooks;
 
 use std::sync::Arc;
 

@@ -27,7 +27,7 @@ use crate::world::LIMIT;
 /// The byte that the key of the fixtures consists of.
 const FIXTURE_KEY: u8 = 7;
 /// The schema that this version writes.
-const SCHEMA: u32 = 4;
+const SCHEMA: u32 = 5;
 
 /// The components of the fixtures' run in progress. Each depends on those before it.
 const IN_PROGRESS: [&str; 3] = ["first", "second", "third"];

@@ -41,9 +41,10 @@ pub(crate) struct Rollouts {
 impl Rollouts {
     pub(crate) fn server(
         engine: Arc<Engine>,
+        stored: Option<Arc<rollouts::Rollouts>>,
         (incoming, max_message_bytes): (Arc<Incoming>, usize),
     ) -> RolloutServiceServer<Self> {
-        RolloutServiceServer::new(Self { stored: rollouts::Rollouts::open(&engine), engine, incoming })
+        RolloutServiceServer::new(Self { engine, incoming, stored })
             .accept_compressed(CompressionEncoding::Gzip)
             .max_decoding_message_size(max_message_bytes)
     }

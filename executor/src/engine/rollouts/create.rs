@@ -83,7 +83,7 @@ impl Rollouts {
             parts: parts(request, plans, &setup, stored_caller),
             design: request.variants[0].deployment.design.clone(),
             reserves: written.iter().flat_map(against_author).map(|reservation| reservation.key).collect(),
-            first: log::change(&Machine::default(), &machine, &entries, setup.is_of_command),
+            first: log::change(history, &Machine::default(), &machine, &entries, setup.is_of_command),
         };
         // The store itself refuses only what the same author has reserved.
         if check_free(&Reserved::of(history, &new.design).await?).is_ok()

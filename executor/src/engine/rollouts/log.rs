@@ -18,17 +18,18 @@ use super::setup::{self, Setup};
 use crate::{
     engine::{
         callers::StoredCaller,
-        history::History,
+        history::{History, Role},
         intake::rollout::Template,
         tail::{Attempt, Tail},
     },
     in_use::InUse,
     rollout::{
         Entry, Machine, Order, Purpose,
+        notice::may_have_notice,
         state::{Cluster, Part, Task, has_checks},
     },
     store::{
-        self,
+        self, Subscriber,
         rollouts::{Change, Key, SETUP},
         tasks::{Kind, NewTask},
     },
@@ -92,7 +93,13 @@ impl Log {
 }
 
 /// Returns what the store has to do for the entries that lead from one state to the next.
-pub(super) fn change(before: &Machine, after: &Machine, entries: &[Entry], is_of_command: bool) -> Change {
+pub(super) fn change(
+    history: &History,
+    before: &Machine,
+    after: &Machine,
+    entries: &[Entry],
+    is_of_command: bool,
+) -> Change {
     let of_clusters = entries.iter().filter(|entry| matches!(entry.part, Some(Part::Cluster(_))));
     let changed: BTreeSet<_> = of_clusters.map(|entry| entry.position).collect();
     let mut ended = Vec::new();
@@ -117,7 +124,16 @@ pub(super) fn change(before: &Machine, after: &Machine, entries: &[Entry], is_of
         has_checks: after.stages.iter().any(has_checks),
         ended,
         begun,
+        subscribers: subscribers(history, before, entries, is_of_command),
     }
+}
+
+/// A rollout gets the webhooks of this executor with its first row, and with any later one that they might be told of, since
+/// they may be newer than the rollout. A command does not take over the rollout of a server that it pauses, nor the other way round.
+fn subscribers(history: &History, before: &Machine, entries: &[Entry], is_of_command: bool) -> Vec<Subscriber> {
+    let is_own = is_of_command == (history.role == Role::Command);
+    let is_first = before.stages.is_empty();
+    if is_own && (is_first || entries.iter().any(may_have_notice)) { history.subscribers() } else { Vec::new() }
 }
 
 fn queued(cluster: u32, Task { number, purpose }: Task) -> NewTask {
@@ -209,15 +225,23 @@ impl Rollout {
     }
 
     fn add_rows(&self, log: &mut Log, rows: Vec<Bytes>) -> Result<(), store::Error> {
-        let damaged = || self.history.store.lost_of_rollout(&self.key, "log");
-        for bytes in rows {
-            let row = Row::decode(bytes).map_err(|_| damaged())?;
-            if row.entries.iter().any(|entry| entry.part.is_none()) {
-                return Err(damaged());
-            }
-            log.add(&row.entries);
+        for row in rows {
+            log.add(&self.entries_of(row)?);
         }
         Ok(())
+    }
+
+    fn entries_of(&self, row: Bytes) -> Result<Vec<Entry>, store::Error> {
+        match Row::decode(row) {
+            Ok(Row { entries }) if entries.iter().all(|entry| entry.part.is_some()) => Ok(entries),
+            _ => Err(self.history.store.lost_of_rollout(&self.key, "log")),
+        }
+    }
+
+    /// Reads the rows after the first `known` from the store. Unlike the copy in memory, they show what was committed together.
+    pub(super) async fn rows_after(&self, known: i64) -> Result<Vec<Vec<Entry>>, store::Error> {
+        let rows = self.history.counted(self.history.store.rollout_log(&self.key, known).await)?;
+        rows.into_iter().map(|row| self.entries_of(row)).collect()
     }
 
     /// Takes the result of a request that has read the log to its end, and was `sent` at this time.
@@ -248,7 +272,8 @@ impl Rollout {
             self.add_rows(&mut log, rows)?;
             let mut draft = log.draft.take().unwrap_or_else(|| log.machine.clone());
             let entries = decide(&mut draft, SystemTime::now());
-            let change = (!entries.is_empty()).then(|| change(&log.machine, &draft, &entries, is_of_command));
+            let change =
+                (!entries.is_empty()).then(|| change(&self.history, &log.machine, &draft, &entries, is_of_command));
             decided = Some((draft, entries));
             Ok(change)
         });

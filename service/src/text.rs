@@ -1,0 +1,38 @@
+//! What the command and the executor's webhooks call a deployment, and which characters they never show.
+
+use switchyard_proto::v1;
+
+/// Returns the name of a design, or its id if it has no name.
+pub fn design_name(design: Option<&v1::DesignRef>) -> &str {
+    design.map_or("", |design| name_or_id(&design.name, &design.id))
+}
+
+/// Returns the name of a deployment, such as `shop (staging)`.
+pub fn deployment_name(design: Option<&v1::DesignRef>, instance: &str) -> String {
+    with_instance(design_name(design), instance)
+}
+
+/// The same for a deployment that a cluster has recorded.
+pub fn recorded_name(deployment: &v1::Deployment) -> String {
+    with_instance(name_or_id(&deployment.name, &deployment.design_id), &deployment.instance)
+}
+
+/// Returns the name and the version of what a rollout deploys.
+pub fn subject(info: &v1::RolloutInfo) -> String {
+    let name = deployment_name(info.design.as_ref(), &info.instance);
+    let version = info.design.as_ref().map_or("", |design| &design.version);
+    format!("{name} {version}").trim_end().to_owned()
+}
+
+fn name_or_id<'a>(name: &'a str, id: &'a str) -> &'a str {
+    if name.is_empty() { id } else { name }
+}
+
+fn with_instance(name: &str, instance: &str) -> String {
+    if instance.is_empty() { name.to_owned() } else { format!("{name} ({instance})") }
+}
+
+/// Reports whether a terminal would obey the character instead of showing it, or reorder the text around it.
+pub fn is_unsafe(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}

@@ -1,0 +1,184 @@
+//! Webhooks of servers and of the command. The receiver is the proxy of cluster `c`, which answers some paths itself.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use switchyard_proto::v1::{self, RolloutState};
+use switchyard_tests::{
+    client::Client,
+    fault::{Canned, Fault, Rule, Seen},
+    fleet::{self, Fleet, KeyFile},
+    programs::{Preparation, Program},
+    rollout::Rollout,
+    sandbox::{Collector, Postgres},
+};
+
+use super::{Site, api, fleet};
+use crate::{
+    command::config_map,
+    metrics,
+    readme::examples,
+    world::{LIMIT, eventually, within},
+};
+
+const TWO_STAGES: &str = "{clusters: [{name: a, labels: {is: a}}, {name: b}], \
+                          stages: [{name: first, select: is=a}, {name: second, approval: true}]}";
+
+impl Site {
+    /// Writes a file of webhooks. Each has a name, which is also the end of its path, and further keys.
+    fn write_webhooks(&self, file: &str, webhooks: &[(&str, &str)]) {
+        let receiver = &self.proxies[2];
+        self.user.write("ca.pem", receiver.authority());
+        let item = |(name, keys): &(&str, &str)| {
+            format!(
+                "- {{name: {name}, url: '{}/planted/{file}/{name}?key=planted', ca: ca.pem, {keys}}}\n",
+                receiver.url()
+            )
+        };
+        self.user.write(file, &webhooks.iter().map(item).collect::<String>());
+    }
+
+    /// Replaces what the receiver does with all requests.
+    fn receive(&self, fault: Fault) {
+        self.proxies[2].clear();
+        self.proxies[2].add(Rule::any("/planted/", fault));
+    }
+
+    fn requests_to(&self, end: &str) -> Vec<Seen> {
+        self.proxies[2].seen().into_iter().filter(|request| request.path.ends_with(end)).collect()
+    }
+
+    fn events_to(&self, end: &str) -> Vec<Value> {
+        self.requests_to(end).iter().map(|request| serde_json::from_slice(&request.body).unwrap()).collect()
+    }
+
+    fn types_to(&self, end: &str) -> Vec<String> {
+        self.events_to(end).iter().map(|event| event["type"].as_str().unwrap().to_owned()).collect()
+    }
+}
+
+fn status(code: u16) -> Fault {
+    Fault::Answer(Canned::status(code).text("planted"))
+}
+
+/// Returns the names of the fields of an event, and of its `data`.
+fn fields(event: &Value) -> [BTreeSet<String>; 2] {
+    [event, &event["data"]].map(|object| object.as_object().unwrap().keys().cloned().collect())
+}
+
+#[tokio::test]
+async fn command_keeps_the_events_that_it_cannot_send_for_the_next_one() {
+    let mut site = Site::new("told").await;
+    site.write_webhooks(
+        "own.yaml",
+        &[("chat", "flags: --store x"), ("short", "textOnly: true, events: ['*.succeeded']")],
+    );
+    site.write_webhooks("other.yaml", &[("chat", "")]);
+    site.receive(status(503));
+
+    let line = site.line(&config_map("one", "1"), TWO_STAGES);
+    let waiting = site.user.run(&format!("{line} --yes --app-version 2.1 --webhooks own.yaml")).await;
+    waiting.ends(6, &[]).notes(&["events for webhook chat stay in the store", "503 Service Unavailable"]);
+    assert!(!waiting.err.contains("planted") && !waiting.err.contains("webhook short"), "{}", waiting.err);
+    let refused = site.events_to("/own.yaml/chat").remove(0);
+
+    site.receive(status(204));
+    site.proxies[2].forget();
+    site.rollout("status --webhooks other.yaml").await.ends(0, &[]);
+    assert!(site.proxies[2].seen().is_empty(), "a webhook with the same name and another URL is another team's");
+    let approve = format!("approve --digest {} --webhooks other.yaml", refused["data"]["digest"].as_str().unwrap());
+    site.rollout(&approve).await.ends(0, &["succeeded"]).notes(&["a webhook that this command was not given"]);
+    assert_eq!(site.types_to("/chat"), ["rollout.succeeded"], "a new webhook gets no earlier events");
+    site.proxies[2].forget();
+
+    site.user.set("SWITCHYARD_WEBHOOKS", "own.yaml");
+    for _ in 0..2 {
+        let sent = site.rollout("status").await;
+        assert!(!sent.ends(0, &[]).err.contains("webhook"), "{}", sent.err);
+        assert_eq!(site.types_to("/chat"), ["rollout.awaiting_approval", "rollout.succeeded"]);
+    }
+    let events = site.events_to("/chat");
+    assert_eq!(events[0], refused);
+    assert_eq!(site.events_to("/short"), [json!({"text": events[1]["text"]})]);
+    let approve = format!("switchyard rollout approve {:.8} --store x", refused["data"]["rolloutId"].as_str().unwrap());
+    assert_eq!(refused["data"]["commands"], json!([approve]));
+    let text = refused["text"].as_str().unwrap();
+    assert!(
+        text.starts_with("The rollout of `told 2.1` waits for the approval of stage `second`")
+            && text.contains(&approve),
+        "{text}"
+    );
+    assert_eq!(fields(&refused), fields(&examples("docs/webhooks.md", "json")[0].parse().unwrap()));
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn receiver_that_was_down_gets_every_event_from_other_executors() {
+    let Some(postgres) = Postgres::shared().await.unwrap() else { return };
+    let site = Site::new("outage").await;
+    let collector = Collector::start().await.unwrap();
+    let key = KeyFile::random().unwrap();
+    let url = postgres.database().await.unwrap();
+    let signed = format!("secret: {}", "A".repeat(32));
+    let with_file = |executor: Preparation, file: &str| {
+        site.write_webhooks(file, &[("chat", &signed), ("elsewhere", "deployments: [other]")]);
+        executor.arg("--webhooks").arg(site.user.folder.path().join(file))
+    };
+    let executor = api::reaching(&site, fleet::with_term(fleet::executor(&url, &key), 6));
+    let executor = executor.traced(&collector.otlp_url());
+    let mut killed = with_file(executor.clone(), "wrong.yaml").start_serving().await.unwrap();
+    let planner = Program::Planner.prepare().start().await.unwrap();
+    let client = Client::connect(&planner.url(), &killed.url()).await.unwrap();
+    site.receive(Fault::Ignore);
+
+    let parts = api::plan(&client, &site, config_map("one", "1"), &fleet(["", "approval: true", ""], "")).await;
+    let mut rollout = Rollout::start(&client, parts).await.unwrap();
+    within(rollout.rest()).await.unwrap();
+    let rollout_id = rollout.id.clone();
+    let pause = v1::PauseRolloutRequest { rollout_id: rollout_id.clone(), reason: "the database is slow".into() };
+    client.rollouts().pause_rollout(pause).await.unwrap();
+    client.rollouts().abort_rollout(v1::AbortRolloutRequest { rollout_id, ..Default::default() }).await.unwrap();
+    assert!(!within(rollout.until(|_| false)).await.unwrap());
+    let end = rollout.rest().await.unwrap();
+    assert_eq!(end.rollout.unwrap().state(), RolloutState::Aborted, "a receiver that is silent delays nothing");
+    eventually("an attempt", async || !site.requests_to("/chat").is_empty()).await;
+    assert!(!killed.log().contains("planted"));
+    killed.process().kill();
+    let unanswered = site.events_to("/chat").remove(0);
+
+    site.proxies[2].clear();
+    site.proxies[2].forget();
+    site.proxies[2].add(Rule::any("/planted/", status(500)).times(1));
+    site.proxies[2].add(Rule::any("/planted/", status(200)));
+    // The URLs of this file differ.
+    let executor = with_file(executor, "mended.yaml").arg("--metrics-listen=127.0.0.1:0").arg("--retention=1s");
+    let successors = Fleet::start(2, executor).await.unwrap();
+    eventually("the expiry", async || postgres.sql(&url, "SELECT count(*) FROM rollouts").await.unwrap() == "0").await;
+
+    let types = ["awaiting_approval", "awaiting_approval", "paused", "rolling_back", "aborted"];
+    assert_eq!(site.types_to("/chat"), types.map(|name| format!("rollout.{name}")));
+    assert!(site.requests_to("/elsewhere").is_empty());
+    let events = site.events_to("/chat");
+    assert_eq!(events[1], unanswered);
+    assert!(events[2]["text"].as_str().unwrap().contains("the database is slow"), "{}", events[2]);
+    assert_eq!(events[4]["data"]["sequence"], end.last_sequence);
+    for (request, event) in site.requests_to("/chat").iter().zip(&events) {
+        assert_eq!(request.headers["webhook-id"], event["id"].as_str().unwrap());
+        assert!(request.headers.contains_key("webhook-signature") && request.query == "key=planted");
+    }
+    let count = |result: &str| -> u32 {
+        let series = format!("switchyard_webhook_events_total{{result=\"{result}\"");
+        let pages: String =
+            successors.members().map(|member| metrics::get(&metrics::address(member), "/metrics")).collect();
+        let lines = pages.lines().filter(|line| line.starts_with(&series));
+        lines.map(|line| line.rsplit(' ').next().unwrap().parse::<u32>().unwrap()).sum()
+    };
+    assert_eq!([count("accepted"), count("failed")], [4, 1]);
+    let logs: String = successors.members().map(|member| member.log()).collect();
+    assert!(logs.contains("500 Internal Server Error") && !logs.contains("planted"), "{logs}");
+    let trace = collector.wait_for(&end.stages[1].trace_id, LIMIT, |trace| trace.named("webhook chat").count() >= 5);
+    let trace = trace.await.unwrap();
+    assert!(
+        trace.named("webhook chat").any(|span| span.attribute("switchyard.webhook.event") == Some("rollout.aborted"))
+    );
+}
