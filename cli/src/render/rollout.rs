@@ -269,29 +269,34 @@ fn status(view: &View) -> String {
 /// Returns the lines that say what a person can do now.
 fn next_steps(view: &View) -> Vec<String> {
     let id = &view.info.rollout_id;
-    let (advice, commands) = if view.is_unattended {
-        let advice = "no executor works on it at the moment. If its command was killed, go on with:";
-        (advice.into(), vec![command("resume", id)])
+    if view.is_unattended {
+        advice(
+            "no executor works on it at the moment. If its command was killed, go on with:",
+            &[command("resume", id)],
+        )
     } else if view.info.state() == RolloutState::Paused {
         let pause = Pause::of(&view.stages, &view.clusters);
-        let advice = match pause {
+        let text = match pause {
             Pause::Unknown => {
                 "nothing shows that the version does harm. Try the unknown clusters again, go on without them, or go back:"
             }
             Pause::Failure | Pause::Other => "go on with one of:",
         };
-        (advice.into(), pause.commands(id))
+        advice(text, &pause.commands(id))
     } else if let Some(stage) = view.awaited() {
         let approve = format!("{} --digest {}", command("approve", id), stage.digest);
-        (format!("approve the diffs of stage {} with:", stage_name(stage)), vec![approve])
+        advice(&format!("approve the diffs of stage {} with:", stage_name(stage)), &[approve])
     } else if view.has_ended() && view.has_stuck_cluster() {
-        let advice = "where changes remain, `switchyard rollback` deploys the former revision, and `switchyard undeploy` \
-                      removes a first one";
-        (advice.into(), Vec::new())
+        let text = "where changes remain, `switchyard rollback` deploys the former revision, and `switchyard undeploy` \
+                    removes a first one";
+        advice(text, &[])
     } else {
-        return Vec::new();
-    };
-    let mut lines = vec![escape(&format!("  {advice}"))];
+        Vec::new()
+    }
+}
+
+fn advice(text: &str, commands: &[String]) -> Vec<String> {
+    let mut lines = vec![escape(&format!("  {text}"))];
     lines.extend(commands.iter().map(|command| escape(&format!("    {command}"))));
     lines
 }

@@ -39,7 +39,7 @@ pub(crate) struct Notice {
     /// Sequence number of the last event of that row, as WatchRollout has it.
     sequence: u64,
     /// What an approval has to name; empty unless the rollout waits for one.
-    digest: String,
+    pub(super) digest: String,
     commands: Vec<String>,
     /// The first clusters that have a cause, and the number of further ones.
     troubled: Vec<v1::RolloutCluster>,

@@ -241,10 +241,10 @@ impl World {
             self.check(self.notices.is_empty(), "nobody is told of a rollout that its author has not confirmed");
         } else if waits || goes_back || self.machine.has_ended() {
             self.check(!self.has_gone_on, "webhooks know that the rollout waits, goes back or has ended");
-            let last = self.notices.last().unwrap().json("");
-            self.check(info.busy || last["data"]["message"] == info.message, "they know why it has come to rest");
+            let last = self.notices.last().unwrap();
+            self.check(info.busy || last.info.message == info.message, "they know why it has come to rest");
             let is_awaited = info.state() == RolloutState::AwaitingApproval;
-            self.check(!is_awaited || last["data"]["digest"] == stage.digest, "they know the digest to approve");
+            self.check(!is_awaited || last.digest == stage.digest, "they know the digest to approve");
         }
     }
 

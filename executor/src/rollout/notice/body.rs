@@ -54,7 +54,7 @@ impl Notice {
             RolloutState::Paused => format!("is paused in stage {stage}"),
             RolloutState::RollingBack => format!("was stopped in stage {stage}, and is being rolled back"),
             RolloutState::Succeeded => "has succeeded".into(),
-            RolloutState::Partial => "has passed all stages, but not on every cluster".into(),
+            RolloutState::Partial => "has passed all stages, with failures".into(),
             RolloutState::Refused => "was refused".into(),
             RolloutState::RolledBack => format!("has failed in stage {stage}, and was rolled back"),
             RolloutState::Failed => format!("has failed in stage {stage}, and not every cluster was rolled back"),

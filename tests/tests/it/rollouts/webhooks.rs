@@ -74,11 +74,11 @@ async fn command_keeps_the_events_that_it_cannot_send_for_the_next_one() {
         &[("chat", "flags: --store x"), ("short", "textOnly: true, events: ['*.succeeded']")],
     );
     site.write_webhooks("other.yaml", &[("chat", "")]);
-    site.receive(status(503));
+    site.receive(Fault::Answer(Canned::status(308).header("location", "/planted/moved").text("planted")));
 
     let line = site.line(&config_map("one", "1"), TWO_STAGES);
     let waiting = site.user.run(&format!("{line} --yes --app-version 2.1 --webhooks own.yaml")).await;
-    waiting.ends(6, &[]).notes(&["events for webhook chat stay in the store", "503 Service Unavailable"]);
+    waiting.ends(6, &[]).notes(&["events for webhook chat stay in the store", "308 Permanent Redirect"]);
     assert!(!waiting.err.contains("planted") && !waiting.err.contains("webhook short"), "{}", waiting.err);
     let refused = site.events_to("/own.yaml/chat").remove(0);
 
@@ -90,6 +90,9 @@ async fn command_keeps_the_events_that_it_cannot_send_for_the_next_one() {
     site.rollout(&approve).await.ends(0, &["succeeded"]).notes(&["a webhook that this command was not given"]);
     assert_eq!(site.types_to("/chat"), ["rollout.succeeded"], "a new webhook gets no earlier events");
     site.proxies[2].forget();
+
+    let plain = site.deploy(&config_map("one", "1"), "--context a --dry-run --webhooks own.yaml").await;
+    plain.ends(0, &[]).notes(&["--webhooks has no effect"]);
 
     site.user.set("SWITCHYARD_WEBHOOKS", "own.yaml");
     for _ in 0..2 {
@@ -115,7 +118,7 @@ async fn command_keeps_the_events_that_it_cannot_send_for_the_next_one() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn receiver_that_was_down_gets_every_event_from_other_executors() {
     let Some(postgres) = Postgres::shared().await.unwrap() else { return };
-    let site = Site::new("outage").await;
+    let site = Site::new("receiver-down").await;
     let collector = Collector::start().await.unwrap();
     let key = KeyFile::random().unwrap();
     let url = postgres.database().await.unwrap();
@@ -124,9 +127,8 @@ async fn receiver_that_was_down_gets_every_event_from_other_executors() {
         site.write_webhooks(file, &[("chat", &signed), ("elsewhere", "deployments: [other]")]);
         executor.arg("--webhooks").arg(site.user.folder.path().join(file))
     };
-    let executor = api::reaching(&site, fleet::with_term(fleet::executor(&url, &key), 6));
-    let executor = executor.traced(&collector.otlp_url());
-    let mut killed = with_file(executor.clone(), "wrong.yaml").start_serving().await.unwrap();
+    let executor = api::reaching(&site, fleet::executor(&url, &key)).traced(&collector.otlp_url());
+    let mut killed = with_file(fleet::with_term(executor.clone(), 6), "wrong.yaml").start_serving().await.unwrap();
     let planner = Program::Planner.prepare().start().await.unwrap();
     let client = Client::connect(&planner.url(), &killed.url()).await.unwrap();
     site.receive(Fault::Ignore);
