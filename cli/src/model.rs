@@ -4,6 +4,7 @@ pub(crate) mod changes;
 pub(crate) mod checks;
 pub(crate) mod lines;
 pub(crate) mod names;
+pub(crate) mod phases;
 pub(crate) mod reversal;
 pub(crate) mod rollout;
 pub(crate) mod run;

@@ -8,6 +8,7 @@ mod deployments;
 mod findings;
 pub(crate) mod json;
 mod live;
+mod live_rollout;
 mod markdown;
 mod models;
 mod results;
@@ -18,13 +19,14 @@ mod tables;
 mod text;
 
 pub use self::{
-    changes::changes, findings::refusal, live::Live, rollout::LiveRollout, screen::Screen, summary::summary,
+    changes::changes, findings::refusal, live::Live, live_rollout::LiveRollout, screen::Screen, summary::summary,
     tables::plan,
 };
 pub(crate) use self::{
     changes::{changes_of, question},
     deployments::{deployments, history, status},
     findings::{caution, error, problem, quotation, remark, valid, warning},
+    live_rollout::{Attendance, UNATTENDED},
     models::models,
     tables::runs,
 };

@@ -4,19 +4,20 @@ mod changes;
 mod failures;
 mod graph;
 mod notes;
+mod plot;
 pub(crate) mod rollout;
 mod timeline;
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use askama::Template;
-use switchyard_proto::v1::{CancelledBy, Change, ExecuteResponse, Operation, PlanStep, Verdict};
+use switchyard_proto::v1::{CancelledBy, Change, ExecuteResponse, Operation, PlanStep, RolloutClusterState, Verdict};
 
 use crate::{
     model::{
-        names::{Label, design_name},
+        names::{Label, date_and_time, design_name},
         run::Run,
-        states::{State, Tone, clusters_by_state, state_name, state_of},
+        states::{State, Tone, clusters_by_state, ending_of_rollback, state_name, state_of},
     },
     picture::visible,
 };
@@ -38,7 +39,7 @@ pub(crate) fn page(run: &Run, preview: &Run) -> Result<String, askama::Error> {
         nonce: uuid::Uuid::new_v4().simple().to_string(),
         title: title(run),
         verdict: verdict(run),
-        state: run.summary.filter(|summary| summary.verdict() != Verdict::Succeeded).and_then(state_of),
+        state: state(run),
         facts: facts(run),
         notices: notices(run),
         counts: counts(run),
@@ -110,6 +111,8 @@ fn title(run: &Run) -> String {
     let started = &run.started;
     let what = match (started.operation(), started.dry_run) {
         _ if started.comparison => "Compare",
+        (Operation::Deploy, false) if run.rolls_back() => "Roll back",
+        (Operation::Deploy, false) if run.purpose == RolloutClusterState::Pruning => "Prune",
         (Operation::Deploy, false) => "Deploy",
         (Operation::Deploy, true) => "Dry run: deploy",
         (Operation::Undeploy, false) => "Undeploy",
@@ -121,7 +124,16 @@ fn title(run: &Run) -> String {
     format!("{what} {design}").trim_end().into()
 }
 
+fn state(run: &Run) -> Option<&'static str> {
+    let summary = run.summary?;
+    let verdict_says_all = summary.verdict() == Verdict::Succeeded || run.summary_of_rollback().is_some();
+    if verdict_says_all { None } else { state_of(summary) }
+}
+
 fn verdict(run: &Run) -> State {
+    if let Some(summary) = run.summary_of_rollback() {
+        return ending_of_rollback(summary);
+    }
     let Some(summary) = run.summary else { return State::new("interrupted", Tone::Warn) };
     let differs = || {
         run.components.iter().any(|component| component.state == State::DIFFERS)
@@ -140,17 +152,12 @@ fn verdict(run: &Run) -> State {
 
 fn facts(run: &Run) -> Vec<(&'static str, String)> {
     let started = &run.started;
-    // Formatting panics before 1970 and after 9999.
-    let began = run
-        .began
-        .filter(|since_1970| since_1970.as_secs() < 253_402_300_800)
-        .map(|since_1970| SystemTime::UNIX_EPOCH + since_1970);
     let took = run.summary.and_then(|summary| Duration::try_from(summary.elapsed?).ok());
     let mut labels: Vec<_> = started.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
     labels.sort();
     let facts = [
         ("Clusters", started.clusters.iter().map(|cluster| cluster.name.as_str()).collect::<Vec<_>>().join(", ")),
-        ("Started", began.map(|began| humantime::format_rfc3339_seconds(began).to_string()).unwrap_or_default()),
+        ("Started", run.began.map(date_and_time).unwrap_or_default()),
         ("Caller", started.caller.clone()),
         ("Took", took.map(timeline::time).unwrap_or_default()),
         ("Version", started.design.as_ref().map(|design| design.version.clone()).unwrap_or_default()),
@@ -177,6 +184,10 @@ fn notices(run: &Run) -> Vec<String> {
     for at in &run.resumptions {
         let when = at.map(|at| format!(" after {}", timeline::time(at))).unwrap_or_default();
         notices.push(format!("Another executor took over the run{when}."));
+    }
+    if let Some(summary) = run.summary_of_rollback() {
+        notices.push(format!("The reason for the rollback: {}", summary.cancel_reason));
+        return notices;
     }
     let cause = match run.summary.map(|summary| summary.cancelled_by()).unwrap_or_default() {
         CancelledBy::Unspecified => return notices,

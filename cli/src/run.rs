@@ -1,6 +1,6 @@
 //! Starts a run or finds one, and reads its events to the end, also across lost connections.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{cell::RefCell, collections::HashMap, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream, stream::BoxStream};
 use switchyard_proto::v1::{
@@ -16,7 +16,7 @@ use crate::{
     connect::Executor,
     error::{Error, reason},
     reconnect::{Outage, is_lost, is_passing},
-    render::{self, Screen},
+    render::{self, Live, Screen},
 };
 
 /// A stream that was open for this long has worked, even if the run was silent.
@@ -109,6 +109,18 @@ pub(crate) async fn follow(
         }
         outage.wait().await;
     }
+}
+
+/// Does the same as [`follow`], and shows the events.
+pub(crate) async fn show(
+    executor: &Executor,
+    source: Source,
+    (screen, stop): (&Screen, &CancellationToken),
+    live: &mut Live<'_>,
+) -> Result<(), Error> {
+    let live = RefCell::new(live);
+    let following = follow(executor, source, (screen, stop), |event| live.borrow_mut().show(event));
+    screen.reminding(following, async || live.borrow().reminder()).await
 }
 
 impl Follower<'_> {

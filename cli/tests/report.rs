@@ -245,6 +245,36 @@ fn a_step_that_was_rolled_back_counts_once() {
 }
 
 #[test]
+fn the_title_says_what_a_run_was_for_and_a_rollback_is_judged_by_its_state() {
+    use DeploymentState::{Deployed, PartlyChanged, RolledBack};
+    let purpose = "switchyard.dev/purpose";
+    for (label, verdict, state, is_down, title, tone) in [
+        ((purpose, "prune"), Verdict::Succeeded, Deployed, false, "Prune shop: succeeded", "good"),
+        (("switchyard.dev/rollback-to", "1"), Verdict::Succeeded, Deployed, false, "Roll back shop: succeeded", "good"),
+        ((purpose, "rollback"), Verdict::Cancelled, RolledBack, false, "Roll back shop: rolled back", "good"),
+        (
+            (purpose, "rollback"),
+            Verdict::Cancelled,
+            RolledBack,
+            true,
+            "Roll back shop: rolled back but not ready",
+            "bad",
+        ),
+        ((purpose, "rollback"), Verdict::Cancelled, PartlyChanged, false, "Roll back shop: partly changed", "bad"),
+        ((purpose, "deploy"), Verdict::Cancelled, RolledBack, false, "Deploy shop: cancelled, rolled back", "warn"),
+    ] {
+        let mut run = Run::new("shop", &["east"], |started| started.labels = [(label.0.into(), label.1.into())].into());
+        let clusters = vec![ClusterState { not_ready_after_rollback: is_down, ..Default::default() }];
+        let summary =
+            RunSummary { verdict: verdict.into(), state: state.into(), clusters, complete: true, ..Default::default() };
+        run.event(10, Event::Summary(summary));
+        let page = run.page();
+        assert!(page.contains(&format!("<title>{title}</title>")), "{}", text(&page, "header"));
+        assert!(page.contains(&format!("id=\"verdict\" class=\"badge {tone}\"")), "{title}");
+    }
+}
+
+#[test]
 fn a_difference_in_a_comparison_is_no_failure() {
     let mut run = Run::new("shop", &["east", "west"], |it| it.comparison = true);
     let mut diff = configured("spec.replicas", json!(5), json!(2)).diff;

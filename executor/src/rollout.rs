@@ -4,6 +4,7 @@
 //! state of a cluster names the [`Purpose`] of its task.
 
 mod advance;
+pub(crate) mod awaited;
 pub(crate) mod checks;
 pub(crate) mod notes;
 pub(crate) mod notice;

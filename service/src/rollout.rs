@@ -1,6 +1,11 @@
-//! What holds a rollout up, and how a person goes on. The command and the executor's webhooks give the same advice.
+//! What the command and the executor both say of a rollout: what holds it up, how a person goes on, and what its runs are for.
 
 use switchyard_proto::v1::{RolloutCluster, RolloutClusterState, RolloutStage, StageState};
+
+/// Label of a rollout's runs, with the id of the rollout.
+pub const ROLLOUT_LABEL: &str = "switchyard.dev/rollout";
+/// Label of a rollout's runs, with their [`purpose_name`].
+pub const PURPOSE_LABEL: &str = "switchyard.dev/purpose";
 
 /// Why a rollout is paused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +51,26 @@ pub fn command(subcommand: &str, id: &str) -> String {
 /// Returns the name that the fleet gives the stage.
 pub fn stage_name(stage: &RolloutStage) -> &str {
     stage.settings.as_ref().map_or("", |settings| &settings.name)
+}
+
+/// Returns the word for the work that a cluster in this state has, such as `prune`; empty if the cluster rests.
+pub fn purpose_name(state: RolloutClusterState) -> &'static str {
+    match state {
+        RolloutClusterState::Checking => "dry run",
+        RolloutClusterState::Deploying => "deploy",
+        RolloutClusterState::Soaking => "soak",
+        RolloutClusterState::Testing => "test",
+        RolloutClusterState::Pruning => "prune",
+        RolloutClusterState::RollingBack => "rollback",
+        RolloutClusterState::Unspecified
+        | RolloutClusterState::Waiting
+        | RolloutClusterState::Deployed
+        | RolloutClusterState::Passed
+        | RolloutClusterState::Untouched
+        | RolloutClusterState::RolledBack
+        | RolloutClusterState::NotRolledBack
+        | RolloutClusterState::Superseded => "",
+    }
 }
 
 /// Reports whether a stage has failed, or an abort has not got a cluster back.

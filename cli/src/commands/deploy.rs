@@ -75,7 +75,8 @@ impl Subcommand {
                 None
             };
             let calls = Calls { planner: &planner, executor: &executor, is_json, screen, stop };
-            let origins = interruptible(stop, deployment.origins(calls)).await?;
+            let preparing = screen.reminding(deployment.origins(calls), async || "still preparing the plans".into());
+            let origins = interruptible(stop, preparing).await?;
             let session = Session {
                 executor: &executor,
                 labels: flags.labels.clone(),

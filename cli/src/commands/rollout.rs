@@ -3,6 +3,7 @@
 mod abort;
 mod deploy;
 mod follow;
+mod report;
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use switchyard_proto::v1::{self, FailedClusters};
@@ -104,7 +105,7 @@ async fn act(command: &Rollout, mut follower: Follower<'_>) -> Result<Exit, Erro
         Rollout::Status(_) | Rollout::List { .. } => Exit::Done,
         Rollout::Report { output, .. } => {
             let path = output.clone().unwrap_or_else(|| page_name("rollout", &follower.id()).into());
-            follower.report(ReportFile::prepare(&path)?).await?;
+            report::write(&follower, ReportFile::prepare(&path)?).await?;
             follower.screen.result(&render::remark(&path.display().to_string()));
             return Ok(Exit::Done);
         }
@@ -150,7 +151,7 @@ async fn act(command: &Rollout, mut follower: Follower<'_>) -> Result<Exit, Erro
 /// Shows the events of the rollout from the first one on. An interrupt only stops watching.
 async fn watch(follower: &mut Follower<'_>, is_done: fn(&View) -> bool) -> Result<Exit, Error> {
     if follower.view.is_unattended {
-        follower.screen.say("no executor works on the rollout at the moment; if its command was killed, resume it");
+        follower.screen.say(render::UNATTENDED);
     }
     follower.view = View::before_events(&follower.id());
     let Some(watched) = follower.stop.run_until_cancelled(follower.watch(is_done)).await else {

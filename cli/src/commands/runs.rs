@@ -143,7 +143,7 @@ pub(super) async fn watch(
     let report = report.map(ReportFile::prepare).transpose()?;
     let run_id = interruptible(stop, history::resolve(executor, run)).await?;
     let mut live = Live::new(&[], screen).format(output.format).diffs(true);
-    run::follow(executor, Source::Watch { run_id }, (screen, stop), |event| live.show(event)).await?;
+    run::show(executor, Source::Watch { run_id }, (screen, stop), &mut live).await?;
     let events = live.finish();
     let run = Run::read(&[], &events);
     render::conclude(screen, output.format, &run);

@@ -241,7 +241,7 @@ impl Session<'_> {
     async fn preview(&self, plan: &Plan, method: Method, format: Format) -> Result<Vec<ExecuteResponse>, Error> {
         let mut live = Live::new(&plan.steps, self.screen).format(format);
         let source = self.source(plan, method, Vec::new());
-        run::follow(self.executor, source, (self.screen, self.stop), |event| live.show(event)).await?;
+        run::show(self.executor, source, (self.screen, self.stop), &mut live).await?;
         if self.stop.is_cancelled() { Err(Error::Interrupted) } else { Ok(live.finish()) }
     }
 
@@ -251,7 +251,7 @@ impl Session<'_> {
         let has_written = origin.before_run(&mut expectations).await?;
         let mut live = Live::new(&plan.steps, self.screen).format(self.format).diffs(self.shows_diff);
         let source = self.source(&plan, Method::Execute, expectations);
-        let followed = run::follow(self.executor, source, (self.screen, self.stop), |event| live.show(event)).await;
+        let followed = run::show(self.executor, source, (self.screen, self.stop), &mut live).await;
         let events = live.finish();
         let run = Run::read(&plan.steps, &events);
         if followed.is_ok() {

@@ -27,6 +27,24 @@ pub(crate) enum Action {
     Delete,
 }
 
+impl Action {
+    /// Returns its words after a number, as in `2 to create`.
+    pub(crate) fn words(self) -> &'static str {
+        match self {
+            Self::Unchanged => "unchanged",
+            Self::Create => "to create",
+            Self::Change => "to change",
+            Self::Run => "to run",
+            Self::LeftOver => "left over (--prune deletes them)",
+            Self::Keep => "kept",
+            Self::Unknown => "unknown",
+            Self::Fail => "would fail",
+            Self::Recreate => "to RECREATE",
+            Self::Delete => "to DELETE",
+        }
+    }
+}
+
 /// One finding, and the clusters that have it.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Entry {

@@ -51,7 +51,7 @@ fn values(results: &[&CheckResult]) -> String {
     let numbers = || results.iter().filter_map(|result| result.value).map(rounded);
     let mut parts = Vec::new();
     if let Some((least, most)) = numbers().reduce(f64::min).zip(numbers().reduce(f64::max)) {
-        parts.push(if least == most { least.to_string() } else { format!("{least} to {most}") });
+        parts.push(if least == most { number(least) } else { format!("{} to {}", number(least), number(most)) });
     }
     let mut counts = BTreeMap::<_, usize>::new();
     for remark in results.iter().filter_map(|result| remark(result)) {
@@ -62,6 +62,12 @@ fn values(results: &[&CheckResult]) -> String {
         parts.push(if all == 1 { remark.to_owned() } else { format!("{remark} on {count} of {all}") });
     }
     parts.join(", ")
+}
+
+/// Returns a value with four digits, and with an exponent if it would be long otherwise.
+pub(crate) fn number(value: f64) -> String {
+    let plain = rounded(value).to_string();
+    if plain.len() > 9 { format!("{:e}", rounded(value)) } else { plain }
 }
 
 fn remark(result: &CheckResult) -> Option<&'static str> {
@@ -75,7 +81,7 @@ fn remark(result: &CheckResult) -> Option<&'static str> {
     }
 }
 
-fn tone(state: CheckState) -> Tone {
+pub(crate) fn tone(state: CheckState) -> Tone {
     match state {
         CheckState::Passed => Tone::Good,
         CheckState::Failed | CheckState::Refused => Tone::Bad,

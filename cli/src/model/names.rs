@@ -1,6 +1,9 @@
 //! What people call deployments, steps and objects.
 
-use std::collections::HashMap;
+use std::{
+    collections::HashMap,
+    time::{Duration, SystemTime},
+};
 
 use switchyard_proto::v1::{
     self, Component, ObjectRef, PlanStep, StepResult, TargetResult, execute_response::Event, target_result::Target,
@@ -115,10 +118,30 @@ pub(crate) fn target_name(result: &TargetResult) -> &str {
     }
 }
 
+/// Joins the first names, and counts the others.
+pub(crate) fn some_of<T: AsRef<str>>(names: &[T], most: usize) -> String {
+    let first: Vec<_> = names.iter().take(most).map(AsRef::as_ref).collect();
+    match names.len().saturating_sub(most) {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    }
+}
+
 /// Returns a time as RFC 3339, in seconds; empty if there is none.
 pub(crate) fn time(time: Option<prost_types::Timestamp>) -> String {
-    // The format has room only for the years from 1970 to 9999, and formatting any other panics.
-    let printable = time.filter(|time| (0..253_402_300_800).contains(&time.seconds));
-    let time = printable.and_then(|time| std::time::SystemTime::try_from(time).ok());
-    time.map(|time| humantime::format_rfc3339_seconds(time).to_string()).unwrap_or_default()
+    since_1970(time).map(date_and_time).unwrap_or_default()
+}
+
+pub(crate) fn since_1970(time: Option<prost_types::Timestamp>) -> Option<Duration> {
+    let prost_types::Timestamp { seconds, nanos } = time?;
+    Duration::try_from(prost_types::Duration { seconds, nanos }).ok()
+}
+
+/// Does the same as [`time`] for a time that counts from 1970.
+pub(crate) fn date_and_time(since_1970: Duration) -> String {
+    // The format has no room for the years after 9999, and formatting one panics.
+    if since_1970.as_secs() >= 253_402_300_800 {
+        return String::new();
+    }
+    humantime::format_rfc3339_seconds(SystemTime::UNIX_EPOCH + since_1970).to_string()
 }

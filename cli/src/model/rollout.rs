@@ -103,6 +103,18 @@ impl View {
         self.clusters.iter().filter(|cluster| cluster.stage == stage_name(stage)).collect()
     }
 
+    /// Groups the `wanted` clusters by the diff of their last dry run, in their order. Each group has the id of one such dry run.
+    pub(crate) fn by_diff(&self, wanted: impl Fn(&RolloutCluster) -> bool) -> Vec<(&str, Vec<&RolloutCluster>)> {
+        let with_diff = self.clusters.iter().filter(|cluster| !cluster.diff_id.is_empty() && wanted(cluster));
+        let mut groups = grouped(with_diff, |cluster| Some(&cluster.diff_id));
+        groups.sort_by_key(|(_, clusters)| self.positions[&clusters[0].name]);
+        let with_dry_run = groups.into_iter().filter_map(|(_, clusters)| {
+            let dry_run = clusters[0].runs.iter().rfind(|run| run.purpose() == State::Checking)?;
+            Some((dry_run.run_id.as_str(), clusters))
+        });
+        with_dry_run.collect()
+    }
+
     /// Returns the checks of a stage, with what they have shown.
     pub(crate) fn checks(&self, stage: &RolloutStage) -> Vec<checks::Summary> {
         let planned = stage.settings.iter().flat_map(|settings| &settings.checks);
@@ -253,27 +265,6 @@ pub(crate) fn cluster_badge(cluster: &RolloutCluster) -> Badge {
         Badge::new(Tone::Bad, format!("failed and {name}"))
     } else {
         Badge::new(tone, name)
-    }
-}
-
-/// Says what a run of a rollout was for.
-pub(crate) fn purpose(run: &v1::RolloutRun) -> &'static str {
-    match run.purpose() {
-        State::Checking => "dry run",
-        State::Deploying => "deploy",
-        State::Testing => "test",
-        State::Pruning => "prune",
-        State::RollingBack => "rollback",
-        // These states have no run. A later executor may know a purpose that this command does not.
-        State::Unspecified
-        | State::Waiting
-        | State::Soaking
-        | State::Deployed
-        | State::Passed
-        | State::Untouched
-        | State::RolledBack
-        | State::NotRolledBack
-        | State::Superseded => "run",
     }
 }
 

@@ -6,13 +6,13 @@ use std::{
 };
 
 use switchyard_proto::v1::{
-    CancelledBy, ExecuteResponse, LeftOver, Outcome, PlanStep, RunStarted, RunSummary, StepResult, SummaryRow,
-    TargetResult, Verdict, execute_response::Event,
+    CancelledBy, ExecuteResponse, LeftOver, Outcome, PlanStep, RolloutClusterState, RunStarted, RunSummary, StepResult,
+    SummaryRow, TargetResult, Verdict, execute_response::Event,
 };
 
 use super::{
-    names::{Label, Labels, target_name},
-    states::{State, Tone, is_skipped},
+    names::{Label, Labels, ROLLBACK_TO, since_1970, target_name},
+    states::{State, Tone, is_skipped, purpose_in},
 };
 use crate::{args::DIRECT, error::Exit};
 
@@ -27,6 +27,8 @@ pub(crate) struct Run<'a> {
     /// The first event; the default unless `has_started`.
     pub(crate) started: RunStarted,
     pub(crate) has_started: bool,
+    /// What a rollout has started it for; unspecified for other runs.
+    pub(crate) purpose: RolloutClusterState,
     /// Time of the first event, since 1970.
     pub(crate) began: Option<Duration>,
     /// Time from the first event to the last.
@@ -83,12 +85,13 @@ impl<'a> Unit<'a> {
 
 impl<'a> Run<'a> {
     pub(crate) fn read(plan: &'a [PlanStep], events: &'a [ExecuteResponse]) -> Self {
-        let mut run = Self { plan, labels: Labels::new(plan), began: events.iter().find_map(time), ..Self::default() };
+        let began = events.iter().find_map(|event| since_1970(event.time));
+        let mut run = Self { plan, labels: Labels::new(plan), began, ..Self::default() };
         for step in plan {
             run.add(&step.id, Label::of_step(step));
         }
         for response in events {
-            let at = time(response).zip(run.began).map(|(time, began)| time.saturating_sub(began));
+            let at = since_1970(response.time).zip(run.began).map(|(time, began)| time.saturating_sub(began));
             run.length = run.length.max(at.unwrap_or_default());
             if let Some(event) = &response.event {
                 run.labels.learn(event);
@@ -108,6 +111,7 @@ impl<'a> Run<'a> {
             Event::RunStarted(started) => {
                 self.started = started.clone();
                 self.has_started = true;
+                self.purpose = purpose_in(&started.labels);
                 self.warnings.extend(&started.warnings);
             }
             Event::StepStarted(started) => {
@@ -210,6 +214,17 @@ impl<'a> Run<'a> {
         self.started.dry_run || self.started.comparison
     }
 
+    /// Reports whether it is a run of `switchyard rollback`, or one with which a rollout rolls a cluster back.
+    pub(crate) fn rolls_back(&self) -> bool {
+        self.purpose == RolloutClusterState::RollingBack || self.started.labels.contains_key(ROLLBACK_TO)
+    }
+
+    /// Returns the summary of a run with which a rollout has rolled a cluster back. The executor treats it as the run that has deployed
+    /// being cancelled, so only its state says how it went, and not its verdict.
+    pub(crate) fn summary_of_rollback(&self) -> Option<&'a RunSummary> {
+        if self.purpose == RolloutClusterState::RollingBack { self.summary } else { None }
+    }
+
     /// Returns the exit code of a run that deploys or undeploys.
     pub(crate) fn exit(&self, is_interrupted: bool) -> Exit {
         let Some(summary) = self.summary else { return Exit::Indeterminate };
@@ -281,11 +296,6 @@ fn is_of_design(StepResult { step_id, component, .. }: &StepResult) -> bool {
     let Some(component) = component else { return false };
     let is_of_manifest = component.model == DIRECT && step_id.contains(&component.kind) && step_id.contains('/');
     !is_of_manifest
-}
-
-fn time(event: &ExecuteResponse) -> Option<Duration> {
-    let time = event.time?;
-    Duration::try_from(prost_types::Duration { seconds: time.seconds, nanos: time.nanos }).ok()
 }
 
 #[cfg(test)]

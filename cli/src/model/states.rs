@@ -1,8 +1,14 @@
 //! The words for how a run or one of its parts has ended, and whether that is good.
 
-use std::{cmp::Ordering, collections::BTreeMap};
+use std::{
+    cmp::Ordering,
+    collections::{BTreeMap, HashMap},
+};
 
-use switchyard_proto::v1::{DeploymentState, Outcome, Readiness, RunSummary, Standing, TargetResult, Verdict};
+use switchyard_proto::v1::{
+    DeploymentState, Outcome, Readiness, RolloutClusterState, RunInfo, RunSummary, Standing, TargetResult, Verdict,
+};
+use switchyard_service::rollout::{PURPOSE_LABEL, purpose_name};
 
 const STILL_DOWN: &str = "rolled back but not ready";
 
@@ -100,9 +106,26 @@ pub(crate) fn state_name(state: DeploymentState) -> Option<&'static str> {
     })
 }
 
+/// Returns what a rollout has started the run with these labels for; unspecified for other runs.
+pub(crate) fn purpose_in(labels: &HashMap<String, String>) -> RolloutClusterState {
+    use RolloutClusterState::{Checking, Deploying, Pruning, RollingBack, Testing};
+    let is_named = |purpose: &_| labels.get(PURPOSE_LABEL).is_some_and(|name| name == purpose_name(*purpose));
+    [Checking, Deploying, Testing, Pruning, RollingBack].into_iter().find(is_named).unwrap_or_default()
+}
+
 /// Returns how a run has ended: whether it has succeeded and, if not, in what state it has left the design.
-pub(crate) fn ending(verdict: Verdict, state: DeploymentState) -> String {
-    in_words(verdict, state_name(state))
+pub(crate) fn ending(run: &RunInfo) -> String {
+    match state_name(run.state()) {
+        Some(state) if purpose_in(&run.labels) == RolloutClusterState::RollingBack => state.into(),
+        state => in_words(run.verdict(), state),
+    }
+}
+
+/// Returns how a run has ended with which a rollout has rolled a cluster back.
+pub(crate) fn ending_of_rollback(summary: &RunSummary) -> State {
+    let state = state_of(summary).unwrap_or("state unknown");
+    let is_back = matches!(summary.state(), DeploymentState::RolledBack | DeploymentState::Untouched);
+    State::new(state, if is_back && state != STILL_DOWN { Tone::Good } else { Tone::Bad })
 }
 
 fn in_words(verdict: Verdict, state: Option<&str>) -> String {

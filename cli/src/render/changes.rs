@@ -52,8 +52,8 @@ fn listed(changes: &Changes, run: &Run<'_>) -> String {
 /// Returns the number of objects for each action, as a sentence.
 pub(super) fn counts(changes: &Changes) -> String {
     let counts = changes.counts().into_iter().map(|(action, count)| {
-        let (style, _, counted) = look(action);
-        paint(style, &format!("{count} {counted}"))
+        let (style, _) = look(action);
+        paint(style, &format!("{count} {}", action.words()))
     });
     let mut counts: Vec<_> = counts.collect();
     if !changes.needs_approval() {
@@ -68,24 +68,24 @@ pub(crate) fn question(header: &PlanHeader) -> String {
     paint(STRONG, &format!("{verb} {name} {to} {}?", some_of(&header.clusters, CLUSTERS)))
 }
 
-/// Returns the style of an action, the start of its line, and its words after a number.
-pub(super) fn look(action: Action) -> (Style, &'static str, &'static str) {
+/// Returns the style of an action, and the start of its line.
+pub(super) fn look(action: Action) -> (Style, &'static str) {
     match action {
-        Action::Unchanged => (PLAIN, "", "unchanged"),
-        Action::Create => (GOOD, "+ create", "to create"),
-        Action::Change => (WARY, "~ change", "to change"),
-        Action::Run => (WARY, "> run", "to run"),
-        Action::LeftOver => (PLAIN, "  left over", "left over (--prune deletes them)"),
-        Action::Keep => (PLAIN, "  keep", "kept"),
-        Action::Unknown => (WARY, "? unknown", "unknown"),
-        Action::Fail => (BAD, "! would fail", "would fail"),
-        Action::Recreate => (ALARM, "± RECREATE", "to RECREATE"),
-        Action::Delete => (ALARM, "- DELETE", "to DELETE"),
+        Action::Unchanged => (PLAIN, ""),
+        Action::Create => (GOOD, "+ create"),
+        Action::Change => (WARY, "~ change"),
+        Action::Run => (WARY, "> run"),
+        Action::LeftOver => (PLAIN, "  left over"),
+        Action::Keep => (PLAIN, "  keep"),
+        Action::Unknown => (WARY, "? unknown"),
+        Action::Fail => (BAD, "! would fail"),
+        Action::Recreate => (ALARM, "± RECREATE"),
+        Action::Delete => (ALARM, "- DELETE"),
     }
 }
 
 fn entry(entry: &Entry, lines: &mut Vec<String>) {
-    let (style, start, _) = look(entry.action);
+    let (style, start) = look(entry.action);
     let label = paint(if entry.action >= Action::Recreate { ALARM } else { STRONG }, &entry.label);
     let mut line = format!("{} {label}", paint(style, start));
     let clusters = some_of(&entry.clusters, CLUSTERS);

@@ -92,6 +92,12 @@ impl<'a> Live<'a> {
         self.events
     }
 
+    /// Returns the lines for a log that has been silent.
+    pub(crate) fn reminder(&self) -> String {
+        let awaited = self.awaited();
+        if awaited.is_empty() { "still waiting for the run".into() } else { format!("still in progress:{awaited}") }
+    }
+
     fn event(&mut self, event: &Event) {
         self.labels.learn(event);
         match event {

@@ -4,7 +4,7 @@
 
 use std::cmp::Reverse;
 
-use switchyard_proto::v1::Operation;
+use switchyard_proto::v1::{Operation, RolloutClusterState};
 
 use super::{
     changes::{CLUSTERS, counts, look, written_by},
@@ -30,6 +30,8 @@ pub(crate) fn markdown(run: &Run<'_>) -> String {
     let verb = match started.operation() {
         _ if started.comparison => "Diff of",
         _ if started.dry_run => "Dry run of",
+        _ if run.rolls_back() => "Rollback of",
+        _ if run.purpose == RolloutClusterState::Pruning => "Prune of",
         Operation::Undeploy => "Undeploy of",
         Operation::Test => "Test of",
         Operation::Deploy | Operation::Unspecified => "Deploy of",

@@ -1,17 +1,16 @@
-//! Rollouts as text: their stages and clusters, live and at rest. The size of a view depends on the stages, not on the clusters.
+//! Rollouts as text: their stages and clusters. The size of a view depends on the stages, not on the clusters.
 
-use std::collections::{BTreeMap, HashSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashSet},
+};
 
 use anstyle::{AnsiColor, Style};
-use indicatif::{ProgressBar, ProgressStyle};
-use switchyard_proto::v1::{
-    self, CheckState, RolloutCluster, RolloutClusterState as State, RolloutState, StageState,
-    watch_rollout_response::Event,
-};
+use switchyard_proto::v1::{self, RolloutCluster, RolloutClusterState as State, RolloutState};
 use switchyard_service::rollout::{Pause, command};
 
 use super::{
-    Screen, caution,
+    caution,
     changes::changes_on,
     json, markdown,
     tables::table,
@@ -21,7 +20,7 @@ use crate::{
     args::Format,
     model::{
         changes::without_cluster,
-        checks::{self, Summary},
+        checks::Summary,
         names::time,
         reversal::Reversal,
         rollout::{
@@ -39,133 +38,7 @@ const NAMED: usize = 4;
 const CAUSES: usize = 10;
 const WARNINGS: usize = 20;
 
-/// Shows the events of a rollout as they happen: a table on a terminal, and otherwise a line for each.
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct LiveRollout<'a> {
-    screen: &'a Screen,
-    format: Format,
-    view: View,
-    bar: Option<ProgressBar>,
-}
-
-/// An event that deserves a line.
-struct News {
-    subject: String,
-    badge: Badge,
-    detail: String,
-}
-
-impl<'a> LiveRollout<'a> {
-    /// Begins the view of a rollout whose events come from the first one on.
-    pub fn new(screen: &'a Screen) -> Self {
-        Self::after(&View::default(), screen, Format::Text)
-    }
-
-    pub(crate) fn after(view: &View, screen: &'a Screen, format: Format) -> Self {
-        let bar = screen.begin_progress(0).inspect(|bar| {
-            bar.set_style(ProgressStyle::with_template("{msg}\n{spinner} {elapsed}").expect("the template is valid"));
-            bar.set_message(stages(view));
-        });
-        Self { screen, format, view: view.message().into(), bar }
-    }
-
-    /// Shows the next event.
-    pub fn show(&mut self, event: &v1::WatchRolloutResponse) {
-        if self.format == Format::Json {
-            self.screen.result(&json::object(event));
-        } else if let Some(line) = self.line(event) {
-            self.screen.note(&line);
-        }
-        self.view.take(event.clone());
-        if self.view.info.started.is_some()
-            && let Some(bar) = &self.bar
-        {
-            bar.set_message(stages(&self.view));
-        }
-    }
-
-    /// Ends the view, and returns the state of the rollout as text.
-    pub fn finish(self) -> String {
-        status(&self.view)
-    }
-
-    fn line(&self, event: &v1::WatchRolloutResponse) -> Option<String> {
-        let News { subject, badge, detail } = match event.event.as_ref()? {
-            Event::Cluster(cluster) => self.news_of_cluster(cluster)?,
-            Event::Stage(stage) => self.news_of_stage(stage)?,
-            Event::Rollout(info) => self.news_of_rollout(info)?,
-        };
-        let time_of_day = paint(FAINT, time(event.time).get(11..19).unwrap_or_default());
-        let start = format!("{time_of_day} {} {}", escape(&subject), painted(&badge));
-        Some(if detail.is_empty() { start } else { paragraph(&format!("{start}: "), &detail, "") })
-    }
-
-    /// A new cause and a new reason to wait always get a line. A new state gets one only if no table shows it.
-    fn news_of_cluster(&self, cluster: &RolloutCluster) -> Option<News> {
-        let before = self.view.cluster(&cluster.name);
-        let badge = cluster_badge(cluster);
-        let subject = format!("  {}", cluster.name);
-        if !cluster.cause.is_empty() && before.is_none_or(|before| before.cause != cluster.cause) {
-            return Some(News { subject, badge, detail: with_flags(&cluster.cause) });
-        }
-        if !cluster.waits_for.is_empty() && before.is_none_or(|before| before.waits_for != cluster.waits_for) {
-            return Some(News {
-                subject,
-                badge: Badge::new(Tone::Warn, "waits"),
-                detail: with_flags(&cluster.waits_for),
-            });
-        }
-        let is_quiet = self.bar.is_some() || badge.tone == Tone::Idle || cluster.state() == State::Checking;
-        let is_known = before.is_some_and(|before| cluster_badge(before) == badge);
-        if self.bar.is_none()
-            && let Some(detail) = before.and_then(|before| news_of_checks(before, cluster))
-        {
-            return Some(News { subject, badge, detail });
-        }
-        if is_quiet || is_known { None } else { Some(News { subject, badge, detail: String::new() }) }
-    }
-
-    fn news_of_stage(&self, stage: &v1::RolloutStage) -> Option<News> {
-        let before = self.view.stages.iter().find(|before| stage_name(before) == stage_name(stage))?;
-        if stage.state() != StageState::Running || before.state == stage.state {
-            return None;
-        }
-        let subject = format!("stage {}", stage_name(stage));
-        Some(News { subject, badge: Badge::new(Tone::Info, "begins"), detail: String::new() })
-    }
-
-    /// A rollout at rest gets no line, since its conclusion follows.
-    fn news_of_rollout(&self, info: &v1::RolloutInfo) -> Option<News> {
-        if info.state == self.view.info.state || info.state() == RolloutState::Running || !info.busy {
-            return None;
-        }
-        let subject = format!("rollout {}", info.rollout_id);
-        Some(News { subject, badge: rollout_badge(info), detail: info.message.clone() })
-    }
-}
-
-impl Drop for LiveRollout<'_> {
-    fn drop(&mut self) {
-        self.screen.end_progress();
-    }
-}
-
-/// Returns the warnings of a dry run, or the values once a further check passes. One that does not pass is a reason to wait.
-fn news_of_checks(before: &RolloutCluster, cluster: &RolloutCluster) -> Option<String> {
-    let passing =
-        |cluster: &RolloutCluster| cluster.checks.iter().filter(|result| result.state() == CheckState::Passed).count();
-    let mut news = Vec::new();
-    if before.checks_before != cluster.checks_before {
-        news.extend(checks::warnings(cluster).iter().map(|warning| format!("warning: {warning}")));
-    }
-    if passing(cluster) > passing(before) {
-        news.extend(checks::results(cluster));
-    }
-    if news.is_empty() { None } else { Some(news.join("; ")) }
-}
-
-fn painted(badge: &Badge) -> String {
+pub(super) fn painted(badge: &Badge) -> String {
     const BUSY: Style = AnsiColor::Cyan.on_default();
     let style = match badge.tone {
         Tone::Bad => BAD,
@@ -181,8 +54,44 @@ fn names(clusters: &[&RolloutCluster]) -> Vec<String> {
     clusters.iter().map(|cluster| cluster.name.clone()).collect()
 }
 
+/// Groups clusters by their state. That of soaking clusters says how far the last of them has got.
+pub(super) fn by_state<'a>(
+    clusters: impl IntoIterator<Item = &'a RolloutCluster>,
+) -> Vec<(Badge, Vec<&'a RolloutCluster>)> {
+    let mut groups = grouped(clusters, |cluster| Some(cluster_badge(cluster)));
+    for (badge, clusters) in &mut groups {
+        let soaking = clusters.iter().filter(|cluster| cluster.state() == State::Soaking);
+        let soaked = soaking.map(|cluster| cluster.soaked.unwrap_or_default());
+        // The time is stored in steps of a tenth of the soak, so it is only a lower limit.
+        if let Some(least) = soaked.min_by_key(|soaked| soaked.seconds)
+            && least.seconds > 0
+        {
+            badge.text += &format!(", over {} done", seconds(Some(least)));
+        }
+    }
+    groups
+}
+
+/// Returns a line for each of the `most` common reasons to wait, and one for the other clusters that wait. `reason_of` is empty for a
+/// cluster that does not.
+pub(super) fn waits<'a>(view: &'a View, most: usize, reason_of: impl Fn(&'a RolloutCluster) -> &'a str) -> Vec<String> {
+    let waiting = view.clusters.iter().filter(|cluster| !reason_of(cluster).is_empty());
+    let mut groups = grouped(waiting, |cluster| Some(without_cluster(reason_of(cluster), &cluster.name)));
+    groups.sort_by_key(|(_, clusters)| Reverse(clusters.len()));
+    let named = |clusters: &[&RolloutCluster]| paint(WARY, &some_of(&names(clusters), NAMED));
+    let mut lines = Vec::new();
+    for (reason, clusters) in groups.iter().take(most) {
+        lines.push(paragraph(&format!("waiting on {}: ", named(clusters)), &with_flags(reason), ""));
+    }
+    let others: Vec<_> = groups.into_iter().skip(most).flat_map(|(_, clusters)| clusters).collect();
+    if !others.is_empty() {
+        lines.push(format!("waiting for other reasons on {}", named(&others)));
+    }
+    lines
+}
+
 /// Returns a line for each stage, and below it one for each state that its clusters are in.
-fn stages(view: &View) -> String {
+pub(super) fn stages(view: &View) -> String {
     let mut lines = Vec::new();
     let mut shown_queries = HashSet::new();
     for stage in &view.stages {
@@ -196,12 +105,7 @@ fn stages(view: &View) -> String {
             heading += &paint(FAINT, &format!("  ({settings})"));
         }
         lines.push(heading);
-        for (Badge { tone, mut text }, clusters) in grouped(members, |cluster| Some(cluster_badge(cluster))) {
-            let soaking = clusters.iter().filter(|cluster| cluster.state() == State::Soaking);
-            let soaked = soaking.map(|cluster| cluster.soaked.unwrap_or_default());
-            if let Some(least) = soaked.min_by_key(|soaked| soaked.seconds) {
-                text += &format!(", {} done", seconds(Some(least)));
-            }
+        for (Badge { tone, text }, clusters) in by_state(members) {
             let count = Badge::new(tone, format!("{:5} {text:23}", clusters.len()));
             lines.push(format!("{} {}", painted(&count), escape(&some_of(&names(&clusters), NAMED))));
         }
@@ -239,10 +143,7 @@ pub(crate) fn overview(view: &View) -> String {
     if warned.len() > WARNINGS {
         lines.push(format!("`switchyard rollout report` has {} further warnings", warned.len() - WARNINGS));
     }
-    let waits = grouped(&view.clusters, |cluster| unless_empty(without_cluster(&cluster.waits_for, &cluster.name)));
-    for (why, clusters) in waits.iter().take(CAUSES) {
-        lines.push(paragraph(&format!("waiting on {}: ", paint(WARY, &some_of(&names(clusters), NAMED))), why, ""));
-    }
+    lines.extend(waits(view, CAUSES, |cluster| &cluster.waits_for));
     let causes = grouped(&view.clusters, |cluster| unless_empty(without_cluster(&cluster.cause, &cluster.name)));
     for (cause, clusters) in causes.iter().take(CAUSES) {
         let start = format!("{}: ", paint(BAD, &some_of(&names(clusters), NAMED)));
@@ -255,7 +156,7 @@ pub(crate) fn overview(view: &View) -> String {
     [stages(view), lines.join("\n")].join("\n\n").trim_end().to_owned()
 }
 
-fn status(view: &View) -> String {
+pub(super) fn status(view: &View) -> String {
     let info = &view.info;
     let title = paint(STRONG, &format!("rollout {} of {}", info.rollout_id, subject(info)));
     let mut lines = vec![overview(view), String::new(), format!("{title}: {}", painted(&rollout_badge(info)))];

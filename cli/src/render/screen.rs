@@ -7,6 +7,10 @@ use std::{
 };
 
 use indicatif::{ProgressBar, ProgressStyle};
+use tokio::time::{Instant, sleep_until};
+
+/// Time without a line after which a log gets one. CI systems end a job that is silent, so this stays below a minute.
+const LONGEST_SILENCE: Duration = Duration::from_secs(50);
 
 /// The output of the process. Styles reach only a terminal, and not with `NO_COLOR`.
 #[derive(Debug, Default)]
@@ -21,6 +25,8 @@ struct State {
     /// The first failed write of a result. A run goes on without its output.
     error: Option<io::Error>,
     noted: std::collections::HashSet<String>,
+    /// When standard error was last written to. Standard output does not count, since it may go to a file.
+    last_note: Option<Instant>,
 }
 
 impl Screen {
@@ -56,8 +62,32 @@ impl Screen {
     }
 
     pub(crate) fn prompt(&self, text: &str) {
+        self.state().last_note = Some(Instant::now());
         // There is no other place to report a failure.
         self.above_progress(|| anstream::stderr().write_all(text.as_bytes())).ok();
+    }
+
+    /// Does `work`, and writes the lines of `reminder` whenever standard error has been silent for a while and shows no progress bar.
+    pub(crate) async fn reminding<T>(&self, work: impl Future<Output = T>, reminder: impl AsyncFn() -> String) -> T {
+        let reminding = async {
+            let mut silent_since = Instant::now();
+            loop {
+                sleep_until(silent_since + LONGEST_SILENCE).await;
+                let last_note = self.state().last_note.unwrap_or(silent_since);
+                if last_note > silent_since {
+                    silent_since = last_note;
+                    continue;
+                }
+                silent_since = Instant::now();
+                if self.state().progress.is_none() {
+                    self.note(&reminder().await);
+                }
+            }
+        };
+        tokio::select! {
+            done = work => done,
+            never = reminding => never,
+        }
     }
 
     pub(crate) fn check(&self) -> io::Result<()> {

@@ -16,7 +16,7 @@ use crate::model::{
     changes::without_cluster,
     names::{LOG, LOG_WITHHELD, object_label, target_name},
     run::Run,
-    states::{clusters_by_state, ending_of, hook_event},
+    states::{Tone, clusters_by_state, ending_of, ending_of_rollback, hook_event},
 };
 
 /// Number of names in a line.
@@ -199,11 +199,10 @@ pub(super) fn verdict(run: &Run<'_>) -> String {
     let mut count = |outcome, change, kept| *counts.entry(word(outcome, change, kept).1).or_default() += 1;
     let is_hook_that_ran =
         |result: &&TargetResult| hook_event(result).is_some() && result.outcome() == Outcome::Succeeded;
+    let is_reverted = |result: &TargetResult| result.error.is_none() && result.kept.is_none();
     for target in run.results().filter(|result| !is_hook_that_ran(result)) {
         let step = by_id.get(&target.step_id);
-        let is_back = |reverted: &TargetResult| {
-            reverted.target == target.target && reverted.error.is_none() && reverted.kept.is_none()
-        };
+        let is_back = |reverted: &TargetResult| reverted.target == target.target && is_reverted(reverted);
         match step {
             // The check of an adapter's work is no object of its own.
             Some(step) if step.route() == Route::Adapter && matches!(target.target, Some(Target::Cluster(_))) => {
@@ -213,6 +212,12 @@ pub(super) fn verdict(run: &Run<'_>) -> String {
             }
             Some(step) if step.rolled_back.iter().any(is_back) => count(Outcome::RolledBack, Change::Unspecified, None),
             _ => count(target.outcome(), target.change(), target.kept.as_ref()),
+        }
+    }
+    // The rollback of a rollout has no results of its own on targets: those are in the run that has deployed.
+    if run.summary_of_rollback().is_some() {
+        for _ in run.rolled_back().filter(|reverted| is_reverted(reverted)) {
+            count(Outcome::RolledBack, Change::Unspecified, None);
         }
     }
     for step in run.steps.iter().filter(|step| step.targets.is_empty()) {
@@ -234,6 +239,11 @@ pub(super) fn verdict(run: &Run<'_>) -> String {
     if parts.is_empty() {
         parts.push("nothing to do".to_owned());
     }
+    let took = format!(" in {}: {}", elapsed(summary.elapsed), parts.join(", "));
+    if let Some(ending) = run.summary_of_rollback().map(ending_of_rollback) {
+        let style = if ending.tone == Tone::Good { GOOD.bold() } else { ALARM };
+        return paragraph(&paint(style, ending.text), &format!("{took}; reason: {}", summary.cancel_reason), "");
+    }
     let stopped = match summary.cancelled_by() {
         CancelledBy::Unspecified => String::new(),
         CancelledBy::ExecutorLost => "; stopped by: the loss of its executor".into(),
@@ -244,5 +254,5 @@ pub(super) fn verdict(run: &Run<'_>) -> String {
     };
     let style = if summary.verdict() == Verdict::Succeeded { GOOD.bold() } else { ALARM };
     let verdict = paint(style, &ending_of(summary));
-    paragraph(&verdict, &format!(" in {}: {}{stopped}", elapsed(summary.elapsed), parts.join(", ")), "")
+    paragraph(&verdict, &format!("{took}{stopped}"), "")
 }

@@ -2,6 +2,7 @@
 
 use comfy_table::{Table, presets::NOTHING};
 use switchyard_proto::v1::{PlanHeader, PlanStep, RunInfo, plan_step::Route};
+use switchyard_service::rollout::{PURPOSE_LABEL, ROLLOUT_LABEL};
 
 use super::text::{FAINT, escape, paint, some_of, words};
 use crate::model::{
@@ -45,7 +46,7 @@ pub(crate) fn runs(runs: &[RunInfo]) -> String {
             operation(run),
             deployment_name(run.design.as_ref(), &run.instance),
             some_of(&run.clusters, IN_CELL),
-            if run.finished.is_some() { ending(run.verdict(), run.state()) } else { "in progress".into() },
+            if run.finished.is_some() { ending(run) } else { "in progress".into() },
         ];
         cells.into_iter().chain(has_callers.then(|| run.caller.clone()))
     });
@@ -58,10 +59,13 @@ fn operation(run: &RunInfo) -> String {
     if run.comparison {
         return "diff".to_owned();
     }
-    let operation = match (run.labels.get(ROLLBACK_TO), run.labels.get("switchyard.dev/rollout")) {
+    let operation = match (run.labels.get(ROLLBACK_TO), run.labels.get(ROLLOUT_LABEL)) {
         (Some(revision), _) if revision.starts_with(REVISION) => format!("rollback to {revision}"),
         (Some(run_id), _) => format!("rollback to {run_id:.8}"),
-        (None, Some(rollout_id)) => format!("rollout {rollout_id:.8}"),
+        (None, Some(rollout_id)) => match run.labels.get(PURPOSE_LABEL) {
+            Some(purpose) => return format!("rollout {rollout_id:.8} ({purpose})"),
+            None => format!("rollout {rollout_id:.8}"),
+        },
         (None, None) => words(run.operation().as_str_name()),
     };
     if run.dry_run { operation + " (dry run)" } else { operation }

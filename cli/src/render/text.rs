@@ -5,6 +5,8 @@ use std::{sync::LazyLock, time::Duration};
 use anstyle::{AnsiColor, Style};
 pub(super) use switchyard_service::text::is_unsafe;
 
+pub(super) use crate::model::names::some_of;
+
 pub(super) const PLAIN: Style = Style::new();
 pub(super) const STRONG: Style = Style::new().bold();
 pub(super) const FAINT: Style = Style::new().dimmed();
@@ -59,15 +61,6 @@ pub(super) fn escape(text: &str) -> String {
 /// Escapes the text and gives it a style.
 pub(super) fn paint(style: Style, text: &str) -> String {
     format!("{style}{}{style:#}", escape(text))
-}
-
-/// Joins the first names, and counts the others.
-pub(super) fn some_of<T: AsRef<str>>(names: &[T], most: usize) -> String {
-    let first: Vec<_> = names.iter().take(most).map(AsRef::as_ref).collect();
-    match names.len().saturating_sub(most) {
-        0 => first.join(", "),
-        more => format!("{} and {more} more", first.join(", ")),
-    }
 }
 
 /// Turns the name of a protobuf enum value, such as `OUTCOME_ROLLED_BACK`, into words.

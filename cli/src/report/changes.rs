@@ -104,7 +104,7 @@ fn standing(result: &TargetResult) -> Option<State> {
     Some(State::new(text, Tone::Warn))
 }
 
-fn field(diff: &FieldDiff) -> Field {
+pub(super) fn field(diff: &FieldDiff) -> Field {
     let class = |sign| match sign {
         Sign::Same => "same",
         Sign::Removed => "del",

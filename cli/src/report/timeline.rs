@@ -1,6 +1,6 @@
 //! When each component was worked on, target by target.
 
-use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
+use std::{cmp::Reverse, collections::BTreeMap, ops::Range, time::Duration};
 
 use crate::model::{
     run::Run,
@@ -56,11 +56,9 @@ pub(super) fn of(run: &Run) -> Timeline {
             bars.entry(target).or_default().push(Bar { component: ix, state, left, width, took });
         }
     }
-    let steps = (0..16).flat_map(|power| [1, 2, 5].map(|factor| Duration::from_millis(factor * 10u64.pow(power))));
-    let step = steps.into_iter().find(|step| *step * 8 >= length).unwrap_or(length);
-    let ticks = (0..8).filter_map(|ix| step.checked_mul(ix)).filter(|at| percent(*at) < 95.0);
+    let ticks = ticks(length).into_iter().map(|(at, text)| (percent(at), text));
     Timeline {
-        ticks: ticks.map(|at| (percent(at), if at.is_zero() { "0".into() } else { time(at) })).collect(),
+        ticks: ticks.filter(|(at, _)| *at < 95.0).collect(),
         targets: bars.into_iter().map(|(name, bars)| target(run, name, bars)).collect(),
         critical_path: run
             .summary
@@ -90,12 +88,29 @@ fn target(run: &Run, name: &str, mut bars: Vec<Bar>) -> Target {
     Target { name: name.into(), bars, folded, overview }
 }
 
+/// Returns at most eight round times from zero to below `length`, each with its text.
+pub(super) fn ticks(length: Duration) -> Vec<(Duration, String)> {
+    let decimal = |powers: Range<u32>| powers.flat_map(|power| [1, 2, 5].map(|factor| factor * 10u64.pow(power)));
+    let steps = decimal(0..4).map(Duration::from_millis);
+    let steps = steps.chain([10, 15, 30, 60, 120, 300, 600, 900, 1800].map(Duration::from_secs));
+    let mut steps = steps.chain(decimal(0..8).map(Duration::from_hours));
+    let step = steps.find(|step| *step * 8 >= length).unwrap_or(length);
+    let times = (0..8).filter_map(|ix| step.checked_mul(ix)).filter(|at| *at < length);
+    times.map(|at| (at, if at.is_zero() { "0".into() } else { time(at) })).collect()
+}
+
 /// Formats a length of time.
 pub(super) fn time(time: Duration) -> String {
+    let seconds = time.as_secs();
+    let in_two_units = |large: String, small: u64, unit: &str| match small {
+        0 => large,
+        _ => format!("{large} {small} {unit}"),
+    };
     match time.as_millis() {
         0 => "<1 ms".into(),
         millis @ 1..1000 => format!("{millis} ms"),
         1000..60_000 => format!("{} s", (time.as_secs_f64() * 10.0).round() / 10.0),
-        _ => format!("{} min {} s", time.as_secs() / 60, time.as_secs() % 60),
+        60_000..3_600_000 => in_two_units(format!("{} min", seconds / 60), seconds % 60, "s"),
+        _ => in_two_units(format!("{} h", seconds / 3600), seconds / 60 % 60, "min"),
     }
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use switchyard_proto::v1::DeploymentState;
-use switchyard_service::status::capped;
+use switchyard_service::{rollout::ROLLOUT_LABEL, status::capped};
 
 use super::error::Error;
 use crate::{
@@ -11,8 +11,7 @@ use crate::{
     store::tasks::Task,
 };
 
-/// Labels of a rollout's runs.
-pub(super) const ROLLOUT: &str = "switchyard.dev/rollout";
+/// Label of a rollout's runs, with the name of their stage.
 pub(super) const STAGE: &str = "switchyard.dev/stage";
 /// Label of a run whose revision is not good before the cluster has passed its soak or its tests. A label outlasts a takeover, and an
 /// executor of an earlier release can still continue the run, which it could not with a new checkpoint or option.
@@ -49,7 +48,7 @@ impl Child {
     pub(super) fn check(&self, record: Option<&Deployment>) -> Result<(), Error> {
         let Some(known_runs) = &self.known_runs else { return Ok(()) };
         let run = record.map_or("", |record| &record.run);
-        let is_of_rollout = record.is_some_and(|record| record.labels.get(ROLLOUT) == Some(&self.rollout_id));
+        let is_of_rollout = record.is_some_and(|record| record.labels.get(ROLLOUT_LABEL) == Some(&self.rollout_id));
         // An executor can be lost after it has locked the cluster and before it has stored the run. The rollout then does not know
         // its own run.
         let is_unstored = is_of_rollout && record.is_some_and(|record| record.state == DeploymentState::Unknown);

@@ -19,8 +19,10 @@ pub(crate) const STOPPED: &str = "its rollout has failed or was aborted";
 
 #[derive(Clone, Debug)]
 pub(crate) enum Outcome {
-    /// The run is in progress.
-    Started,
+    /// The run is in progress. `waits_for` is empty unless a step is slow.
+    Running {
+        waits_for: String,
+    },
     /// The cluster has been healthy for this long in all.
     Watched {
         soaked: Duration,

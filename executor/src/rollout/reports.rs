@@ -81,7 +81,12 @@ impl Machine {
 
     fn take(&mut self, ix: usize, purpose: Purpose, run_id: String, outcome: Outcome, now: SystemTime) {
         match outcome {
-            Outcome::Started => self.cluster_mut(ix).stop_waiting(),
+            Outcome::Running { waits_for } => {
+                // A run has its own timeouts, so its waiting does not use up the patience of the task.
+                let cluster = self.cluster_mut(ix);
+                cluster.stop_waiting();
+                cluster.shown.waits_for = capped(&waits_for, MAX_CAUSE);
+            }
             Outcome::Waits(why) => {
                 let cluster = self.cluster_mut(ix);
                 cluster.shown.waits_for = capped(&why, MAX_CAUSE);

@@ -177,6 +177,11 @@ impl Cluster {
         self.waits_since = None;
     }
 
+    /// Reports whether its task has begun to wait, so that [`waited`](Self::waited) grows.
+    pub(crate) fn has_begun_to_wait(&self) -> bool {
+        self.waits_since.is_some()
+    }
+
     /// Returns for how long its task has waited.
     pub(crate) fn waited(&self, now: SystemTime) -> Duration {
         let since = self.waits_since.and_then(|since| SystemTime::try_from(since).ok());

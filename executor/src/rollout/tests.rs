@@ -336,7 +336,7 @@ impl World {
                 _ => {
                     truth.running = Some(task);
                     self.starts(ix);
-                    Outcome::Started
+                    Outcome::Running { waits_for: "a pod".into() }
                 }
             }
         } else {

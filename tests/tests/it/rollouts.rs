@@ -4,6 +4,7 @@ mod api;
 mod checks;
 mod command;
 mod disturbed;
+mod shown;
 mod verdicts;
 mod webhooks;
 

@@ -140,12 +140,15 @@ impl Going {
 
     /// Waits until the output has this text, and returns all of it so far.
     pub(crate) async fn until(&mut self, wanted: &str) -> String {
+        // A command that waits keeps writing lines, so a limit for each read would never be reached.
+        let deadline = tokio::time::Instant::now() + LIMIT;
         loop {
             let said = String::from_utf8_lossy(&self.said).into_owned();
             if said.contains(wanted) {
                 return said;
             }
-            let read = tokio::time::timeout(LIMIT, self.child.stdout.as_mut().unwrap().read_buf(&mut self.said)).await;
+            let read =
+                tokio::time::timeout_at(deadline, self.child.stdout.as_mut().unwrap().read_buf(&mut self.said)).await;
             assert!(matches!(read, Ok(Ok(1..))), "no `{wanted}` in\n{said}");
         }
     }

@@ -101,8 +101,8 @@ impl Staged {
             screen.result(&follower.diffs(|cluster| cluster.state() == v1::RolloutClusterState::Passed).await?);
         }
         follower.conclude().await;
-        if let Some(report) = report {
-            follower.report(report).await?;
+        if let Some(file) = report {
+            super::report::write(&follower, file).await?;
         }
         Ok(exit)
     }

@@ -1,29 +1,30 @@
 //! Follows one rollout, asks for its approvals, and shows where it has got.
 
-use std::collections::HashMap;
+use std::{cell::RefCell, time::Duration};
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use switchyard_proto::v1::{self, FailedClusters, RolloutCluster, RolloutClusterState as State, RolloutState};
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use tonic::Code;
 
 use crate::{
     approval::{Stdin, Terminal},
     args::Format,
-    commands::runs::{self, ReportFile, page_name},
+    commands::runs,
     connect::Executor,
     error::{Error, Exit},
     interrupt::interruptible,
     model::{
-        rollout::{View, grouped, stage_name, subject},
+        rollout::{View, stage_name, subject},
         run::Run,
     },
-    render::{self, LiveRollout, Screen},
-    report, rollout,
+    render::{self, Attendance, LiveRollout, Screen},
+    rollout,
 };
 
-/// What is escaped of a folder's name in a link.
-const IN_URL: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');
+/// Pause between two updates of the table while no event arrives.
+const REDRAW: Duration = Duration::from_secs(5);
+/// Time that a line in the log waits for the executor to say whether anybody works on the rollout.
+const ASKING: Duration = Duration::from_secs(5);
 
 /// What the command does when a stage waits for its approval.
 #[derive(Clone, Copy)]
@@ -48,8 +49,31 @@ impl Follower<'_> {
     }
 
     pub(super) async fn watch(&mut self, is_done: fn(&View) -> bool) -> Result<(), Error> {
-        let mut live = LiveRollout::after(&self.view, self.screen, self.format);
-        rollout::follow(self.executor, &mut self.view, is_done, self.screen, |event| live.show(event)).await
+        let Self { executor, screen, format, .. } = *self;
+        let request = v1::GetRolloutRequest { rollout_id: self.id() };
+        let live = RefCell::new(LiveRollout::after(&self.view, screen, format));
+        let following =
+            rollout::follow(executor, &mut self.view, is_done, screen, |event| live.borrow_mut().show(event));
+        let reminder = async || {
+            // No event says that the last executor is gone, and the log must not go on saying that a cluster soaks.
+            let state = timeout(ASKING, executor.rollouts.clone().get_rollout(request.clone())).await;
+            let attendance = match state {
+                Ok(Ok(state)) if state.get_ref().unattended => Attendance::Unattended,
+                Ok(Ok(_)) => Attendance::Attended,
+                Ok(Err(_)) | Err(_) => Attendance::NotKnown,
+            };
+            live.borrow().reminder(attendance)
+        };
+        let redrawing = async {
+            loop {
+                sleep(REDRAW).await;
+                live.borrow().redraw();
+            }
+        };
+        tokio::select! {
+            followed = screen.reminding(following, reminder) => followed,
+            never = redrawing => never,
+        }
     }
 
     /// Reads the events that the rollout has so far.
@@ -137,15 +161,9 @@ impl Follower<'_> {
 
     /// Returns the diffs of the last dry runs on the clusters that are `wanted`, equal ones once.
     pub(super) async fn diffs(&self, wanted: impl Fn(&RolloutCluster) -> bool) -> Result<String, Error> {
-        let mut groups = grouped(&self.view.clusters, |cluster| {
-            Some(&cluster.diff_id).filter(|id| !id.is_empty() && wanted(cluster))
-        });
-        groups.sort_by_cached_key(|(id, _)| self.view.clusters.iter().position(|cluster| cluster.diff_id == **id));
         let mut text = String::new();
-        for (_, clusters) in groups {
-            if let Some(run) = clusters[0].runs.iter().rfind(|run| run.purpose() == State::Checking) {
-                text += &render::rollout::diff(&clusters, &Run::read(&[], &self.events(&run.run_id).await?));
-            }
+        for (dry_run, clusters) in self.view.by_diff(wanted) {
+            text += &render::rollout::diff(&clusters, &Run::read(&[], &self.events(dry_run).await?));
         }
         Ok(text)
     }
@@ -174,37 +192,5 @@ impl Follower<'_> {
             diffs.unwrap_or_else(|error| render::caution(&format!("the diffs cannot be shown: {error}")) + "\n");
         self.screen.note("");
         self.screen.result(&render::rollout::conclusion(&self.view, &diffs, self.format));
-    }
-
-    /// Writes the page of the rollout, and those of its runs that have ended into a folder beside it.
-    pub(super) async fn report(&self, file: ReportFile) -> Result<(), Error> {
-        let name = format!("{}-runs", file.path.file_stem().unwrap_or_default().display());
-        let folder = file.path.with_file_name(&name);
-        let url = utf8_percent_encode(&name, IN_URL);
-        let mut links = HashMap::new();
-
-        std::fs::create_dir_all(&folder).map_err(|source| Error::Report { path: folder.clone(), source })?;
-        for cluster in &self.view.clusters {
-            let mut ended = &cluster.runs[..];
-            if let [earlier @ .., last] = ended
-                && last.purpose == cluster.state
-            {
-                ended = earlier;
-            }
-            let mut dry_run = Vec::new();
-            for run in ended {
-                let events = match self.events(&run.run_id).await {
-                    // A run expires before its rollout, which ends later.
-                    Err(Error::Refused(status)) if status.code() == Code::NotFound => continue,
-                    events => events?,
-                };
-                let page = page_name("run", &run.run_id);
-                let preview = if run.purpose() == State::Deploying { Run::read(&[], &dry_run) } else { Run::default() };
-                ReportFile::prepare(&folder.join(&page))?.write(&Run::read(&[], &events), &preview)?;
-                links.insert(run.run_id.clone(), format!("{url}/{page}"));
-                dry_run = if run.purpose() == State::Checking { events } else { Vec::new() };
-            }
-        }
-        file.write_page(report::rollout::html(&self.view, &links))
     }
 }

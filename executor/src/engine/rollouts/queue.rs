@@ -162,7 +162,7 @@ async fn attempt(rollouts: &Rollouts, rollout: &Rollout, task: Task) -> Result<A
         match &report.outcome {
             Outcome::Waits(_) => {
                 // The texts of errors may differ at each attempt, and must not fill the log.
-                if work.cluster.shown.waits_for.is_empty() {
+                if !work.cluster.has_begun_to_wait() {
                     work.commit(&report).await?;
                 }
                 return Ok(Attempted::Waits);

@@ -4,7 +4,10 @@ use std::{collections::HashMap, convert::Infallible, time::Duration};
 
 use bytes::Bytes;
 use switchyard_proto::v1::{DeploymentState, execute_response::Event};
-use tokio::time::sleep;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 use tracing::Instrument as _;
 
 use super::{
@@ -25,6 +28,7 @@ use crate::{
     policy::{deployment::Deployment, resume::inherited},
     rollout::{
         Purpose, Report,
+        awaited::Awaited,
         notes::Notes,
         outcome::{Left, Outcome, STOPPED},
     },
@@ -33,6 +37,8 @@ use crate::{
 
 /// Time after which a run is listed although it has not ended. That costs a commit.
 const LISTED_AFTER: Duration = Duration::from_secs(2);
+/// Longest time for which a cluster shows an outdated reason to wait.
+const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// Pause between two looks at whether the run has to be cancelled.
 const LOOK: Duration = Duration::from_millis(200);
 
@@ -50,9 +56,10 @@ pub(super) async fn carry_out(work: &Work<'_>) -> Result<Report, Error> {
         None => return Ok(work.report_of("", Outcome::Interrupted(Left::Untouched))),
     };
     let run_id = follower.run_id();
+    let awaited = watch::Sender::new(Awaited::default());
     let events = tokio::select! {
-        events = read(engine.follow(&follower)) => events?,
-        never = attend(work, CancelPermit::of(&follower)) => match never {},
+        events = read(engine.follow(&follower), |event| awaited.send_modify(|awaited| awaited.take(event))) => events?,
+        never = attend(work, CancelPermit::of(&follower), awaited.subscribe()) => match never {},
     };
     let mut outcome = Outcome::of(work.purpose, &events);
     let mut checks = Vec::new();
@@ -142,15 +149,15 @@ async fn inheritance(work: &Work<'_>) -> Result<Vec<Bytes>, Error> {
 }
 
 async fn ended(work: &Work<'_>, run_id: &str) -> Result<Vec<Event>, Error> {
-    read(Feed::of(work.engine.clone(), run_id.into(), None)).await
+    read(Feed::of(work.engine.clone(), run_id.into(), None), |_| {}).await
 }
 
-/// Returns all events of a run, once it has ended.
-async fn read(mut feed: Feed) -> Result<Vec<Event>, Error> {
+/// Returns all events of a run, once it has ended. `each` sees them as they arrive.
+async fn read(mut feed: Feed, each: impl Fn(&Event)) -> Result<Vec<Event>, Error> {
     let mut all = Vec::new();
     loop {
         match feed.next().await {
-            Ok(events) => all.extend(events.iter().filter_map(|event| event.message().ok()?.event)),
+            Ok(events) => all.extend(events.iter().filter_map(|event| event.message().ok()?.event).inspect(&each)),
             Err(End::Complete | End::Broken) => return Ok(all),
             Err(End::Elsewhere) => return Err(Error::ShuttingDown),
             Err(End::Store(error)) => return Err(error.into()),
@@ -161,19 +168,27 @@ async fn read(mut feed: Feed) -> Result<Vec<Event>, Error> {
     }
 }
 
-/// Lists a run that takes a while, and cancels it if the rollout no longer wants it. What fails is tried again at the next look.
-async fn attend(work: &Work<'_>, permit: CancelPermit) -> Infallible {
-    let began = tokio::time::Instant::now();
+/// Lists a run that takes a while, reports what it waits for, and cancels it if the rollout no longer wants it. What fails is tried
+/// again at the next look.
+async fn attend(work: &Work<'_>, permit: CancelPermit, awaited: watch::Receiver<Awaited>) -> Infallible {
+    let began = Instant::now();
     // Dry runs are listed only at their end, since a large fleet would have a commit for each.
-    let mut needs_listing = work.purpose != Purpose::DryRun;
+    let is_listed_early = work.purpose != Purpose::DryRun;
+    let run_id = if is_listed_early { permit.run_id() } else { "" };
+    let mut reported = if is_listed_early { None } else { Some(String::new()) };
+    let mut next_report = began + LISTED_AFTER;
     let mut is_cancelled = false;
     loop {
         sleep(LOOK).await;
         if !is_cancelled && work.rollout.recent().await.is_ok_and(|log| log.machine.cancels(work.purpose)) {
             is_cancelled = work.engine.cancel(&permit, STOPPED).await.is_ok();
         }
-        if needs_listing && began.elapsed() > LISTED_AFTER {
-            needs_listing = work.report(permit.run_id(), Outcome::Started).await.is_err();
+        let waits_for = awaited.borrow().line();
+        let is_due = reported.as_ref() != Some(&waits_for) && Instant::now() >= next_report;
+        if is_due && work.report(run_id, Outcome::Running { waits_for: waits_for.clone() }).await.is_ok() {
+            reported = Some(waits_for);
+            // The pause grows, so that a count of replicas that changes for an hour does not fill the rollout's log.
+            next_report = Instant::now() + (began.elapsed() / 4).min(LONGEST_PAUSE);
         }
     }
 }

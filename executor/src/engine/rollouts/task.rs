@@ -10,6 +10,7 @@ use switchyard_proto::v1;
 use switchyard_service::{
     attributes as common,
     auth::{self, Identity},
+    rollout::{PURPOSE_LABEL, ROLLOUT_LABEL, purpose_name},
     telemetry,
 };
 use tokio::sync::OnceCell;
@@ -199,7 +200,8 @@ impl<'a> Work<'a> {
         })?;
         let mut labels = self.head.info.labels.clone();
         labels.extend([
-            (child::ROLLOUT.into(), self.rollout.key.id.clone()),
+            (ROLLOUT_LABEL.into(), self.rollout.key.id.clone()),
+            (PURPOSE_LABEL.into(), purpose_name(self.cluster.state()).into()),
             (child::STAGE.into(), self.settings.name.clone()),
         ]);
         if purpose == Purpose::Deploy

@@ -80,7 +80,10 @@ pub(super) async fn measure(&Args { clusters, objects }: &Args) -> anyhow::Resul
     let soaking = async || {
         let request = v1::GetRolloutRequest { rollout_id: rollout_id.clone() };
         let all = client.rollouts().get_rollout(request).await?.into_inner().clusters;
-        let troubled = all.iter().find(|cluster| cluster.failed || !cluster.waits_for.is_empty());
+        let stands_still = |cluster: &v1::RolloutCluster| {
+            cluster.state() == RolloutClusterState::Soaking && !cluster.waits_for.is_empty()
+        };
+        let troubled = all.iter().find(|cluster| cluster.failed || stands_still(cluster));
         ensure!(troubled.is_none(), "a cluster is not healthy: {troubled:?}");
         let is_soaking = |cluster: &&v1::RolloutCluster| {
             cluster.state() == RolloutClusterState::Soaking && cluster.checks.len() == 3

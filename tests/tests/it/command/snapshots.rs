@@ -34,7 +34,8 @@ fn without_varying(mut text: String) -> String {
         text = Regex::new(pattern).unwrap().replace_all(&text, replacement).into_owned();
     }
     // A line on progress appears only if the machine is slow.
-    let mut lines: Vec<_> = text.lines().filter(|line| !line.contains(" on main: waiting for ")).collect();
+    let is_progress = |line: &str| line.contains(" on main: waiting for ") || line.starts_with("2> still ");
+    let mut lines: Vec<_> = text.lines().filter(|line| !is_progress(line)).collect();
     // Objects are written concurrently, so their results come in any order.
     for results in lines.chunk_by_mut(|one, next| one.ends_with("0 ms") && next.ends_with("0 ms")) {
         results.sort_unstable();

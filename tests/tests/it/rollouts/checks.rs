@@ -144,6 +144,8 @@ async fn server_judges_each_cluster_by_its_own_values_and_shows_them() {
     site.rollout(&format!("status --executor {}", executor.url())).await.ends(0, &values);
     site.rollout(&format!("report -o page.html --executor {}", executor.url())).await.ends(0, &[]);
     site.user.run("cat page.html").await.ends(0, &["(at most 0.5)", "check errors: 1, failed", "none{is=&#34;b&#34;}"]);
+    let series = ["<g class=\"good\"><title>a: 0, 0", "<g class=\"bad\"><title>b: 1, 1, 1<"];
+    site.user.run("cat page.html").await.ends(0, &series);
 }
 
 #[tokio::test]

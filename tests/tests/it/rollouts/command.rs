@@ -123,6 +123,18 @@ async fn failure_in_the_third_stage_puts_back_objects_records_and_hooks() {
         links.len() == 8 && links.iter().all(|it| site.user.folder.path().join("a #1-runs").join(it).exists()),
         "{links:?}"
     );
+    let shown = site.user.run("cat a\\ #1.html").await;
+    shown.ends(
+        0,
+        &["On a, c<", "Secret back/key <span", "only-1 <span class=\"badge bad\">to DELETE", "shop:2", ">soak</a>"],
+    );
+    let titles = site.user.run("grep -h '<title>.* back' a\\ #1-runs/*").await;
+    titles.ends(0, &["<title>Roll back back: rolled back<", "<title>Deploy back: succeeded<"]);
+    let rollbacks = site.user.run("switchyard runs | grep rollback").await;
+    rollbacks.ends(0, &["(rollback) back a rolled back", "(rollback) back b rolled back"]);
+    let rollback = rollbacks.out.split(' ').next().unwrap();
+    let watched = site.user.run(&format!("switchyard watch {rollback} -o markdown")).await;
+    watched.ends(4, &["Rollback of", "rolled back in", ": 4 rolled back, 1 hook ran; reason: cluster c failed"]);
     site.user.run("grep -r -e planted-secret -e cGxhbnRlZC1zZWNyZXQ state a\\ *").await.ends(1, &[]);
 
     // A version without hooks deletes their record, and going back restores that too.
@@ -162,6 +174,7 @@ async fn approval_is_void_after_a_change_by_hand_and_pruning_comes_last() {
     assert_eq!(site.contents().await, [SECOND_UNPRUNED, "only-1=1 web=shop:1", FIRST]);
     site.rollout(&format!("approve --digest {shown}")).await.ends(0, &["succeeded"]);
     assert_eq!(site.contents().await, [SECOND; 3]);
+    site.user.run("switchyard runs").await.ends(0, &["(prune) approval c succeeded", "(deploy) approval c succeeded"]);
     site.user.run("switchyard rollback --name approval --context a,b,c --prune -y").await.ends(0, &[]);
     assert_eq!(site.contents().await, [FIRST; 3]);
 }

@@ -1,0 +1,220 @@
+//! The past of a rollout's clusters, as its events show it: when each was worked on, and what its checks have shown.
+
+use std::{collections::HashMap, time::Duration};
+
+use switchyard_proto::v1::{
+    self, CheckResult, RolloutCluster, RolloutClusterState as State, watch_rollout_response::Event,
+};
+use switchyard_service::rollout::purpose_name;
+
+use super::{names::since_1970, run::Run};
+
+/// The past of each cluster, by its name.
+#[derive(Default)]
+pub(crate) struct Pasts(HashMap<String, Past>);
+
+#[derive(Default)]
+pub(crate) struct Past {
+    pub(crate) phases: Vec<Phase>,
+    /// The results of all checks, oldest first.
+    pub(crate) results: Vec<(Occasion, CheckResult)>,
+    /// The cluster in its last event, and the time of that event.
+    latest: RolloutCluster,
+    latest_time: Duration,
+}
+
+/// A run or a soak. Times count from 1970.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Phase {
+    pub(crate) purpose: State,
+    pub(crate) began: Duration,
+    /// Absent while the phase lasts.
+    pub(crate) took: Option<Duration>,
+    /// Time for which the clock of a soak has stood still.
+    pub(crate) stood_still: Duration,
+    /// Empty for a soak, and until the cluster lists the run.
+    pub(crate) run_id: String,
+}
+
+/// When a check was evaluated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Occasion {
+    DryRun,
+    /// In the soak that follows the deployment with this position among the phases.
+    Soak(usize),
+    /// Before a later stage.
+    Recheck,
+}
+
+impl Pasts {
+    /// Takes the next event, from the first one on.
+    pub(crate) fn take(&mut self, event: &v1::WatchRolloutResponse) {
+        if let Some(Event::Cluster(cluster)) = &event.event {
+            let time = since_1970(event.time).unwrap_or_default();
+            self.0.entry(cluster.name.clone()).or_default().take(cluster, time);
+        }
+    }
+
+    /// Gives a phase the times of its run. Those of the events include the wait for a place in an executor.
+    pub(crate) fn take_run(&mut self, cluster: &str, run: &Run<'_>) {
+        let mut phases = self.0.get_mut(cluster).into_iter().flat_map(|past| &mut past.phases);
+        if let Some(phase) = phases.find(|phase| phase.run_id == run.started.run_id)
+            && let Some(began) = run.began
+        {
+            phase.began = began;
+            phase.took = Some(run.length);
+        }
+    }
+
+    pub(crate) fn of(&self, cluster: &RolloutCluster) -> Option<&Past> {
+        self.0.get(&cluster.name)
+    }
+}
+
+impl Past {
+    fn take(&mut self, cluster: &RolloutCluster, time: Duration) {
+        self.take_results(cluster);
+        let before = std::mem::replace(&mut self.latest, cluster.clone());
+        let since_last_event = time.saturating_sub(std::mem::replace(&mut self.latest_time, time));
+        if before.state() == State::Soaking
+            && !before.waits_for.is_empty()
+            && let Some(soak) = self.open_phase()
+        {
+            soak.stood_still += since_last_event;
+        }
+        // The event that lists a run can have the next state already, so the run comes first.
+        if let Some(run) = cluster.runs.last()
+            && before.runs.last() != Some(run)
+        {
+            self.list(run, time);
+        }
+        if cluster.state != before.state {
+            self.end_phase(time);
+            self.begin_phase(cluster.state(), time);
+        }
+    }
+
+    fn take_results(&mut self, cluster: &RolloutCluster) {
+        let deployment = self.phases.iter().rposition(|phase| phase.purpose == State::Deploying);
+        let occasion = match deployment {
+            Some(position) if self.latest.state() != State::Passed => Occasion::Soak(position),
+            Some(_) | None => Occasion::Recheck,
+        };
+        for (occasion, results, known) in [
+            (Occasion::DryRun, &cluster.checks_before, &self.latest.checks_before),
+            (occasion, &cluster.checks, &self.latest.checks),
+        ] {
+            let new = results.iter().filter(|result| !known.contains(result));
+            self.results.extend(new.map(|result| (occasion, result.clone())));
+        }
+    }
+
+    fn list(&mut self, run: &v1::RolloutRun, time: Duration) {
+        // A run that has lost its executor is repeated without a change of state.
+        if self.open_phase().is_none_or(|phase| !phase.run_id.is_empty()) {
+            self.end_phase(time);
+            self.begin_phase(run.purpose(), time);
+        }
+        if let Some(phase) = self.open_phase() {
+            phase.run_id.clone_from(&run.run_id);
+        }
+    }
+
+    fn open_phase(&mut self) -> Option<&mut Phase> {
+        self.phases.last_mut().filter(|phase| phase.took.is_none())
+    }
+
+    fn begin_phase(&mut self, purpose: State, began: Duration) {
+        if !purpose_name(purpose).is_empty() {
+            self.phases.push(Phase { purpose, began, took: None, stood_still: Duration::ZERO, run_id: String::new() });
+        }
+    }
+
+    fn end_phase(&mut self, time: Duration) {
+        let Some(phase) = self.open_phase() else { return };
+        phase.took = Some(time.saturating_sub(phase.began));
+        // A pause or a failure can come before the run has started. Nothing has happened on the cluster then.
+        if phase.purpose != State::Soaking && phase.run_id.is_empty() {
+            self.phases.pop();
+        }
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    /// A cluster whose events a test makes up.
+    #[derive(Default)]
+    pub(crate) struct Story {
+        pub(crate) cluster: RolloutCluster,
+        pub(crate) past: Past,
+    }
+
+    impl Story {
+        pub(crate) fn enters(&mut self, second: u64, state: State) -> &mut Self {
+            self.cluster.set_state(state);
+            self.past.take(&self.cluster, Duration::from_secs(second));
+            self
+        }
+
+        pub(crate) fn lists(&mut self, run_id: &str) -> &mut Self {
+            self.cluster.runs.push(v1::RolloutRun { run_id: run_id.into(), purpose: self.cluster.state });
+            self
+        }
+
+        /// Adds a result of the check `errors`, whose max is 1.
+        pub(crate) fn measures(&mut self, second: u64, value: Option<f64>) -> &mut Self {
+            let state = match value {
+                Some(..=1.0) => v1::CheckState::Passed,
+                Some(_) => v1::CheckState::Failed,
+                None => v1::CheckState::NoData,
+            };
+            let time = Some(prost_types::Timestamp { seconds: second.cast_signed(), nanos: 0 });
+            let result = CheckResult { name: "errors".into(), state: state.into(), value, time, ..Default::default() };
+            if self.cluster.state() == State::Checking {
+                self.cluster.checks_before = vec![result];
+            } else {
+                self.cluster.checks = vec![result];
+            }
+            self.enters(second, self.cluster.state())
+        }
+    }
+
+    #[test]
+    fn each_run_and_soak_is_a_phase_and_a_run_that_never_started_is_none() {
+        let mut story = Story::default();
+        story.enters(0, State::Checking).lists("dry").enters(1, State::Waiting);
+        story.enters(2, State::Deploying).enters(3, State::Waiting);
+        story.enters(10, State::Deploying).lists("deploy").enters(12, State::Deploying).enters(15, State::Soaking);
+        story.cluster.waits_for = "no data".into();
+        story.enters(20, State::Soaking);
+        story.cluster.waits_for.clear();
+        story.enters(27, State::Soaking).enters(40, State::RollingBack);
+        story.lists("lost").enters(42, State::RollingBack).lists("again").enters(50, State::RollingBack);
+
+        let shown = |phase: &Phase| {
+            let Phase { purpose, began, took, stood_still, run_id } = phase;
+            format!("{} {run_id}: {began:?} {took:?} {stood_still:?}", purpose_name(*purpose))
+        };
+        let wanted = [
+            "dry run dry: 0ns Some(1s) 0ns",
+            "deploy deploy: 10s Some(5s) 0ns",
+            "soak : 15s Some(25s) 7s",
+            "rollback lost: 40s Some(10s) 0ns",
+            "rollback again: 50s None 0ns",
+        ];
+        assert_eq!(Vec::from_iter(story.past.phases.iter().map(shown)), wanted);
+    }
+
+    #[test]
+    fn each_result_is_kept_once_with_its_occasion() {
+        let mut story = Story::default();
+        story.enters(0, State::Checking).measures(1, Some(0.1)).lists("dry").enters(1, State::Deploying);
+        story.lists("deploy").enters(5, State::Soaking).measures(6, Some(0.2)).enters(7, State::Passed);
+        story.measures(900, Some(2.0)).enters(901, State::RollingBack);
+
+        let results: Vec<_> = story.past.results.iter().map(|(occasion, result)| (*occasion, result.value())).collect();
+        assert_eq!(results, [(Occasion::DryRun, 0.1), (Occasion::Soak(1), 0.2), (Occasion::Recheck, 2.0)]);
+    }
+}

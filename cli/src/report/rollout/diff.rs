@@ -1,0 +1,59 @@
+//! What the dry run of a rollout has found on one cluster.
+
+use crate::{
+    model::{
+        changes::{Action, Changes, Entry},
+        rollout::Badge,
+        run::Run,
+        states::Tone,
+    },
+    report::changes::{Field, field},
+};
+
+pub(crate) struct Diff {
+    /// The number of objects for each action, such as `2 to create`.
+    pub(super) counts: Vec<Badge>,
+    /// Deletions and failures come first.
+    pub(super) objects: Vec<Object>,
+}
+
+pub(super) struct Object {
+    pub(super) label: String,
+    pub(super) action: Badge,
+    pub(super) note: String,
+    pub(super) fields: Vec<Field>,
+    pub(super) fields_left_out: u32,
+}
+
+impl Diff {
+    pub(crate) fn of(dry_run: &Run<'_>) -> Self {
+        let changes = Changes::of(dry_run);
+        let count = |(action, count): (Action, usize)| Badge::new(tone(action), format!("{count} {}", action.words()));
+        let mut changed: Vec<_> = changes.0.iter().filter(|entry| entry.action != Action::Unchanged).collect();
+        changed.sort_by_key(|entry| (std::cmp::Reverse(entry.action), &entry.label));
+        Self {
+            counts: changes.counts().into_iter().rev().map(count).collect(),
+            objects: changed.into_iter().map(object).collect(),
+        }
+    }
+}
+
+fn object(entry: &Entry) -> Object {
+    Object {
+        label: entry.label.clone(),
+        action: Badge::new(tone(entry.action), entry.action.words()),
+        note: entry.note.clone(),
+        fields: entry.fields.iter().map(field).collect(),
+        fields_left_out: entry.fields_left_out,
+    }
+}
+
+fn tone(action: Action) -> Tone {
+    match action {
+        Action::Fail | Action::Recreate | Action::Delete => Tone::Bad,
+        Action::Unknown => Tone::Warn,
+        Action::Change | Action::Run => Tone::Info,
+        Action::Create => Tone::Good,
+        Action::Unchanged | Action::LeftOver | Action::Keep => Tone::Idle,
+    }
+}

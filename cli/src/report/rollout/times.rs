@@ -1,0 +1,83 @@
+//! When the runs and the soaks of a rollout's clusters began, and how long they took.
+
+use std::{collections::HashMap, time::Duration};
+
+use switchyard_proto::v1::{RolloutClusterState as State, RolloutInfo};
+use switchyard_service::rollout::purpose_name;
+
+use crate::{
+    model::{
+        names::{self, date_and_time},
+        phases::{Past, Phase},
+    },
+    report::timeline::time,
+};
+
+/// A run or a soak of a cluster.
+pub(super) struct Row {
+    pub(super) purpose: &'static str,
+    /// The URL of the run's report, if it has one.
+    pub(super) link: Option<String>,
+    pub(super) run_id: String,
+    /// The time of day, with the date unless the rollout has started on that day.
+    pub(super) began: String,
+    pub(super) took: String,
+    /// Empty unless the clock of a soak has stood still.
+    pub(super) stood_still: String,
+}
+
+pub(super) fn rows(past: &Past, rollout: &RolloutInfo, links: &HashMap<String, String>) -> Vec<Row> {
+    let started = names::time(rollout.started);
+    let first_day = started.split_inclusive('T').next().unwrap_or_default();
+    let row = |phase: &Phase| Row {
+        purpose: purpose_name(phase.purpose),
+        link: links.get(&phase.run_id).cloned(),
+        run_id: phase.run_id.clone(),
+        began: date_and_time(phase.began).trim_start_matches(first_day).trim_end_matches('Z').replace('T', " "),
+        took: phase.took.map_or("in progress".into(), time),
+        stood_still: if phase.stood_still.is_zero() { String::new() } else { time(phase.stood_still) },
+    };
+    past.phases.iter().map(row).collect()
+}
+
+/// Returns how long the deployments and the soaks of these clusters took, if there were several, and where they took longest.
+pub(super) fn spans(clusters: &[(&str, &Past)]) -> Vec<(&'static str, String)> {
+    let span = |(name, purpose): (&'static str, State)| {
+        let mut times = Vec::<(Duration, &str)>::new();
+        for (cluster, past) in clusters {
+            let phases = past.phases.iter().filter(|phase| phase.purpose == purpose);
+            times.extend(phases.filter_map(|phase| Some((phase.took?, *cluster))));
+        }
+        times.sort_unstable();
+        let [(shortest, _), .., (longest, slowest)] = times[..] else { return None };
+        if time(shortest) == time(longest) {
+            return Some((name, format!("{} each", time(longest))));
+        }
+        Some((name, format!("{} to {}, longest on {slowest}", time(shortest), time(longest))))
+    };
+    [("Deployments", State::Deploying), ("Soaks", State::Soaking)].into_iter().filter_map(span).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::phases::tests::Story;
+
+    #[test]
+    fn later_day_has_its_date_and_the_slowest_cluster_is_named() {
+        let mut quick = Story::default();
+        quick.enters(60, State::Deploying).lists("first").enters(62, State::Soaking);
+        let mut slow = Story::default();
+        slow.enters(86_460, State::Deploying).lists("second").enters(90_120, State::Passed);
+        let rollout = RolloutInfo { started: Some(Default::default()), ..Default::default() };
+
+        let shown = |story: &Story| {
+            let rows = rows(&story.past, &rollout, &HashMap::new());
+            Vec::from_iter(rows.iter().map(|row| format!("{} {} {}", row.purpose, row.began, row.took)))
+        };
+        assert_eq!(shown(&quick), ["deploy 00:01:00 2 s", "soak 00:01:02 in progress"]);
+        assert_eq!(shown(&slow), ["deploy 1970-01-02 00:01:00 1 h 1 min"]);
+        let spans = spans(&[("slow", &slow.past), ("quick", &quick.past)]);
+        assert_eq!(spans, [("Deployments", "2 s to 1 h 1 min, longest on slow".into())]);
+    }
+}
