@@ -1,7 +1,8 @@
-//! A real Prometheus on loopback, which scrapes nothing.
+//! A real Prometheus on loopback.
 
 use std::{
     env,
+    net::SocketAddr,
     path::{Path, PathBuf},
     process::Command,
     sync::OnceLock,
@@ -9,6 +10,7 @@ use std::{
 };
 
 use anyhow::{anyhow, bail};
+use serde_json::{Value, json};
 
 use super::{
     conda,
@@ -43,26 +45,36 @@ impl Prometheus {
         FOUND.get_or_init(find).as_deref().map_err(|error| anyhow!("{error}"))
     }
 
-    /// Starts it, and waits until it answers. Where there is none, the test is reported as skipped.
+    /// Starts one that scrapes nothing, and waits until it answers. Where there is none, the test is reported as skipped.
     pub async fn start() -> anyhow::Result<Option<Self>> {
         if !Prerequisite::Prometheus.is_met() {
             Prerequisite::Prometheus.skip();
             return Ok(None);
         }
-        for _ in 1..ATTEMPTS {
-            match Self::try_start().await {
-                Err(error) if is_clash(&error) => {}
-                result => return result.map(Some),
-            }
-        }
-        Self::try_start().await.map(Some)
+        Self::with_config(&json!({})).await.map(Some)
     }
 
-    async fn try_start() -> anyhow::Result<Self> {
+    /// Starts one that scrapes this address every second, and waits until it answers.
+    pub async fn scraping(target: SocketAddr) -> anyhow::Result<Self> {
+        let job = json!({"job_name": "target", "scrape_interval": "1s", "static_configs": [{"targets": [target]}]});
+        Self::with_config(&json!({"scrape_configs": [job]})).await
+    }
+
+    async fn with_config(config: &Value) -> anyhow::Result<Self> {
+        for _ in 1..ATTEMPTS {
+            match Self::try_start(config).await {
+                Err(error) if is_clash(&error) => {}
+                result => return result,
+            }
+        }
+        Self::try_start(config).await
+    }
+
+    async fn try_start(config: &Value) -> anyhow::Result<Self> {
         let [port] = ports::free()?;
         let folder = Folder::new("prometheus")?;
         let mut command = Command::new(Self::program()?);
-        command.arg("--config.file").arg(folder.write("config.yaml", "{}")?);
+        command.arg("--config.file").arg(folder.write("config.yaml", &config.to_string())?);
         command.arg("--storage.tsdb.path").arg(folder.path().join("data"));
         command.arg(format!("--web.listen-address=127.0.0.1:{port}"));
         let process = Process::start("prometheus", &command, &folder.path().join("prometheus.log"))?;

@@ -13,6 +13,7 @@ use k8s_openapi::api::core::v1::Namespace;
 use kube::Api;
 use rustix::process::{Pid, Signal, kill_process};
 use switchyard_tests::{
+    prerequisites::Prerequisite,
     programs::{self, Program},
     sandbox::{ControlPlane, Folder, Tool, Toolbox},
 };
@@ -315,10 +316,17 @@ async fn demo_names_clusters_of_others_before_it_writes_and_takes_nothing_down_u
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn demo_of_rollouts_catches_the_bad_version_in_the_canary() {
+async fn demo_of_rollouts_has_a_check_stop_the_bad_version_in_the_canary() {
+    if !Prerequisite::Prometheus.is_met() {
+        return Prerequisite::Prometheus.skip();
+    }
     let (demo, output, text) = Demo::new(&["--rollout"]).run().await;
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
     let untouched = "prod-east has the image shop:good, in generation 1";
-    assert_in_order(&text, &["of shop 1: succeeded", "has restarted", "of shop 2: failed, rolled back", untouched]);
+    let stopped = "above its max of 0.01";
+    assert_in_order(&text, &["of shop 1: succeeded", stopped, "of shop 2: failed, rolled back", untouched]);
+    let report = line(&text, "The report", &["demo-rollout.html"]);
+    let path = report.split(" has the diff").next().unwrap().trim_start_matches(|c| c != '/');
+    assert_holds(&fs::read_to_string(path).unwrap(), &["<path class=\"dots bad\"", "shop:answers-500"]);
     demo.nothing_is_left().await;
 }

@@ -31,6 +31,7 @@ mod second_day;
 mod server;
 mod table;
 mod trace;
+mod traffic;
 mod tree;
 mod undeploy;
 mod wait;
@@ -79,7 +80,7 @@ pub(crate) struct Args {
     /// Undeploy from your own clusters at the end. By default they keep the design.
     #[arg(long, requires = "kubeconfig")]
     undeploy: bool,
-    /// Show two rollouts to three clusters instead: of a good version, and of one that the canary catches.
+    /// Show two rollouts to three clusters instead: of a good version, and of one that is ready and that a check stops.
     #[arg(long, conflicts_with_all = ["jaeger", "kubeconfig", "fail"])]
     rollout: bool,
 }
