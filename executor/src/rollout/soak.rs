@@ -99,6 +99,8 @@ pub(crate) struct Soak {
     /// Pause between looks.
     pub(crate) interval: Duration,
     pub(crate) checks: Checks,
+    /// Whether a pod has shown harm, and no object has said why.
+    pub(crate) lacks_details: bool,
     length: Duration,
     patience: Patience,
     state: State,
@@ -138,6 +140,14 @@ enum Doubt {
     Unexplained,
 }
 
+impl Seen {
+    /// Returns what an unhealthy object says of itself, as the end of a cause.
+    pub(crate) fn details(&self) -> Option<String> {
+        let unhealthy = self.objects.iter().find(|object| object.health == Health::Unhealthy)?;
+        Some(format!("; {}: {}", unhealthy.label, unhealthy.cause))
+    }
+}
+
 impl Counters {
     fn of(Seen { objects, pods, .. }: &Seen) -> Self {
         let troubled = pods.iter().filter(|pod| pod.troubles() > 0);
@@ -175,6 +185,7 @@ impl Soak {
             warning: String::new(),
             interval: (length / 40).clamp(Duration::from_millis(500), Duration::from_secs(10)),
             checks,
+            lacks_details: false,
             length,
             patience,
             state: State::New,
@@ -282,8 +293,8 @@ impl Soak {
         let judgement = match self.harm_to_pods(pods, &mut counters) {
             Some(harm) => {
                 // The rollback deletes the pod, so this is the only chance to say why it has crashed.
-                let unhealthy = objects.iter().find(|object| object.health == Health::Unhealthy);
-                let details = unhealthy.map(|object| format!("; {}: {}", object.label, object.cause));
+                let details = seen.details();
+                self.lacks_details = details.is_none();
                 Judgement::Harm(harm + &details.unwrap_or_default())
             }
             None => self.judge_objects(seen, &mut counters),

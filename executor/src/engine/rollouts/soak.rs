@@ -133,7 +133,12 @@ impl<'a> Soaking<'a> {
     /// Has the soak judge one look. Returns the outcome if the cluster does not pass, whose cause begins with `when`.
     async fn look(&mut self, when: &str) -> Result<Option<Outcome>, Error> {
         let look = self.watched.look(self.soaked_before + self.began.elapsed()).await?;
-        let judged = self.soak.take(look.as_ref(), Instant::now().into_std());
+        let mut judged = self.soak.take(look.as_ref(), Instant::now().into_std());
+        if self.soak.lacks_details
+            && let Err(Ending::Harm(why)) = &mut judged
+        {
+            *why += &self.watched.wait_for_details().await.unwrap_or_default();
+        }
         let news = std::mem::take(&mut self.soak.checks.news);
         self.watched.queries.trace(&news);
         self.has_news |= !news.is_empty();

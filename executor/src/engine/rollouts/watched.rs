@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use switchyard_service::auth::Identity;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::Instrument as _;
 
 use super::{checks::Queries, task::Work};
@@ -30,6 +30,9 @@ use crate::{
         version::Version,
     },
 };
+
+/// Time by which the search for the cause of a crash may delay the rollback.
+const DETAILS_LIMIT: Duration = Duration::from_secs(3);
 
 /// What a soak needs of the cluster's plan. The plan itself is not kept, since a thousand clusters may soak at once.
 pub(super) struct Watched<'a> {
@@ -111,6 +114,21 @@ impl<'a> Watched<'a> {
             self.cluster = Some(cluster);
         }
         Ok(look.map(|seen| Seen { checks, ..seen }))
+    }
+
+    /// Reads the objects again until one says what is wrong, for a few seconds. A pod can crash after its workload was read, and the
+    /// workload's controller can be late to notice.
+    pub(super) async fn wait_for_details(&mut self) -> Option<String> {
+        let cluster = self.cluster.take()?;
+        let reading = async {
+            loop {
+                if let Some(details) = self.read(&cluster).await.ok()?.ok()?.details() {
+                    return Some(details);
+                }
+                sleep(DETAILS_LIMIT / 6).await;
+            }
+        };
+        timeout(DETAILS_LIMIT, Box::pin(reading).instrument(unsampled())).await.ok()?
     }
 
     pub(super) async fn record_passed(&self) -> Result<(), String> {

@@ -1,5 +1,6 @@
 //! Rollouts of the command, in its own process and with its SQLite file.
 
+use serde_json::json;
 use switchyard_tests::{
     fault::{Canned, Fault, Gate, Rule},
     sandbox::{Kubeconfig, Tool},
@@ -75,7 +76,7 @@ async fn soak_warns_of_a_restart_in_a_pod_whose_owner_cannot_be_read() {
     site.deploy(&web("1"), "--context a").await.ends(0, &[]);
     site.kubectl("a", "create -f pod.yaml").await;
     let restart = async |count: u32| {
-        let status = serde_json::json!({"status": {"containerStatuses": [{"name": "db", "restartCount": count}]}});
+        let status = json!({"status": {"containerStatuses": [{"name": "db", "restartCount": count}]}});
         site.kubectl("a", &format!("patch pod db --subresource status --type merge -p '{status}'")).await
     };
     restart(1).await;
@@ -91,6 +92,37 @@ async fn soak_warns_of_a_restart_in_a_pod_whose_owner_cannot_be_read() {
     restart(2).await;
     gate.open();
     going.end().await.ends(0, &["on a, a container of pod owner/db has restarted", "PodSet"]);
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn crash_that_its_workload_shows_only_later_has_its_exit_code() {
+    let site = Site::new("late-crash").await;
+    let proxy = &site.proxies[0];
+    let line = site.line(&web("1"), &fleet(["soak: 1m", "", ""], "onFailure: rollBackAll"));
+    let mut going = site.user.start(&format!("{line} --yes --context a")).await;
+    going.until("a soaking").await;
+    let pod = site.kubectl("a", "get pods -o name").await;
+    let ended = site.kubectl("a", "get pods -o jsonpath={..metadata.creationTimestamp}").await;
+    let last_state = json!({"terminated": {"exitCode": 9, "startedAt": ended, "finishedAt": ended}});
+    let states = [json!({"waiting": {}}), json!({"running": {"startedAt": "2100-01-01T00:00:00Z"}})];
+
+    // A look ends by reading this Lease. So exactly one sees the restart in the first state, in which the Deployment looks healthy.
+    let lease = "/late-crash/leases/";
+    let mut held = Gate::shut();
+    for state in states {
+        let gate = Gate::shut();
+        proxy.clear();
+        proxy.add(Rule::get(lease, Fault::Hold(gate.clone())));
+        proxy.forget();
+        std::mem::replace(&mut held, gate).open();
+        proxy.wait_for(1, |request| request.path.contains(lease)).await.unwrap();
+        let container = json!({"name": "web", "restartCount": 1, "state": state, "lastState": last_state});
+        let status = json!({"status": {"containerStatuses": [container]}});
+        site.kubectl("a", &format!("patch {} --subresource status --type merge -p '{status}'", pod.trim())).await;
+    }
+    held.open();
+    going.end().await.ends(4, &["a: in the soak, a container of pod late-crash/web-", "exit code 9"]);
 }
 
 #[tokio::test]
