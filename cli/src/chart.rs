@@ -4,10 +4,10 @@
 //! `.Capabilities` and `lookup` still ask the cluster. With its usual client, a dry run fails on every custom resource whose CRD is
 //! in the chart, and on every object that helm does not own.
 
+mod files;
 pub(crate) mod output;
 pub(crate) mod release;
 mod values;
-mod version;
 
 use std::{
     fs,
@@ -24,6 +24,7 @@ use self::values::Values;
 use crate::{
     args,
     connect::IN_CLUSTER,
+    digest::{self, Digest},
     error::Error,
     program::{self, Failure},
     render::{self, Screen},
@@ -123,19 +124,40 @@ impl Chart {
             return Err(Error::Usage(format!("the chart {} does not exist; {forms}", chart.shown)));
         }
         let mut pull = chart.helm();
-        let into = chart.folder.path().join("chart");
-        fs::create_dir(&into).map_err(Error::System)?;
+        let into = chart.subfolder("chart")?;
         pull.args(["pull", "--destination"]).arg(&into).args(flags.plain_http.then_some("--plain-http"));
         pull.args(flags.version.iter().map(|version| format!("--version={version}")));
         pull.args(flags.repo.iter().map(|url| format!("--repo={url}")));
         chart.run(pull.arg("--").arg(reference), &format!("download the chart {}", chart.shown)).await?;
-        chart.path = fs::read_dir(&into).into_iter().flatten().flatten().next().map_or(into, |entry| entry.path());
+        chart.path = only_file_in(into);
         Ok(chart)
     }
 
     /// Returns the version in `Chart.yaml`; empty if there is none, which helm reports when it renders the chart.
     pub(crate) fn version(&self) -> String {
-        version::read(&self.path).unwrap_or_default()
+        files::version(&self.path).unwrap_or_default()
+    }
+
+    /// Returns the digest of the chart and the values of the command; `None` if some of that cannot be read here.
+    pub(crate) async fn digest(&self) -> Option<Digest> {
+        let values = self.values.digest()?;
+        let archive = if self.path.is_dir() { self.pack().await.ok()? } else { self.path.clone() };
+        let files = tokio::task::spawn_blocking(move || files::digest(&archive)).await.ok()?.ok()?;
+        Some(digest::of([&files[..], &values, &[self.with_crds.into()]]))
+    }
+
+    /// Returns an archive of the chart's folder. Only helm knows which files count, after `.helmignore`, links and packed dependencies.
+    async fn pack(&self) -> Result<PathBuf, Error> {
+        let into = self.subfolder("packed")?;
+        let mut helm = self.helm();
+        helm.args(["package", "--destination"]).arg(&into).arg("--").arg(&self.path);
+        self.run(&mut helm, &format!("pack the chart {}", self.shown)).await?;
+        Ok(only_file_in(into))
+    }
+
+    fn subfolder(&self, name: &str) -> Result<PathBuf, Error> {
+        let path = self.folder.path().join(name);
+        fs::create_dir(&path).map(|()| path).map_err(Error::System)
     }
 
     /// Returns the manifests and hooks, with one file for each template.
@@ -276,6 +298,11 @@ impl Chart {
             }
         })
     }
+}
+
+/// Returns the archive that helm has written into an empty folder, or else that folder.
+fn only_file_in(folder: PathBuf) -> PathBuf {
+    fs::read_dir(&folder).into_iter().flatten().flatten().next().map_or(folder, |entry| entry.path())
 }
 
 fn private_folder() -> Result<TempDir, Error> {

@@ -48,6 +48,8 @@ pub(crate) struct Executor {
     pub(crate) client: Client,
     pub(crate) deployments: DeploymentServiceClient<Transport>,
     pub(crate) rollouts: RolloutServiceClient<Transport>,
+    /// What a later command needs to go on with an open rollout; `None` for a server, and without a store.
+    pub(crate) what_to_keep: Option<String>,
     embedded: Option<Embedded>,
 }
 
@@ -162,11 +164,12 @@ impl Executor {
     }
 
     async fn embed(settings: Settings) -> Result<Self, Error> {
+        let what_to_keep = store::what_to_keep(&settings);
         let embedded = Embedded::try_start(settings).await.map_err(|error| match error {
             StartError::Store(error) => Error::Store(chain(&error)),
             other => not_started(other.into()),
         })?;
-        Ok(Self::new(transport(embedded.routes()), Some(embedded)))
+        Ok(Self { what_to_keep, ..Self::new(transport(embedded.routes()), Some(embedded)) })
     }
 
     fn new(transport: Transport, embedded: Option<Embedded>) -> Self {
@@ -175,6 +178,7 @@ impl Executor {
             rollouts: RolloutServiceClient::new(transport.clone()).max_decoding_message_size(MAX_BYTES),
             client: ExecutorServiceClient::new(transport).max_decoding_message_size(MAX_BYTES),
             deployments,
+            what_to_keep: None,
             embedded,
         }
     }

@@ -12,6 +12,7 @@ mod problems;
 
 use std::{path::PathBuf, sync::Arc};
 
+use prost::Message as _;
 use switchyard_proto::v1::{self, PlanRequest};
 
 pub(crate) use self::calls::Calls;
@@ -23,6 +24,7 @@ use crate::{
     args,
     chart::{Chart, Release},
     connect::{self, Planner},
+    digest::{self, Digest},
     error::Error,
     input, kustomize,
     plan::{self, Plan, Refusal, with_files},
@@ -127,6 +129,12 @@ impl Deployment<'_> {
             }
         }
         Ok(origins)
+    }
+
+    /// Returns the digest of all but the source: the name, the clusters, the options and the fleet.
+    pub(crate) fn digest_of_settings(&self) -> Digest {
+        let fleet = self.fleet.as_ref().map(Fleet::digest).unwrap_or_default();
+        digest::of([&self.request.encode_to_vec()[..], &fleet])
     }
 
     /// Plans without a kubeconfig, and without the name that manifests need for a deployment.

@@ -23,6 +23,9 @@ pub(crate) enum Exit {
     Interrupted = 130,
 }
 
+/// Why a rollout may not be found, as on the fresh machine of a CI job.
+pub(crate) const OTHER_STORE: &str = "a rollout is only in the store in which it was started, so give the same --store and its key, or the same --executor";
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error("{0}")]
@@ -51,7 +54,7 @@ pub(crate) enum Error {
     #[error("{}", .0.message())]
     Refused(Status),
     /// The store of the executor in this process cannot be used.
-    #[error("{}. `--store none` deploys without a history", .0.trim_end_matches('.'))]
+    #[error("{}. `--store none` deploys without a history, but not in stages", .0.trim_end_matches('.'))]
     Store(String),
     #[error("not approved; nothing was changed")]
     Declined,
@@ -110,6 +113,7 @@ impl Error {
                 "an administrator of the auth cluster can grant permissions with a ClusterRole for the API group \
                  switchyard.dev",
             ),
+            ExtendedReason::RolloutUnknown => Some(OTHER_STORE),
             ExtendedReason::AuthUnavailable => Some("the service cannot check callers at the moment; try again later"),
             _ => None,
         }

@@ -6,6 +6,7 @@ mod chart;
 mod commands;
 mod connect;
 mod deployment;
+mod digest;
 mod error;
 mod history;
 mod input;

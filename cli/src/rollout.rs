@@ -8,7 +8,7 @@ use tonic::{Code, Status};
 
 use crate::{
     connect::Executor,
-    error::Error,
+    error::{Error, OTHER_STORE},
     model::rollout::View,
     reconnect::{Outage, is_lost, is_passing},
     render::Screen,
@@ -40,8 +40,11 @@ pub(crate) async fn resolve(executor: &Executor, text: &str) -> Result<String, E
     if uuid::Uuid::try_parse(text).is_ok() {
         return Ok(text.to_owned());
     }
-    let not_found =
-        || Error::NotFound(format!("no rollout has the name or id {text}; `switchyard rollout list` shows them"));
+    let not_found = || {
+        Error::NotFound(format!(
+            "no rollout has the name or id {text}; `switchyard rollout list` shows them. Note that {OTHER_STORE}"
+        ))
+    };
     // An empty filter would match every rollout.
     if text.is_empty() {
         return Err(not_found());

@@ -64,6 +64,27 @@ pub(crate) fn configure(
     Ok(())
 }
 
+/// Says what a command on another machine needs to go on with a rollout in this store. The URL of a database may hold a password,
+/// and is not shown.
+pub(crate) fn what_to_keep(settings: &Settings) -> Option<String> {
+    let Some(file) = settings.store.as_ref()?.strip_prefix("sqlite://") else {
+        let advice = "the rollout stays open in the database. The command that goes on with it, such as a later CI job, needs the \
+                      same --store and the same key in --store-key-file";
+        return Some(advice.into());
+    };
+    let file = std::path::absolute(file).unwrap_or_else(|_| file.into());
+    let key = if settings.store_key_file.is_some() {
+        "That job also needs the same key in --store-key-file"
+    } else {
+        "One of them is the key, so keep them secret"
+    };
+    Some(format!(
+        "the rollout stays open, and only the store on this machine has it. If a later CI job is to go on with it, the files {}* \
+         must survive. {key}. With --store postgres://… or --executor, jobs need not pass files on",
+        file.display()
+    ))
+}
+
 /// Creates the folder of the default store, and returns the store's URL or why it cannot be used.
 fn default_url() -> Result<String, String> {
     let folder = folder(env::var_os("XDG_STATE_HOME"), env::var_os("HOME"));
@@ -100,6 +121,25 @@ fn prepare(folder: &Path, file: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn advice_names_the_files_of_a_store_and_never_a_url() {
+        for (store, key_file, wanted) in [
+            ("sqlite:///state/runs.db", None, "the files /state/runs.db* must survive. One of them is the key"),
+            (
+                "sqlite:///state/runs.db",
+                Some("k"),
+                "must survive. That job also needs the same key in --store-key-file",
+            ),
+            ("postgres://ci:canary@db/runs", Some("k"), "needs the same --store and the same key"),
+        ] {
+            let mut settings = Settings::default();
+            settings.store = Some(store.into());
+            settings.store_key_file = key_file.map(PathBuf::from);
+            let advice = what_to_keep(&settings).unwrap();
+            assert!(advice.contains(wanted) && !advice.contains("canary"), "{advice}");
+        }
+    }
 
     #[test]
     fn state_folder_is_found_as_xdg_specifies() {

@@ -127,6 +127,11 @@ impl Fleet {
         .collect()
     }
 
+    /// Returns the files with values that any override names, as they are written.
+    pub fn all_values(&self) -> impl Iterator<Item = &str> {
+        self.overrides.iter().flat_map(|overriding| &overriding.values).map(|(name, _)| name.as_str())
+    }
+
     /// Returns the stages that have some of these clusters; `None` if the fleet has no stages.
     pub fn strategy(&self, clusters: &[String]) -> Option<v1::Strategy> {
         if self.stages.is_empty() {

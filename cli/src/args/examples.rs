@@ -10,7 +10,7 @@ Examples:
   switchyard rollback --name shop
 
 Exit codes: 0 done or no difference, 1 differs, 2 invalid input or usage, 3 refused, 4 failed or would fail, 5 indeterminate, \
-6 a rollout waits for a person, 7 a rollout has passed with failures, 130 interrupted.";
+6 a rollout waits for a person (keep its store), 7 a rollout has passed with failures, 130 interrupted.";
 
 pub(super) const VALIDATE: &str = "\
 Examples:

@@ -5,7 +5,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{args, error::Error, input};
+use crate::{
+    args,
+    digest::{self, Digest},
+    error::Error,
+    input,
+};
 
 /// The values of a command, as arguments of helm.
 #[derive(Default)]
@@ -13,6 +18,8 @@ pub(super) struct Values {
     pub(super) arguments: Vec<String>,
     /// Texts that helm may quote, and what a message shows instead.
     pub(super) hidden: Vec<(String, String)>,
+    /// The private files that the arguments name.
+    files: Vec<String>,
 }
 
 /// One value of `--set`. The key stays as it was written, for helm to read.
@@ -32,9 +39,9 @@ impl Values {
     /// Copies the values into `folder`. A chart is rendered more than once, and a pipe can be read only once.
     pub(super) fn write(flags: &args::Chart, folder: &Path) -> Result<Self, Error> {
         let mut values = Self::default();
-        let mut numbers = 0..;
         let mut store = |content: &[u8]| {
-            let path = folder.join(format!("{}.values", numbers.next().unwrap_or(0)));
+            let path = folder.join(format!("{}.values", values.files.len()));
+            values.files.push(path.display().to_string());
             fs::write(&path, content).map(|()| path.display().to_string()).map_err(Error::System)
         };
         for path in &flags.values {
@@ -72,6 +79,20 @@ impl Values {
         }
         values.arguments.extend(settings.into_iter().map(|(_, argument)| argument));
         Ok(values)
+    }
+
+    /// Returns `None` if values come from a URL, whose content only helm sees.
+    pub(super) fn digest(&self) -> Option<Digest> {
+        let mut parts = Vec::new();
+        for argument in &self.arguments {
+            // The folder has another name in each command, so a file counts by its content.
+            match self.files.iter().find_map(|path| Some((argument.strip_suffix(path)?, path))) {
+                Some((flag, path)) => parts.extend([flag.into(), fs::read(path).ok()?]),
+                None if argument.starts_with("--values=") => return None,
+                None => parts.push(argument.clone().into_bytes()),
+            }
+        }
+        Some(digest::of(parts))
     }
 }
 
@@ -163,6 +184,30 @@ mod tests {
                 "--set-file=s has 7"
             ]
         );
+    }
+
+    #[test]
+    fn digest_has_every_value_and_no_path() {
+        let of = |file: &str, set: &str, set_string: &str| {
+            let folder = tempfile::tempdir().unwrap();
+            let path = folder.path().join("values.yaml");
+            fs::write(&path, file).unwrap();
+            let flags = args::Chart {
+                values: vec![path],
+                set: vec![set.into()],
+                set_string: vec![set_string.into()],
+                ..args::Chart::default()
+            };
+            Values::write(&flags, folder.path()).unwrap().digest().unwrap()
+        };
+        let first = of("a: 1", "b=1", "c=1");
+
+        assert_eq!(first, of("a: 1", "b=1", "c=1"));
+        for other in [("a: 2", "b=1", "c=1"), ("a: 1", "b=2", "c=1"), ("a: 1", "b=1", "c=2"), ("a: 1", "b=1", "d=1")] {
+            assert_ne!(first, of(other.0, other.1, other.2), "{other:?}");
+        }
+        let remote = args::Chart { values: vec!["https://values.example/a.yaml".into()], ..args::Chart::default() };
+        assert_eq!(Values::write(&remote, Path::new("unused")).unwrap().digest(), None);
     }
 
     #[test]

@@ -54,7 +54,7 @@ pub(super) async fn run(command: Rollout, screen: &Screen, stop: &CancellationTo
             }
             view => view?,
         };
-        act(&command, Follower { executor: &executor, screen, stop, format, view }).await
+        act(&command, Follower { executor: &executor, screen, stop, format, view, is_of_deploy: false }).await
     };
     let ended = ended.await;
     executor.send_events(screen).await;
@@ -145,6 +145,9 @@ async fn act(command: &Rollout, mut follower: Follower<'_>) -> Result<Exit, Erro
         Rollout::Abort(flags) => return abort::run(flags, &mut follower).await,
     };
     follower.conclude().await;
+    if matches!(command, Rollout::Approve { .. } | Rollout::Resume { .. }) {
+        follower.say_what_to_keep();
+    }
     Ok(exit)
 }
 

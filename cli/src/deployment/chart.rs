@@ -26,7 +26,7 @@ const CRD: &str = "CustomResourceDefinition";
 /// What follows from a chart for the clusters of one plan.
 pub(crate) struct Rendered<'a> {
     calls: Calls<'a>,
-    chart: Arc<Chart>,
+    pub(super) chart: Arc<Chart>,
     clusters: Vec<OnCluster>,
 }
 

@@ -18,6 +18,7 @@ use super::problems::show_problems;
 use crate::{
     args,
     connect::{Executor, IN_CLUSTER, Planner},
+    digest::{self, Digest},
     error::Error,
     input,
     render::Screen,
@@ -96,8 +97,7 @@ impl<'a> Fleet<'a> {
         request.fleet =
             Some(v1::FleetInput { source: Some(Source::File(self.file.clone())), values_applied: self.takes_values });
         let readable = |name: &str| {
-            // With `./` before it, helm takes no name for a URL or for its standard input.
-            let path = Path::new(".").join(self.path).with_file_name(name);
+            let path = self.path_of(name);
             let read = fs::File::open(&path).and_then(|mut file| file.read(&mut [0]));
             read.map_err(|error| format!("cannot read {}: {error}", path.display())).map(|_| path)
         };
@@ -109,6 +109,17 @@ impl<'a> Fleet<'a> {
             .groups(&request.clusters, self.takes_values)
             .and_then(|all| all.into_iter().map(variant).collect())
             .map_err(|invalid| self.show(invalid))
+    }
+
+    /// Returns the digest of the file and of the values that it names. A missing file is reported if a cluster needs it.
+    pub(super) fn digest(&self) -> Digest {
+        let values = self.fleet.all_values().map(|name| input::content(&self.path_of(name)).unwrap_or_default());
+        digest::of([self.file.content.to_vec()].into_iter().chain(values))
+    }
+
+    /// Returns the path of a file with values. With `./` before it, helm takes no name for a URL or for its standard input.
+    fn path_of(&self, name: &str) -> PathBuf {
+        Path::new(".").join(self.path).with_file_name(name)
     }
 
     fn show(&self, invalid: Invalid) -> Error {

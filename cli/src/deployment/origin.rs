@@ -6,6 +6,7 @@ use super::{chart::Rendered, problems::show_findings};
 use crate::{
     approval,
     connect::Planner,
+    digest::Digest,
     error::{Error, Exit},
     model::{names::target_name, run::Run},
     plan::{self, Plan, Refusal},
@@ -90,6 +91,12 @@ impl Origin<'_> {
                 Ok(Approved { plan: Plan::stored(stored.clone(), header.clone()), withholds_prune })
             }
         }
+    }
+
+    /// Returns the digest of a chart with its values; `None` for other sources, and if it cannot be told.
+    pub(crate) async fn digest_of_chart(&self) -> Option<Digest> {
+        let Self::Chart(_, rendered) = self else { return None };
+        rendered.chart.digest().await
     }
 
     /// Says why the command has several runs.

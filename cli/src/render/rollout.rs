@@ -244,6 +244,17 @@ pub(crate) fn reversals(view: &View, groups: &[(Reversal, Vec<String>)], format:
     }
 }
 
+/// Says that `deploy` starts no new rollout.
+pub(crate) fn joining(info: &v1::RolloutInfo) -> String {
+    format!(
+        "rollout {} of {} has the same input and is still open, so this command joins it. It was started at {}, and is {}",
+        info.rollout_id,
+        subject(info),
+        time(info.started),
+        rollout_badge(info).text
+    )
+}
+
 pub(crate) fn question(text: &str) -> String {
     paint(STRONG, text)
 }

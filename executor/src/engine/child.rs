@@ -55,13 +55,15 @@ impl Child {
         if is_unstored || known_runs.iter().any(|known| known == run) {
             return Ok(());
         }
-        Err(Error::Superseded(if run.is_empty() {
-            "the deployment was removed there during the rollout".into()
+        Err(if run.is_empty() {
+            Error::Superseded("the deployment was removed there during the rollout".into())
         } else if is_of_rollout {
-            "the rollout has been there under another name; list each API server once in the fleet".into()
+            Error::UnknownOwnRun
         } else {
             let run = capped(run, MAX_QUOTED);
-            format!("run {run}, which is not part of the rollout, has worked on the deployment there")
-        }))
+            Error::Superseded(format!(
+                "run {run}, which is not part of the rollout, has worked on the deployment there"
+            ))
+        })
     }
 }

@@ -68,11 +68,21 @@ pub(crate) enum Error {
     /// Why a run that has lost its owner must not go on.
     #[error("{0}")]
     Superseded(String),
+    #[error(
+        "the rollout has had a run there that its store does not have for this cluster. If the store is an old copy, use the latest \
+         one; otherwise the fleet lists this API server under two names, and must list it once"
+    )]
+    UnknownOwnRun,
     /// What shows that a run which the store has as open has got further than that.
     #[error("{0}")]
     AlreadyEnded(String),
     #[error("rollout {id} of {named} is still open on cluster {cluster}; wait for its end, or abort it")]
     InRollout { id: String, named: String, cluster: String },
+    #[error(
+        "rollout {id} of {named} is still open on cluster {cluster}, and was started with other input, options, stages or \
+         clusters; wait for its end, or abort it"
+    )]
+    NotJoined { id: String, named: String, cluster: String },
     #[error(
         "the request id was used for rollout {0}, which has other plans or stages; use a separate request id for each"
     )]
@@ -141,10 +151,10 @@ impl Error {
             Self::ExpectationUnchecked(_) => refusal(Reason::ClusterUnusable, text),
             Self::Store(store::Error::Unreadable(_)) => extended_refusal(ExtendedReason::StoreUnreadable, text),
             Self::Store(_) => extended_refusal(ExtendedReason::StoreUnavailable, text).retry_after(RETRY_AFTER),
-            Self::RequestTaken | Self::Superseded(_) | Self::AlreadyEnded(_) => {
+            Self::RequestTaken | Self::Superseded(_) | Self::UnknownOwnRun | Self::AlreadyEnded(_) => {
                 refusal(Reason::RunConflict, text).retry_after(RETRY_AFTER)
             }
-            Self::InRollout { id, cluster, .. } => {
+            Self::InRollout { id, cluster, .. } | Self::NotJoined { id, cluster, .. } => {
                 refusal(Reason::RunConflict, text).metadata("rollout_id", id).metadata("cluster", cluster)
             }
             Self::OtherRollout(id) => refusal(Reason::RequestIdReused, text).metadata("rollout_id", id),

@@ -1,4 +1,5 @@
-//! Rollouts at work. [`create`] stores one, [`calls`] read and steer it, and its [`log`] commits what [`crate::rollout`] decides.
+//! Rollouts at work. [`create`] stores one, unless its request is [`repeated`]. [`calls`] read and steer it, and its [`log`] commits
+//! what [`crate::rollout`] decides.
 //!
 //! No executor owns a rollout. Each claims tasks from a [`queue`]; a [`task`] is one [`run`] or one [`soak`] on a cluster.
 //! A soak looks at its [`watched`] cluster, and evaluates the [`checks`] of its stage. [`webhooks`] are told of what is in the log.
@@ -8,6 +9,7 @@ mod checks;
 mod create;
 mod log;
 mod queue;
+mod repeated;
 mod run;
 mod setup;
 mod soak;

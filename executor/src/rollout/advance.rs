@@ -54,6 +54,7 @@ impl Machine {
             }
         }
         self.head.info.state = self.state().into();
+        self.head.info.interrupted &= self.head.info.state() == RolloutState::Paused;
         self.head.info.busy = self.is_busy();
         self.head.info.stage = self.settings(self.current()).name;
         self.entries(before, now.into())
@@ -366,6 +367,7 @@ impl Machine {
 
     pub(super) fn pause(&mut self, why: String) {
         self.head.is_paused = true;
+        self.head.info.interrupted = false;
         self.head.info.message = why;
     }
 

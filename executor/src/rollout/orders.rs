@@ -8,24 +8,47 @@ use super::state::{Cluster, Entry, Machine, Phase, only};
 
 #[derive(Clone, Debug)]
 pub(crate) enum Order {
-    Approve { digest: String },
-    Pause { reason: String },
+    Approve {
+        digest: String,
+    },
+    Pause {
+        reason: String,
+    },
+    /// A pause because the caller has to exit. It says nothing against going on.
+    Interrupt {
+        reason: String,
+    },
     Resume(FailedClusters),
-    Abort { reason: String, keeps: bool },
+    /// What a repeated command asks. It must not undo the pause of a person, or go on after a failure.
+    ResumeIfInterrupted,
+    Abort {
+        reason: String,
+        keeps: bool,
+    },
 }
 
 impl Machine {
     /// Carries an order out, or says why it cannot and changes nothing. `by` is empty without authentication.
     pub(crate) fn order(&mut self, order: &Order, by: &str, now: SystemTime) -> Result<Vec<Entry>, String> {
+        let is_interrupted = self.head.info.interrupted;
+        if matches!(order, Order::ResumeIfInterrupted) && !is_interrupted {
+            return Ok(Vec::new());
+        }
         if self.has_ended() {
             return Err("the rollout has ended; start a new one".into());
         }
         let before = self.snapshot();
         match order {
             Order::Approve { digest } => self.approve(digest, by, now)?,
-            Order::Pause { .. } if self.head.is_paused => {}
+            Order::Pause { .. } if self.head.is_paused && !is_interrupted => {}
             Order::Pause { reason } => self.pause(described("paused", by, reason)),
+            Order::Interrupt { .. } if self.head.is_paused => {}
+            Order::Interrupt { reason } => {
+                self.pause(described("paused", by, reason));
+                self.head.info.interrupted = true;
+            }
             Order::Resume(failed) => self.resume(*failed)?,
+            Order::ResumeIfInterrupted => self.resume(FailedClusters::Unspecified)?,
             Order::Abort { reason, keeps } => self.abort(described("aborted", by, reason), *keeps),
         }
         Ok(self.advance(&before, now))
@@ -37,7 +60,9 @@ impl Machine {
         let name = &settings.name;
         let stage = &mut self.stages[current];
         if stage.state() != StageState::AwaitingApproval {
-            return Err("no stage of the rollout waits for an approval at the moment".into());
+            return Err(
+                "no stage of the rollout waits for an approval at the moment; its status shows how to go on".into()
+            );
         }
         if settings.separate_approver && by == self.head.info.caller {
             return Err(format!("stage {name} must be approved by somebody other than {by}, who started the rollout"));

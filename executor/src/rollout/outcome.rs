@@ -47,6 +47,8 @@ pub(crate) enum Outcome {
     /// An object is no longer as the dry run has found it.
     Outdated,
     Superseded(String),
+    /// The cluster has had a run of this rollout that the log lacks, as when the store is an old copy.
+    UnknownOwnRun(String),
     /// The author of the rollout lacks a right, or another rollout has reserved the deployment.
     Denied(String),
 }

@@ -107,11 +107,12 @@ impl Machine {
             Outcome::Unchanged if self.clusters[ix].shown.unchanged => self.cluster_mut(ix).enter(State::Passed),
             Outcome::Done | Outcome::Unchanged => self.done(ix, purpose),
             Outcome::NothingToRevert => self.gone_back(ix, Left::Untouched),
-            Outcome::Superseded(why) => {
-                let cluster = self.cluster_mut(ix);
-                cluster.deployed_by.clear();
-                cluster.enter(State::Superseded);
-                self.blame(ix, &why);
+            Outcome::Superseded(why) => self.superseded(ix, &why),
+            Outcome::UnknownOwnRun(why) => {
+                // Taken for harm, a repeated CI job with an old store would roll back the canary of a rollout that has succeeded.
+                let shown = &mut self.cluster_mut(ix).shown;
+                shown.unknown |= !shown.failed;
+                self.superseded(ix, &why);
             }
             Outcome::Outdated => self.outdated(ix),
             Outcome::Denied(why) => self.denied(ix, purpose, &why),
@@ -132,6 +133,13 @@ impl Machine {
             Purpose::Test | Purpose::Recheck | Purpose::Prune => self.cluster_mut(ix).enter(State::Passed),
             Purpose::RollBack => self.gone_back(ix, Left::RolledBack),
         }
+    }
+
+    fn superseded(&mut self, ix: usize, why: &str) {
+        let cluster = self.cluster_mut(ix);
+        cluster.deployed_by.clear();
+        cluster.enter(State::Superseded);
+        self.blame(ix, why);
     }
 
     /// Handles a deployment that was refused because an object has changed since the dry run.

@@ -19,6 +19,8 @@ use super::{
     state::{Cluster, Part, Phase},
 };
 
+const INTERRUPT: &str = "the job was cancelled";
+
 /// What is true of a cluster, whatever the machine believes.
 #[derive(Clone, Default)]
 struct Truth {
@@ -186,6 +188,10 @@ impl World {
             machine.head.phase() != Phase::GoingBack || has_reason,
             "only harm or a person takes the rollout back",
         );
+        self.check(
+            info.interrupted == info.message.ends_with(INTERRUPT),
+            "it is interrupted while that is its only reason to wait",
+        );
         self.check(machine.has_ended() == info.finished.is_some(), "its end has a time");
         for (ix, (cluster, truth)) in machine.clusters.iter().zip(&self.truths).enumerate() {
             let is_true = match cluster.state() {
@@ -271,6 +277,29 @@ impl World {
         }
     }
 
+    /// Pauses as a person does, interrupts a command, or repeats one.
+    fn pause_or_repeat(&mut self) {
+        let before = self.machine.clone();
+        let was_paused = before.head.info.state() == RolloutState::Paused;
+        match self.below(4) {
+            0 => {
+                self.order(&Order::Pause { reason: String::new() }, "");
+                self.check(!self.machine.head.info.interrupted, "the pause of a person is no interrupt");
+            }
+            1 => {
+                self.order(&Order::Interrupt { reason: INTERRUPT.into() }, "");
+                self.check(!was_paused || self.machine == before, "an interrupt hides no other pause");
+            }
+            _ => {
+                let is_accepted = self.order(&Order::ResumeIfInterrupted, "");
+                let has_gone_on = !self.machine.head.info.message.ends_with(INTERRUPT);
+                self.check(is_accepted && has_gone_on, "a repeated command goes on after an interrupt");
+                let was_interrupted = before.head.info.message.ends_with(INTERRUPT);
+                self.check(was_interrupted || self.machine == before, "a repeated command ends no other pause");
+            }
+        }
+    }
+
     /// Checks that the run of a task may start.
     fn starts(&mut self, ix: usize) {
         let machine = &self.machine;
@@ -329,6 +358,7 @@ impl World {
             match trouble {
                 _ if !self.machine.may_start(purpose) => Outcome::Interrupted(Left::Untouched),
                 Some(0) => Outcome::Denied("denied".into()),
+                Some(1) if seconds.is_multiple_of(3) => Outcome::UnknownOwnRun("old store".into()),
                 Some(1) => Outcome::Superseded("foreign".into()),
                 _ if state == State::Deploying && is_reviewed && truth.checked != Some(truth.edits) => {
                     Outcome::Outdated
@@ -388,11 +418,11 @@ impl World {
                 _ => Outcome::Failed("failed".into(), left),
             }
         };
-        self.truths[ix].is_foreign |= matches!(outcome, Outcome::Superseded(_));
+        self.truths[ix].is_foreign |= matches!(outcome, Outcome::Superseded(_) | Outcome::UnknownOwnRun(_));
         let judges_version = matches!(purpose, Purpose::Deploy | Purpose::Soak | Purpose::Test | Purpose::Recheck);
         let is_harm = judges_version && matches!(outcome, Outcome::Failed(..));
         self.truths[ix].has_failed_with_it |= is_harm;
-        self.truths[ix].has_shown_harm |= is_harm || self.truths[ix].is_foreign;
+        self.truths[ix].has_shown_harm |= is_harm || matches!(outcome, Outcome::Superseded(_));
         self.now += Duration::from_secs(seconds);
         let run_id = if self.truths[ix].running == Some(task) { task.to_string() } else { String::new() };
         let report = Report { cluster: ix, task, run_id, outcome, notes: None, checks: Vec::new() };
@@ -405,7 +435,7 @@ impl World {
     fn step(&mut self) {
         let failed = [FailedClusters::Unspecified, FailedClusters::Retry, FailedClusters::Skip][self.below(3)];
         match self.below(if self.machine.head.info.busy { 60 } else { 7 }) {
-            0 => _ = self.order(&Order::Pause { reason: String::new() }, ""),
+            0 => self.pause_or_repeat(),
             1 => {
                 let ix = self.below(self.truths.len());
                 self.truths[ix].edits += 1;

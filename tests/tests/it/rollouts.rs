@@ -2,8 +2,10 @@
 
 mod api;
 mod checks;
+mod ci;
 mod command;
 mod disturbed;
+mod joined;
 mod shown;
 mod verdicts;
 mod webhooks;

@@ -1,4 +1,4 @@
-//! `deploy` with a fleet that has stages: starts the rollout, and follows it.
+//! `deploy` with a fleet that has stages: starts the rollout or joins its open one, and follows it.
 
 use futures::{StreamExt as _, stream};
 use switchyard_planner::convert::on_clusters;
@@ -14,11 +14,12 @@ use crate::{
     },
     connect::{Executor, IN_CLUSTER},
     deployment::{Deployment, Source, origin::Origin},
+    digest::{self, Digest},
     error::{Error, Exit},
     interrupt::interruptible,
     model::rollout::{View, on_failure, subject},
     reconnect::{is_lost, is_passing},
-    render,
+    render, rollout,
 };
 
 /// Number of clusters that are contacted at the same time.
@@ -28,6 +29,8 @@ const AT_ONCE: usize = 64;
 pub(in crate::commands) struct Staged {
     strategy: v1::Strategy,
     unplanned: Vec<v1::UnplannedCluster>,
+    /// Taken before the deployment is narrowed, since a repeated command may reach other clusters.
+    digest_of_settings: Digest,
 }
 
 impl Staged {
@@ -67,8 +70,9 @@ impl Staged {
                 None => Error::Usage("no stage of the fleet selects a cluster of --context".into()),
             });
         }
+        let digest_of_settings = deployment.digest_of_settings();
         deployment.request = on_clusters(&deployment.request, clusters);
-        Ok(Self { strategy, unplanned })
+        Ok(Self { strategy, unplanned, digest_of_settings })
     }
 
     pub(in crate::commands) async fn deploy(
@@ -80,10 +84,19 @@ impl Staged {
         stdin: Stdin,
     ) -> Result<Exit, Error> {
         let &Session { executor, format, shows_diff, screen, stop, .. } = session;
-        let rollout_id = self.start(session, origins, &mode).await?;
-        let mut follower = Follower { executor, screen, stop, format, view: View::before_events(&rollout_id) };
+        let started = self.start(session, origins, &mode).await?;
+        let view = View::before_events(&started.rollout.unwrap_or_default().rollout_id);
+        let mut follower = Follower { executor, screen, stop, format, view, is_of_deploy: true };
         let has_no_preview = matches!(mode, Mode::Run);
         let approvals = match mode {
+            Mode::Ask(terminal) if started.joined => {
+                join(&mut follower, Some(terminal)).await?;
+                Approvals::Ask(stdin)
+            }
+            Mode::Run if started.joined => {
+                join(&mut follower, None).await?;
+                Approvals::LeftToOthers
+            }
             Mode::Ask(terminal) => {
                 confirm(&mut follower, terminal).await?;
                 Approvals::Ask(stdin)
@@ -101,19 +114,31 @@ impl Staged {
             screen.result(&follower.diffs(|cluster| cluster.state() == v1::RolloutClusterState::Passed).await?);
         }
         follower.conclude().await;
+        follower.say_what_to_keep();
         if let Some(file) = report {
             super::report::write(&follower, file).await?;
         }
         Ok(exit)
     }
 
-    /// Plans, starts the rollout, and returns its id. If the user is to be asked, the rollout pauses after its dry runs.
-    async fn start(self, session: &Session<'_>, origins: Vec<Origin<'_>>, mode: &Mode) -> Result<String, Error> {
+    /// Plans, and starts the rollout unless it is open already. If the user is to be asked, the rollout pauses after its dry runs.
+    async fn start(
+        self,
+        session: &Session<'_>,
+        origins: Vec<Origin<'_>>,
+        mode: &Mode,
+    ) -> Result<v1::StartRolloutResponse, Error> {
         let &Session { executor, format, shows_diff, screen, stop, .. } = session;
         let start = v1::Start { request_id: String::new(), labels: session.labels.iter().cloned().collect() };
         let is_paused = matches!(mode, Mode::Ask(_));
         let mut parts = vec![Part::Start(start), Part::Strategy(self.strategy), Part::Paused(is_paused)];
         parts.extend(self.unplanned.into_iter().map(Part::Unplanned));
+        if !mode.only_shows() && executor.has_feature("join").await? {
+            // A chart may render differently once the rollout has begun, or each time, so its plans cannot be compared.
+            let chart = interruptible(stop, async { Ok(origins[0].digest_of_chart().await) }).await?;
+            let source_digest = chart.map(|chart| digest::of([chart, self.digest_of_settings]).to_vec());
+            parts.push(Part::Join(v1::Join { source_digest: source_digest.unwrap_or_default() }));
+        }
         // A rollout shows its clusters and not their events, so a terminal is no reason to record logs.
         let logs = session.logs(false).await;
         for mut origin in origins {
@@ -126,7 +151,7 @@ impl Staged {
         }
         let requests = stream::iter(parts).map(|part| v1::StartRolloutRequest { part: Some(part) }).boxed();
         match executor.rollouts.clone().start_rollout(requests).await {
-            Ok(response) => Ok(response.into_inner().rollout.unwrap_or_default().rollout_id),
+            Ok(response) => Ok(response.into_inner()),
             Err(status) if is_lost(&status) || is_passing(&status) => {
                 let advice = "`switchyard rollout list --active` shows whether the rollout has started".into();
                 Err(Error::Lost { status, advice })
@@ -162,6 +187,22 @@ async fn unreachable_among(clusters: &[String], executor: &Executor) -> Vec<v1::
     checks.buffered(AT_ONCE).filter_map(std::future::ready).collect().await
 }
 
+/// Goes on with the open rollout of an earlier command, unless it waits for a decision. With a terminal, asks before that.
+async fn join(follower: &mut Follower<'_>, terminal: Option<Terminal>) -> Result<(), Error> {
+    let Follower { executor, screen, stop, .. } = *follower;
+    follower.view = interruptible(stop, rollout::get(executor, &follower.id(), screen)).await?;
+    let info = &follower.view.info;
+    screen.say(&render::rollout::joining(info));
+    if !info.busy && !info.interrupted {
+        return Ok(());
+    }
+    if let Some(terminal) = terminal {
+        let question = format!("Go on with this rollout of {}?", subject(info));
+        show_and_ask(follower, terminal, &question).await?;
+    }
+    follower.resume_if_interrupted().await
+}
+
 /// Asks the user about a rollout that has started paused, and resumes or aborts it.
 async fn confirm(follower: &mut Follower<'_>, terminal: Terminal) -> Result<(), Error> {
     if let Err(error) = ask(follower, terminal).await {
@@ -177,14 +218,18 @@ async fn confirm(follower: &mut Follower<'_>, terminal: Terminal) -> Result<(), 
 /// Waits for the dry runs, shows them and asks.
 async fn ask(follower: &mut Follower<'_>, terminal: Terminal) -> Result<(), Error> {
     interruptible(follower.stop, follower.watch(View::is_at_rest)).await?;
-    let Follower { view, screen, stop, .. } = &*follower;
+    let view = &follower.view;
     if view.has_ended() || view.clusters.iter().all(|cluster| cluster.unchanged) {
         return Ok(());
     }
+    show_and_ask(follower, terminal, &format!("Roll out {} in these stages?", subject(&view.info))).await
+}
+
+async fn show_and_ask(follower: &Follower<'_>, terminal: Terminal, question: &str) -> Result<(), Error> {
+    let Follower { view, screen, stop, .. } = follower;
     let diffs = follower.diffs(|_| true).await?;
     screen.note(&format!("\n{diffs}{}\n\n{}", render::rollout::overview(view), on_failure(view.info.on_failure())));
-    let question = render::rollout::question(&format!("Roll out {} in these stages?", subject(&view.info)));
-    interruptible(stop, terminal.ask(&question, screen)).await
+    interruptible(stop, terminal.ask(&render::rollout::question(question), screen)).await
 }
 
 /// Aborts a rollout that was not confirmed, since an open rollout keeps other runs from its deployment, and then fails with `why`.

@@ -41,6 +41,8 @@ pub(super) struct Follower<'a> {
     pub(super) stop: &'a CancellationToken,
     pub(super) format: Format,
     pub(super) view: View,
+    /// Whether the command is `deploy`, which ends the pause of its own interrupt when it is repeated.
+    pub(super) is_of_deploy: bool,
 }
 
 impl Follower<'_> {
@@ -145,12 +147,19 @@ impl Follower<'_> {
     }
 
     pub(super) async fn pause(&self, reason: String) -> Result<(), Error> {
-        let request = v1::PauseRolloutRequest { rollout_id: self.id(), reason };
+        let request = v1::PauseRolloutRequest { rollout_id: self.id(), reason, interrupted: self.is_of_deploy };
         self.executor.rollouts.clone().pause_rollout(request).await.map(drop).map_err(Error::Refused)
     }
 
     pub(super) async fn resume(&self, failed: FailedClusters) -> Result<(), Error> {
-        let request = v1::ResumeRolloutRequest { rollout_id: self.id(), failed: failed.into() };
+        let request =
+            v1::ResumeRolloutRequest { rollout_id: self.id(), failed: failed.into(), only_interrupted: false };
+        self.executor.rollouts.clone().resume_rollout(request).await.map(drop).map_err(Error::Refused)
+    }
+
+    /// Also has an executor in this process take over the work of a command that was killed.
+    pub(super) async fn resume_if_interrupted(&self) -> Result<(), Error> {
+        let request = v1::ResumeRolloutRequest { rollout_id: self.id(), only_interrupted: true, ..Default::default() };
         self.executor.rollouts.clone().resume_rollout(request).await.map(drop).map_err(Error::Refused)
     }
 
@@ -192,5 +201,14 @@ impl Follower<'_> {
             diffs.unwrap_or_else(|error| render::caution(&format!("the diffs cannot be shown: {error}")) + "\n");
         self.screen.note("");
         self.screen.result(&render::rollout::conclusion(&self.view, &diffs, self.format));
+    }
+
+    /// Says what a later command needs of this machine, if the rollout stays open. A CI job would otherwise lose it with its machine.
+    pub(super) fn say_what_to_keep(&self) {
+        if !self.view.has_ended()
+            && let Some(advice) = &self.executor.what_to_keep
+        {
+            self.screen.say(advice);
+        }
     }
 }

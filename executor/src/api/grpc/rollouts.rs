@@ -84,7 +84,7 @@ impl RolloutService for Rollouts {
         if let Some((caller, credential)) = caller.as_deref().zip(extensions.remove::<Credential>()) {
             credential.check(caller).await?;
         }
-        Ok(Response::new(v1::StartRolloutResponse { rollout: Some(stored.create(caller.as_deref(), &request).await?) }))
+        Ok(Response::new(stored.create(caller.as_deref(), &request).await?))
     }
 
     async fn watch_rollout(
@@ -173,8 +173,9 @@ impl RolloutService for Rollouts {
         &self,
         request: Request<v1::PauseRolloutRequest>,
     ) -> Result<Response<v1::PauseRolloutResponse>, Status> {
-        let v1::PauseRolloutRequest { rollout_id, reason } = request.get_ref();
-        let order = Order::Pause { reason: capped(reason, MAX_REASON) };
+        let v1::PauseRolloutRequest { rollout_id, reason, interrupted } = request.get_ref();
+        let reason = capped(reason, MAX_REASON);
+        let order = if *interrupted { Order::Interrupt { reason } } else { Order::Pause { reason } };
         Ok(Response::new(v1::PauseRolloutResponse { rollout: self.order(&request, rollout_id, order).await? }))
     }
 
@@ -182,10 +183,13 @@ impl RolloutService for Rollouts {
         &self,
         request: Request<v1::ResumeRolloutRequest>,
     ) -> Result<Response<v1::ResumeRolloutResponse>, Status> {
-        let v1::ResumeRolloutRequest { rollout_id, failed } = request.get_ref();
-        let order = Order::Resume(
-            (*failed).try_into().map_err(|_| refuse::request("failed", "must be retry, skip or unspecified"))?,
-        );
+        let v1::ResumeRolloutRequest { rollout_id, failed, only_interrupted } = request.get_ref();
+        let failed =
+            (*failed).try_into().map_err(|_| refuse::request("failed", "must be retry, skip or unspecified"))?;
+        if *only_interrupted && failed != v1::FailedClusters::Unspecified {
+            return Err(refuse::request("failed", "must be unspecified if `only_interrupted` is set"));
+        }
+        let order = if *only_interrupted { Order::ResumeIfInterrupted } else { Order::Resume(failed) };
         Ok(Response::new(v1::ResumeRolloutResponse { rollout: self.order(&request, rollout_id, order).await? }))
     }
 

@@ -65,7 +65,7 @@ const FEATURES: [&str; 24] = [
 ];
 
 /// Further features, with a store.
-const WITH_STORE: [&str; 4] = ["store", "stored_plan", "rollouts", "checks"];
+const WITH_STORE: [&str; 5] = ["store", "stored_plan", "rollouts", "checks", "join"];
 
 /// Serves `switchyard.v1.ExecutorService`.
 #[derive(Clone)]

@@ -20,6 +20,7 @@ use super::{Accepted, Error, Intake, bounds, checks, decode, invalid, known, rev
 use crate::{plan::target::ClusterIx, policy::deployment::Deployment, rollout::outcome::MAX_CAUSE};
 
 const MAX_CLUSTERS: usize = 10_000;
+const MAX_SOURCE_DIGEST: usize = 64;
 /// Memory of a part, or of a cluster's name in it, besides its encoding.
 const OVERHEAD: usize = 256;
 
@@ -45,6 +46,7 @@ pub(crate) struct Request {
     pub(crate) start: v1::Start,
     pub(crate) strategy: v1::Strategy,
     pub(crate) is_paused: bool,
+    pub(crate) join: Option<v1::Join>,
     pub(crate) variants: Vec<Variant>,
     /// The position of each cluster's variant.
     pub(crate) planned: BTreeMap<String, u32>,
@@ -64,6 +66,7 @@ impl Request {
             start: v1::Start::default(),
             strategy: v1::Strategy::default(),
             is_paused: false,
+            join: None,
             variants: Vec::new(),
             planned: BTreeMap::new(),
             unplanned: BTreeMap::new(),
@@ -88,6 +91,11 @@ impl Request {
             Some(Part::Trailer(trailer)) => self.of_plan(OfPlan::Trailer(trailer))?,
             Some(Part::Encoded(encoded)) => self.of_plan(OfPlan::Encoded(encoded))?,
             Some(Part::Paused(is_paused)) => self.is_paused = is_paused,
+            Some(Part::Join(_)) if self.join.is_some() => return invalid("join", "join was sent twice"),
+            Some(Part::Join(join)) if join.source_digest.len() > MAX_SOURCE_DIGEST => {
+                return invalid("join.source_digest", format!("must have at most {MAX_SOURCE_DIGEST} bytes"));
+            }
+            Some(Part::Join(join)) => self.join = Some(join),
             Some(Part::Start(_)) if self.start != v1::Start::default() => {
                 return invalid("start", "start was sent twice");
             }

@@ -50,7 +50,7 @@ impl Sight {
 }
 
 impl Rollouts {
-    async fn find(&self, id: &str) -> Result<Arc<Rollout>, Error> {
+    pub(super) async fn find(&self, id: &str) -> Result<Arc<Rollout>, Error> {
         let key = self.history.counted(self.history.store.find_rollout(By::Id(id)).await)?;
         key.map(|key| self.get(key)).ok_or(Error::UnknownRollout)
     }
@@ -193,12 +193,16 @@ impl Rollouts {
             return Err(denied);
         }
         let starts_runs = match order {
-            Order::Approve { .. } | Order::Resume(_) => true,
-            Order::Pause { .. } => false,
+            Order::Approve { .. } | Order::Resume(_) | Order::ResumeIfInterrupted => true,
+            Order::Pause { .. } | Order::Interrupt { .. } => false,
             Order::Abort { keeps, .. } => !keeps,
         };
         if starts_runs {
             self.can_continue(id, setup).await?;
+        }
+        if matches!(order, Order::ResumeIfInterrupted) {
+            // No person has decided to go on, so the rollout must not lose the pause that its next task would get.
+            rollout.pause_if_restored().await?;
         }
         let mut refusal = None;
         let committing = rollout.commit(|machine, now| {
@@ -223,7 +227,7 @@ impl Rollouts {
             ?order,
             "the rollout was steered"
         );
-        if !matches!(order, Order::Pause { .. }) {
+        if !matches!(order, Order::Pause { .. } | Order::Interrupt { .. }) {
             self.take_up(&rollout);
         }
         Ok(info)

@@ -4,13 +4,13 @@ use std::{collections::BTreeSet, time::SystemTime};
 
 use bytes::Bytes;
 use prost::Message as _;
-use sha2::{Digest as _, Sha256};
 use switchyard_proto::v1;
 use switchyard_service::{attributes as common, auth::Identity, checks::Address, telemetry};
 use tracing::Span;
 
 use super::{
     Rollouts, log,
+    repeated::{self, Likeness},
     setup::{self, Setup, StageWithApproval, Target},
     task::link,
 };
@@ -32,8 +32,12 @@ use crate::{
 const NAMED: usize = 50;
 
 impl Rollouts {
-    /// Starts a rollout, or returns the one that was started with the same request id.
-    pub(crate) async fn create(&self, caller: Option<&Identity>, request: &Request) -> Result<v1::RolloutInfo, Error> {
+    /// Starts a rollout, or returns the one that has the same request id, or the open one that the request joins.
+    pub(crate) async fn create(
+        &self,
+        caller: Option<&Identity>,
+        request: &Request,
+    ) -> Result<v1::StartRolloutResponse, Error> {
         let Self { engine, history, .. } = self;
         if caller.is_none()
             && let Some(stage) = request.strategy.stages.iter().find(|stage| stage.separate_approver)
@@ -57,7 +61,8 @@ impl Rollouts {
         let plans: Vec<Bytes> =
             request.variants.iter().map(|variant| variant.template.encode_to_vec().into()).collect();
         let setup = Setup {
-            digest: digest(&request.strategy, &plans, &targets),
+            digest: repeated::digest(&request.strategy, &plans, &targets),
+            join_digest: repeated::join_digest(request, &targets),
             targets,
             traceparents,
             is_of_command: history.role == Role::Command,
@@ -91,7 +96,7 @@ impl Rollouts {
         {
             log::announce(history, &key.id, &Machine::default(), &entries);
             self.take_up(&self.get(key));
-            return Ok(info.clone());
+            return Ok(v1::StartRolloutResponse { rollout: Some(info.clone()), joined: false });
         }
         // Either the request id of the rollout or one of its deployments is taken.
         if let Some(key) = history.counted(history.store.find_rollout(By::Request(&new.request_id)).await)? {
@@ -100,10 +105,24 @@ impl Rollouts {
                 return Err(Error::OtherRollout(earlier.key.id.clone()));
             }
             self.take_up(&earlier);
-            return Ok(earlier.current().await?.machine.head.info.clone());
+            let rollout = Some(earlier.current().await?.machine.head.info.clone());
+            return Ok(v1::StartRolloutResponse { rollout, joined: false });
         }
-        check_free(&Reserved::of(history, &new.design).await?)?;
-        Err(Error::Superseded("another rollout of this deployment has just ended; try again".into()))
+        match check_free(&Reserved::of(history, &new.design).await?) {
+            Ok(()) => Err(Error::Superseded("another rollout of this deployment has just ended; try again".into())),
+            Err(Error::InRollout { id, named, cluster }) if request.join.is_some() => {
+                let open = self.find(&id).await?;
+                match repeated::compare(open.setup().await?, &setup) {
+                    Likeness::Same => {
+                        let rollout = Some(open.current().await?.machine.head.info.clone());
+                        Ok(v1::StartRolloutResponse { rollout, joined: true })
+                    }
+                    Likeness::Other => Err(Error::NotJoined { id, named, cluster }),
+                    Likeness::NotComparable => Err(Error::InRollout { id, named, cluster }),
+                }
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Returns the clusters of all stages, if the caller may deploy to them and this executor has access to them.
@@ -157,20 +176,6 @@ fn with_approval(machine: &Machine) -> Vec<StageWithApproval> {
         }
     }
     stages
-}
-
-/// Returns what tells a repeated request from another one with the same request id.
-fn digest(strategy: &v1::Strategy, plans: &[Bytes], targets: &[Target]) -> Vec<u8> {
-    // A map has no fixed order when it is encoded. The targets have the same labels, sorted.
-    let strategy = v1::Strategy { labeled: Vec::new(), ..strategy.clone() };
-    let mut digest = Sha256::new_with_prefix(strategy.encode_length_delimited_to_vec());
-    for plan in plans {
-        digest.update(plan);
-    }
-    for target in targets {
-        digest.update(target.encode_length_delimited_to_vec());
-    }
-    digest.finalize().to_vec()
 }
 
 /// Returns what the store keeps of a rollout beside its log, each part with its name.

@@ -325,7 +325,9 @@ impl Rollout {
     /// Pauses a rollout that comes from a backup: it may have been stopped since, for a good reason.
     pub(super) async fn pause_if_restored(&self) -> Result<(), store::Error> {
         let is_restored = |log: &Log| {
-            log.changed_at() < self.history.restored_at && log.machine.head.info.state() != RolloutState::Paused
+            let info = &log.machine.head.info;
+            let waits_for_person = info.state() == RolloutState::Paused && !info.interrupted;
+            log.changed_at() < self.history.restored_at && !waits_for_person
         };
         if self.history.restored_at.is_some() && is_restored(&*self.current().await?) {
             let reason =

@@ -167,7 +167,11 @@ async fn attempt(rollouts: &Rollouts, rollout: &Rollout, task: Task) -> Result<A
                 }
                 return Ok(Attempted::Waits);
             }
-            Outcome::Failed(why, _) | Outcome::Unknown(why, _) | Outcome::Superseded(why) | Outcome::Denied(why) => {
+            Outcome::Failed(why, _)
+            | Outcome::Unknown(why, _)
+            | Outcome::Superseded(why)
+            | Outcome::UnknownOwnRun(why)
+            | Outcome::Denied(why) => {
                 crate::telemetry::errors::mark(&work.span, why);
             }
             _ => {}

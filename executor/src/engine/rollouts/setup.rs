@@ -59,6 +59,9 @@ pub(super) struct Setup {
     /// Empty if the rollout has no checks.
     #[prost(message, required, tag = "8")]
     pub(super) prometheus: v1::Prometheus,
+    /// What a request needs to join the rollout; empty if a56267d has started it.
+    #[prost(bytes = "vec", tag = "9")]
+    pub(super) join_digest: Vec<u8>,
 }
 
 #[derive(Clone, Message)]
@@ -116,8 +119,10 @@ impl Setup {
                 self.targets[current].iter().map(|target| permissions::on(Verb::Approve, &target.context)).collect()
             }
             // The runs go on with the rights of the author, so the permission to deploy on the same clusters is not enough.
-            Order::Resume(_) => self.targets.iter().map(|target| target.needs(dry_run)).chain(to_steer()).collect(),
-            Order::Pause { .. } | Order::Abort { .. } => to_steer().into_iter().collect(),
+            Order::Resume(_) | Order::ResumeIfInterrupted => {
+                self.targets.iter().map(|target| target.needs(dry_run)).chain(to_steer()).collect()
+            }
+            Order::Pause { .. } | Order::Interrupt { .. } | Order::Abort { .. } => to_steer().into_iter().collect(),
         };
         needed.into_iter().collect()
     }

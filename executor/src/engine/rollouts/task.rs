@@ -274,6 +274,7 @@ impl<'a> Work<'a> {
         Ok(match error {
             Error::Changed(_) => Outcome::Outdated,
             Error::Superseded(why) => Outcome::Superseded(why),
+            Error::UnknownOwnRun => Outcome::UnknownOwnRun(error.to_string()),
             Error::Auth(denied @ auth::Error::Denied { .. }) => Outcome::Denied(denied.refusal().message()),
             Error::OtherRights(why) => Outcome::Denied(why.into()),
             Error::InRollout { .. } => Outcome::Denied(error.to_string()),

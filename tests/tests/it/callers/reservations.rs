@@ -91,6 +91,11 @@ async fn others_are_kept_out_only_where_the_author_may_write(stage: Stage, store
     at_rest(&mut rollout).await;
     assert!(refused(run(&colleague, parts("", &of_owner)).await, RESERVED).message().contains(&rollout.id));
     refused(Rollout::start(&colleague, paused(&of_owner, 0)).await, RESERVED);
+    let joining = |max_failures| [paused(&of_owner, max_failures), vec![Part::Join(v1::Join::default())]].concat();
+    assert_eq!(Rollout::start(&owner, joining(0)).await.unwrap().id, rollout.id);
+    // Different responses would let a colleague try out the values of Secrets.
+    let for_same = refused(Rollout::start(&colleague, joining(0)).await, RESERVED);
+    assert_eq!(refused(Rollout::start(&colleague, joining(1)).await, RESERVED).message(), for_same.message());
     abort(&owner, rollout).await;
     deploys(&colleague, &of_owner).await;
 

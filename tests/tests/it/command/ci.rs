@@ -1,4 +1,4 @@
-//! The commands of `docs/ci.md`, with the rights that it grants.
+//! The commands of `docs/ci.md`, with the rights that it grants. `rollouts::ci` has those for rollouts.
 
 use serde_json::json;
 
@@ -34,7 +34,7 @@ async fn jobs_of_the_manual_work_without_a_warning_on_fresh_runners() {
         );
         (ran, page)
     };
-    let [review, merge, back] = examples("docs/ci.md", "sh").try_into().unwrap();
+    let [review, merge, back, _, _, _, _, _] = examples("docs/ci.md", "sh").try_into().unwrap();
     let first = read("tests/examples/web.yaml");
     let second = first.replace("nginx:1.29", "nginx:1.30") + &super::config_map("added", "a");
 

@@ -68,6 +68,8 @@ async fn bad_requests_contact_no_cluster_and_a_repeated_one_starts_nothing() {
         (changed(|it| it.stages[0].clusters.push("b".into())), "PLAN_INVALID"),
         (changed(|it| it.stages.truncate(2)), "PLAN_INVALID"),
         (changed(|it| it.stages[0].soak = Some(prost_types::Duration { seconds: -1, nanos: 0 })), "PLAN_INVALID"),
+        ([good.clone(), vec![Part::Join(v1::Join { source_digest: vec![0; 65] })]].concat(), "PLAN_INVALID"),
+        ([good.clone(), vec![Part::Join(v1::Join::default()); 2]].concat(), "PLAN_INVALID"),
         (changed(|it| it.on_failure = 9), "PLAN_TOO_NEW"),
         (changed(|it| it.stages[0].separate_approver = true), "ROLLOUT_REFUSED"),
         ([good.clone(), vec![Part::Cluster(client::context("c", "none"))]].concat(), "CLUSTER_UNUSABLE"),
@@ -102,6 +104,15 @@ async fn bad_requests_contact_no_cluster_and_a_repeated_one_starts_nothing() {
     };
     assert_eq!(start(good.clone()).await.unwrap().id, start(good.clone()).await.unwrap().id);
     assert_eq!(reason_and_message(&start(changed(|it| it.on_failure = 3)).await.unwrap_err()).0, "REQUEST_ID_REUSED");
+    // A caller who does not ask to join may rely on the refusal.
+    assert_eq!(reason_and_message(&Rollout::start(&client, good.clone()).await.unwrap_err()).0, "RUN_CONFLICT");
+    let both = v1::ResumeRolloutRequest {
+        failed: v1::FailedClusters::Skip.into(),
+        only_interrupted: true,
+        ..Default::default()
+    };
+    let refusal = client.rollouts().resume_rollout(both).await.unwrap_err();
+    assert_eq!(reason_and_message(&refusal).0, "REQUEST_INVALID", "{refusal}");
 }
 
 #[tokio::test]
@@ -173,6 +184,27 @@ async fn rollout_from_a_backup_waits_for_a_person() {
         .ends(6, &["restored from a backup", "1 deployed a"]);
     site.rollout(&format!("abort --executor {}", executor.url())).await.ends(0, &["1 rolled back a"]);
     assert_eq!(site.contents().await, [""; 3]);
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn repeated_deploy_joins_on_a_server_but_resumes_no_rollout_from_a_backup() {
+    let site = Site::new("joined-backup").await;
+    let (_, _planner, executor) = serve(&site, Program::Executor.prepare()).await;
+    let line = site.line(&config_map("one", "1"), &fleet(["soak: 10m", "", ""], ""));
+    let line = |executor: &Running| format!("{line} --yes --executor {}", executor.url());
+    for wanted in ["a soaking", "joins it"] {
+        let mut going = site.user.start(&line(&executor)).await;
+        going.until(wanted).await;
+        going.until("a soaking").await;
+        going.interrupt();
+        let ran = going.end().await;
+        assert!(!ran.ends(130, &["paused: interrupted"]).out.contains("stays open"), "{}", ran.out);
+    }
+    assert!(executor.stop().await.0.success());
+    let now = prost_types::Timestamp::from(std::time::SystemTime::now());
+    let (_, _planner, executor) = serve(&site, Program::Executor.prepare().arg(format!("--restored-at={now}"))).await;
+    site.user.run(&line(&executor)).await.ends(6, &["restored from a backup"]).notes(&["joins it"]);
 }
 
 #[tokio::test]

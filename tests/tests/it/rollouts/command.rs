@@ -193,7 +193,10 @@ async fn approval_is_void_after_a_change_by_hand_and_pruning_comes_last() {
         .await
         .ends(3, &[])
         .notes(&[id.as_str().unwrap()]);
-    site.user.run(&format!("{line} --yes")).await.ends(3, &[]).notes(&[id.as_str().unwrap()]);
+    site.roll_out(&version("3"), &fleet(["", APPROVAL, ""], "onFailure: rollBackAll"))
+        .await
+        .ends(3, &[])
+        .notes(&[id.as_str().unwrap()]);
     site.rollout("abort --run-lock process").await.ends(3, &[]).notes(&["started with --lock-namespace kube-system"]);
     site.user.write("other", &site.plane.kubeconfig().to_string());
     site.rollout("approve --yes --kubeconfig other").await.ends(3, &[]).notes(&["the rollout was started for"]);

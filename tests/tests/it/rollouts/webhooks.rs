@@ -137,7 +137,11 @@ async fn receiver_that_was_down_gets_every_event_from_other_executors() {
     let mut rollout = Rollout::start(&client, parts).await.unwrap();
     within(rollout.rest()).await.unwrap();
     let rollout_id = rollout.id.clone();
-    let pause = v1::PauseRolloutRequest { rollout_id: rollout_id.clone(), reason: "the database is slow".into() };
+    let pause = v1::PauseRolloutRequest {
+        rollout_id: rollout_id.clone(),
+        reason: "the database is slow".into(),
+        interrupted: false,
+    };
     client.rollouts().pause_rollout(pause).await.unwrap();
     client.rollouts().abort_rollout(v1::AbortRolloutRequest { rollout_id, ..Default::default() }).await.unwrap();
     assert!(!within(rollout.until(|_| false)).await.unwrap());
