@@ -24,7 +24,10 @@ use crate::{
         reservations::{self, Reserved},
     },
     rollout::{Machine, state::only},
-    store::rollouts::{By, NewRollout, SETUP},
+    store::{
+        self,
+        rollouts::{By, NewRollout, SETUP},
+    },
     telemetry::attributes,
 };
 
@@ -112,7 +115,12 @@ impl Rollouts {
             Ok(()) => Err(Error::Superseded("another rollout of this deployment has just ended; try again".into())),
             Err(Error::InRollout { id, named, cluster }) if request.join.is_some() => {
                 let open = self.find(&id).await?;
-                match repeated::compare(open.setup().await?, &setup) {
+                let likeness = match open.setup().await {
+                    // The refusal names the rollout and how to end it, which also works if its key is lost.
+                    Err(store::Error::Unreadable(_)) => Likeness::NotComparable,
+                    of_open => repeated::compare(of_open?, &setup),
+                };
+                match likeness {
                     Likeness::Same => {
                         let rollout = Some(open.current().await?.machine.head.info.clone());
                         Ok(v1::StartRolloutResponse { rollout, joined: true })
