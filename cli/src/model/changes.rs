@@ -1,6 +1,9 @@
 //! What a dry run or a comparison has found, with equal findings of several clusters merged.
 
-use std::collections::{BTreeMap, HashMap};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashMap, HashSet},
+};
 
 use switchyard_proto::v1::{Change, FieldDiff, KeptObject, Outcome, Standing, TargetResult};
 
@@ -56,6 +59,13 @@ pub(crate) struct Entry {
     pub(crate) clusters: Vec<String>,
 }
 
+/// An entry as it is shown: with the fields that change on all of its clusters, and then those that change on only some.
+#[derive(Debug)]
+pub(crate) struct Shown {
+    pub(crate) common: Entry,
+    pub(crate) parts: Vec<Entry>,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Changes(pub(crate) Vec<Entry>);
 
@@ -64,7 +74,10 @@ impl Changes {
         let labels = &run.labels;
         let order: HashMap<_, _> = run.plan.iter().enumerate().map(|(ix, step)| (&step.id, ix)).collect();
         let mut targets: Vec<_> = run.results().collect();
-        targets.sort_by_key(|result| (order.get(&result.step_id), target_name(result)));
+        let places: HashMap<_, _> = run.started.clusters.iter().map(|cluster| cluster.name.as_str()).zip(0..).collect();
+        targets.sort_by_key(|result| {
+            (order.get(&result.step_id), &result.step_id, places.get(target_name(result)), target_name(result))
+        });
         let mut entries: Vec<_> =
             targets.into_iter().map(|result| of_target(result, labels.of(&result.step_id))).collect();
         for result in &run.steps {
@@ -110,6 +123,19 @@ impl Changes {
         counts
     }
 
+    /// Returns what is not unchanged. Entries of an object that differ only in their fields become one, so that a change of all
+    /// clusters is not repeated for each that has a further one.
+    pub(crate) fn shown(&self) -> Vec<Shown> {
+        // A field that is left out on one cluster would seem to change only on the others.
+        let is_complete = |entry: &Entry| !entry.fields.is_empty() && entry.fields_left_out == 0;
+        let are_alike = |one: &Entry, other: &Entry| {
+            is_complete(one)
+                && is_complete(other)
+                && (one.action, &one.label, &one.note) == (other.action, &other.label, &other.note)
+        };
+        self.0.chunk_by(are_alike).filter(|alike| alike[0].action != Action::Unchanged).map(by_field).collect()
+    }
+
     fn has(&self, action: Action) -> bool {
         self.0.iter().any(|entry| entry.action == action)
     }
@@ -131,6 +157,34 @@ impl Changes {
             Exit::Done
         }
     }
+}
+
+/// Groups the fields of some entries by the clusters on which they change.
+fn by_field(alike: &[Entry]) -> Shown {
+    if let [only] = alike {
+        return Shown { common: only.clone(), parts: Vec::new() };
+    }
+    let mut entries_by_field = HashMap::<_, Vec<_>>::new();
+    for (position, entry) in alike.iter().enumerate() {
+        for field in HashSet::<_>::from_iter(&entry.fields) {
+            entries_by_field.entry(field).or_default().push(position);
+        }
+    }
+    let mut fields_by_entries = BTreeMap::<_, Vec<_>>::new();
+    for field in alike.iter().flat_map(|entry| &entry.fields) {
+        if let Some(positions) = entries_by_field.remove(field) {
+            fields_by_entries.entry(positions).or_default().push(field.clone());
+        }
+    }
+    let part = |positions: Vec<usize>, fields| {
+        let clusters = positions.into_iter().flat_map(|position| alike[position].clusters.clone()).collect();
+        Entry { fields, clusters, ..alike[0].clone() }
+    };
+    let all: Vec<_> = (0..alike.len()).collect();
+    let common_fields = fields_by_entries.remove(&all).unwrap_or_default();
+    let mut parts: Vec<_> = fields_by_entries.into_iter().map(|(positions, fields)| part(positions, fields)).collect();
+    parts.sort_by_key(|part| Reverse(part.clusters.len()));
+    Shown { common: part(all, common_fields), parts }
 }
 
 fn action(outcome: Outcome, change: Change, kept: Option<&KeptObject>) -> Action {
@@ -222,6 +276,8 @@ fn merged(entries: Vec<Entry>) -> Vec<Entry> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use proptest::prelude::*;
     use switchyard_proto::v1::{Failure, execute_response::Event, target_result::Target};
 
@@ -248,6 +304,31 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn each_field_is_shown_once_with_exactly_its_clusters(
+            paths in prop::collection::vec(prop::collection::btree_set("[a-d]", 1..4), 1..8),
+        ) {
+            let mut expected = BTreeMap::<_, BTreeSet<_>>::new();
+            let mut events = Vec::new();
+            for (cluster, paths) in paths.iter().enumerate() {
+                let diff = paths.iter().map(|path| FieldDiff { path: path.clone(), ..FieldDiff::default() }).collect();
+                events.push(response(Event::TargetResult(TargetResult { diff, ..result(0, cluster, 2) })));
+                for path in paths {
+                    expected.entry(path.clone()).or_default().insert(format!("c{cluster}"));
+                }
+            }
+
+            let shown = Changes::of(&Run::read(&[], &events)).shown();
+
+            prop_assert_eq!((shown.len(), shown[0].common.clusters.len()), (1, paths.len()));
+            let mut found = Vec::new();
+            for entry in shown[0].parts.iter().chain([&shown[0].common]) {
+                found.extend(entry.fields.iter().map(|field| (field.path.clone(), BTreeSet::from_iter(entry.clusters.clone()))));
+            }
+            found.sort();
+            prop_assert_eq!(found, Vec::from_iter(expected));
+        }
+
         #[test]
         fn each_finding_is_shown_once_with_exactly_its_clusters(
             kinds in prop::collection::vec(prop::collection::vec(0..4usize, 1..6), 1..6),

@@ -8,7 +8,7 @@ use super::{
     text::{ALARM, BAD, FAINT, GOOD, PLAIN, STRONG, WARY, escape, paint, paragraph, some_of},
 };
 use crate::model::{
-    changes::{Action, Changes, Entry},
+    changes::{Action, Changes, Entry, Shown},
     lines::{self, Sign},
     names::deployment_name,
     run::Run,
@@ -39,8 +39,12 @@ pub(super) fn changes_on(clusters: &[String], dry_run: &Run<'_>) -> String {
 
 fn listed(changes: &Changes, run: &Run<'_>) -> String {
     let mut lines = warnings(run);
-    for changed in changes.0.iter().filter(|entry| entry.action != Action::Unchanged) {
-        entry(changed, &mut lines);
+    for Shown { common, parts } in changes.shown() {
+        entry(&common, &mut lines);
+        for part in parts {
+            lines.push(paint(FAINT, &format!("  on {}:", some_of(&part.clusters, CLUSTERS))));
+            lines.extend(fields(&part.fields, 0));
+        }
     }
     if !lines.is_empty() {
         lines.push(String::new());

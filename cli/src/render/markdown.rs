@@ -47,11 +47,12 @@ pub(crate) fn markdown(run: &Run<'_>) -> String {
     page.block("text", &[result].into_iter().chain(findings).map(|line| plain(&line)).collect::<Vec<_>>(), MOST / 4);
 
     // Deletions and failures come first, so that they are never what is left out.
-    let mut entries: Vec<_> = changes.0.iter().filter(|entry| entry.action != Action::Unchanged).collect();
-    entries.retain(|entry| !is_done || !matches!(entry.action, Action::Fail | Action::Unknown));
-    entries.sort_by_key(|entry| Reverse(entry.action));
-    page.block("diff", &entries.iter().flat_map(|entry| overview(entry)).collect::<Vec<_>>(), MOST / 2);
-    let with_fields: Vec<_> = entries.iter().filter(|entry| !entry.fields.is_empty()).collect();
+    let mut objects = changes.shown();
+    objects.retain(|shown| !is_done || !matches!(shown.common.action, Action::Fail | Action::Unknown));
+    objects.sort_by_key(|shown| Reverse(shown.common.action));
+    page.block("diff", &objects.iter().flat_map(|shown| overview(&shown.common)).collect::<Vec<_>>(), MOST / 2);
+    let entries = objects.iter().flat_map(|shown| [&shown.common].into_iter().chain(&shown.parts));
+    let with_fields: Vec<_> = entries.filter(|entry| !entry.fields.is_empty()).collect();
     for (ix, entry) in with_fields.iter().enumerate() {
         if page.0.len() > MOST - 2_000 {
             page.0 += &format!(
