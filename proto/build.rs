@@ -28,6 +28,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .message_attribute(".switchyard.v1.Stage", "#[derive(Eq, Hash)]")
         .message_attribute(".switchyard.v1.PlannedStage", "#[derive(Eq, Hash)]")
         .message_attribute(".switchyard.v1.RolloutStage", "#[derive(Eq, Hash)]")
+        .message_attribute(".switchyard.v1.StoredPlan", "#[derive(Eq, Hash)]")
         // These hold kubeconfigs, designs, manifests or credentials, which their handwritten Debug leaves out.
         .skip_debug([
             ".switchyard.v1.Chart",

@@ -714,6 +714,7 @@ impl Rollback {
             is_rollback: Some(true),
             report_diff: Some(false),
             revision: None,
+            revisions: Vec::new(),
             history_max: self.history_max,
             step_timeout: self.timeout.map(step_timeout),
             logs: v1::Logs::Unspecified.into(),
@@ -783,6 +784,7 @@ impl Input {
             strict: self.strict,
             check_schemas: false,
             fleet: None,
+            one_plan: false,
         }
     }
 }

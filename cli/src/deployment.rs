@@ -1,23 +1,25 @@
-//! A deployment as its user describes it, and the requests for the planner that follow from it.
+//! A deployment as its user describes it, and the request for the planner that follows from it.
 //!
 //! The subcommands make a [`Deployment`] of their flags. What differs between manifests, a chart and a mere name is decided here
 //! and in [`origin`].
 
 mod calls;
 mod chart;
+mod files;
 pub(crate) mod fleet;
 mod from_helm;
 pub(crate) mod origin;
 mod problems;
 
-use std::{path::PathBuf, sync::Arc};
+use std::path::PathBuf;
 
 use prost::Message as _;
 use switchyard_proto::v1::{self, PlanRequest};
 
 pub(crate) use self::calls::Calls;
 use self::{
-    fleet::{Fleet, Variant},
+    files::OfClusters,
+    fleet::{Fleet, Values},
     origin::{Origin, Request},
 };
 use crate::{
@@ -97,38 +99,24 @@ impl Source {
 }
 
 impl Deployment<'_> {
-    /// Returns what each run of the deployment is planned from. There are several if its clusters have different overrides, or if a
-    /// chart renders differently for them.
-    pub(crate) async fn origins<'a>(mut self, calls: Calls<'a>) -> Result<Vec<Origin<'a>>, Error> {
+    /// Returns what the deployment's run is planned from.
+    pub(crate) async fn origin(self, calls: Calls<'_>) -> Result<Origin<'_>, Error> {
         let planner = calls.planner;
-        let mut origins = Vec::new();
-        match &self.source {
-            Source::Files(files) => {
-                for Variant { request, .. } in self.variants()? {
-                    origins.push(Origin::Files(Request { planner, message: with_files(&request, files.clone()) }));
-                }
-            }
-            Source::Name => {
-                for Variant { request, .. } in self.variants()? {
-                    origins.push(Origin::Name(Request { planner, message: request }));
-                }
-            }
+        let (mut request, values) = self.with_fleet()?;
+        Ok(match self.source {
+            Source::Files(files) => Origin::Files(Request { planner, message: with_files(&request, files) }),
+            Source::Name => Origin::Name(Request { planner, message: request }),
             Source::Chart(source) => {
                 let kubeconfig = connect::find_kubeconfig(source.kubeconfig.as_deref())?;
                 let fetched =
                     Chart::fetch(&source.reference, &source.flags, source.helm.as_deref(), kubeconfig).await?;
                 if source.gives_version {
-                    self.request.options.get_or_insert_default().app_version = fetched.version();
+                    request.options.get_or_insert_default().app_version = fetched.version();
                 }
-                let fetched = Arc::new(fetched);
-                for variant in self.variants()? {
-                    for (message, rendered) in chart::requests(calls, &fetched, source, variant).await? {
-                        origins.push(Origin::Chart(Request { planner, message }, rendered));
-                    }
-                }
+                let (message, rendered) = chart::request(calls, fetched, &source, request, &values).await?;
+                Origin::Chart(Request { planner, message }, Box::new(rendered))
             }
-        }
-        Ok(origins)
+        })
     }
 
     /// Returns the digest of all but the source: the name, the clusters, the options and the fleet.
@@ -143,37 +131,40 @@ impl Deployment<'_> {
         planner: &Planner,
         is_json: bool,
         screen: &Screen,
-    ) -> Result<Vec<Plan>, Error> {
-        let chart = match &self.source {
-            Source::Chart(source) => Some(Chart::fetch(&source.reference, &source.flags, None, None).await?),
-            Source::Files(_) | Source::Name => None,
-        };
-        let mut plans = Vec::new();
-        for Variant { request, values } in self.variants()? {
-            let files = match (&chart, &self.source) {
-                (Some(chart), _) => chart.render(&release_without_cluster(&request, values), screen).await?,
-                (None, Source::Files(files)) => files.clone(),
-                (None, Source::Chart(_) | Source::Name) => Vec::new(),
-            };
-            let mut request = with_files(&request, files);
-            let mut planned = plan::plan(planner, request.clone()).await;
-            if let Err(Refusal::Problems(problems)) = &planned
-                && problems.iter().any(|problem| problem.code == "DESIGN_NAME_MISSING")
-            {
-                request.name = PLACEHOLDER.into();
-                planned = plan::plan(planner, request.clone()).await;
+    ) -> Result<Plan, Error> {
+        let (mut request, values) = self.with_fleet()?;
+        match &self.source {
+            Source::Files(files) => request = with_files(&request, files.clone()),
+            Source::Name => {}
+            Source::Chart(source) => {
+                let chart = Chart::fetch(&source.reference, &source.flags, None, None).await?;
+                let mut rendered = Vec::new();
+                for Values { clusters, files } in values {
+                    let files = chart.render(&release_without_cluster(&request, files), screen).await?;
+                    rendered.push(OfClusters { clusters, files });
+                }
+                request.design = Some(files::design(rendered));
             }
-            plans.push(problems::show_findings(planned, &request, is_json, screen)?);
         }
-        Ok(plans)
+        let mut planned = plan::plan(planner, request.clone()).await;
+        if let Err(Refusal::Problems(problems)) = &planned
+            && problems.iter().any(|problem| problem.code == "DESIGN_NAME_MISSING")
+        {
+            request.name = PLACEHOLDER.into();
+            planned = plan::plan(planner, request.clone()).await;
+        }
+        problems::show_findings(planned, &request, is_json, screen)
     }
 
-    /// Returns a request for each group of clusters with the same overrides.
-    fn variants(&self) -> Result<Vec<Variant>, Error> {
-        match &self.fleet {
-            Some(fleet) => fleet.split(self.request.clone()),
-            None => Ok(vec![Variant { request: self.request.clone(), values: Vec::new() }]),
-        }
+    /// Returns the request with its fleet, and its clusters by the values that these give a chart.
+    fn with_fleet(&self) -> Result<(PlanRequest, Vec<Values>), Error> {
+        let request = self.request.clone();
+        let Some(fleet) = &self.fleet else {
+            let values = Values { clusters: request.clusters.clone(), files: Vec::new() };
+            return Ok((request, vec![values]));
+        };
+        let values = fleet.values(&request.clusters)?;
+        Ok((PlanRequest { fleet: Some(fleet.input()), one_plan: true, ..request }, values))
     }
 }
 

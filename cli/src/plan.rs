@@ -1,9 +1,10 @@
 //! Calls the planner.
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
+use switchyard_proto::merge::clusters_of;
 use switchyard_proto::v1::{
     self, EncodedPart, PlanHeader, PlanPartKind, PlanRequest, PlanStep, Problem, StoredPlan, plan_response::Part,
     plan_step::Route,
@@ -20,14 +21,26 @@ pub(crate) struct Plan {
     /// Stands for the parts if the executor has them.
     pub(crate) stored: Option<StoredPlan>,
     pub(crate) header: PlanHeader,
-    /// Without manifests, declarations and credentials, so that no output can show a secret.
+    /// Without manifests, declarations and credentials, so that no output can show a secret. The variants of a step are one here.
     pub(crate) steps: Vec<PlanStep>,
+    /// The number of variants of the steps that have some, by their ids.
+    pub(crate) variants: HashMap<String, usize>,
 }
 
 impl Plan {
     /// Returns the plan of an earlier run, whose steps only the executor knows.
     pub(crate) fn stored(stored: StoredPlan, header: PlanHeader) -> Self {
         Self { stored: Some(stored), header, ..Self::default() }
+    }
+
+    fn add(&mut self, mut step: PlanStep) {
+        if step.variant.take().is_some() {
+            *self.variants.entry(step.id.clone()).or_default() += 1;
+        }
+        match self.steps.last_mut().filter(|last| last.id == step.id).and_then(clusters_of) {
+            Some(known) => known.extend(clusters_of(&mut step).map(std::mem::take).unwrap_or_default()),
+            None => self.steps.push(masked(step)),
+        }
     }
 }
 
@@ -48,6 +61,13 @@ pub(crate) fn default_namespace(request: &PlanRequest) -> &str {
 }
 
 pub(crate) async fn plan(planner: &Planner, request: PlanRequest) -> Result<Plan, Refusal> {
+    let source = request.design.as_ref().and_then(|design| design.source.as_ref());
+    // Such a planner would say that the design is missing.
+    if matches!(source, Some(v1::design::Source::FilesByCluster(_)))
+        && matches!(planner.has_feature("one_plan").await, Ok(false))
+    {
+        return Err(too_old_for_one_plan());
+    }
     let responses = match planner {
         Planner::Server(client) => client.clone().plan(request).await.map(|response| response.into_inner().boxed()),
         Planner::Embedded(planner) => planner.plan(request).await,
@@ -59,14 +79,15 @@ pub(crate) async fn plan(planner: &Planner, request: PlanRequest) -> Result<Plan
     let damaged = |error| Refusal::Status(Status::data_loss(format!("the planner's response is damaged: {error}")));
     loop {
         match responses.try_next().await {
-            // The command plans each variant alone, and makes the strategy for all of them.
+            // The command makes the strategy itself, since it also has the clusters that get no plan.
             Ok(Some(response)) if response.strategy.is_some() => {}
             Ok(Some(response)) => match response.part {
                 Some(Part::Problem(problem)) => problems.push(problem),
                 Some(Part::Encoded(part)) => {
                     match part.kind() {
+                        PlanPartKind::Header if !parts.is_empty() => return Err(too_old_for_one_plan()),
                         PlanPartKind::Header => plan.header = PlanHeader::decode(&*part.bytes).map_err(damaged)?,
-                        PlanPartKind::Step => plan.steps.push(masked(PlanStep::decode(&*part.bytes).map_err(damaged)?)),
+                        PlanPartKind::Step => plan.add(PlanStep::decode(&*part.bytes).map_err(damaged)?),
                         PlanPartKind::Trailer | PlanPartKind::Unspecified => {}
                     }
                     parts.push(part);
@@ -78,6 +99,12 @@ pub(crate) async fn plan(planner: &Planner, request: PlanRequest) -> Result<Plan
             Err(_) => return Err(Refusal::Problems(problems)),
         }
     }
+}
+
+fn too_old_for_one_plan() -> Refusal {
+    Refusal::Status(Status::unimplemented(
+        "the clusters differ, and the server of --planner is too old to plan them together; upgrade it, or leave --planner out",
+    ))
 }
 
 fn masked(mut step: PlanStep) -> PlanStep {

@@ -25,10 +25,10 @@ pub use self::{
 pub(crate) use self::{
     changes::{changes_of, question},
     deployments::{deployments, history, status},
-    findings::{caution, error, problem, quotation, remark, valid, warning},
+    findings::{caution, error, problem, quotation, remark, valid, valid_on_clusters, warning},
     live_rollout::{Attendance, UNATTENDED},
     models::models,
-    tables::runs,
+    tables::{plan_with_variants, runs},
 };
 use self::{markdown::markdown, summary::summary_of};
 use crate::{args::Format, model::run::Run};

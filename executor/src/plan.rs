@@ -2,25 +2,29 @@
 
 mod hook;
 pub(crate) mod kind;
+mod links;
+mod of_cluster;
 mod order;
 pub(crate) mod outcome;
 pub(crate) mod quantity;
 pub(crate) mod relations;
 pub(crate) mod removal;
+mod step;
 pub(crate) mod target;
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    ops::Add,
-    time::Duration,
-};
+use std::{collections::BTreeMap, ops::Add, time::Duration};
 
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::Value;
 use switchyard_proto::{references, v1};
 
-pub(crate) use self::{hook::Hook, order::Node};
+pub(crate) use self::{
+    hook::Hook,
+    of_cluster::Version,
+    order::Node,
+    step::{Step, Variants, Work},
+};
 use self::{
     relations::{Name, Relations},
     target::{AdapterIx, Adapters, ClusterIx, Clusters, StepIx, Steps, Target},
@@ -43,6 +47,9 @@ pub(crate) struct Plan {
     pub(crate) has_outer_id: bool,
     /// Names of the clusters.
     pub(crate) clusters: Clusters<String>,
+    /// Whether each cluster has a design of its own, which lacks the steps that do not act on it.
+    pub(crate) clusters_differ: bool,
+    pub(crate) versions: Clusters<Version>,
     /// Addresses of the adapters.
     pub(crate) adapters: Adapters<String>,
     pub(crate) options: Options,
@@ -97,34 +104,10 @@ pub(crate) struct Options {
     pub(crate) logs: v1::Logs,
     pub(crate) is_rollback: bool,
     pub(crate) history_max: usize,
-    pub(crate) app_version: String,
-}
-
-/// One step of a verified plan.
-#[derive(Debug)]
-pub(crate) struct Step {
-    pub(crate) id: String,
-    pub(crate) component: v1::Component,
-    pub(crate) depends_on: Vec<StepIx>,
-    /// Ids of the components that it depends on and that the plan leaves out (L8).
-    pub(crate) left_out: Vec<String>,
-    /// Does not repeat the steps in `depends_on`.
-    pub(crate) runs_after: Vec<StepIx>,
-    /// Chart that Include Dependencies installs; `None` if that was not requested.
-    pub(crate) chart: Option<v1::Chart>,
-    pub(crate) work: Work,
-}
-
-/// Work of a step.
-#[derive(Debug)]
-pub(crate) enum Work {
-    Direct(Direct),
-    Adapter(Adapter),
-    Hook(Hook),
 }
 
 /// A component that an adapter carries out.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Adapter {
     pub(crate) host: String,
     pub(crate) port: u16,
@@ -139,13 +122,17 @@ pub(crate) struct Adapter {
 }
 
 /// An object that the executor applies itself.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Direct {
     /// In ascending order, without repeats.
     pub(crate) clusters: Vec<ClusterIx>,
     /// The object as JSON, byte for byte as in the plan unless it has placeholders for a controller.
     pub(crate) manifest: Bytes,
     pub(crate) head: Head,
+    /// Its position among the variants of its step.
+    pub(crate) variant: u16,
+    /// Ids of the components that it declares to depend on, if its step has those of other clusters too.
+    pub(crate) own_dependencies: Option<Box<[String]>>,
     /// Step that defines the kind, if it is part of the design.
     pub(crate) kind_by: Option<StepIx>,
     /// Step that creates the namespace, if it is part of the design.
@@ -218,12 +205,17 @@ impl Head {
 impl Direct {
     /// Returns an object that is not linked to other steps yet.
     pub(crate) fn new(clusters: Vec<ClusterIx>, manifest: Bytes, head: Head) -> Self {
-        Self { clusters, manifest, head, kind_by: None, namespace_by: None, refers_to: Vec::new(), has_pods: false }
-    }
-
-    /// Reports whether the object belongs on a cluster.
-    pub(crate) fn is_on(&self, cluster: ClusterIx) -> bool {
-        self.clusters.binary_search(&cluster).is_ok()
+        Self {
+            clusters,
+            manifest,
+            head,
+            variant: 0,
+            own_dependencies: None,
+            kind_by: None,
+            namespace_by: None,
+            refers_to: Vec::new(),
+            has_pods: false,
+        }
     }
 
     /// Returns the manifest if it can have [`Relations`]. Most Secrets, roles and custom resources have none and can be large, so
@@ -275,7 +267,7 @@ impl Extension {
 impl Plan {
     /// Returns the targets of a step. A dry run calls no adapter and asks the clusters instead.
     pub(crate) fn targets(&self, step: &Step) -> Vec<Target> {
-        match &step.work {
+        match step.first() {
             Work::Adapter(adapter) if self.mode() == Mode::Execute => vec![Target::Adapter(adapter.address)],
             _ => step.clusters().iter().copied().map(Target::Cluster).collect(),
         }
@@ -354,9 +346,19 @@ impl Plan {
         self.rolls_back() && (is_failure || self.options.roll_back_on_cancel)
     }
 
-    /// Returns the manifests of the Secrets in the design.
+    /// Returns the work of all variants of all steps.
+    pub(crate) fn works(&self) -> impl Iterator<Item = &Work> {
+        self.steps.iter().flat_map(Step::works)
+    }
+
+    /// Returns the objects of all clusters, without hooks.
+    pub(crate) fn objects(&self) -> impl Iterator<Item = &Direct> {
+        self.works().filter_map(Work::object)
+    }
+
+    /// Returns the manifests of the Secrets of all clusters.
     pub(crate) fn secrets(&self) -> Vec<Bytes> {
-        let secrets = self.steps.iter().filter_map(Step::object_or_hook).filter(|object| object.head.is_secret());
+        let secrets = self.works().filter_map(Work::object_or_hook).filter(|object| object.head.is_secret());
         secrets.map(|object| object.manifest.clone()).collect()
     }
 
@@ -375,27 +377,31 @@ impl Plan {
         self.options.step_timeout.unwrap_or(OF_HOOK)
     }
 
-    /// Returns how long a step may take through an adapter.
-    pub(crate) fn time_through_adapter(&self) -> Duration {
+    /// Returns how long one variant of a step may take through an adapter.
+    pub(crate) fn time_of_call(&self) -> Duration {
         self.options.step_timeout.unwrap_or(THROUGH_ADAPTER)
+    }
+
+    /// Returns how long the step with the most variants may take through an adapter, which is called for one after the other.
+    pub(crate) fn time_through_adapter(&self) -> Duration {
+        let of_adapters = self.steps.iter().filter(|step| step.first().adapter().is_some());
+        let most_calls = of_adapters.map(|step| step.works().len()).max().unwrap_or(1);
+        self.time_of_call().saturating_mul(u32::try_from(most_calls).unwrap_or(u32::MAX))
     }
 
     /// Returns apiVersion and kind of the plan's objects on a cluster, including those that adapters write.
     pub(crate) fn kinds_on(&self, cluster: ClusterIx) -> impl Iterator<Item = (&str, &str)> {
-        let objects = self.steps.iter().filter_map(Step::object);
-        let there = objects.filter(move |object| object.is_on(cluster));
-        there.map(|object| (object.head.api_version.as_str(), object.head.kind.as_str()))
+        self.objects_on(cluster).map(|object| (object.head.api_version.as_str(), object.head.kind.as_str()))
     }
 
     /// Returns apiVersion and kind of the objects that the executor writes to a cluster itself, without kinds that come with the
     /// design.
     pub(crate) fn served_kinds_on(&self, cluster: ClusterIx) -> impl Iterator<Item = (&str, &str)> {
-        let direct = self.steps.iter().filter_map(|step| match &step.work {
+        let direct = self.steps.iter().filter_map(move |step| match step.work_on(cluster)? {
             Work::Direct(direct) if direct.kind_by.is_none() => Some(direct),
             Work::Direct(_) | Work::Adapter(_) | Work::Hook(_) => None,
         });
-        let there = direct.filter(move |direct| direct.is_on(cluster));
-        there.map(|direct| (direct.head.api_version.as_str(), direct.head.kind.as_str()))
+        direct.map(|direct| (direct.head.api_version.as_str(), direct.head.kind.as_str()))
     }
 
     /// Returns the key that identifies the design.
@@ -410,98 +416,9 @@ impl Plan {
             Target::Adapter(adapter) => format!("the adapter at {}", self.adapters[adapter]),
         }
     }
-
-    /// Links objects to the steps of the design that create their kind, their namespace, and what else they use.
-    pub(crate) fn link_references(&mut self) {
-        let objects = || {
-            let steps = self.steps.iter_enumerated();
-            steps.filter_map(|(ix, step)| step.object().map(|object| (ix, object)))
-        };
-        // Of two steps with one object, the later counts.
-        let providers = || self.hooks().map(|(ix, hook)| (ix, &hook.object)).chain(objects());
-        let kinds: BTreeMap<_, _> = providers().filter_map(|(ix, direct)| Some((direct.defines()?, ix))).collect();
-        let namespaces: BTreeMap<_, _> = providers()
-            .filter(|(_, direct)| direct.head.is_namespace())
-            .map(|(ix, direct)| (direct.head.metadata.name.clone(), ix))
-            .collect();
-        let by_name: HashMap<_, _> = objects().filter_map(|(ix, direct)| Some((self.name_of(direct)?, ix))).collect();
-        // What is there on some of an object's clusters only would not hold on the others.
-        let providers = kinds.values().chain(namespaces.values());
-        let providers: BTreeMap<_, _> = providers.map(|&by| (by, self.steps[by].clusters().to_vec())).collect();
-        let covers = |by: &StepIx, object: &Direct| {
-            let clusters = &providers[by];
-            *clusters == object.clusters || object.clusters.iter().all(|it| clusters.binary_search(it).is_ok())
-        };
-        for step in &mut self.steps {
-            let (direct, is_hook) = match &mut step.work {
-                Work::Direct(direct) | Work::Adapter(Adapter { object: Some(direct), .. }) => (direct, false),
-                Work::Hook(hook) => (&mut hook.object, true),
-                Work::Adapter(_) => continue,
-            };
-            // An undeploy reverses the order, and its deletions are judged by what the clusters have.
-            let links = !by_name.is_empty() && !is_hook && self.operation != v1::Operation::Undeploy;
-            if let Some(manifest) = links.then(|| direct.with_relations()).flatten() {
-                let namespace = direct.head.metadata.namespace.as_ref().unwrap_or(&self.options.default_namespace);
-                let uses = references::of(direct.head.group(), &direct.head.kind, |key| manifest.get(key));
-                let found = uses.references.iter().filter_map(|it| {
-                    let by = *by_name.get(&Name::new(it.kind, namespace, it.name))?;
-                    Some(Reference { by, is_optional: it.is_optional })
-                });
-                direct.refers_to = found.collect();
-                direct.has_pods = uses.has_pods;
-            }
-            let head = &direct.head;
-            let kind_by = kinds.get(&(head.group().to_owned(), head.kind.clone()));
-            direct.kind_by = kind_by.copied().filter(|by| covers(by, direct));
-            let namespace = head.metadata.namespace.as_ref().unwrap_or(&self.options.default_namespace);
-            direct.namespace_by = namespaces.get(namespace).copied().filter(|by| covers(by, direct));
-        }
-    }
 }
 
 /// Returns the key that identifies a design: its id, or else its name or the plan's id, since drafts may have no id.
 pub(crate) fn design_key<'a>(design: &'a v1::DesignRef, plan_id: &'a str) -> &'a str {
     [&design.id, &design.name].into_iter().find(|it| !it.is_empty()).map_or(plan_id, String::as_str)
-}
-
-impl Work {
-    /// Returns the clusters that it acts on.
-    pub(crate) fn clusters(&self) -> &[ClusterIx] {
-        match self {
-            Self::Direct(object) | Self::Hook(Hook { object, .. }) => &object.clusters,
-            Self::Adapter(adapter) => &adapter.clusters,
-        }
-    }
-}
-
-impl Step {
-    pub(crate) fn is_secret(&self) -> bool {
-        self.object_or_hook().is_some_and(|object| object.head.is_secret())
-    }
-
-    /// Returns the clusters that the step acts on.
-    pub(crate) fn clusters(&self) -> &[ClusterIx] {
-        self.work.clusters()
-    }
-
-    /// Returns the object that the component describes, even if an adapter writes it. A hook has none that the design keeps.
-    pub(crate) fn object(&self) -> Option<&Direct> {
-        match &self.work {
-            Work::Direct(direct) => Some(direct),
-            Work::Adapter(adapter) => adapter.object.as_ref(),
-            Work::Hook(_) => None,
-        }
-    }
-
-    /// Returns the steps that come before this one, for whatever reason; once each.
-    pub(crate) fn before(&self) -> impl Iterator<Item = StepIx> {
-        self.depends_on.iter().chain(&self.runs_after).copied()
-    }
-
-    pub(crate) fn route(&self) -> v1::Route {
-        match self.work {
-            Work::Direct(_) | Work::Hook(_) => v1::Route::Direct,
-            Work::Adapter(_) => v1::Route::Adapter,
-        }
-    }
 }

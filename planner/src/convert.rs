@@ -1,10 +1,12 @@
 //! Converts between the contract's messages and the planner's own types. Finds all mistakes in a request outside its design.
 
+mod files_by_cluster;
 mod fleet;
 mod problems;
 mod registry;
 mod structured;
 
+pub(crate) use files_by_cluster::FilesByCluster;
 pub(crate) use fleet::fleet;
 #[doc(hidden)]
 pub use fleet::on_clusters;
@@ -71,7 +73,8 @@ pub struct Intake {
     /// Whether the operation is a test, which is planned like a deployment of the test hooks.
     tests: bool,
     dry_run: bool,
-    clusters: Vec<String>,
+    /// The service narrows them to those of one group, once the placements are checked.
+    pub(crate) clusters: Vec<String>,
     include_dependencies: bool,
     selection: Selection,
     options: v1::RunOptions,
@@ -115,6 +118,7 @@ impl Intake {
             encoded,
             // Read by the service.
             problems_as_parts: _,
+            one_plan: _,
             only,
             except,
             with_dependencies,
@@ -170,6 +174,11 @@ impl Intake {
                 }
                 self::files(&files, &name, &mut mistakes);
                 Some(Design::Files(files))
+            }
+            Some(v1::design::Source::FilesByCluster(_)) => {
+                let why = "these files are planned for each cluster; use the service, or the embedded planner";
+                mistakes.add("design.files_by_cluster", why.into());
+                None
             }
             None => {
                 mistakes.add("design", "the design is missing; set `document`, `structured` or `files`".into());
@@ -302,6 +311,10 @@ impl Intake {
 
     /// Returns the parts of the response.
     pub fn parts(self, plan: Plan, traceparent: String) -> Parts {
+        Parts::new(self.messages(plan), traceparent)
+    }
+
+    pub(crate) fn messages(self, plan: Plan) -> Messages {
         let Plan {
             operation,
             dry_run,
@@ -322,7 +335,7 @@ impl Intake {
         let steps: Vec<_> = steps.into_iter().map(|step| self::step(step, &clusters, &self.values_of_steps)).collect();
         let mut warnings: Vec<_> = warnings.into_iter().map(|warning| self::warning(warning, &self.origins)).collect();
         warnings.extend(self.without_effect(partial));
-        let mut header = v1::PlanHeader {
+        let header = v1::PlanHeader {
             plan_id: String::new(),
             operation: operation.into(),
             dry_run,
@@ -336,7 +349,23 @@ impl Intake {
             traceparent: String::new(),
             partial,
             instance: self.instance,
+            clusters_differ: false,
+            versions: Vec::new(),
         };
+        Messages { header, steps, encoded: self.encoded }
+    }
+}
+
+/// A plan in the contract's types that has no id yet.
+pub(crate) struct Messages {
+    pub(crate) header: v1::PlanHeader,
+    pub(crate) steps: Vec<v1::PlanStep>,
+    /// Whether the client wants the parts as bytes.
+    pub(crate) encoded: bool,
+}
+
+impl Parts {
+    pub(crate) fn new(Messages { mut header, steps, encoded }: Messages, traceparent: String) -> Self {
         let mut digest = PlanDigest::new(&header);
         let mut largest = (header.encoded_len(), "the header with its clusters, drawings and warnings");
         for step in &steps {
@@ -348,7 +377,7 @@ impl Intake {
         let largest = Largest { bytes: largest.0, name: shortened(largest.1) };
         header.plan_id = digest.plan_id();
         header.traceparent = traceparent;
-        Parts { header, steps, largest, encoded: self.encoded }
+        Self { header, steps, largest, encoded }
     }
 }
 
@@ -423,6 +452,13 @@ impl Mistakes {
 pub(crate) const MOST_CLUSTERS: usize = 10_000;
 /// Length of the longest cluster name in bytes.
 const MOST_NAME: usize = 253;
+
+/// Refuses a list of clusters that no plan could have.
+pub(crate) fn check_clusters(selected: &[String]) -> Result<(), Unfit> {
+    let mut mistakes = Mistakes::default();
+    clusters(selected, &mut mistakes);
+    if mistakes.0.is_empty() { Ok(()) } else { Err(Unfit::Mistakes(mistakes.0)) }
+}
 
 fn clusters(clusters: &[String], mistakes: &mut Mistakes) {
     if clusters.is_empty() {
@@ -593,6 +629,7 @@ fn step(step: Step, clusters: &[String], values: &Values) -> v1::PlanStep {
         chart,
         object,
         depends_on_left_out: left_out,
+        variant: None,
     }
 }
 

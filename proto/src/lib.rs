@@ -10,6 +10,8 @@ pub mod digest;
 #[doc(hidden)]
 pub mod hooks;
 mod kept;
+#[doc(hidden)]
+pub mod merge;
 mod redact;
 #[doc(hidden)]
 pub mod references;

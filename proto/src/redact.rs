@@ -82,6 +82,7 @@ impl fmt::Debug for design::Source {
             Self::Document(text) => write!(f, "Document({} bytes)", text.len()),
             Self::Structured(_) => f.write_str("Structured(..)"),
             Self::Files(files) => files.fmt(f),
+            Self::FilesByCluster(files) => files.fmt(f),
         }
     }
 }

@@ -40,6 +40,16 @@ pub fn deploy(document: impl Into<String>, clusters: &[&str]) -> PlanRequest {
     }
 }
 
+/// Returns a design that gives each cluster a text of its own.
+pub fn by_cluster<'a>(texts: impl IntoIterator<Item = (&'a str, String)>) -> v1::Design {
+    let group = |(cluster, text): (&str, String)| v1::FileGroup {
+        clusters: vec![cluster.to_owned()],
+        files: vec![v1::File { name: format!("{cluster}.yaml"), content: text.into(), keep: false }],
+    };
+    let groups = texts.into_iter().map(group).collect();
+    v1::Design { source: Some(v1::design::Source::FilesByCluster(v1::FilesByCluster { groups })) }
+}
+
 /// Returns access to a cluster by this kubeconfig.
 pub fn kubeconfig(cluster: &str, text: impl Into<String>) -> ClusterAccess {
     ClusterAccess { name: cluster.to_owned(), source: Some(cluster_access::Source::Kubeconfig(text.into())) }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 use switchyard_proto::v1::{
-    Component, DesignRef, DirectRoute, Operation, PlanHeader, PlanStep, PlanTrailer, RunOptions, plan_step::Route,
+    Component, DesignRef, DirectRoute, Operation, PlanHeader, PlanStep, PlanTrailer, RunOptions, StepVariant,
+    plan_step::Route,
 };
 use uuid::Uuid;
 
@@ -92,6 +93,24 @@ impl Draft {
             })),
             ..PlanStep::default()
         });
+        self
+    }
+
+    /// Gives a cluster another object in the last step, or none. That step must have further clusters, and no variants yet.
+    #[must_use]
+    pub fn instead_on(mut self, cluster: &str, object: Option<&Value>) -> Self {
+        self.header.clusters_differ = true;
+        let Some(last) = self.steps.last_mut() else { return self };
+        if let Some(Route::Direct(route)) = &mut last.route {
+            route.clusters.retain(|name| name != cluster);
+        }
+        if let Some(object) = object {
+            last.variant = Some(StepVariant { depends_on: last.depends_on.clone() });
+            let route = Route::Direct(DirectRoute { clusters: vec![cluster.to_owned()], manifest: object.to_string() });
+            let variant =
+                PlanStep { route: Some(route), depends_on: Vec::new(), runs_after: Vec::new(), ..last.clone() };
+            self.steps.push(variant);
+        }
         self
     }
 

@@ -75,8 +75,8 @@ impl Subcommand {
                 None
             };
             let calls = Calls { planner: &planner, executor: &executor, is_json, screen, stop };
-            let preparing = screen.reminding(deployment.origins(calls), async || "still preparing the plans".into());
-            let origins = interruptible(stop, preparing).await?;
+            let preparing = screen.reminding(deployment.origin(calls), async || "still preparing the plans".into());
+            let origin = interruptible(stop, preparing).await?;
             let session = Session {
                 executor: &executor,
                 labels: flags.labels.clone(),
@@ -92,8 +92,8 @@ impl Subcommand {
                 stop,
             };
             match staged {
-                Some(staged) => Box::pin(staged.deploy(&session, origins, report, mode, self.stdin())).await,
-                None => session.conduct(origins, report, mode).await,
+                Some(staged) => Box::pin(staged.deploy(&session, origin, report, mode, self.stdin())).await,
+                None => session.conduct(origin, report, mode).await,
             }
         };
         let ended = working.await;

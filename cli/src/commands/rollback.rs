@@ -33,7 +33,7 @@ pub(super) async fn run(flags: &args::Rollback, screen: &Screen, stop: &Cancella
     let starting = Executor::start(&flags.executor, &flags.credentials, need, None, screen);
     let executor = interruptible(stop, starting).await?;
     let ended = async {
-        let (origins, to) = match &flags.name {
+        let (origin, to) = match &flags.name {
             Some(name) => interruptible(stop, of_revisions(&executor, flags, name, screen)).await?,
             None => interruptible(stop, of_run(&executor, flags, screen)).await?,
         };
@@ -43,7 +43,7 @@ pub(super) async fn run(flags: &args::Rollback, screen: &Screen, stop: &Cancella
         let shows_diff = flags.approval.show_diff;
         let logs = flags.approval.logs;
         Session { executor: &executor, labels, format, shows_diff, logs, screen, stop }
-            .conduct(origins, report, mode)
+            .conduct(origin, report, mode)
             .await
     };
     let ended = ended.await;
@@ -55,7 +55,7 @@ async fn of_run(
     executor: &Executor,
     flags: &args::Rollback,
     screen: &Screen,
-) -> Result<(Vec<Origin<'static>>, String), Error> {
+) -> Result<(Origin<'static>, String), Error> {
     let GetRunResponse { run, header, .. } = earlier(executor, flags.to.as_deref().unwrap_or_default()).await?;
     let run = run.unwrap_or_default();
     let header = header.unwrap_or_default();
@@ -66,16 +66,16 @@ async fn of_run(
     if header.partial {
         caution("deployed only some components; the others stay as they are");
     }
-    Ok((vec![Origin::Stored(flags.stored(run.run_id.clone()), header)], run.run_id))
+    Ok((Origin::Stored(flags.stored(run.run_id.clone()), header), run.run_id))
 }
 
-/// Returns a plan for each group of clusters that go back to the same objects, and the revision in words.
+/// Returns the plan in which each cluster goes back to its own revision, and the revision in words.
 async fn of_revisions(
     executor: &Executor,
     flags: &args::Rollback,
     name: &str,
     screen: &Screen,
-) -> Result<(Vec<Origin<'static>>, String), Error> {
+) -> Result<(Origin<'static>, String), Error> {
     let not_a_number =
         |to| Error::Usage(format!("--to {to} is not the number of a revision; leave out --name to name a run"));
     let to = flags.to.as_ref().map(|to| to.parse::<u32>().map_err(|_| not_a_number(to))).transpose()?;
@@ -114,23 +114,29 @@ async fn of_revisions(
         }
         numbers.push(revision.number);
     }
-    let origin = |(deployment, revision, clusters): (&v1::Deployment, &v1::Revision, Vec<String>)| {
-        let v1::Deployment { design_id, name, instance, namespace, .. } = deployment.clone();
-        let stored = flags.stored(String::new());
-        let header = v1::PlanHeader {
-            operation: v1::Operation::Deploy.into(),
-            design: Some(v1::DesignRef { id: design_id.clone(), name, version: revision.version.clone() }),
-            clusters: clusters.clone(),
-            options: Some(v1::RunOptions { on_failure: stored.on_failure, ..Default::default() }),
-            instance,
-            ..Default::default()
-        };
-        let revision = Some(v1::StoredRevision { design_id, namespace, number: revision.number, clusters });
-        Origin::Stored(v1::StoredPlan { revision, ..stored }, header)
+    let (deployment, revision, _) = groups[0];
+    let clusters_differ = groups.len() > 1;
+    let version = if clusters_differ { String::new() } else { revision.version.clone() };
+    let header = v1::PlanHeader {
+        operation: v1::Operation::Deploy.into(),
+        design: Some(v1::DesignRef { id: deployment.design_id.clone(), name: deployment.name.clone(), version }),
+        clusters: filter.clusters.clone(),
+        clusters_differ,
+        instance: deployment.instance.clone(),
+        ..Default::default()
     };
+    let mut stored = flags.stored(String::new());
+    for (deployment, revision, clusters) in groups {
+        let v1::Deployment { design_id, namespace, .. } = deployment.clone();
+        stored.revisions.push(v1::StoredRevision { design_id, namespace, number: revision.number, clusters });
+    }
+    // The executor of an earlier release knows only that field.
+    if !clusters_differ {
+        stored.revision = stored.revisions.pop();
+    }
     numbers.dedup();
     let to = if let [number] = numbers[..] { format!("{REVISION} {number}") } else { format!("{REVISION}s") };
-    Ok((groups.into_iter().map(origin).collect(), to))
+    Ok((Origin::Stored(stored, header), to))
 }
 
 fn only_one<'a>(

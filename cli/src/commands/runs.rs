@@ -48,15 +48,6 @@ impl ReportFile {
         Ok(Self { path: path.to_owned(), file })
     }
 
-    /// Returns this file and those for further runs of one command, such as `report-2.html`.
-    pub(super) fn for_runs(self, count: usize) -> Result<Vec<Self>, Error> {
-        let stem = self.path.file_stem().unwrap_or_default().display().to_string();
-        let further =
-            (2..=count).map(|number| Self::prepare(&self.path.with_file_name(format!("{stem}-{number}.html"))));
-        let further: Vec<_> = further.collect();
-        [Ok(self)].into_iter().chain(further).collect()
-    }
-
     pub(super) fn write(self, run: &Run<'_>, preview: &Run<'_>) -> Result<(), Error> {
         self.write_page(report::page(run, preview))
     }

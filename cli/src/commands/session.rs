@@ -1,8 +1,8 @@
-//! Leads from the plans of a command to their summaries: the previews, the question, and the runs.
+//! Leads from the plan of a command to its summary: the preview, the question, and the run.
 
 use std::io::IsTerminal as _;
 
-use switchyard_proto::v1::{ExecuteResponse, Expectation, Logs, OnFailure, Operation, PlanHeader};
+use switchyard_proto::v1::{ExecuteResponse, Expectation, Logs, Operation};
 use tokio_util::sync::CancellationToken;
 
 use super::runs::ReportFile;
@@ -10,7 +10,7 @@ use crate::{
     approval::{self, Stdin, Terminal},
     args::{Approval, Format, LogFlags},
     connect::Executor,
-    deployment::origin::Origin,
+    deployment::origin::{Approved, Origin},
     error::{Error, Exit},
     interrupt::interruptible,
     model::{changes::Changes, run::Run},
@@ -38,16 +38,6 @@ pub(super) struct Session<'a> {
     pub(super) stop: &'a CancellationToken,
 }
 
-/// One plan of the command. There are several if its clusters have different overrides, or a chart renders differently for them.
-struct Part<'a> {
-    origin: Origin<'a>,
-    plan: Plan,
-    report: Option<ReportFile>,
-    /// The events of the preview that was approved, if any.
-    preview: Vec<ExecuteResponse>,
-    withholds_prune: bool,
-}
-
 impl Mode {
     pub(super) fn of(approval: &Approval, stdin: Stdin) -> Result<Self, Error> {
         if approval.dry_run {
@@ -67,59 +57,47 @@ impl Mode {
 impl Session<'_> {
     pub(super) async fn conduct(
         &self,
-        origins: Vec<Origin<'_>>,
+        mut origin: Origin<'_>,
         report: Option<ReportFile>,
         mode: Mode,
     ) -> Result<Exit, Error> {
-        let mut parts = self.plan(origins, report, &mode).await?;
-        if parts.len() > 1 {
-            let clusters: Vec<_> = parts.iter().map(|part| part.plan.header.clusters.join(", ")).collect();
-            let why = parts[0].origin.why_several();
-            self.screen.say(&format!("{why}, so each of these has its own run: {}", clusters.join("; ")));
-        }
-        match mode {
-            Mode::Compare => self.show(parts, Method::Compare).await,
-            Mode::DryRun => self.show(parts, Method::Execute).await,
-            Mode::Ask(terminal) => {
-                self.ask(&mut parts, terminal).await?;
-                self.execute_in_turn(parts).await
-            }
-            Mode::Run => self.execute_in_turn(parts).await,
-        }
-    }
-
-    async fn plan<'a>(
-        &self,
-        origins: Vec<Origin<'a>>,
-        report: Option<ReportFile>,
-        mode: &Mode,
-    ) -> Result<Vec<Part<'a>>, Error> {
-        let dry_run = matches!(mode, Mode::DryRun | Mode::Ask(_));
         // Without a preview, a report or a page of Markdown has no other source for its diffs than the run itself. The executor of
         // an earlier release would refuse a plan that asks for them.
         let wants_diff = matches!(mode, Mode::Run) && (report.is_some() || self.format == Format::Markdown);
-        let records_diff =
-            self.shows_diff || (wants_diff && self.executor.has_feature("report_diff").await.unwrap_or(false));
-        let is_watched = self.format == Format::Text && std::io::stderr().is_terminal();
-        let logs = if mode.only_shows() { None } else { self.logs(is_watched).await };
-        let reports = match report {
-            Some(report) => report.for_runs(origins.len())?,
-            None => Vec::new(),
-        };
-        let mut reports = reports.into_iter();
-        let mut parts = Vec::new();
-        for mut origin in origins {
-            if records_diff {
-                origin.record_diff();
-            }
-            origin.set_logs(logs);
-            let plan = interruptible(self.stop, origin.plan(dry_run, self.format == Format::Json, self.screen)).await?;
-            parts.push(Part { origin, plan, report: reports.next(), preview: Vec::new(), withholds_prune: false });
+        if self.shows_diff || (wants_diff && self.executor.has_feature("report_diff").await.unwrap_or(false)) {
+            origin.record_diff();
         }
-        Ok(parts)
+        let is_watched = self.format == Format::Text && std::io::stderr().is_terminal();
+        if !mode.only_shows() {
+            origin.set_logs(self.logs(is_watched).await);
+        }
+        let plan = self.plan(&mut origin, matches!(mode, Mode::DryRun | Mode::Ask(_))).await?;
+        match mode {
+            Mode::Compare => self.show(&origin, &plan, report, Method::Compare).await,
+            Mode::DryRun => self.show(&origin, &plan, report, Method::Execute).await,
+            Mode::Ask(terminal) => {
+                let preview = self.preview(&plan, Method::Execute, Format::Text).await?;
+                let approved = self.ask(&mut origin, &plan, &Run::read(&plan.steps, &preview), terminal).await?;
+                self.execute(&origin, approved, report, &preview).await
+            }
+            Mode::Run => self.execute(&origin, Approved { plan, withholds_prune: false }, report, &[]).await,
+        }
     }
 
-    /// Returns what the runs show of the output of hooks and Jobs; `None` for an executor of an earlier release, which would refuse
+    /// Returns the first plan, unless the executor is too old for it.
+    pub(super) async fn plan(&self, origin: &mut Origin<'_>, dry_run: bool) -> Result<Plan, Error> {
+        let plan = interruptible(self.stop, origin.plan(dry_run, self.format == Format::Json, self.screen)).await?;
+        if plan.header.clusters_differ && !interruptible(self.stop, self.executor.has_feature("variants")).await? {
+            return Err(Error::Usage(
+                "the clusters differ, and the server of --executor is too old to deploy to them together; upgrade it, or name \
+                 clusters that are equal with --context"
+                    .into(),
+            ));
+        }
+        Ok(plan)
+    }
+
+    /// Returns what the run shows of the output of hooks and Jobs; `None` for an executor of an earlier release, which would refuse
     /// a plan that says anything about it.
     pub(super) async fn logs(&self, is_watched: bool) -> Option<Logs> {
         if self.executor.is_server() && !self.executor.has_feature("logs").await.unwrap_or(false) {
@@ -136,53 +114,45 @@ impl Session<'_> {
         })
     }
 
-    /// Shows the dry run or the comparison of each part.
-    async fn show(&self, parts: Vec<Part<'_>>, method: Method) -> Result<Exit, Error> {
-        let mut exit = Exit::Done;
-        for Part { origin, plan, report, .. } in parts {
-            let events = self.preview(&plan, method, self.format).await?;
-            let run = Run::read(&plan.steps, &events);
-            render::conclude(self.screen, self.format, &run);
-            if let Some(report) = report {
-                report.write(&run, &Run::default())?;
-            }
-            exit = exit.max(match method {
-                Method::Compare => Changes::of(&run).exit(),
-                Method::Execute => origin.after_dry_run(&run, self.screen),
-            });
+    /// Shows a dry run or a comparison.
+    async fn show(
+        &self,
+        origin: &Origin<'_>,
+        plan: &Plan,
+        report: Option<ReportFile>,
+        method: Method,
+    ) -> Result<Exit, Error> {
+        let events = self.preview(plan, method, self.format).await?;
+        let run = Run::read(&plan.steps, &events);
+        render::conclude(self.screen, self.format, &run);
+        if let Some(report) = report {
+            report.write(&run, &Run::default())?;
         }
-        Ok(exit)
+        Ok(match method {
+            Method::Compare => Changes::of(&run).exit(),
+            Method::Execute => origin.after_dry_run(&run, self.screen),
+        })
     }
 
-    /// Shows the previews and asks once. Each part then has the plan that was approved.
-    async fn ask(&self, parts: &mut [Part<'_>], terminal: Terminal) -> Result<(), Error> {
-        let mut to_approve = None;
-        for Part { origin, plan, preview, .. } in &mut *parts {
-            *preview = self.preview(plan, Method::Execute, Format::Text).await?;
-            let run = Run::read(&plan.steps, preview);
-            // Nobody may be asked about a preview that went into a file.
-            if self.format == Format::Text && std::io::stdout().is_terminal() {
-                self.screen.result(&render::changes_of(&run));
-            } else {
-                self.screen.note(&render::changes_of(&run));
-            }
-            if to_approve.is_none() && (Changes::of(&run).needs_approval() || origin.takes_over()) {
-                to_approve = Some(plan.header.clone());
-            }
+    /// Shows the preview of a plan, asks, and returns the plan that was approved.
+    async fn ask(
+        &self,
+        origin: &mut Origin<'_>,
+        plan: &Plan,
+        preview: &Run<'_>,
+        terminal: Terminal,
+    ) -> Result<Approved, Error> {
+        // Nobody may be asked about a preview that went into a file.
+        if self.format == Format::Text && std::io::stdout().is_terminal() {
+            self.screen.result(&render::changes_of(preview));
+        } else {
+            self.screen.note(&render::changes_of(preview));
         }
-        if let Some(header) = to_approve {
-            let clusters = parts.iter().flat_map(|part| part.plan.header.clusters.clone()).collect();
-            let question = render::question(&PlanHeader { clusters, ..header });
-            interruptible(self.stop, terminal.ask(&question, self.screen)).await?;
+        if Changes::of(preview).needs_approval() || origin.takes_over() {
+            interruptible(self.stop, terminal.ask(&render::question(&plan.header), self.screen)).await?;
         }
-        for part in parts {
-            let preview = Run::read(&[], &part.preview);
-            self.check_deletions(&part.plan, &preview).await?;
-            let approved = part.origin.approved(&preview).await?;
-            part.plan = approved.plan;
-            part.withholds_prune = approved.withholds_prune;
-        }
-        Ok(())
+        self.check_deletions(plan, preview).await?;
+        origin.approved(preview).await
     }
 
     /// Repeats a dry run after the question, and fails if it would now delete something that the user has not seen.
@@ -195,48 +165,6 @@ impl Session<'_> {
         if approval::deletions(&Run::read(&[], &again)).is_subset(&shown) { Ok(()) } else { Err(Error::Outdated) }
     }
 
-    /// Executes one plan after the other, and stops where a single run would.
-    async fn execute_in_turn(&self, parts: Vec<Part<'_>>) -> Result<Exit, Error> {
-        // The highest exit code so far; `None` until a run has ended.
-        let mut exit = None;
-        let mut succeeded = Vec::new();
-        let mut not_started = Vec::new();
-        for part in parts {
-            let header = &part.plan.header;
-            let clusters = header.clusters.join(", ");
-            let on_failure = header.options.as_ref().map(|options| options.on_failure());
-            let stops_at_failure = matches!(on_failure, Some(OnFailure::Stop | OnFailure::RollBack));
-            if exit.is_some_and(|exit| self.stop.is_cancelled() || (stops_at_failure && exit != Exit::Done)) {
-                not_started.push(clusters);
-                continue;
-            }
-            let ended = match self.execute(part).await {
-                Ok(ended) => ended,
-                Err(error) if exit.is_none() => return Err(error),
-                // The exit code of a refusal would claim that nothing was written, although an earlier run has.
-                Err(error) => {
-                    self.screen.note(&format!("{}: {}", render::remark(&clusters), render::error(&error)));
-                    error.exit().max(Exit::Failed)
-                }
-            };
-            if ended == Exit::Done {
-                succeeded.push(clusters);
-            }
-            exit = exit.max(Some(ended));
-        }
-        let mut exit = exit.unwrap_or(Exit::Done);
-        if !not_started.is_empty() {
-            self.screen.say(&format!("nothing was started on {}", not_started.join(", ")));
-            if self.stop.is_cancelled() {
-                exit = Exit::Interrupted;
-            }
-        }
-        if exit != Exit::Done && !succeeded.is_empty() {
-            self.screen.say(&format!("the run on {} has succeeded, and stays", succeeded.join(", ")));
-        }
-        Ok(exit)
-    }
-
     /// Does a dry run or a comparison.
     async fn preview(&self, plan: &Plan, method: Method, format: Format) -> Result<Vec<ExecuteResponse>, Error> {
         let mut live = Live::new(&plan.steps, self.screen).format(format);
@@ -245,8 +173,15 @@ impl Session<'_> {
         if self.stop.is_cancelled() { Err(Error::Interrupted) } else { Ok(live.finish()) }
     }
 
-    async fn execute(&self, Part { origin, plan, report, preview, withholds_prune }: Part<'_>) -> Result<Exit, Error> {
-        let preview = Run::read(&[], &preview);
+    /// `preview` has the events of the dry run that was approved, if any.
+    async fn execute(
+        &self,
+        origin: &Origin<'_>,
+        Approved { plan, withholds_prune }: Approved,
+        report: Option<ReportFile>,
+        preview: &[ExecuteResponse],
+    ) -> Result<Exit, Error> {
+        let preview = Run::read(&[], preview);
         let mut expectations = approval::expectations(&preview);
         let has_written = origin.before_run(&mut expectations).await?;
         let mut live = Live::new(&plan.steps, self.screen).format(self.format).diffs(self.shows_diff);

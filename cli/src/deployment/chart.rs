@@ -1,19 +1,25 @@
-//! Renders a chart for each cluster, and gives the clusters with equal output one request.
+//! Renders a chart for each cluster, and makes one request for all.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{collections::HashSet, path::PathBuf};
 
 use futures::{StreamExt as _, TryStreamExt as _, future::join_all, stream};
 use switchyard_proto::v1::{self, File, Operation, PlanRequest, RunOptions};
 use tokio::sync::SetOnce;
 
-use super::{ChartSource, calls::Calls, fleet::Variant, from_helm::Takeover};
+use super::{
+    ChartSource,
+    calls::Calls,
+    files::{self, OfClusters},
+    fleet::Values,
+    from_helm::Takeover,
+};
 use crate::{
     chart::{
         Chart, Release,
         release::{self, Record},
     },
     error::{Error, Exit},
-    model::run::Run,
+    model::{names::target_name, run::Run},
     plan::{default_namespace, with_files},
     render,
     run::Method,
@@ -23,10 +29,10 @@ use crate::{
 const AT_ONCE: usize = 8;
 const CRD: &str = "CustomResourceDefinition";
 
-/// What follows from a chart for the clusters of one plan.
+/// What follows from a chart for its clusters.
 pub(crate) struct Rendered<'a> {
     calls: Calls<'a>,
-    pub(super) chart: Arc<Chart>,
+    pub(super) chart: Chart,
     clusters: Vec<OnCluster>,
 }
 
@@ -37,24 +43,24 @@ struct OnCluster {
     takeover: Option<Takeover>,
 }
 
-/// Renders a chart for the clusters of one variant.
+/// Renders a chart for the clusters of a request.
 struct Renderer<'a> {
     calls: Calls<'a>,
     chart: &'a Chart,
     source: &'a ChartSource,
     request: &'a PlanRequest,
-    overrides: &'a [PathBuf],
     /// The objects that the deployment has on these clusters, once the search has ended.
     existing: &'a SetOnce<Vec<v1::LeftOver>>,
 }
 
-/// Returns the requests that deploy the chart.
-pub(super) async fn requests<'a>(
+/// Returns the request that deploys the chart.
+pub(super) async fn request<'a>(
     calls: Calls<'a>,
-    chart: &Arc<Chart>,
+    chart: Chart,
     source: &ChartSource,
-    Variant { request, values }: Variant,
-) -> Result<Vec<(PlanRequest, Rendered<'a>)>, Error> {
+    request: PlanRequest,
+    values: &[Values],
+) -> Result<(PlanRequest, Rendered<'a>), Error> {
     let search = search_of(&request);
     // Before any name goes to helm or into a URL, the planner has to accept it.
     let id = calls.plan(&search).await?.header.design.unwrap_or_default().id;
@@ -71,27 +77,18 @@ pub(super) async fn requests<'a>(
         existing.set(objects).ok();
         Ok(())
     };
-    let renderer = Renderer { calls, chart, source, request: &request, overrides: &values, existing: &existing };
-    let rendering = stream::iter(&request.clusters).map(|context| renderer.render_for(context)).buffered(AT_ONCE);
-    let ((), rendered) = tokio::try_join!(searching, rendering.try_collect::<Vec<_>>())?;
-
-    let mut groups: Vec<(Vec<File>, Vec<OnCluster>)> = Vec::new();
-    for (files, cluster) in rendered {
-        match groups.iter_mut().find(|(known, _)| *known == files) {
-            Some((_, clusters)) => clusters.push(cluster),
-            None => groups.push((files, vec![cluster])),
-        }
+    let renderer = Renderer { calls, chart: &chart, source, request: &request, existing: &existing };
+    let mut renderings = Vec::new();
+    for Values { clusters, files } in values {
+        renderings.extend(clusters.iter().map(|context| renderer.render_for(context, files)));
     }
-    let mut requests = Vec::new();
-    for (files, clusters) in groups {
-        let contexts = clusters.iter().filter_map(|cluster| cluster.release.context.clone()).collect();
-        requests.push((on_clusters(&request, &files, contexts), Rendered { calls, chart: chart.clone(), clusters }));
-    }
-    Ok(requests)
+    let rendering = stream::iter(renderings).buffered(AT_ONCE).try_collect::<(Vec<_>, Vec<_>)>();
+    let ((), (rendered, clusters)) = tokio::try_join!(searching, rendering)?;
+    Ok((PlanRequest { design: Some(files::design(rendered)), ..request }, Rendered { calls, chart, clusters }))
 }
 
 impl Renderer<'_> {
-    async fn render_for(&self, context: &str) -> Result<(Vec<File>, OnCluster), Error> {
+    async fn render_for(&self, context: &str, overrides: &[PathBuf]) -> Result<(OfClusters, OnCluster), Error> {
         let &Self { calls, chart, source, request, .. } = self;
         let mut release = Release {
             name: request.name.clone(),
@@ -99,7 +96,7 @@ impl Renderer<'_> {
             context: Some(context.to_owned()),
             is_upgrade: true,
             values: None,
-            overrides: self.overrides.to_vec(),
+            overrides: overrides.to_vec(),
         };
         let (guarded, as_upgrade) = tokio::join!(self.guard(&release, context), self.render_ahead(&release, context));
         guarded?;
@@ -115,9 +112,9 @@ impl Renderer<'_> {
         let files = files?;
         if let Some(takeover) = &mut takeover {
             let ours: Vec<_> = self.existing_on(context).await.filter_map(|found| found.object.as_ref()).collect();
-            takeover.find_dropped(calls, on_clusters(request, &files, vec![context.to_owned()]), &ours).await?;
+            takeover.find_dropped(calls, on_cluster(request, &files, context), &ours).await?;
         }
-        Ok((files, OnCluster { release, notes, takeover }))
+        Ok((OfClusters { clusters: vec![context.to_owned()], files }, OnCluster { release, notes, takeover }))
     }
 
     async fn existing_on(&self, context: &str) -> impl Iterator<Item = &v1::LeftOver> {
@@ -157,8 +154,8 @@ impl Renderer<'_> {
     }
 }
 
-fn on_clusters(all: &PlanRequest, files: &[File], clusters: Vec<String>) -> PlanRequest {
-    switchyard_planner::convert::on_clusters(&with_files(all, files.to_vec()), clusters)
+fn on_cluster(all: &PlanRequest, files: &[File], cluster: &str) -> PlanRequest {
+    switchyard_planner::convert::on_clusters(&with_files(all, files.to_vec()), vec![cluster.to_owned()])
 }
 
 /// Returns the request for a plan without files, beside which every object of the deployment is a left-over.
@@ -253,7 +250,8 @@ impl Rendered<'_> {
     /// Ends a deployment that has succeeded.
     pub(super) async fn after(&self, run: &Run<'_>) -> Exit {
         let Calls { screen, stop, is_json, .. } = self.calls;
-        let has_changed = run.results().any(|result| result.change() != v1::Change::Unchanged);
+        let changed = run.results().filter(|result| result.change() != v1::Change::Unchanged);
+        let changed: HashSet<_> = changed.map(target_name).collect();
         let mut exit = Exit::Done;
         let mut shown = Vec::new();
         for OnCluster { release, notes, takeover } in &self.clusters {
@@ -262,7 +260,9 @@ impl Rendered<'_> {
             }
             let notes = match notes {
                 Some(notes) => Some(Ok(notes.clone())),
-                None if has_changed => stop.run_until_cancelled(self.chart.notes(release)).await,
+                None if changed.contains(release.context.as_deref().unwrap_or_default()) => {
+                    stop.run_until_cancelled(self.chart.notes(release)).await
+                }
                 None => None,
             };
             match notes {

@@ -1,6 +1,7 @@
-//! `--fleet`: finds the contexts of a fleet, and gives the clusters with the same overrides a request of their own.
+//! `--fleet`: finds the contexts of a fleet, and the values that it has for a chart.
 
 use std::{
+    collections::HashMap,
     fs,
     io::Read as _,
     path::{Path, PathBuf},
@@ -8,10 +9,9 @@ use std::{
 
 use switchyard_planner::{
     budget::Budget,
-    convert::on_clusters,
     fleet::{self, Invalid},
 };
-use switchyard_proto::v1::{self, PlanRequest, fleet_input::Source};
+use switchyard_proto::v1::{self, fleet_input::Source};
 use tokio::task::spawn_blocking;
 
 use super::problems::show_problems;
@@ -24,11 +24,10 @@ use crate::{
     render::Screen,
 };
 
-/// A request for the clusters that have the same overrides.
-pub(super) struct Variant {
-    pub(super) request: PlanRequest,
-    /// The files with their values for a chart.
-    pub(super) values: Vec<PathBuf>,
+/// Clusters, and the files with the values that their overrides give a chart.
+pub(super) struct Values {
+    pub(super) clusters: Vec<String>,
+    pub(super) files: Vec<PathBuf>,
 }
 
 pub(crate) struct Fleet<'a> {
@@ -93,22 +92,27 @@ impl<'a> Fleet<'a> {
         self.fleet.strategy(clusters)
     }
 
-    pub(super) fn split(&self, mut request: PlanRequest) -> Result<Vec<Variant>, Error> {
-        request.fleet =
-            Some(v1::FleetInput { source: Some(Source::File(self.file.clone())), values_applied: self.takes_values });
+    pub(super) fn input(&self) -> v1::FleetInput {
+        v1::FleetInput { source: Some(Source::File(self.file.clone())), values_applied: self.takes_values }
+    }
+
+    /// Groups clusters by their values. Fails if one of them is not in the fleet.
+    pub(super) fn values(&self, clusters: &[String]) -> Result<Vec<Values>, Error> {
         let readable = |name: &str| {
             let path = self.path_of(name);
             let read = fs::File::open(&path).and_then(|mut file| file.read(&mut [0]));
             read.map_err(|error| format!("cannot read {}: {error}", path.display())).map(|_| path)
         };
-        let variant = |clusters: Vec<String>| {
-            let values = self.fleet.values(&clusters[0], readable)?;
-            Ok(Variant { request: on_clusters(&request, clusters), values })
-        };
-        self.fleet
-            .groups(&request.clusters, self.takes_values)
-            .and_then(|all| all.into_iter().map(variant).collect())
-            .map_err(|invalid| self.show(invalid))
+        let mut all = Vec::<Values>::new();
+        let mut positions = HashMap::new();
+        for clusters in self.fleet.groups(clusters, self.takes_values).map_err(|invalid| self.show(invalid))? {
+            let files = self.fleet.values(&clusters[0], readable).map_err(|invalid| self.show(invalid))?;
+            match *positions.entry(files.clone()).or_insert(all.len()) {
+                position if position < all.len() => all[position].clusters.extend(clusters),
+                _ => all.push(Values { clusters, files }),
+            }
+        }
+        Ok(all)
     }
 
     /// Returns the digest of the file and of the values that it names. A missing file is reported if a cluster needs it.

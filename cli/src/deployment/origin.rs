@@ -1,4 +1,4 @@
-//! What the plan of one run comes from, and all that depends on it before and after the run.
+//! What the plan of a run comes from, and all that depends on it before and after the run.
 
 use switchyard_proto::v1::{Expectation, Logs, Operation, Outcome, PlanHeader, PlanRequest, RunOptions, StoredPlan};
 
@@ -17,8 +17,8 @@ pub(crate) enum Origin<'a> {
     Files(Request<'a>),
     /// A request without files, to which every object of the deployment is a left-over.
     Name(Request<'a>),
-    Chart(Request<'a>, Rendered<'a>),
-    /// An earlier run or a revision, and the header of its plan.
+    Chart(Request<'a>, Box<Rendered<'a>>),
+    /// An earlier run or revisions, and the header of its plan.
     Stored(StoredPlan, PlanHeader),
 }
 
@@ -97,16 +97,6 @@ impl Origin<'_> {
     pub(crate) async fn digest_of_chart(&self) -> Option<Digest> {
         let Self::Chart(_, rendered) = self else { return None };
         rendered.chart.digest().await
-    }
-
-    /// Says why the command has several runs.
-    pub(crate) fn why_several(&self) -> &'static str {
-        match self {
-            Self::Files(_) | Self::Name(_) => "the clusters of the fleet differ",
-            Self::Chart(request, _) if request.message.fleet.is_some() => "the clusters of the fleet differ",
-            Self::Chart(..) => "the chart renders differently",
-            Self::Stored(..) => "the revisions differ",
-        }
     }
 
     /// Reports whether a release of Helm is taken over, which needs an approval even if no object changes.

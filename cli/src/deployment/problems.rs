@@ -46,6 +46,9 @@ pub(super) fn show_problems(problems: &[v1::Problem], files: &[v1::File], is_jso
 fn files_of(request: &PlanRequest) -> Vec<v1::File> {
     let mut files = match request.design.as_ref().and_then(|design| design.source.as_ref()) {
         Some(v1::design::Source::Files(files)) => files.files.clone(),
+        Some(v1::design::Source::FilesByCluster(files)) => {
+            files.groups.iter().flat_map(|group| group.files.clone()).collect()
+        }
         _ => Vec::new(),
     };
     if let Some(v1::fleet_input::Source::File(file)) = request.fleet.as_ref().and_then(|fleet| fleet.source.as_ref()) {

@@ -6,7 +6,10 @@ use annotate_snippets::{AnnotationKind, Level, Origin, Renderer, Snippet};
 use switchyard_proto::v1::{File, PlanHeader, Position, Problem, Warning};
 use tonic::Status;
 
-use super::text::{ALARM, GOOD, WARY, escape, is_unsafe, paint, paragraph};
+use super::{
+    changes::CLUSTERS,
+    text::{ALARM, GOOD, WARY, escape, is_unsafe, paint, paragraph, some_of},
+};
 use crate::{error::Error, model::wording::with_flags};
 
 pub(crate) fn problem(problem: &Problem, files: &[File]) -> String {
@@ -38,6 +41,10 @@ pub(crate) fn valid(header: &PlanHeader) -> String {
     let steps = count(header.step_count as usize, "component");
     let warnings = count(header.warnings.len(), "warning");
     format!("{}: {steps}, {warnings}", paint(GOOD, "valid"))
+}
+
+pub(crate) fn valid_on_clusters(header: &PlanHeader) -> String {
+    format!("{} on {}", valid(header), escape(&some_of(&header.clusters, CLUSTERS)))
 }
 
 /// Returns a warning of the command itself.

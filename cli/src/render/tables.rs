@@ -1,5 +1,7 @@
 //! Plans and lists of runs as tables.
 
+use std::collections::HashMap;
+
 use comfy_table::{Table, presets::NOTHING};
 use switchyard_proto::v1::{PlanHeader, PlanStep, RunInfo, plan_step::Route};
 use switchyard_service::rollout::{PURPOSE_LABEL, ROLLOUT_LABEL};
@@ -15,14 +17,22 @@ const IN_CELL: usize = 4;
 
 /// Returns the steps of a plan in their order.
 pub fn plan(header: &PlanHeader, steps: &[PlanStep]) -> String {
+    plan_with_variants(header, steps, &HashMap::new())
+}
+
+/// Does the same, and names the number of `variants` of the steps that have some.
+pub(crate) fn plan_with_variants(header: &PlanHeader, steps: &[PlanStep], variants: &HashMap<String, usize>) -> String {
     let labels = Labels::new(steps);
     let named = |ids: &[String]| some_of(&ids.iter().map(|id| labels.of(id)).collect::<Vec<_>>(), IN_CELL);
     let rows = steps.iter().map(|step| {
-        let targets = match &step.route {
+        let mut targets = match &step.route {
             Some(Route::Direct(direct)) => some_of(&direct.clusters, IN_CELL),
             Some(Route::Adapter(adapter)) => format!("adapter {}:{}", adapter.host, adapter.port),
             None => String::new(),
         };
+        if let Some(count) = variants.get(&step.id) {
+            targets += &format!(" ({count} variants)");
+        }
         let order = match (named(&step.depends_on), named(&step.runs_after)) {
             (declared, undeclared) if undeclared.is_empty() => declared,
             (declared, undeclared) => format!("{declared} ({undeclared})").trim().to_owned(),

@@ -8,6 +8,7 @@
 mod before;
 mod judge;
 mod look;
+mod variants;
 
 use std::borrow::Cow;
 
@@ -47,7 +48,7 @@ pub(super) struct ByAdapter<'a> {
     pub(super) run_id: &'a str,
 }
 
-/// One attempt at a component.
+/// One attempt at a variant of a component.
 #[derive(Clone, Copy)]
 struct Task<'a> {
     work: &'a plan::Adapter,
@@ -58,11 +59,15 @@ struct Task<'a> {
 }
 
 impl ByAdapter<'_> {
-    pub(super) async fn carry_out(&self, work: &plan::Adapter, order: &Order) -> Attempt {
+    /// Has the adapter write or remove one variant of a step.
+    async fn call(&self, work: &plan::Adapter, order: &Order) -> Attempt {
         let adapter = self.adapters.at(&work.host, work.port);
         let removes = self.cx.plan.operation == Operation::Undeploy;
         let task = Task { work, order, address: adapter.address(), removes };
-        if let Some(recorded) = self.cx.earlier.calls.get(&order.step) {
+        let is_of_variant = |call: &&Vec<checkpoint::BeforeCall>| {
+            call.iter().any(|before| work.clusters.iter().any(|at| u32::from(at.0) == before.cluster))
+        };
+        if let Some(recorded) = self.cx.earlier.calls.get(&order.step).into_iter().flatten().rfind(is_of_variant) {
             return self.check_earlier_call(task, recorded).await;
         }
         let left = order.deadline.saturating_duration_since(Instant::now());
@@ -166,10 +171,6 @@ impl ByAdapter<'_> {
             for look in &looks {
                 attempt.warnings.extend(look.taken(self.cx.cluster(look.at), called).await);
             }
-            if self.cx.plan.options.wait_until_ready {
-                order.progress.written();
-                join_all(attempt.checked.iter_mut().map(|checked| self.until_ready(work, checked, order))).await;
-            }
         }
         attempt
     }
@@ -222,9 +223,10 @@ impl ByAdapter<'_> {
     }
 
     /// Waits until the object is ready on a cluster where it was found, as the direct path does (D16).
-    async fn until_ready(&self, work: &plan::Adapter, checked: &mut Checked, order: &Order) {
+    async fn until_ready(&self, checked: &mut Checked, order: &Order) {
         let cluster = self.cx.cluster(checked.cluster);
-        let (Some(object), UnitOutcome::Succeeded) = (&work.object, checked.outcome) else { return };
+        let planned = self.cx.plan.steps[order.step].object_on(checked.cluster);
+        let (Some(object), UnitOutcome::Succeeded) = (planned, checked.outcome) else { return };
         let Ok(place) = cluster.locate(&self.cx.subject(object, cluster), order.deadline).await else { return };
         let Place { subject, resource } = &place;
         let design_id = &self.cx.plan.design.id;

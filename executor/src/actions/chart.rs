@@ -402,10 +402,12 @@ fn span(key: &Key, cluster: &Cluster) -> Span {
 fn keys(plan: &Plan, ix: StepIx, target: Target) -> Vec<Key> {
     let step = &plan.steps[ix];
     let Some(v1::Chart { url, version, namespace, .. }) = &step.chart else { return Vec::new() };
-    let of_component = || step.object().and_then(|object| object.head.metadata.namespace.clone());
-    let namespace = Some(namespace.clone()).filter(|namespace| !namespace.is_empty()).or_else(of_component);
-    let namespace = namespace.unwrap_or_else(|| plan.options.default_namespace.clone());
-    let key = |&cluster| Key { cluster, url: url.clone(), version: version.clone(), namespace: namespace.clone() };
+    let key = |&cluster| {
+        let of_component = step.object_on(cluster).map(|object| plan.namespace_of(object));
+        let namespace =
+            if namespace.is_empty() { of_component.unwrap_or(&plan.options.default_namespace) } else { namespace };
+        Key { cluster, url: url.clone(), version: version.clone(), namespace: namespace.to_owned() }
+    };
     plan.clusters_of(ix, &target).iter().map(key).collect()
 }
 

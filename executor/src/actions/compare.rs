@@ -72,7 +72,7 @@ impl Actions for Compare {
 
     async fn attempt(self: Arc<Self>, order: Order) -> Attempt {
         let Target::Cluster(at) = order.target else { unreachable!("steps are compared on clusters") };
-        match &self.direct.cx.plan.steps[order.step].work {
+        match self.direct.cx.work(&order) {
             Work::Direct(object) | Work::Adapter(Adapter { object: Some(object), .. }) => {
                 self.object(object, at, &order).await
             }
@@ -138,9 +138,7 @@ impl Compare {
                 cx.cluster(at).absence(&head.api_version, &head.kind, order.answer_deadline).await
         {
             let record = cx.cluster(at).record.get();
-            if let Some(is_as_planned) =
-                record.and_then(|record| record.acknowledged.is_as_planned(&cx.plan.steps[order.step]))
-            {
+            if let Some(is_as_planned) = record.and_then(|record| record.acknowledged.is_as_planned(cx.work(order))) {
                 self.direct.predict((order.step, at), false);
                 return acknowledged(cx, object, is_as_planned);
             }

@@ -85,6 +85,12 @@ impl Context {
         &self.sites[at].cluster
     }
 
+    /// Returns the variant that an order is about; the first if an adapter gets the order for all.
+    pub(super) fn work(&self, order: &Order) -> &Work {
+        let step = &self.plan.steps[order.step];
+        order.target.cluster().and_then(|at| step.work_on(at)).unwrap_or(step.first())
+    }
+
     /// Reports whether a hook has run on a cluster. It may have changed or deleted anything since the objects were listed.
     pub(super) fn is_after_a_hook(&self, at: ClusterIx) -> bool {
         self.has_run_hooks[at].load(Ordering::Relaxed)
@@ -123,7 +129,7 @@ impl Context {
     /// Reports whether an adapter carries out the step, so that this is a dry run or a comparison of its object. Unlike a PATCH,
     /// an adapter writes the whole object whoever owns its fields, and may create the namespace and the kind.
     pub(super) fn is_of_an_adapter(&self, order: &Order) -> bool {
-        matches!(self.plan.steps[order.step].work, Work::Adapter(_))
+        matches!(self.plan.steps[order.step].first(), Work::Adapter(_))
     }
 
     /// Returns the token for the state of an object, with which a caller can demand that a later run finds it the same.
@@ -183,9 +189,11 @@ impl Context {
                 Some((_, Standing::Missing)) => ProviderState::Missing,
             },
         };
-        let reference = |it: &plan::Reference| {
-            let head = &self.plan.steps[it.by].object()?.head;
-            Some(Referred { kind: head.kind.clone(), name: head.metadata.name.clone(), by: provider(it.by) })
+        let reference = |used: &plan::Reference| {
+            let step = &self.plan.steps[used.by];
+            let work = order.target.cluster().map_or(Some(step.first()), |at| self.plan.work_for(step, at));
+            let head = &work?.object()?.head;
+            Some(Referred { kind: head.kind.clone(), name: head.metadata.name.clone(), by: provider(used.by) })
         };
         let referred: Vec<_> = object.refers_to.iter().filter_map(reference).collect();
         let provided = Provided {

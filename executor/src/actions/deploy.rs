@@ -99,13 +99,13 @@ impl Deploy {
         let steps = &cx.plan.steps;
         let units = self.units.lock().expect("nothing panics while it holds the lock");
         let is_touched = |before: StepIx| {
-            matches!(steps[before].work, Work::Adapter(_))
+            matches!(steps[before].first(), Work::Adapter(_))
                 || units.get(&(before, *at)).is_some_and(|it| it.is_touched())
         };
         let step = &steps[order.step];
         // A change of what an object merely uses does not change the object.
         let is_only_used = |before: &StepIx| {
-            step.object().is_some_and(|it| it.refers_to.iter().any(|it| it.by == *before))
+            step.object_on(*at).is_some_and(|object| object.refers_to.iter().any(|used| used.by == *before))
                 && !step.depends_on.contains(before)
         };
         let may_have_changed = step.before().filter(|before| is_touched(*before)).any(|before| !is_only_used(&before));

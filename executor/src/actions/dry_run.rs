@@ -99,7 +99,7 @@ impl Actions for DryRun {
 
     async fn attempt(self: Arc<Self>, order: Order) -> Attempt {
         let Target::Cluster(at) = order.target else { unreachable!("a dry run has clusters as targets") };
-        match &self.direct.cx.plan.steps[order.step].work {
+        match self.direct.cx.work(&order) {
             Work::Direct(object) => try_object(&self.direct, &self.schemas, (object, at), &order).await,
             Work::Hook(hook) => {
                 let attempt = Box::pin(self.direct.hooks_on(at).step(hook, &order)).await;

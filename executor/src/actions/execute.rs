@@ -56,7 +56,7 @@ impl Execute {
 
     /// Returns the object of an order and its cluster, unless an adapter carries the order out.
     fn object(&self, order: &Order) -> Option<(&plan::Direct, ClusterIx)> {
-        match (&self.direct.cx.plan.steps[order.step].work, order.target) {
+        match (self.direct.cx.work(order), order.target) {
             (Work::Direct(object), Target::Cluster(at)) => Some((object, at)),
             (Work::Adapter(_) | Work::Direct(_) | Work::Hook(_), _) => None,
         }
@@ -71,7 +71,7 @@ impl Execute {
 
     async fn directly(&self, what: (&plan::Direct, ClusterIx), order: &Order) -> Attempt {
         let Self { direct, deploy, .. } = self;
-        if direct.hooks.has_steps
+        if direct.hooks.clusters[what.1].has_steps
             && let Err(verdict) = Box::pin(direct.hooks_on(what.1).decision(order)).await
         {
             return Attempt::ended(verdict);
@@ -95,12 +95,13 @@ impl Execute {
         self.deletions.delete(task).await
     }
 
-    async fn through_adapter(&self, work: &plan::Adapter, order: &Order) -> Attempt {
+    async fn through_adapter(&self, order: &Order) -> Attempt {
         let Self { direct, adapters, .. } = self;
         if direct.cx.plan.undeploys() {
-            join_all(work.clusters.iter().map(|&at| direct.search_before(at, order))).await;
+            let clusters = direct.cx.plan.steps[order.step].clusters();
+            join_all(clusters.iter().map(|&at| direct.search_before(at, order))).await;
         }
-        ByAdapter { cx: &direct.cx, adapters, run_id: &direct.run_id }.carry_out(work, order).await
+        ByAdapter { cx: &direct.cx, adapters, run_id: &direct.run_id }.carry_out(order).await
     }
 }
 
@@ -110,9 +111,9 @@ impl Actions for Execute {
     }
 
     async fn attempt(self: Arc<Self>, order: Order) -> Attempt {
-        match (&self.direct.cx.plan.steps[order.step].work, order.target) {
+        match (self.direct.cx.work(&order), order.target) {
             (Work::Direct(object), Target::Cluster(at)) => self.directly((object, at), &order).await,
-            (Work::Adapter(work), _) => Box::pin(self.through_adapter(work, &order)).await,
+            (Work::Adapter(_), _) => Box::pin(self.through_adapter(&order)).await,
             (Work::Hook(hook), Target::Cluster(at)) => Box::pin(self.direct.hooks_on(at).step(hook, &order)).await,
             (Work::Direct(_) | Work::Hook(_), Target::Adapter(_)) => {
                 unreachable!("direct steps have clusters as targets")
@@ -135,9 +136,8 @@ impl Actions for Execute {
     }
 
     fn reversal(&self, step: StepIx, target: Target) -> Reversal {
-        let Some((object, at)) = self.direct.cx.plan.steps[step].object().zip(target.cluster()) else {
-            return Reversal::Last;
-        };
+        let Some(at) = target.cluster() else { return Reversal::Last };
+        let Some(object) = self.direct.cx.plan.steps[step].object_on(at) else { return Reversal::Last };
         if kind::is_admission(&object.head.api_version, &object.head.kind) {
             Reversal::First
         } else if object.head.is_definition() || self.deploy.formers.was_absent((step, at)) {

@@ -114,7 +114,9 @@ async fn check(
     token: &str,
     deadline: Instant,
 ) -> Result<Result<Option<String>, Changed>, Verdict> {
-    let Work::Direct(direct) = &cx.plan.steps[step].work else { unreachable!("only direct steps are expected") };
+    let Some(Work::Direct(direct)) = cx.plan.steps[step].work_on(at) else {
+        unreachable!("only direct steps are expected")
+    };
     if let Some(seen) = inventory.seen(cx, (step, at), deadline).await
         && seen.observed == token
     {

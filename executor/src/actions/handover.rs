@@ -46,9 +46,8 @@ pub(crate) fn not_allowed(
 ) -> Vec<NotAllowed> {
     let allowed = if impersonates { &[] } else { allowed };
     let mut found = BTreeMap::<String, BTreeSet<&str>>::new();
-    for step in &plan.steps {
+    for work in plan.works().filter_map(Work::adapter) {
         // A dry run keeps addresses that cannot be dialled, with port 0.
-        let Work::Adapter(work) = &step.work else { continue };
         if work.port == 0 || allowed.iter().any(|pattern| pattern.matches(&work.host, work.port)) {
             continue;
         }

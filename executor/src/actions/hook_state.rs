@@ -19,15 +19,16 @@ use crate::{
 
 /// What a run knows of its hooks.
 pub(super) struct Hooks {
-    /// Whether the plan has steps that are hooks.
-    pub(super) has_steps: bool,
-    pub(super) home: OnceLock<Option<String>>,
     pub(super) clusters: Clusters<OnCluster>,
     pub(super) namespaces: Namespaces,
 }
 
 #[derive(Default)]
 pub(super) struct OnCluster {
+    /// Whether the cluster's design has steps that are hooks.
+    pub(super) has_steps: bool,
+    /// The namespace that the plan has for the record.
+    pub(super) home: OnceLock<Option<String>>,
     /// The record as the run has found it.
     pub(super) stored: OnceCell<Stored>,
     pub(super) decision: OnceCell<Decision>,
@@ -69,10 +70,9 @@ impl Stored {
 
 impl Hooks {
     pub(super) fn new(plan: &Plan) -> Self {
+        let has_steps = plan.by_design(|at| plan.hooks_of(at).next().is_some());
         Self {
-            has_steps: plan.hooks().next().is_some(),
-            home: OnceLock::new(),
-            clusters: plan.clusters.iter().map(|_| OnCluster::default()).collect(),
+            clusters: has_steps.into_iter().map(|has_steps| OnCluster { has_steps, ..OnCluster::default() }).collect(),
             namespaces: Namespaces::default(),
         }
     }

@@ -77,7 +77,7 @@ impl<'a> HookRunner<'a> {
         };
         let is_by_name = self.plan.steps.is_empty() && !self.plan.deploys();
         let is_inherited = self.direct.cx.earlier.former_hooks.is_some();
-        self.direct.hooks.has_steps
+        self.state.has_steps
             || is_by_name
             || is_inherited
             || (by_lease && self.plan.steps.iter().take(1).all(Step::is_manifest))
@@ -103,7 +103,7 @@ impl<'a> HookRunner<'a> {
     /// does not exist, and is then tried again before each hook.
     async fn announce(self, decision: Decision) {
         let Ok(stored) = self.stored().await else { return };
-        let is_recorded = self.plan.records_hooks() || (self.plan.deploys() && stored.record().is_some());
+        let is_recorded = self.plan.records_hooks(self.at) || (self.plan.deploys() && stored.record().is_some());
         if !self.plan.dry_run && is_recorded && (decision.runs() || decision.installs()) {
             let record = || Record::unfinished(stored.record(), &Record::of(self.plan, self.at), decision);
             self.state.announced.get_or_try_init(async || self.write(&record()).await).await.ok();
@@ -141,11 +141,9 @@ impl<'a> HookRunner<'a> {
                 Box::pin(run.attempt()).await
             }
         };
-        let follows = |(step, other): (_, &Hook)| {
-            step > order.step && other.phase() == hook.phase() && other.object.is_on(self.at)
-        };
+        let follows = |(step, other): (_, &Hook)| step > order.step && other.phase() == hook.phase();
         let is_over = match &attempt.result {
-            Ok(_) => hook.phase() != Phase::Sync && !self.plan.hooks().any(follows),
+            Ok(_) => hook.phase() != Phase::Sync && !self.plan.hooks_on(self.at).any(follows),
             Err(verdict) => matches!(verdict, Verdict::Refused(_)),
         };
         if is_over {
@@ -177,12 +175,12 @@ impl<'a> HookRunner<'a> {
         let mut warnings = self.delete_temporary(EndOf::Run).await;
         let is_done = matches!(state, DeploymentState::Deployed | DeploymentState::Undeployed);
         // A plan without steps that does not prune has only looked for left-overs.
-        let replaces_all = !plan.partial && (!plan.steps.is_empty() || plan.prunes() || none_left);
+        let replaces_all = !plan.partial && (!plan.is_empty_for(self.at) || plan.prunes() || none_left);
         let earlier = &self.direct.cx.earlier;
         let result = match self.state.decision.get() {
             _ if plan.dry_run => return warnings,
-            Some(decision) if plan.records_hooks() => self.record_end(*decision, state).await,
-            _ if is_done && replaces_all && !plan.records_hooks() => self.remove().await,
+            Some(decision) if plan.records_hooks(self.at) => self.record_end(*decision, state).await,
+            _ if is_done && replaces_all && !plan.records_hooks(self.at) => self.remove().await,
             _ if let (Some(_), Some(Some(former))) = (&earlier.reverts, &earlier.former_hooks) => {
                 self.write(former).await
             }
@@ -190,7 +188,7 @@ impl<'a> HookRunner<'a> {
         };
         // After a failure, the record says so already, or its namespace may not exist.
         if let (Err(verdict), true) = (result, is_done || earlier.reverts.is_some()) {
-            let effect = match plan.records_hooks() {
+            let effect = match plan.records_hooks(self.at) {
                 true => "so hooks run in every deployment, and not in an undeploy or a test without files",
                 false => "so later runs may use the hooks of an earlier version",
             };

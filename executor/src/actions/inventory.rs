@@ -141,7 +141,7 @@ impl Inventory {
     pub(super) fn origin<'a>(&'a self, cx: &Context, at: ClusterIx, unlisted: Option<&'a Tracking>) -> &'a str {
         let inherited = self.by_cluster[at].get().and_then(|lists| lists.origins.last());
         let new = || {
-            let heads = cx.plan.steps.iter().filter_map(plan::Step::object).map(|it| &it.head);
+            let heads = cx.plan.objects().map(|object| &object.head);
             let names = heads.map(|it| {
                 address(&it.api_version, &it.kind, it.metadata.namespace.as_deref().unwrap_or(""), &it.metadata.name)
             });
@@ -183,9 +183,7 @@ impl Inventory {
     fn kinds<'a>(&self, plan: &'a Plan, at: ClusterIx) -> BTreeMap<(String, String), Steps<'a>> {
         let mut kinds = BTreeMap::<_, Steps<'_>>::new();
         for (ix, step) in plan.steps.iter_enumerated() {
-            if let Work::Direct(object) = &step.work
-                && object.is_on(at)
-            {
+            if let Some(Work::Direct(object)) = step.work_on(at) {
                 kinds
                     .entry((object.head.api_version.clone(), object.head.kind.clone()))
                     .or_default()
@@ -219,13 +217,13 @@ impl Inventory {
         let Some(kind) = query.served(kind).await? else { return Ok((list::whole(Vec::new()), BTreeSet::new())) };
         let to_prove = if cx.plan.undeploys() { &[] } else { &steps[..] };
         let schema = match to_prove.first() {
-            Some((_, object)) => cx.manifests.schema(object, query.cluster, query.deadline).await,
+            Some((_, object)) => cx.manifests.schema((object, at), query.cluster, query.deadline).await,
             None => None,
         };
         // Tokens are made of the whole object.
         let may_hash = kind::is_definition(&kind.api_version, &kind.kind) && !self.observes;
         let hashed = to_prove.iter().filter(|_| may_hash).map(|(step, _)| (*step, OnceLock::new())).collect();
-        let prover = Prover { cx, kind: &kind, schema, observes: self.observes, hashed };
+        let prover = Prover { cx, at, kind: &kind, schema, observes: self.observes, hashed };
         let mut items = Items::new(&prover, &kind, at, &steps, &self.memory);
         let is_metadata_enough = to_prove.is_empty() && Relations::are_in_metadata(&kind.api_version, &kind.kind);
         let listing = async {
@@ -272,7 +270,7 @@ fn wants_others(plan: &Plan) -> bool {
 /// Returns the namespaces to list one by one if the credentials may not list all at once.
 fn namespaces(cx: &Context, at: ClusterIx) -> BTreeSet<String> {
     let plan = &cx.plan;
-    let named = plan.steps.iter().filter_map(|step| step.object()?.head.metadata.namespace.as_ref());
+    let named = plan.objects_of(at).filter_map(|object| object.head.metadata.namespace.as_ref());
     let mut namespaces: BTreeSet<_> = named.collect();
     // The credentials of one namespace may not list `default`.
     if namespaces.is_empty() || plan.options.default_namespace != "default" {

@@ -88,7 +88,7 @@ impl LastLook<'_> {
     }
 
     fn secrets(&self, step: StepIx) -> Secrets {
-        let manifest = self.cx.plan.steps[step].object().map(|object| &object.manifest[..]);
+        let manifest = self.cx.plan.steps[step].object_on(self.at).map(|object| &object.manifest[..]);
         Secrets::around(manifest.unwrap_or_default(), &self.cx.secrets)
     }
 
@@ -96,7 +96,7 @@ impl LastLook<'_> {
         sleep_until(due).await;
         let mut by_kind = BTreeMap::<_, Vec<_>>::new();
         for (&step, sighting) in sightings {
-            if let Some(object) = self.cx.plan.steps[step].object() {
+            if let Some(object) = self.cx.plan.steps[step].object_on(self.at) {
                 by_kind.entry((&object.head.api_version, &object.head.kind)).or_default().push((step, sighting));
             }
         }
@@ -110,7 +110,7 @@ impl LastLook<'_> {
         let mut findings = Vec::new();
         let mut places = Vec::new();
         for &(step, sighting) in sightings {
-            let Some(object) = self.cx.plan.steps[step].object() else { continue };
+            let Some(object) = self.cx.plan.steps[step].object_on(self.at) else { continue };
             match cluster.locate(&self.cx.subject(object, cluster), deadline).await {
                 Ok(place) if readiness::may_relapse(cluster, &place.subject, &place.resource) => {
                     places.push((step, sighting, place));
@@ -167,7 +167,7 @@ impl LastLook<'_> {
         let object = match found {
             Ok(Found::There(object)) => object,
             // Its controller may have removed it because it has completed.
-            Ok(Found::NotThere) if self.cx.plan.steps[step].object()?.head.runs_to_an_end() => return None,
+            Ok(Found::NotThere) if self.cx.plan.steps[step].object_on(self.at)?.head.runs_to_an_end() => return None,
             Ok(Found::NotThere) => return Some(Finding::unknown(step, "it was deleted during the run", true)),
             // Credentials that may only watch it have seen all that they can.
             Err(verdict) if verdict.failure().reason == Reason::Forbidden => return None,

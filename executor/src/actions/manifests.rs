@@ -1,7 +1,7 @@
 //! The manifests of a plan as they are sent: with the annotation that records what an object was applied from.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashSet},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     sync::{Arc, OnceLock},
 };
 
@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use crate::{
     kubernetes::objects::Cluster,
     plan::{
-        self, Plan, Step,
-        target::{StepIx, Steps},
+        self, Plan,
+        target::{ClusterIx, StepIx, Steps},
     },
     policy::{
         fields,
@@ -25,33 +25,40 @@ use crate::{
 /// What is worked out once for each manifest of a plan, whatever the cluster.
 pub(super) struct Manifests {
     plan: Arc<Plan>,
-    /// The manifests prepared for the annotation; none if an object cannot have it.
-    stamps: Steps<OnceLock<Option<Stamp>>>,
-    /// A digest of each CRD whose kind the plan has objects of. The API server's own documents show a changed CRD only later.
-    crds: BTreeMap<StepIx, String>,
-    /// Namespace, kind and name of the workloads that the plan has an autoscaler for.
-    scaled: HashSet<(String, String, String)>,
+    /// The manifest of each variant, prepared for the annotation; none if an object cannot have it.
+    stamps: Steps<Box<[OnceLock<Option<Stamp>>]>>,
+    /// A digest of each CRD whose kind the plan has objects of, by step and variant. The API server's own documents show a changed CRD only later.
+    crds: BTreeMap<(StepIx, u16), String>,
+    /// Namespace, kind and name of the workloads that the plan has an autoscaler for, with the clusters on which it has.
+    scaled: HashMap<(String, String, String), HashSet<ClusterIx>>,
     /// What an API server would say about a webhook of the plan that it cannot call.
     webhooks: OnceLock<Vec<String>>,
 }
 
 impl Manifests {
     pub(super) fn new(plan: Arc<Plan>) -> Self {
-        let objects = || plan.steps.iter().filter_map(Step::object);
-        let digest = |ix: StepIx| {
-            let crd = plan.steps[ix].object()?;
-            Some((ix, format!("definition {}", Stamp::new(&crd.manifest)?.put("").digest)))
-        };
         let target = |object: &plan::Direct| {
             let manifest = serde_json::from_slice(&object.manifest).ok()?;
             let (kind, name) = fields::scale_target(&manifest)?;
             Some((plan.namespace_of(object).to_owned(), kind.to_owned(), name.to_owned()))
         };
-        let crds: BTreeSet<_> = objects().filter_map(|object| object.kind_by).collect();
+        let mut crds = BTreeMap::new();
+        for step in BTreeSet::from_iter(plan.objects().filter_map(|object| object.kind_by)) {
+            for crd in plan.steps[step].objects() {
+                let digest = Stamp::new(&crd.manifest).map(|stamp| format!("definition {}", stamp.put("").digest));
+                crds.extend(digest.map(|digest| ((step, crd.variant), digest)));
+            }
+        }
+        let mut scaled = HashMap::<_, HashSet<_>>::new();
+        for autoscaler in plan.objects().filter(|object| fields::is_autoscaler(&object.head)) {
+            if let Some(workload) = target(autoscaler) {
+                scaled.entry(workload).or_default().extend(&autoscaler.clusters);
+            }
+        }
         Self {
-            stamps: plan.steps.iter().map(|_| OnceLock::new()).collect(),
-            crds: crds.into_iter().filter_map(digest).collect(),
-            scaled: objects().filter(|it| fields::is_autoscaler(&it.head)).filter_map(target).collect(),
+            stamps: plan.steps.iter().map(|step| step.works().iter().map(|_| OnceLock::new()).collect()).collect(),
+            crds,
+            scaled,
             webhooks: OnceLock::new(),
             plan,
         }
@@ -69,44 +76,46 @@ impl Manifests {
             }
             _ => Vec::new(),
         };
-        let signs =
-            self.webhooks.get_or_init(|| self.plan.steps.iter().filter_map(Step::object).flat_map(of_object).collect());
+        let signs = self.webhooks.get_or_init(|| self.plan.objects().flat_map(of_object).collect());
         signs.iter().any(|sign| message.contains(sign))
     }
 
     /// Returns the object of a step, prepared for the annotation.
     pub(super) fn stamp(&self, step: StepIx, object: &plan::Direct) -> Option<&Stamp> {
-        let prepare = || Some(Stamp::new(&without_records(&object.manifest))?.after(&depends_on(&self.plan, step)));
-        self.stamps[step].get_or_init(prepare).as_ref()
+        let prepare =
+            || Some(Stamp::new(&without_records(&object.manifest))?.after(&depends_on(&self.plan, step, object)));
+        self.stamps[step][usize::from(object.variant)].get_or_init(prepare).as_ref()
     }
 
     /// Returns the name of the schema of the object's kind.
     pub(super) async fn schema<'a>(
         &'a self,
-        object: &plan::Direct,
+        (object, at): (&plan::Direct, ClusterIx),
         cluster: &'a Cluster,
         deadline: Instant,
     ) -> Option<&'a str> {
         // The cluster may have another version of a CRD that is a hook.
-        match object.kind_by.filter(|crd| self.plan.steps[*crd].hook().is_none()) {
-            Some(crd) => self.crds.get(&crd).map(String::as_str),
+        match object.kind_by.filter(|crd| !self.plan.steps[*crd].is_hook()) {
+            Some(crd) => self.crds.get(&(crd, self.plan.steps[crd].variant_on(at)?)).map(String::as_str),
             None => cluster.schema(&object.head.api_version, deadline).await,
         }
     }
 
-    pub(super) fn has_autoscaler(&self, object: &plan::Direct) -> bool {
+    pub(super) fn has_autoscaler(&self, object: &plan::Direct, at: ClusterIx) -> bool {
         let key =
             || (self.plan.namespace_of(object).to_owned(), object.head.kind.clone(), object.head.metadata.name.clone());
-        !self.scaled.is_empty() && self.scaled.contains(&key())
+        !self.scaled.is_empty() && self.scaled.get(&key()).is_some_and(|clusters| clusters.contains(&at))
     }
 }
 
-/// Returns the ids of the components that a step depends on. They are the same for a part of the design as for all of it, so that
-/// neither changes the object. Hooks are not among them for the same reason.
-pub(super) fn depends_on(Plan { steps, .. }: &Plan, step: StepIx) -> Vec<&str> {
-    let planned =
-        steps[step].depends_on.iter().map(|before| &steps[*before]).filter(|it| it.hook().is_none()).map(|it| &it.id);
-    let mut depends_on: Vec<_> = planned.chain(&steps[step].left_out).map(String::as_str).collect();
+/// Returns the ids of the components that the object of a step depends on. They are the same for a part of the design as for all of
+/// it, and for one cluster as for all, so that neither changes the object. Hooks are not among them for the same reason.
+pub(super) fn depends_on<'a>(Plan { steps, .. }: &'a Plan, step: StepIx, object: &'a plan::Direct) -> Vec<&'a str> {
+    let planned = steps[step].depends_on.iter().map(|before| &steps[*before]).filter(|before| !before.is_hook());
+    let mut depends_on: Vec<_> = match &object.own_dependencies {
+        Some(own) => own.iter().map(String::as_str).collect(),
+        None => planned.map(|before| &before.id).chain(&steps[step].left_out).map(String::as_str).collect(),
+    };
     depends_on.sort_unstable();
     depends_on
 }

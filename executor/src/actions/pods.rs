@@ -53,7 +53,7 @@ struct User {
 
 /// Checks the pods before a step deletes its object.
 pub(super) async fn before_step(cx: &Context, at: ClusterIx, order: &Order) {
-    let name = cx.plan.steps[order.step].object().and_then(|object| cx.plan.name_of(object));
+    let name = cx.plan.steps[order.step].object_on(at).and_then(|object| cx.plan.name_of(object));
     Check { cx, at, deadline: deadline_of(order), wait: None }.record(name.into_iter().collect()).await;
 }
 

@@ -23,7 +23,6 @@ use super::{
 use crate::{
     kubernetes::objects::remove::{self, Removal, Removed},
     plan::{
-        Step,
         removal::{OwnRights, Phase},
         target::ClusterIx,
     },
@@ -77,7 +76,7 @@ impl<'a> Prune<'a> {
         let plan = &self.cx.plan;
         let all = self.search_all().await.unwrap_or_default();
         self.prepare(&all).await;
-        let claims = plan.steps.iter().filter_map(Step::object).filter(|it| it.head.kind == "PersistentVolumeClaim");
+        let claims = plan.objects().filter(|object| object.head.kind == "PersistentVolumeClaim");
         let claims: HashSet<_> = claims.filter_map(|it| plan.name_of(it)).collect();
         let each = all.iter().map(|&(at, dropped)| {
             if let Some(later) = self.direct.hooks_on(at).namespaces_for_later() {

@@ -14,7 +14,7 @@ use crate::plan::{
 
 /// Returns those among the objects of the steps that `is_deleted` accepts, on whichever cluster.
 pub(super) async fn of_steps(cx: &Context, is_deleted: impl Fn(&(StepIx, &Step)) -> bool) -> Arc<OwnRights> {
-    let objects = cx.plan.steps.iter_enumerated().filter(is_deleted).filter_map(|(_, step)| step.object());
+    let objects = cx.plan.steps.iter_enumerated().filter(is_deleted).flat_map(|(_, step)| step.objects());
     let objects = objects.filter(|it| may_give_rights(&it.head.api_version, &it.head.kind));
     let objects: Vec<_> = objects.map(|it| (cx.plan.to_remove(it), cx.plan.relations(it))).collect();
     let mut own = OwnRights::default();

@@ -123,7 +123,7 @@ impl Formers {
                 let former = object.as_ref().and_then(|it| serde_json::from_slice::<Bare>(it).ok());
                 let owner = former.as_ref().map(|it| state.instance.owner_of_planned(&it.metadata));
                 let treatment = owner
-                    .zip(plan.steps[step].object())
+                    .zip(plan.steps[step].object_on(at))
                     .map(|(owner, it)| write::treatment(owner, plan.options.existing, &it.head));
                 matches!(treatment, Some(Treatment::Share(_) | Treatment::Refuse(_)))
             };

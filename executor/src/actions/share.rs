@@ -3,7 +3,7 @@
 use super::manifests::depends_on;
 use crate::{
     kubernetes::objects::metadata::Records,
-    plan::{Plan, target::StepIx},
+    plan::{Direct, Plan, target::StepIx},
     policy::{
         ownership::tracking::{Tracking, User, address, user_key},
         responses::classify::{Subject, Verdict},
@@ -15,7 +15,7 @@ use crate::{
 pub(super) async fn record_use(
     records: &Records<'_>,
     read: &Metadata,
-    (plan, step): (&Plan, StepIx),
+    (plan, step, object): (&Plan, StepIx, &Direct),
     origin: &str,
 ) -> Result<bool, Verdict> {
     let Subject { api_version, kind, namespace, name, .. } = records.subject;
@@ -23,7 +23,8 @@ pub(super) async fn record_use(
     let address = address(api_version, kind, namespace, name);
     let present = User::all(read, &address).find(|user| user.tracking.id == instance.id);
     let tracking = Tracking::new(instance, origin, address, present.as_ref().map(|user| &user.tracking));
-    let user = User { tracking, component: plan.steps[step].id.clone(), depends_on: depends_on(plan, step).join(",") };
+    let user =
+        User { tracking, component: plan.steps[step].id.clone(), depends_on: depends_on(plan, step, object).join(",") };
     if present.as_ref() == Some(&user) && read.labels.contains_key(&user_key(&instance.id)) {
         return Ok(false);
     }

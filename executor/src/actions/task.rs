@@ -84,7 +84,7 @@ impl<'a> Task<'a> {
     }
 
     pub(super) fn has_autoscaler(&self) -> bool {
-        self.cx.manifests.has_autoscaler(self.object)
+        self.cx.manifests.has_autoscaler(self.object, self.at)
     }
 
     pub(super) fn address(&self) -> String {
@@ -178,7 +178,7 @@ impl<'a> Task<'a> {
             let stamp = if self.is_of_an_adapter() { None } else { cx.manifests.stamp(order.step, object) };
             let Some(stamp) = stamp else { return object.manifest.clone() };
             let tracking = is_labelled(object).then(|| self.wanted_tracking().to_string());
-            let schema = cx.manifests.schema(object, cluster, order.answer_deadline).await;
+            let schema = cx.manifests.schema((object, self.at), cluster, order.answer_deadline).await;
             stamp.tracked(schema, tracking.as_deref()).manifest
         };
         self.manifest.get_or_init(prepare).await.clone()

@@ -194,10 +194,11 @@ pub(super) fn last_other_change(
     for (ix, step) in cx.plan.steps.iter_enumerated() {
         if ix == own || step.before().any(|before| later.contains(&before)) {
             later.insert(ix);
-        } else if let Some(hook) = step.hook() {
+        } else if let Some(hook) = cx.plan.work_for(step, at).and_then(|work| work.hook()) {
             last = last.max((hook.phase() <= Phase::Sync && cx.is_after_a_hook(at)).then_some(assumed));
         } else if step.clusters().contains(&at) {
-            let is_create_only = || step.object().is_some_and(|it| Policy::of(&it.manifest).is_create_only);
+            let is_create_only =
+                || step.object_on(at).is_some_and(|object| Policy::of(&object.manifest).is_create_only);
             let stays = |seen: &Seen| seen.is_proven || seen.signs.is_paused || is_create_only();
             let expected = || (!inventory.seen_before((ix, at)).is_some_and(stays)).then_some(assumed);
             last = last.max(changed.get(&(ix, at)).copied().unwrap_or_else(expected));

@@ -6,11 +6,14 @@
 
 mod bounds;
 pub(crate) mod checks;
+pub(crate) mod narrow;
 mod restore;
 pub(crate) mod revision;
+pub(crate) mod revisions;
 pub(crate) mod rollout;
 mod start;
 pub(crate) mod stored;
+mod variants;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -32,7 +35,7 @@ use crate::{
     clients::adapter::oam,
     kubernetes::client::access::Source,
     plan::{
-        Adapter, Direct, Expected, Head, Options, Plan, Step, Work,
+        Adapter, Direct, Expected, Head, Options, Plan, Step, Variants, Work,
         target::{AdapterIx, Adapters, ClusterIx, Clusters, MAX_TARGETS, StepIx, Steps},
     },
     run::report,
@@ -101,8 +104,8 @@ pub(crate) struct Outlook<'a> {
     pub(crate) start: &'a v1::Start,
     pub(crate) header: &'a v1::PlanHeader,
     access: &'a BTreeMap<String, Source>,
-    /// The step that has arrived last.
-    pub(crate) last: &'a Step,
+    /// The step or variant that has arrived last.
+    pub(crate) last: &'a Work,
 }
 
 impl Outlook<'_> {
@@ -124,6 +127,7 @@ pub(crate) struct Intake {
     /// Positions of the plan's clusters, by name.
     clusters: HashMap<String, ClusterIx>,
     steps: Steps<Step>,
+    further: variants::Further,
     positions: HashMap<String, StepIx>,
     access: BTreeMap<String, Source>,
     access_bytes: usize,
@@ -190,6 +194,7 @@ impl Intake {
             restored: None,
             clusters: HashMap::new(),
             steps: Steps::new(),
+            further: variants::Further::default(),
             positions: HashMap::new(),
             access: BTreeMap::new(),
             access_bytes: 0,
@@ -251,7 +256,8 @@ impl Intake {
     /// Returns what is known of the plan; `None` before its first step.
     pub(crate) fn outlook(&self) -> Option<Outlook<'_>> {
         let (header, _) = self.header.as_ref()?;
-        Some(Outlook { start: &self.start, header, access: &self.access, last: self.steps.last()? })
+        let last = self.further.last().unwrap_or(self.steps.last()?.first());
+        Some(Outlook { start: &self.start, header, access: &self.access, last })
     }
 
     /// Returns the error for a stream that ended before the trailer.
@@ -317,10 +323,11 @@ impl Intake {
         let Some((header, digest)) = &mut self.header else {
             return invalid("step", "a step was sent before the header");
         };
-        if self.steps.len() == header.step_count as usize {
+        let is_further_variant = self.further.continues(self.steps.last(), &step);
+        if self.steps.len() == header.step_count as usize && !is_further_variant {
             return invalid("step", format!("more steps than the {} that the header states", header.step_count));
         }
-        let field = format!("steps[{}]", self.steps.len());
+        let field = format!("steps[{}]", self.steps.len() - usize::from(is_further_variant));
         bounds::check_step(&step, &field)?;
         if self.restored.is_none() && !restore::dropped_hook_events(&step).is_empty() {
             self.restored = Some(digest.clone());
@@ -332,6 +339,17 @@ impl Intake {
         if let Some(restored) = &mut self.restored {
             restore::add_step(restored, &mut step);
         }
+        if step.variant.is_some() && !header.clusters_differ {
+            return invalid(format!("{field}.variant"), "needs `clusters_differ` in the header");
+        }
+        let chart = if header.include_dependencies { step.chart.take() } else { None };
+        let dry_run = header.dry_run;
+        if is_further_variant {
+            let work = self.work(&mut step, dry_run, &field)?;
+            return self.further_variant(&step, work, chart, &field);
+        }
+        std::mem::take(&mut self.further).finish(self.steps.last_mut());
+        let clusters_differ = header.clusters_differ;
         let position = self.steps.next_key();
         if step.id.is_empty() || self.positions.insert(step.id.clone(), position).is_some() {
             return invalid(
@@ -359,26 +377,57 @@ impl Intake {
         // A declared dependency is stricter.
         let declared: BTreeSet<_> = depends_on.iter().collect();
         runs_after.retain(|ix| !declared.contains(ix));
-        let work = match step.route {
-            None => return invalid(format!("{field}.route"), "the step has neither a direct nor an adapter route"),
-            Some(Route::Direct(route)) => Work::direct(&step.id, direct(&self.clusters, route, &field)?),
-            Some(Route::Adapter(route)) => {
-                let clusters = &self.clusters;
-                Work::Adapter(adapter(header.dry_run, clusters, &mut self.adapters, route, step.object, &field)?)
-            }
-        };
-        let before = |ix: &StepIx| self.steps[*ix].clusters();
+        let work = self.work(&mut step, dry_run, &field)?;
+        // Where clusters differ, a unit waits only for one on its own cluster.
+        let before = |ix: &StepIx| if clusters_differ { work.clusters() } else { self.steps[*ix].clusters() };
         self.share.take(bounds::held_for_order(&work, depends_on.len(), runs_after.iter().map(before)))?;
+        if step.variant.is_some() {
+            self.further = variants::Further::after(&work);
+        }
         self.steps.push(Step {
             id: step.id,
             component: step.component.unwrap_or_default(),
             depends_on,
             left_out: step.depends_on_left_out,
             runs_after,
-            chart: if header.include_dependencies { step.chart } else { None },
-            work,
+            chart,
+            variants: Variants::new(vec![work]),
         });
         Ok(())
+    }
+
+    /// Takes the route out of a step or a variant.
+    fn work(&mut self, step: &mut v1::PlanStep, dry_run: bool, field: &str) -> Result<Work, Error> {
+        let mut work = match step.route.take() {
+            None => return invalid(format!("{field}.route"), "the step has neither a direct nor an adapter route"),
+            Some(Route::Direct(route)) => Work::direct(&step.id, direct(&self.clusters, route, field)?),
+            Some(Route::Adapter(route)) => {
+                Work::Adapter(adapter(dry_run, &self.clusters, &mut self.adapters, route, step.object.take(), field)?)
+            }
+        };
+        if let Some((object, variant)) = work.object_mut().zip(step.variant.as_ref()) {
+            object.own_dependencies =
+                Some(variant.depends_on.iter().chain(&step.depends_on_left_out).cloned().collect());
+        }
+        Ok(work)
+    }
+
+    fn further_variant(
+        &mut self,
+        variant: &v1::PlanStep,
+        work: Work,
+        chart: Option<v1::Chart>,
+        field: &str,
+    ) -> Result<(), Error> {
+        let step = self.steps.last().expect("a further variant follows the first");
+        if !variant.depends_on.is_empty() || !variant.runs_after.is_empty() {
+            return invalid(field, "only the first variant of a step may have `depends_on` and `runs_after`");
+        }
+        if chart != step.chart {
+            return invalid(format!("{field}.chart"), "all variants of a step must have the same chart");
+        }
+        self.share.take(bounds::held_for_order(&work, 0, step.runs_after.iter().map(|_| work.clusters())))?;
+        self.further.add(step, work, field)
     }
 
     fn cluster(&mut self, access: v1::ClusterAccess) -> Result<(), Error> {
@@ -426,6 +475,8 @@ impl Intake {
                 return Err(Error::Digest { stated: stated.clone(), found });
             }
         }
+        std::mem::take(&mut self.further).finish(self.steps.last_mut());
+        let versions = variants::versions(&header, &self.clusters)?;
         let kept = report::header(&header);
         self.share.take(kept.encoded_len())?;
         let access = header.clusters.iter().map(|name| self.access.remove(name).unwrap_or(Source::Name)).collect();
@@ -445,6 +496,8 @@ impl Intake {
             has_outer_id: header.warnings.iter().any(|warning| warning.code == "OUTER_ID"),
             design: header.design.unwrap_or_default(),
             clusters: header.clusters.into(),
+            clusters_differ: header.clusters_differ,
+            versions,
             adapters: std::mem::take(&mut self.adapters.addresses),
             options,
             steps: std::mem::take(&mut self.steps),
@@ -472,10 +525,10 @@ impl Intake {
             let Some(&step) = self.positions.get(&step_id) else {
                 return invalid("expect.step_id", format!("`{step_id}` is not a step of the plan"));
             };
-            let Work::Direct(direct) = &plan.steps[step].work else {
+            if !matches!(plan.steps[step].first(), Work::Direct(_)) {
                 return invalid("expect.step_id", format!("`{step_id}` is a hook, or is carried out by an adapter"));
-            };
-            let on = self.clusters.get(&cluster).copied().filter(|cluster| direct.is_on(*cluster));
+            }
+            let on = self.clusters.get(&cluster).copied().filter(|&at| plan.steps[step].variant_on(at).is_some());
             let Some(on) = on else {
                 return invalid("expect.cluster", format!("`{step_id}` does not run on cluster `{cluster}`"));
             };
@@ -523,7 +576,7 @@ fn named(clusters: &HashMap<String, ClusterIx>, names: &[String], field: &str) -
         };
     }
     if found.is_empty() {
-        return invalid(format!("{field}.clusters"), "the step names no cluster");
+        return invalid(format!("{field}.clusters"), "no cluster is named");
     }
     Ok(found.into_iter().collect())
 }
@@ -662,7 +715,6 @@ fn options(options: v1::RunOptions) -> Result<Options, Error> {
     }
     Ok(Options {
         history_max: options.history_max as usize,
-        app_version: options.app_version,
         on_failure,
         require_ready: options.require_ready,
         recreate_immutable: options.recreate_immutable,

@@ -1,7 +1,7 @@
 //! The Leases of a run: locks its design on its clusters, and finds out whether another run has been there in the meantime.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
 };
 
@@ -15,10 +15,13 @@ use crate::{
     actions::Site,
     clients::user_agent,
     kubernetes::{
-        locks::{ForRun, Locks, MAX_QUOTED, witness::Closed},
+        locks::{ForCluster, ForRun, Locks, MAX_QUOTED, witness::Closed},
         objects::{Cluster, lease::LastRun},
     },
-    plan::{Mode, Plan, kind, target::Clusters},
+    plan::{
+        Mode, Plan, kind,
+        target::{ClusterIx, Clusters},
+    },
     policy::deployment::Deployment,
 };
 
@@ -26,34 +29,36 @@ use crate::{
 pub(super) async fn lock(
     engine: &Engine,
     plan: &Plan,
-    (deployment, epoch): (&Deployment, u32),
+    (deployments, epoch): (&Clusters<Deployment>, u32),
     sites: &Clusters<Site>,
     may_give_up: bool,
 ) -> Result<Locks, Error> {
     let Some(locking) = &engine.locking else { return Ok(Locks::none(engine.tasks.clone(), Vec::new())) };
     let clusters: Clusters<_> = sites.iter().map(|site| site.cluster.clone()).collect();
     let is_whole = plan.deploys() && !plan.partial;
-    let kinds = plan.clusters.keys().map(|cluster| plan.kinds_on(cluster).collect()).collect();
+    let kinds = |at| plan.kinds_on(at).collect();
     if plan.mode() == Mode::DryRun {
-        return Ok(Locks::none(engine.tasks.clone(), locking.past(deployment, is_whole, &clusters.raw, kinds).await));
+        let past =
+            locking.past(&deployments.raw, is_whole, &clusters.raw, plan.clusters.keys().map(kinds).collect()).await;
+        return Ok(Locks::none(engine.tasks.clone(), past));
     }
     read_ahead(engine, plan, &clusters);
-    let run = LastRun::begin(&deployment.run, &plan.id, &plan.design.version, plan.operation, user_agent::executor());
-    let hooks = plan.records_hooks().then(|| plan.home_of_hooks().unwrap_or_default().to_owned());
-    let stop = engine.shutdown.token();
-    let removes = plan.undeploys();
-    let is_confined = !deployment.caller.is_empty() && is_confined(plan, &clusters).await;
+    let homes =
+        plan.by_design(|at| plan.records_hooks(at).then(|| plan.home_of_hooks(at).unwrap_or_default().to_owned()));
+    let on_cluster = |(at, deployment): (ClusterIx, &Deployment)| {
+        let version = &plan.versions[at].of_design;
+        let run = LastRun::begin(&deployment.run, &plan.id, version, plan.operation, user_agent::executor());
+        ForCluster { deployment: deployment.clone(), run, kinds: kinds(at), hooks: homes[at].clone() }
+    };
+    let has_caller = deployments.iter().all(|deployment| !deployment.caller.is_empty());
     let for_run = ForRun {
-        deployment: deployment.clone(),
+        clusters: deployments.iter_enumerated().map(on_cluster).collect(),
         is_whole,
-        run,
         epoch,
-        stop,
-        removes,
-        is_confined,
+        stop: engine.shutdown.token(),
+        removes: plan.undeploys(),
+        is_confined: has_caller && is_confined(plan, &clusters).await,
         may_give_up,
-        kinds,
-        hooks,
     };
     Ok(locking.lock(for_run, &clusters.raw).await?)
 }
@@ -62,15 +67,16 @@ pub(super) async fn lock(
 async fn is_confined(plan: &Plan, clusters: &Clusters<Arc<Cluster>>) -> bool {
     let home = &plan.options.default_namespace;
     let mut unsure = BTreeSet::new();
-    for step in &plan.steps {
-        let Some(object) =
-            step.object_or_hook().filter(|object| step.chart.is_none() && plan.namespace_of(object) == home)
-        else {
+    if plan.steps.iter().any(|step| step.chart.is_some()) {
+        return false;
+    }
+    for work in plan.works() {
+        let Some(object) = work.object_or_hook().filter(|object| plan.namespace_of(object) == home) else {
             return false;
         };
         let head = &object.head;
         if !(kind::is_namespace(&head.api_version, &head.kind) && head.metadata.name == *home) {
-            unsure.extend(step.clusters().first().map(|at| (*at, &head.api_version, &head.kind)));
+            unsure.extend(work.clusters().first().map(|at| (*at, &head.api_version, &head.kind)));
         }
     }
     let now = Instant::now();
@@ -87,7 +93,7 @@ async fn is_confined(plan: &Plan, clusters: &Clusters<Arc<Cluster>>) -> bool {
 pub(super) async fn check_not_superseded(
     locks: &Locks,
     history: &History,
-    run: &Deployment,
+    runs: &Clusters<Deployment>,
     plan: &Plan,
     sites: &Clusters<Site>,
 ) -> Result<(), Error> {
@@ -97,8 +103,9 @@ pub(super) async fn check_not_superseded(
         .keys()
         .any(|at| plan.kinds_on(at).any(|(version, kind_name)| kind::is_namespace(version, kind_name)));
     let mut superseded = Vec::new();
+    let by_name: HashMap<_, _> = plan.clusters.iter().map(String::as_str).zip(runs).collect();
     for (cluster, closed) in
-        locks.closed(run, plan.deploys() && (plan.options.create_namespaces || has_namespace)).await
+        locks.closed(&by_name, plan.deploys() && (plan.options.create_namespaces || has_namespace)).await
     {
         let name = &cluster.name;
         let quoted = |text: String| capped(&text, MAX_QUOTED);
@@ -121,7 +128,7 @@ pub(super) async fn check_not_superseded(
     let mut why = superseded.into_iter().next().map(|(_, why)| why);
     let without_lease: Vec<_> = usable().filter(|cluster| !cluster.is_leased()).map(|cluster| &cluster.name).collect();
     if why.is_none() && !plan.dry_run && !without_lease.is_empty() {
-        why = history.superseded(&run.run, plan, &without_lease).await?;
+        why = history.superseded(&runs.raw[0].run, plan, &without_lease).await?;
     }
     match why {
         Some(why) => Err(Error::Superseded(why)),

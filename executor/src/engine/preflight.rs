@@ -39,7 +39,10 @@ use crate::{
         },
     },
     mask::OfDesign,
-    plan::{Mode, Plan, Work, target::Clusters},
+    plan::{
+        Mode, Plan, Work,
+        target::{ClusterIx, Clusters},
+    },
 };
 
 /// Time limit for checking a cluster: 10 s to connect, and the requests.
@@ -165,7 +168,7 @@ impl Preflight {
             self.has_begun = true;
             self.connect(plan);
         }
-        if let Work::Direct(direct) = &plan.last.work
+        if let Work::Direct(direct) = plan.last
             && direct.head.is_definition()
             && plan.header.operation() == Operation::Deploy
             && let Some(design) = &plan.header.design
@@ -329,9 +332,9 @@ async fn sites(plan: &Plan, clusters: Clusters<Arc<Cluster>>) -> Result<Clusters
 }
 
 /// Returns the warnings about the kubeconfig of a cluster.
-pub(super) fn warnings(access: &Access, plan: &Plan, cluster: &Cluster) -> Vec<String> {
+pub(super) fn warnings(access: &Access, plan: &Plan, at: ClusterIx, cluster: &Cluster) -> Vec<String> {
     let uses_default = || {
-        let mut objects = plan.steps.iter().filter_map(|step| step.object());
+        let mut objects = plan.objects_of(at);
         plan.options.default_namespace == "default" && objects.any(|object| object.head.metadata.namespace.is_none())
     };
     let mut warnings = cluster.cluster_config().warnings.clone();

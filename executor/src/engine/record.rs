@@ -11,14 +11,14 @@ use std::{
 use futures::future::{OptionFuture, join_all};
 use switchyard_proto::v1::DeploymentState as State;
 use tokio::{
-    sync::OnceCell,
+    sync::{Mutex, OnceCell},
     task::spawn_blocking,
     time::{Instant, timeout_at},
 };
 
 use super::{
     child::FOLLOWED_BY,
-    intake::{Accepted, revision::Source, stored::Parts},
+    intake::{Accepted, narrow::Whole, revision, stored::Parts},
 };
 use crate::{
     kubernetes::{
@@ -52,7 +52,7 @@ const AT_THE_END: Duration = Duration::from_secs(10);
 /// What a run has to record.
 #[derive(Default)]
 pub(super) struct Recording {
-    pub(super) deployment: Deployment,
+    pub(super) deployments: Clusters<Deployment>,
     /// The plan, if it is to become a revision.
     parts: Option<Parts>,
     /// Whether the credentials for the clusters are the caller's, so that the clusters know who that is.
@@ -66,33 +66,40 @@ pub(super) struct Recording {
 #[derive(Default)]
 struct Draft {
     digest: OnceCell<Option<String>>,
+    unordered_digest: OnceCell<Option<String>>,
     content: OnceCell<Option<Content>>,
 }
+
+/// The plan while its revisions are made. It is decoded on first use, and has to be dropped soon: it takes as much memory again.
+type Decoded = Arc<Mutex<Option<Whole>>>;
 
 /// The plan as a revision of one cluster.
 enum Prepared<'a> {
     Known(&'a Revision),
-    New { digest: &'a String, content: &'a Content },
+    New { digest: &'a String, unordered_digest: &'a String, content: &'a Content },
 }
 
 /// The revision on each cluster, or why it could not be stored; `None` where there is to be none.
 type Stored = Arc<Vec<Option<Result<Revision, Failure>>>>;
 
-/// Returns what a run says of its deployment when it begins.
-pub(super) fn deployment(Accepted { plan, start, .. }: &Accepted, run_id: &str, caller: &str) -> Deployment {
-    let mut in_plan = plan.steps.iter().filter_map(|step| step.object());
-    let names_no_namespace = !plan.steps.is_empty() && in_plan.all(|object| object.head.metadata.namespace.is_none());
-    // If no object names a namespace, only the list of objects can show that two runs with different default namespaces work on
-    // the same ones, as they do with cluster-scoped objects.
-    let objects = if names_no_namespace { Objects::pack(&objects::of_plan(plan, 0.into())) } else { None };
-    Deployment {
-        labels: start.labels.clone().into_iter().collect(),
-        caller: caller.to_owned(),
-        run: run_id.to_owned(),
-        time: lease::record::now(),
-        objects,
-        ..Deployment::of(plan)
-    }
+/// Returns what a run says of its deployment on each cluster when it begins.
+pub(super) fn deployments(Accepted { plan, start, .. }: &Accepted, run_id: &str, caller: &str) -> Clusters<Deployment> {
+    let time = lease::record::now();
+    plan.by_design(|at| {
+        let names_no_namespace =
+            !plan.is_empty_for(at) && plan.objects_of(at).all(|object| object.head.metadata.namespace.is_none());
+        // If no object names a namespace, only the list of objects can show that two runs with different default namespaces work on
+        // the same ones, as they do with cluster-scoped objects.
+        let objects = if names_no_namespace { Objects::pack(&objects::of_plan(plan, at)) } else { None };
+        Deployment {
+            labels: start.labels.clone().into_iter().collect(),
+            caller: caller.to_owned(),
+            run: run_id.to_owned(),
+            time: time.clone(),
+            objects,
+            ..Deployment::of(plan, at)
+        }
+    })
 }
 
 impl Recording {
@@ -101,10 +108,9 @@ impl Recording {
         if !is_revision {
             return Self { asks_clusters, ..Self::default() };
         }
-        let steps_on =
-            |at: ClusterIx| plan.steps.iter().map(|step| step.clusters().binary_search(&at).is_ok()).collect();
-        let mut by_steps = HashMap::<Vec<bool>, Arc<Draft>>::new();
-        let drafts = plan.clusters.keys().map(|at| by_steps.entry(steps_on(at)).or_default().clone()).collect();
+        let mut by_content = HashMap::<_, Arc<Draft>>::new();
+        let drafts =
+            plan.clusters.keys().map(|at| by_content.entry(plan.content_on(at)).or_default().clone()).collect();
         Self { parts: parts.clone(), asks_clusters, drafts, ..Self::default() }
     }
 
@@ -120,13 +126,14 @@ impl Recording {
     /// Stores the plan on the clusters that do not have it.
     pub(super) async fn store(&self, plan: &Plan, locks: &Locks) -> Stored {
         let deadline = Instant::now() + BESIDE;
+        let decoded = &Decoded::default();
         let on = async |(at, record): (usize, &Option<OnCluster>)| {
             if plan.tests() {
                 return None;
             }
             let record = record.as_ref()?;
             let user = OptionFuture::from(self.asks_clusters.then(|| record.cluster.user()));
-            tokio::join!(self.store_on(plan, at.into(), record, deadline), user).0
+            tokio::join!(self.store_on((plan, decoded), at.into(), record, deadline), user).0
         };
         let mut all = Vec::new();
         for record in locks.records.iter().enumerate() {
@@ -138,13 +145,13 @@ impl Recording {
     /// Does the part of [`store`](Self::store) that takes processor time, for the first cluster. Most others get the same steps.
     pub(super) async fn prepare(&self, plan: &Plan, locks: &Locks) {
         if let Some(Some(record)) = locks.records.first() {
-            self.prepare_for(plan, 0.into(), record).await;
+            self.prepare_for((plan, &Decoded::default()), 0.into(), record).await;
         }
     }
 
     async fn prepare_for<'a>(
         &'a self,
-        plan: &Plan,
+        (plan, decoded): (&Plan, &Decoded),
         at: ClusterIx,
         record: &'a OnCluster,
     ) -> Option<Result<Prepared<'a>, Failure>> {
@@ -153,44 +160,68 @@ impl Recording {
         if let Some(applied) = former.filter(|former| former.plan == plan.id).and_then(Deployment::applied) {
             return Some(Ok(Prepared::Known(applied)));
         }
-        let source = Source { parts: self.parts.clone()?, cluster: plan.clusters[at].clone() };
-        let copy = source.clone();
-        let digest = draft.digest.get_or_init(|| async { spawn_blocking(move || copy.digest()).await.ok()? }).await;
+        let cluster = &plan.clusters[at];
         let failed = |text: &str| Some(Err(Failure::new(Reason::TooLarge, text)));
+        let digest = draft.digest.get_or_init(|| self.make(decoded, cluster, revision::digest)).await;
         let Some(digest) = digest else { return failed("the plan cannot be read") };
         if let Some(repeated) = former.and_then(|former| former.repeated(digest)) {
             return Some(Ok(Prepared::Known(repeated)));
         }
-        let content =
-            draft.content.get_or_init(|| async { spawn_blocking(move || source.content()).await.ok()? }).await;
+        let unordered = draft.unordered_digest.get_or_init(|| self.make(decoded, cluster, revision::unordered_digest));
+        let Some(unordered_digest) = unordered.await else { return failed("the plan cannot be read") };
+        if let Some(reordered) = former.and_then(|former| former.reordered(digest, unordered_digest)) {
+            return Some(Ok(Prepared::Known(reordered)));
+        }
+        let content = draft.content.get_or_init(|| self.make(decoded, cluster, revision::content)).await;
         let Some(content) = content.as_ref().filter(|content| content.parts() <= MOST_PARTS) else {
             return failed(&format!("the compressed plan does not fit into {MOST_PARTS} Secrets"));
         };
-        Some(Ok(Prepared::New { digest, content }))
+        Some(Ok(Prepared::New { digest, unordered_digest, content }))
+    }
+
+    /// Makes something of the plan for a cluster, on another thread. One at a time, since many clusters would need as many threads.
+    async fn make<T: Send + 'static>(
+        &self,
+        decoded: &Decoded,
+        cluster: &str,
+        of: fn(&Whole, &str) -> Option<T>,
+    ) -> Option<T> {
+        let parts = self.parts.clone()?;
+        let cluster = cluster.to_owned();
+        let mut whole = decoded.clone().lock_owned().await;
+        let making = spawn_blocking(move || {
+            if whole.is_none() {
+                *whole = Whole::read(&parts);
+            }
+            of(whole.as_ref()?, &cluster)
+        });
+        making.await.ok()?
     }
 
     async fn store_on(
         &self,
-        plan: &Plan,
+        plan: (&Plan, &Decoded),
         at: ClusterIx,
         record: &OnCluster,
         deadline: Instant,
     ) -> Option<Result<Revision, Failure>> {
-        let (digest, content) = match self.prepare_for(plan, at, record).await? {
-            Ok(Prepared::New { digest, content }) => (digest, content),
+        let (digest, unordered_digest, content) = match self.prepare_for(plan, at, record).await? {
+            Ok(Prepared::New { digest, unordered_digest, content }) => (digest, unordered_digest, content),
             Ok(Prepared::Known(revision)) => return Some(Ok(revision.clone())),
             Err(failure) => return Some(Err(failure)),
         };
-        let revisions = Revisions { cluster: &record.cluster, design: &self.deployment.design, deadline };
+        let deployment = &self.deployments[at];
+        let revisions = Revisions { cluster: &record.cluster, design: &deployment.design, deadline };
         let mut result = None;
         for namespace in &record.namespaces {
             let revision = Revision {
                 digest: digest.clone(),
+                unordered_digest: unordered_digest.clone(),
                 namespace: namespace.clone(),
                 parts: content.parts(),
                 ..Revision::default()
             };
-            let written = revisions.write(&revision, content, &self.deployment.namespace).await.map(|()| revision);
+            let written = revisions.write(&revision, content, &deployment.namespace).await.map(|()| revision);
             let is_forbidden = written.as_ref().is_err_and(|failure| failure.reason == Reason::Forbidden);
             result = Some(written);
             if !is_forbidden {
@@ -210,6 +241,7 @@ impl Recording {
     ) -> Vec<String> {
         let deadline = Instant::now() + within.min(AT_THE_END);
         let stored = timeout_at(deadline, stored).await.ok();
+        let decoded = &Decoded::default();
         let mut all = Vec::new();
         for (at, record) in locks.records.iter().enumerate() {
             let Some(record) = record.as_ref().filter(|record| record.cluster.given_up().is_none()) else { continue };
@@ -217,14 +249,14 @@ impl Recording {
                 self.parts.as_ref().map(|_| Err(Failure::new(Reason::Timeout, "the cluster did not answer in time")))
             };
             let stored = stored.as_ref().map_or_else(late, |all| all[at].clone());
-            all.push(self.end_on(plan, (at.into(), record), (stored, ending), deadline));
+            all.push(self.end_on((plan, decoded), (at.into(), record), (stored, ending), deadline));
         }
         join_all(all).await.concat()
     }
 
     async fn end_on(
         &self,
-        plan: &Plan,
+        (plan, decoded): (&Plan, &Decoded),
         (at, record): (ClusterIx, &OnCluster),
         (mut stored, ending): (Option<Result<Revision, Failure>>, &RunEnding),
         deadline: Instant,
@@ -235,7 +267,7 @@ impl Recording {
         let has_effect = !matches!(state, State::Untouched | State::RolledBack);
         if has_effect && matches!(stored, Some(Err(_))) {
             // The run may meanwhile have created the revisions' namespace, or given itself the permission to write Secrets there.
-            stored = self.store_on(plan, at, record, deadline).await;
+            stored = self.store_on((plan, decoded), at, record, deadline).await;
         }
         if has_effect && let Some(Err(Failure { message, .. })) = &stored {
             warnings.push(capped(&format!(
@@ -244,7 +276,7 @@ impl Recording {
                 cluster.name
             )));
         }
-        let mut run = self.deployment.clone();
+        let mut run = self.deployments[at].clone();
         if self.asks_clusters {
             run.caller = cluster.known_user().map(|user| user.username.clone()).unwrap_or_default();
         }
@@ -258,8 +290,9 @@ impl Recording {
             is_unverified: run.labels.contains_key(FOLLOWED_BY),
             ..revision
         });
-        let call =
-            |&(step, is_acknowledged): &(StepIx, bool)| Call::of(&plan.steps[step], is_acknowledged && plan.deploys());
+        let call = |&(step, is_acknowledged): &(StepIx, bool)| {
+            Call::of(plan.steps[step].work_on(at)?, is_acknowledged && plan.deploys())
+        };
         let end = End {
             undeploys: plan.undeploys(),
             partial: plan.partial,
@@ -294,7 +327,7 @@ impl Recording {
         deadline: Instant,
     ) -> Result<(), Failure> {
         let Some(former) = &record.former else { return Ok(()) };
-        let revisions = Revisions { cluster: &record.cluster, design: &self.deployment.design, deadline };
+        let revisions = Revisions { cluster: &record.cluster, design: &self.deployments.raw[0].design, deadline };
         let named: Vec<_> = record.others.iter().chain(after).flat_map(|deployment| &deployment.revisions).collect();
         // Credentials that are confined to some namespaces cannot delete revisions in the lock namespace. Those stay until
         // somebody with more permissions undeploys.

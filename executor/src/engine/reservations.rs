@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::{error::Error, history::History, preflight::CHECK_TIMEOUT};
 use crate::{
     kubernetes::objects::{Cluster, rights},
-    plan::{Plan, Step},
+    plan::Plan,
     policy::deployment::{Deployment, describe},
     store::{self, tasks::Task},
 };
@@ -65,7 +65,8 @@ impl Reserved {
 /// Keeps all callers from the deployment of a rollout's task, in those of its namespaces in which the author may write. Fails if
 /// another rollout has been faster.
 pub(super) async fn extend(history: &History, task: Task, plan: &Plan, cluster: &Cluster) -> Result<(), Error> {
-    let deployment = Deployment::of(plan);
+    let only_cluster = 0.into();
+    let deployment = Deployment::of(plan, only_cluster);
     let reservations = against(EVERYBODY, &deployment, &cluster.server);
     let namespaces: BTreeSet<_> = reservations.iter().map(|reservation| reservation.namespace).collect();
     for namespace in namespaces {
@@ -85,7 +86,7 @@ pub(super) async fn extend(history: &History, task: Task, plan: &Plan, cluster: 
 
 /// Reports whether the cluster confirms that the credentials could apply some object of the plan, or a ConfigMap, in a namespace.
 async fn may_write(plan: &Plan, cluster: &Cluster, namespace: &str) -> bool {
-    let heads = plan.steps.iter().filter_map(Step::object).map(|object| &object.head);
+    let heads = plan.objects().map(|object| &object.head);
     // One object of each kind is asked about, with its name, since a role may be limited to the names that a team uses.
     let mut names_by_kind: BTreeMap<_, _> =
         heads.map(|head| ((&*head.api_version, head.group(), &*head.kind), &*head.metadata.name)).collect();

@@ -172,9 +172,9 @@ impl Start {
         let checked = checked?;
         let reserved = reserved?;
         if !reserved.is_empty() {
-            let run = Deployment::of(&plan);
-            for Site { cluster, .. } in checked.sites.iter() {
-                reserved.check_free(self.caller(), &run, &cluster.name, &cluster.server)?;
+            let runs = plan.by_design(|at| Deployment::of(&plan, at));
+            for (Site { cluster, .. }, run) in checked.sites.iter().zip(&runs) {
+                reserved.check_free(self.caller(), run, &cluster.name, &cluster.server)?;
             }
         }
         if let Some(child) = &self.preflight.child
@@ -205,7 +205,8 @@ impl Start {
             }
         } else if let Some(locking) = &self.engine.locking {
             // A dry run locks nothing, so it has not read the record yet.
-            let read = locking.recorded(&self.recording.deployment, cluster).instrument(self.span.clone()).await;
+            let read =
+                locking.recorded(&self.recording.deployments.raw[0], cluster).instrument(self.span.clone()).await;
             let lookup = read.map_err(|why| Error::Unusable(vec![(cluster.name.clone(), why)]))?;
             record = child.check_lookup(&cluster.name, lookup)?;
         }
@@ -225,17 +226,14 @@ impl Start {
         if engine.shutdown.is_draining() {
             return Err(Error::ShuttingDown);
         }
-        self.recording.deployment = self.deployment();
-        let locking = locks::lock(engine, plan, (&self.recording.deployment, epoch), sites, self.preflight.may_give_up);
+        self.recording.deployments = record::deployments(&self.accepted, &self.preflight.run_id, self.caller());
+        let locking =
+            locks::lock(engine, plan, (&self.recording.deployments, epoch), sites, self.preflight.may_give_up);
         self.locks = locking.instrument(self.span.clone()).await?;
-        self.locks
-            .warnings
-            .extend(sites.iter().flat_map(|site| preflight::warnings(&engine.access, plan, &site.cluster)));
+        for (at, site) in sites.iter_enumerated() {
+            self.locks.warnings.extend(preflight::warnings(&engine.access, plan, at, &site.cluster));
+        }
         Ok(())
-    }
-
-    fn deployment(&self) -> Deployment {
-        record::deployment(&self.accepted, &self.preflight.run_id, self.caller())
     }
 
     async fn unlock(&self) {
@@ -254,7 +252,7 @@ impl Start {
         locks::check_not_superseded(
             &self.locks,
             history,
-            &self.recording.deployment,
+            &self.recording.deployments,
             &self.accepted.plan,
             &checked.sites,
         )

@@ -14,6 +14,7 @@ pub(crate) mod witness;
 
 use std::{
     collections::BTreeMap,
+    collections::HashMap,
     fmt,
     sync::{
         Arc, LazyLock,
@@ -110,10 +111,10 @@ pub(crate) struct Locking {
 
 /// The run that takes the locks.
 pub(crate) struct ForRun {
-    pub(crate) deployment: Deployment,
+    /// At least one.
+    pub(crate) clusters: Vec<ForCluster>,
     /// Whether the plan deploys all objects of the design.
     pub(crate) is_whole: bool,
-    pub(crate) run: LastRun,
     /// Number of the run's owner; 0 if the run is not stored.
     pub(crate) epoch: u32,
     /// Ends the wait for the Lease of an earlier owner.
@@ -124,8 +125,14 @@ pub(crate) struct ForRun {
     pub(crate) is_confined: bool,
     /// Whether clusters that cannot be locked are given up, as long as one is left.
     pub(crate) may_give_up: bool,
-    /// Kinds that the run may create, for each cluster.
-    pub(crate) kinds: Vec<Kinds>,
+}
+
+/// What the Leases of one cluster record of the run that takes them.
+pub(crate) struct ForCluster {
+    pub(crate) deployment: Deployment,
+    pub(crate) run: LastRun,
+    /// Kinds that the run may create.
+    pub(crate) kinds: Kinds,
     /// Where the run records its hooks, if it does.
     pub(crate) hooks: Option<String>,
 }
@@ -180,22 +187,26 @@ impl Locking {
     /// without a Lease if a webhook that does not answer keeps the Lease from being written: the webhook may be part of
     /// the design (case 286).
     pub(crate) async fn lock(&self, what: ForRun, clusters: &[Arc<Cluster>]) -> Result<Locks, Error> {
-        let ForRun { deployment, is_whole, mut run, epoch, stop, removes, is_confined, may_give_up, kinds, hooks } =
-            what;
-        run.deployment = Some(Deployment { objects: None, ..deployment.clone() });
-        let claim = |kinds| Claim {
-            purpose: lease::purpose_of(&deployment.design),
-            record: Some(Record { run: run.clone(), kinds, hooks: hooks.clone(), is_beside: false, deployments: None }),
-            ..self.to_read(&deployment.design, &holder(&run.run, epoch))
-        };
-        let claims: Vec<_> = clusters.iter().cloned().zip(kinds.into_iter().map(claim)).collect();
-        clusters.iter().for_each(|cluster| self.lend_names(cluster));
+        let ForRun { clusters: of_clusters, is_whole, epoch, stop, removes, is_confined, may_give_up } = what;
+        let deployment = of_clusters[0].deployment.clone();
+        let mut claims = Vec::new();
+        let mut deployments = Vec::new();
+        for (cluster, ForCluster { deployment, mut run, kinds, hooks }) in clusters.iter().zip(of_clusters) {
+            self.lend_names(cluster);
+            let to_read = self.to_read(&deployment.design, &holder(&run.run, epoch));
+            run.deployment = Some(Deployment { objects: None, ..deployment.clone() });
+            let record = Some(Record { run, kinds, hooks, is_beside: false, deployments: None });
+            claims.push((cluster.clone(), Claim { purpose: lease::purpose_of(&deployment.design), record, ..to_read }));
+            deployments.push(deployment);
+        }
         let tasks = self.tasks.clone();
-        let own = deployment.clone();
         let taking = async move {
-            let wish = Wish { deployment: &own, is_whole, removes, is_confined, stop: &stop };
+            let wish = |deployment| Wish { deployment, is_whole, removes, is_confined, stop: &stop };
+            let wishes: Vec<_> = deployments.iter().map(wish).collect();
             let mut taking = Taking::default();
-            acquire::all(claims, wish).await.into_iter().for_each(|pair| taking.add(pair, wish));
+            for (pair, &wish) in acquire::all(claims, &wishes).await.into_iter().zip(&wishes) {
+                taking.add(pair, wish);
+            }
             let Taking { held, past, records, warnings, errors } = taking;
             (Locks { held: Arc::new(held), past, records, warnings, tasks, has_begun: AtomicBool::new(false) }, errors)
         };
@@ -225,13 +236,13 @@ impl Locking {
     /// Returns the design's past on each cluster without locking anything, for runs that write nothing. `kinds` are those of the plan.
     pub(crate) async fn past(
         &self,
-        run: &Deployment,
+        runs: &[Deployment],
         is_whole: bool,
         clusters: &[Arc<Cluster>],
         kinds: Vec<Kinds>,
     ) -> Vec<Past> {
-        let claim = &self.to_read(&run.design, "");
-        let read = clusters.iter().zip(kinds).map(async |(cluster, of_plan)| {
+        let read = clusters.iter().zip(runs).zip(kinds).map(async |((cluster, run), of_plan)| {
+            let claim = &self.to_read(&run.design, "");
             self.lend_names(cluster);
             let read = async |claim: &Claim| claim.read(cluster, &mut lease::deadline()).await;
             let beside =
@@ -433,8 +444,12 @@ impl Locks {
         !self.past.is_empty() && self.past.iter().all(|past| *past == Past::Nothing)
     }
 
-    /// Returns the clusters whose Leases do not show `run`, which has lost its owner, as still open.
-    pub(crate) async fn closed(&self, run: &Deployment, creates_namespaces: bool) -> Vec<(&Cluster, Closed)> {
+    /// Returns the clusters whose Leases do not show a run that has lost its owner as still open. `runs` has its deployment on each.
+    pub(crate) async fn closed(
+        &self,
+        runs: &HashMap<&str, &Deployment>,
+        creates_namespaces: bool,
+    ) -> Vec<(&Cluster, Closed)> {
         let mut found = Vec::new();
         let mut rest = &self.held[..];
         while let [Held { cluster, .. }, ..] = rest {
@@ -447,10 +462,9 @@ impl Locks {
                     leases[usize::from(claim.is_beside())] = Some(taken.clone());
                 }
             }
-            found.extend(
-                witness::closed(run, leases[0].as_ref(), leases[1].as_ref(), creates_namespaces)
-                    .map(|it| (&**cluster, it)),
-            );
+            let run = runs[cluster.name.as_str()];
+            let closed = witness::closed(run, leases[0].as_ref(), leases[1].as_ref(), creates_namespaces);
+            found.extend(closed.map(|closed| (&**cluster, closed)));
             rest = &rest[its..];
         }
         found

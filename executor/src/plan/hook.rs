@@ -9,12 +9,12 @@ use switchyard_proto::{
 };
 
 use super::{
-    Direct, Head, Plan, Step, Work, kind,
+    Direct, Head, Plan, Work, kind,
     target::{ClusterIx, StepIx},
 };
 
 /// A hook, as a step of the plan or from the record of an earlier run.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Hook {
     pub(crate) object: Direct,
     /// Those of its events at which this step runs it.
@@ -60,48 +60,42 @@ impl Head {
     }
 }
 
-impl Step {
-    pub(crate) fn hook(&self) -> Option<&Hook> {
-        if let Work::Hook(hook) = &self.work { Some(hook) } else { None }
-    }
-
-    /// Returns the object of the step, also if that is a hook.
-    pub(crate) fn object_or_hook(&self) -> Option<&Direct> {
-        self.object().or_else(|| self.hook().map(|hook| &hook.object))
-    }
-}
-
 impl Plan {
-    pub(crate) fn hooks(&self) -> impl Iterator<Item = (StepIx, &Hook)> {
-        self.steps.iter_enumerated().filter_map(|(ix, step)| Some((ix, step.hook()?)))
+    pub(crate) fn hooks_on(&self, at: ClusterIx) -> impl Iterator<Item = (StepIx, &Hook)> {
+        self.steps.iter_enumerated().filter_map(move |(ix, step)| Some((ix, step.work_on(at)?.hook()?)))
+    }
+
+    /// Returns the hooks in a cluster's design.
+    pub(crate) fn hooks_of(&self, at: ClusterIx) -> impl Iterator<Item = &Hook> {
+        self.design_of(at).filter_map(Work::hook)
     }
 
     /// Reports whether the plan has an object that is no hook, with the name of this one.
     pub(crate) fn has_ordinary(&self, object: &Direct, at: ClusterIx) -> bool {
-        let is_same = |other: &&Direct| {
+        let is_same = |other: &Direct| {
             (&other.head.metadata.name, &other.head.kind) == (&object.head.metadata.name, &object.head.kind)
                 && (other.head.group(), self.namespace_of(other)) == (object.head.group(), self.namespace_of(object))
         };
-        self.steps.iter().filter_map(Step::object).filter(is_same).any(|other| other.is_on(at))
+        self.objects_on(at).any(is_same)
     }
 
-    /// Reports whether the plan is a full deployment with hooks, and so decides what is recorded of them.
-    pub(crate) fn records_hooks(&self) -> bool {
-        self.deploys() && !self.partial && self.hooks().next().is_some()
+    /// Reports whether the plan is a full deployment with hooks, and so decides what a cluster records of them.
+    pub(crate) fn records_hooks(&self, at: ClusterIx) -> bool {
+        self.deploys() && !self.partial && self.hooks_of(at).next().is_some()
     }
 
     /// Returns the namespace for the record of the hooks, unless that is the default namespace. The record may hold secrets of the
     /// application, so it is never in a namespace that has none of its objects.
-    pub(crate) fn home_of_hooks(&self) -> Option<&str> {
+    pub(crate) fn home_of_hooks(&self, at: ClusterIx) -> Option<&str> {
         fn count<'a>(objects: impl Iterator<Item = &'a Direct>) -> BTreeMap<&'a str, usize> {
             let mut counts = BTreeMap::new();
             let namespaces = objects.filter_map(|object| object.head.metadata.namespace.as_deref());
             namespaces.for_each(|namespace| *counts.entry(namespace).or_default() += 1);
             counts
         }
-        let mut counts = count(self.steps.iter().filter_map(Step::object));
+        let mut counts = count(self.objects_of(at));
         if counts.is_empty() {
-            counts = count(self.hooks().map(|(_, hook)| &hook.object));
+            counts = count(self.hooks_of(at).map(|hook| &hook.object));
         }
         let is_default = counts.contains_key(self.options.default_namespace.as_str());
         counts.into_iter().max_by_key(|(_, count)| *count).map(|(namespace, _)| namespace).filter(|_| !is_default)

@@ -1,12 +1,14 @@
 //! The steps of a plan as the schedule sees them: what each waits for, and what holds it back.
 
+use std::{collections::HashSet, ops::RangeInclusive};
+
 use switchyard_proto::{
     hooks::{self, SYNC_WAVE},
     references,
 };
 
 use super::{
-    Plan, Step,
+    Plan, Step, Work,
     kind::group,
     removal::{OwnRights, Phase},
     target::{StepIx, Steps, Target},
@@ -25,6 +27,9 @@ pub(crate) struct Node {
     pub(crate) runs_after: Vec<StepIx>,
     /// The same, but it is enough that they only wait for their objects to be ready.
     pub(crate) after_write: Vec<StepIx>,
+    /// Whether `runs_after` and `after_write` never make one cluster wait for another. Otherwise a unit waits for all units of an
+    /// earlier step that does not act on its own cluster.
+    pub(crate) is_ordered_by_cluster: bool,
     /// Set if the step deletes its object.
     pub(crate) phase: Option<Phase>,
     /// Whether each unit of the step is prepared before it starts.
@@ -44,14 +49,15 @@ impl Plan {
             };
             let (mut runs_after, after_write): (Vec<_>, _) = step.runs_after.iter().copied().partition(waits_for_end);
             runs_after.retain(|&earlier| !self.gives_rights(earlier, own));
-            let withholds = !self.undeploys() && step.is_manifest() && step.object().is_some_and(|it| it.has_pods);
+            let withholds = !self.undeploys() && step.is_manifest() && step.objects().any(|object| object.has_pods);
             Node {
                 targets: self.targets(step),
                 depends_on: step.depends_on.clone(),
                 uses: if withholds { self.used_earlier(ix, false) } else { Vec::new() },
                 runs_after,
                 after_write,
-                phase: (self.undeploys() && step.hook().is_none()).then(|| self.phase(step, own)),
+                is_ordered_by_cluster: self.clusters_differ,
+                phase: (self.undeploys() && !step.is_hook()).then(|| self.phase(step, own)),
                 is_prepared: self.is_prepared(step),
             }
         };
@@ -67,11 +73,11 @@ impl Plan {
     ///
     /// Of a large wave, only the first step follows the earlier wave, and the others follow that step.
     fn separate_waves(&self, nodes: &mut [Node]) {
-        let waves: Steps<_> = self.steps.iter().map(Step::wave).collect();
-        if waves.iter().all(|wave| *wave == 0) {
+        let waves: Steps<_> = self.steps.iter().map(Step::waves).collect();
+        if waves.iter().all(|waves| *waves == (0..=0)) {
             return;
         }
-        let is_barrier = |earlier: StepIx, later: StepIx| waves[earlier] < waves[later];
+        let is_barrier = |earlier: StepIx, later: StepIx| waves[earlier].start() < waves[later].end();
         let has_barrier = |(ix, step): (StepIx, &Step)| step.runs_after.iter().any(|&earlier| is_barrier(earlier, ix));
         let has_barrier: Steps<_> = self.steps.iter_enumerated().map(has_barrier).collect();
         for (ix, node) in self.steps.keys().zip(nodes) {
@@ -91,14 +97,15 @@ impl Plan {
             return None;
         }
         let workloads = self.steps.iter().filter(|step| {
-            let head = step.object().map(|object| &object.head);
+            let head = step.first().object().map(|object| &object.head);
             head.is_some_and(|head| {
                 references::is_workload(head.group(), &head.kind) || references::is_custom(head.group())
             })
         });
-        let first = workloads.map(Step::wave).min()?;
-        let is_later =
-            |step: &Step| step.hook().is_none_or(|hook| hook.phase() == hooks::Phase::Sync) && step.wave() > first;
+        let first = workloads.map(|step| *step.waves().start()).min()?;
+        let is_later = |step: &Step| {
+            step.first().hook().is_none_or(|hook| hook.phase() == hooks::Phase::Sync) && *step.waves().end() > first
+        };
         self.steps.iter().any(is_later).then(|| {
             "each sync wave starts when the one before is written; set require_ready to wait until that is ready, as Argo CD does".into()
         })
@@ -122,38 +129,51 @@ impl Plan {
     /// does not count, since that order is declared, or the planner did not know better.
     fn used_earlier(&self, ix: StepIx, with_optional: bool) -> Vec<StepIx> {
         let step = &self.steps[ix];
-        let used = step.object().into_iter().flat_map(|it| &it.refers_to);
+        let used = step.objects().flat_map(|object| &object.refers_to);
         let used = used.filter(|it| it.by < ix && (with_optional || !it.is_optional));
-        let declared: std::collections::HashSet<_> = step.depends_on.iter().collect();
-        used.map(|it| it.by).filter(|by| !declared.contains(by)).collect()
+        let mut known: HashSet<_> = step.depends_on.iter().copied().collect();
+        used.map(|reference| reference.by).filter(|by| known.insert(*by)).collect()
     }
 
     fn phase(&self, step: &Step, own: &OwnRights) -> Phase {
-        step.object().map_or(Phase::Main, |it| Phase::of(self.to_remove(it), &self.relations(it), own))
+        let phases = step.objects().map(|object| Phase::of(self.to_remove(object), &self.relations(object), own));
+        phases.min().unwrap_or(Phase::Main)
     }
 
     /// Reports whether a step's object is among the run's own rights. No undeclared order waits for its deletion, which comes last.
     fn gives_rights(&self, step: StepIx, own: &OwnRights) -> bool {
-        self.steps[step].object().is_some_and(|it| own.include(self.to_remove(it)))
+        self.steps[step].first().object().is_some_and(|object| own.include(self.to_remove(object)))
     }
 }
 
 impl Step {
     /// Reports whether `later` has to wait until this step's API is served. An operator needs all of its CRDs when it starts.
     fn serves(&self, later: &Self) -> bool {
-        let Some(head) = self.object().map(|it| &it.head) else { return false };
+        let Some(head) = self.first().object().map(|object| &object.head) else { return false };
         // The name of an APIService is `version.group`.
         let served = head.metadata.name.split_once('.').map(|(_, group)| group);
-        let is_its_api = || later.object().is_some_and(|it| served == Some(group(&it.head.api_version)));
+        let is_its_api =
+            || later.first().object().is_some_and(|object| served == Some(group(&object.head.api_version)));
         head.is_definition()
             || ((head.group(), head.kind.as_str()) == ("apiregistration.k8s.io", "APIService") && is_its_api())
     }
 
+    /// Returns the waves of the step's variants, from the first to the last.
+    fn waves(&self) -> RangeInclusive<i32> {
+        let waves = self.works().iter().map(|work| self.wave(work));
+        let bounds = waves
+            .map(|wave| wave..=wave)
+            .reduce(|one, other| *one.start().min(other.start())..=*one.end().max(other.end()));
+        bounds.unwrap_or(0..=0)
+    }
+
     /// Returns the wave of a manifest, as Argo CD reads it.
-    fn wave(&self) -> i32 {
-        let is_in_a_wave = self.hook().map_or_else(|| self.is_manifest(), |hook| hook.phase() == hooks::Phase::Sync);
-        let text = self.object_or_hook().filter(|_| is_in_a_wave).and_then(|it| str::from_utf8(&it.manifest).ok());
-        let may_have_wave = |text: &&str| text.contains(SYNC_WAVE) || self.hook().is_some();
+    fn wave(&self, work: &Work) -> i32 {
+        if !work.hook().map_or_else(|| self.is_manifest(), |hook| hook.phase() == hooks::Phase::Sync) {
+            return 0;
+        }
+        let text = work.object_or_hook().and_then(|object| str::from_utf8(&object.manifest).ok());
+        let may_have_wave = |text: &&str| text.contains(SYNC_WAVE) || self.is_hook();
         let manifest = text.filter(may_have_wave).and_then(|text| serde_json::from_str(text).ok());
         let wave = |manifest: serde_json::Value| hooks::wave(|key| manifest["metadata"]["annotations"][key].as_str());
         manifest.and_then(wave).unwrap_or_default()
@@ -161,7 +181,7 @@ impl Step {
 
     /// Reports whether the step was planned from a manifest. Its id shows that, which no client can drop.
     pub(crate) fn is_manifest(&self) -> bool {
-        self.object().is_some_and(|object| {
+        self.first().object().is_some_and(|object| {
             let head = &object.head;
             let metadata = &object.head.metadata;
             let namespace = metadata.namespace.as_deref().unwrap_or_default();

@@ -23,7 +23,7 @@ use self::{
     objects::Objects,
     revisions::Revision,
 };
-use crate::plan::Plan;
+use crate::plan::{Plan, Version, target::ClusterIx};
 
 /// Maximum size of the record in bytes. All annotations of an object may have 256 KiB, and the list of kinds takes up to half.
 const MOST_BYTES: usize = 96 * 1024;
@@ -181,12 +181,12 @@ pub(crate) fn add_unrecorded(all: &mut Vec<Deployment>, run: Deployment, undeplo
 }
 
 impl Deployment {
-    /// Returns what a plan says of its deployment.
-    pub(crate) fn of(plan: &Plan) -> Self {
+    /// Returns what a plan says of its deployment on a cluster.
+    pub(crate) fn of(plan: &Plan, at: ClusterIx) -> Self {
         let default = &plan.options.default_namespace;
-        let named = plan.steps.iter().filter_map(|step| step.object_or_hook()?.head.metadata.namespace.as_ref());
-        let version = &plan.options.app_version;
-        let namespace = plan.home_of_hooks().unwrap_or(default).to_owned();
+        let named = plan.design_of(at).filter_map(|work| work.object_or_hook()?.head.metadata.namespace.as_ref());
+        let Version { of_design, of_application } = &plan.versions[at];
+        let namespace = plan.home_of_hooks(at).unwrap_or(default).to_owned();
         Self {
             design: plan.design_key().to_owned(),
             name: plan.design.name.clone(),
@@ -194,7 +194,7 @@ impl Deployment {
             namespaces: named.chain([&namespace]).collect::<BTreeSet<_>>().into_iter().cloned().collect(),
             namespace,
             default_namespaces: vec![default.clone()],
-            version: if version.is_empty() { &plan.design.version } else { version }.clone(),
+            version: if of_application.is_empty() { of_design } else { of_application }.clone(),
             plan: plan.id.clone(),
             state: State::Unknown,
             is_rollback: plan.options.is_rollback,

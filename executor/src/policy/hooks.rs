@@ -128,7 +128,7 @@ impl Record {
         let mut digest = Sha256::new();
         let mut hooks = Vec::new();
         let upgrade = Decision { occasion: Occasion::Upgrade, cause: Cause::Asked };
-        for (step, hook) in plan.hooks().filter(|(_, hook)| hook.object.is_on(at)) {
+        for (step, hook) in plan.hooks_on(at) {
             if upgrade.event(&hook.events).is_some() {
                 digest.update(&hook.object.manifest);
             }

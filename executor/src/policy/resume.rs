@@ -73,8 +73,8 @@ pub(crate) struct ResumeState {
     /// The first result of each step, with the time since the start of the run.
     pub(crate) steps: HashMap<StepIx, (v1::StepResult, Duration)>,
     pub(crate) charts: BTreeMap<At, Vec<v1::PrerequisiteResult>>,
-    /// Calls that an adapter may have acted on.
-    pub(crate) calls: HashMap<StepIx, Vec<checkpoint::BeforeCall>>,
+    /// Calls that an adapter may have acted on, in their order: one for each variant of a step. No list of calls is empty.
+    pub(crate) calls: HashMap<StepIx, Vec<Vec<checkpoint::BeforeCall>>>,
     pub(crate) formers: HashMap<At, checkpoint::Former>,
     /// Units that a rollback has to revert.
     pub(crate) changed: HashSet<At>,
@@ -190,7 +190,7 @@ impl<'a> Names<'a> {
     }
 
     fn target(&self, step: StepIx, cluster: Option<ClusterIx>) -> Result<Target, Error> {
-        match (&self.plan.steps[step].work, cluster) {
+        match (self.plan.steps[step].first(), cluster) {
             (Work::Adapter(adapter), _) if self.plan.mode() == Mode::Execute => Ok(Target::Adapter(adapter.address)),
             (_, Some(cluster)) if self.plan.steps[step].clusters().contains(&cluster) => Ok(Target::Cluster(cluster)),
             _ => Err(Error::NotInPlan("target")),
@@ -334,8 +334,14 @@ impl ResumeState {
             Checkpoint::FirstRun(()) => self.is_first_run = true,
             Checkpoint::Stopped(stopped) => _ = self.stopped.get_or_insert((stopped, 0)),
             Checkpoint::Charts(charts) => _ = self.charts.insert(names.unit(&charts.unit)?, charts.results),
-            Checkpoint::Call(call) => _ = self.calls.insert(names.step_at(call.step)?, call.clusters),
-            Checkpoint::NotCalled(step) => _ = self.calls.remove(&StepIx(step)),
+            Checkpoint::Call(call) => self.calls.entry(names.step_at(call.step)?).or_default().push(call.clusters),
+            Checkpoint::NotCalled(step) => {
+                let mut calls = self.calls.remove(&StepIx(step)).unwrap_or_default();
+                calls.pop();
+                if !calls.is_empty() {
+                    self.calls.insert(StepIx(step), calls);
+                }
+            }
             Checkpoint::Called(checkpoint::Called { step, results }) => {
                 let results = results.into_iter().map(|result| Ok((names.cluster_of(&result)?, result)));
                 let results = results.collect::<Result<Vec<_>, Error>>()?;

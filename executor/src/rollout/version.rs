@@ -68,7 +68,7 @@ impl Version {
         let shares = plan.options.existing == switchyard_proto::v1::Existing::Share;
         let mut all = HashMap::<_, Vec<_>>::new();
         for (ix, step) in plan.steps.iter_enumerated() {
-            let Some(object) = step.object() else { continue };
+            let Some(object) = step.first().object() else { continue };
             let former = formers.get(&ix).and_then(|json| serde_json::from_slice(json).ok());
             let mut applied = Applied::new(object.manifest.clone(), former.as_ref(), &manager);
             applied.namespace = plan.namespace_of(object).to_owned();

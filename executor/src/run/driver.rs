@@ -522,7 +522,7 @@ impl<F: Actions> Driver<F> {
         let progress = Progress { step, target, updates: self.updates.clone() };
         let without = self.without(step, target);
         // A failure elsewhere must not start a rollback while a migration is running.
-        let is_hook = self.stage == Stage::Forward && self.plan.steps[step].hook().is_some();
+        let is_hook = self.stage == Stage::Forward && self.plan.steps[step].is_hook();
         let stop = if is_hook { self.cancelled.clone() } else { self.stop.clone() };
         let ended = progress.clone();
         let order = Order { step, target, attempt, lost_since, answer_deadline, deadline, without, progress, stop };

@@ -88,6 +88,8 @@ pub(crate) fn header(header: &v1::PlanHeader) -> v1::PlanHeader {
         traceparent: header.traceparent.clone(),
         partial: header.partial,
         instance: header.instance.clone(),
+        clusters_differ: header.clusters_differ,
+        versions: first_within(&header.versions, MAX_HEADER / 8),
     }
 }
 

@@ -86,7 +86,7 @@ fn find_doubts(plan: &Plan, schedule: &Schedule, earlier: &mut ResumeState) {
             if plan.rolls_back() && is_announced && was_attempted.get(&at) != Some(&true) {
                 earlier.changed.insert(at);
             }
-            let needs_checkpoint = (plan.rolls_back() && step.hook().is_none()) || matches!(at.1, Target::Adapter(_));
+            let needs_checkpoint = (plan.rolls_back() && !step.is_hook()) || matches!(at.1, Target::Adapter(_));
             let may_be_written = if needs_checkpoint { is_announced } else { has_begun || !is_stopped };
             if !may_be_written || was_attempted.contains_key(&at) || earlier.steps.contains_key(&ix) {
                 continue;

@@ -3,7 +3,7 @@
 mod checks;
 mod stages;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +29,9 @@ pub(super) const MAX_PROBLEMS: usize = 100;
 
 /// A value and its path.
 type Field<'n> = (&'n Node<'static>, Path);
+
+/// The positions of the entries that have a label, by its key and its value.
+type Labels = HashMap<String, HashMap<String, Vec<usize>>>;
 
 struct Reader<'b> {
     fleet: Fleet,
@@ -105,18 +108,15 @@ impl Reader<'_> {
             return self.refuse(&root, "the fleet has no clusters; list them, as in `clusters: [{name: east}]`");
         }
         // Otherwise a selector would be blamed for a mistake in the labels.
-        let keys = self
-            .problems
-            .is_empty()
-            .then(|| self.fleet.entries.iter().flat_map(|it| it.labels.keys().cloned()).collect());
-        for it in self.items(overrides, MAX_OVERRIDES) {
-            self.an_override(&it, keys.as_ref());
+        let labels = self.problems.is_empty().then(|| labels_of(&self.fleet.entries));
+        for overriding in self.items(overrides, MAX_OVERRIDES) {
+            self.an_override(&overriding, labels.as_ref());
         }
         // An invalid address is a problem of its own, and no reason to say that the checks have none.
         self.fleet.prometheus = prometheus.map(|field| self.prometheus(&field).unwrap_or_default());
         // Also if it is null, as in a file that was cut short.
         let stages = root.0.as_map()?.get("stages").map(|it| (it, Path::root().key("stages")));
-        self.stages(stages, on_failure, keys.as_ref())
+        self.stages(stages, on_failure, labels.as_ref())
     }
 
     fn cluster(&mut self, cluster: &Field<'_>) -> Option<()> {
@@ -159,8 +159,8 @@ impl Reader<'_> {
         Some(all.collect())
     }
 
-    /// `keys` are those of all labels, if they are known.
-    fn an_override(&mut self, whole: &Field<'_>, keys: Option<&HashSet<String>>) -> Option<()> {
+    /// `labels` is `None` if they are not known.
+    fn an_override(&mut self, whole: &Field<'_>, labels: Option<&Labels>) -> Option<()> {
         let [select, patches, values] = self.fields(whole, ["select", "patches", "values"])?;
         let patches: Vec<_> = self.items(patches, usize::MAX).iter().filter_map(|it| self.patch(it)).collect();
         let values: Vec<_> = self
@@ -172,7 +172,7 @@ impl Reader<'_> {
         self.fleet.overrides.push(Override { patches, values });
 
         let field = select.or_else(|| self.refuse(whole, "an override needs `select`, such as `select: region=us`"))?;
-        let selected = self.select(&field, keys)?;
+        let selected = self.select(&field, labels)?;
         selected.iter().for_each(|ix| self.fleet.entries[*ix].overrides.extend(position));
         self.budget
             .spend(selected.len() * 2 * size_of::<u16>())
@@ -180,22 +180,29 @@ impl Reader<'_> {
     }
 
     /// Returns the positions of the entries that a selector matches, at least one.
-    fn select(&mut self, field: &Field<'_>, keys: Option<&HashSet<String>>) -> Option<Vec<usize>> {
+    fn select(&mut self, field: &Field<'_>, labels: Option<&Labels>) -> Option<Vec<usize>> {
         let text = self.text(field, MAX_TEXT)?;
         let forms =
             "write key=value, key!=value, key in (a,b), key notin (a,b), key or !key, with commas between several";
         let selector = Selector::parse(text)
             .or_else(|| self.refuse(field, format!("{} is not a selector; {forms}", quoted(text))))?;
         // With `!=`, a misspelled key would select every cluster.
-        let keys = keys?;
-        if let Some(key) = selector.keys().find(|key| !keys.contains(*key)) {
+        let labels = labels?;
+        if let Some(key) = selector.keys().find(|key| !labels.contains_key(*key)) {
             return self.refuse(
                 field,
                 format!("no cluster has the label {}; correct it, or add it to `clusters`", quoted(key)),
             );
         }
-        let entries = self.fleet.entries.iter().enumerate();
-        let selected: Vec<_> = entries.filter(|(_, it)| selector.matches(&it.labels)).map(|(ix, _)| ix).collect();
+        // Trying every entry would make the time grow with the square of their number if each has an override.
+        let candidates: BTreeSet<_> = match selector.required() {
+            Some((key, values)) => {
+                values.iter().filter_map(|value| labels[key].get(*value)).flatten().copied().collect()
+            }
+            None => (0..self.fleet.entries.len()).collect(),
+        };
+        let selected: Vec<_> =
+            candidates.into_iter().filter(|&ix| selector.matches(&self.fleet.entries[ix].labels)).collect();
         Some(selected).filter(|it| !it.is_empty()).or_else(|| {
             self.refuse(field, format!("{} matches no cluster; compare it with the labels in `clusters`", quoted(text)))
         })
@@ -308,6 +315,16 @@ impl Reader<'_> {
         }
         None
     }
+}
+
+fn labels_of(entries: &[Entry]) -> Labels {
+    let mut labels = Labels::new();
+    for (position, entry) in entries.iter().enumerate() {
+        for (key, value) in &entry.labels {
+            labels.entry(key.clone()).or_default().entry(value.clone()).or_default().push(position);
+        }
+    }
+    labels
 }
 
 /// Returns a string or a number as text, and nothing for other values.

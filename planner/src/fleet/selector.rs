@@ -37,6 +37,12 @@ impl<'a> Selector<'a> {
         })
     }
 
+    /// Returns a key, and the values of which every selected cluster has one; `None` if the selector asks for no value.
+    pub(super) fn required(&self) -> Option<(&'a str, &[&'a str])> {
+        let mut positive = self.0.iter().filter(|requirement| !requirement.is_negated);
+        positive.find_map(|requirement| Some((requirement.key, requirement.values.as_deref()?)))
+    }
+
     pub(super) fn keys(&self) -> impl Iterator<Item = &'a str> {
         self.0.iter().map(|it| it.key)
     }

@@ -99,7 +99,7 @@ impl ServerStreamingService<Bytes> for Plan {
             budget.spend(weigh(&bytes)).map_err(|spent| refuse::spent(spent, &budget))?;
             let size = bytes.len();
             let request = PlanRequest::decode(bytes).map_err(refuse::undecodable)?;
-            planner.plan(tonic::Request::from_parts(metadata, extensions, request), size, budget).await
+            planner.plan(tonic::Request::from_parts(metadata, extensions, request), size, budget.clone(), budget).await
         })
     }
 }

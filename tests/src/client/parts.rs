@@ -61,7 +61,8 @@ impl PlanParts {
     /// Updates the id and the counts of a plan after a change.
     #[must_use]
     pub fn resealed(mut self) -> Self {
-        self.header.step_count = self.steps.len() as u32;
+        let are_variants = |one: &PlanStep, next: &PlanStep| one.id == next.id && next.variant.is_some();
+        self.header.step_count = self.steps.chunk_by(are_variants).count() as u32;
         self.header.plan_id = digest::plan_id(&self.header, &self.steps);
         self.trailer = PlanTrailer { plan_id: self.header.plan_id.clone(), step_count: self.header.step_count };
         self

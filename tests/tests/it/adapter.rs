@@ -5,6 +5,7 @@ mod check;
 mod foreign;
 mod mixed;
 mod reach;
+mod variants;
 mod wire;
 
 use std::collections::BTreeMap;

@@ -1,5 +1,7 @@
 //! Fleets: selectors and patches beside kubectl, mistakes, and deployments with overrides.
 
+mod one_run;
+
 use futures::TryStreamExt as _;
 use serde_json::{Value, json};
 use switchyard_planner::{
@@ -188,7 +190,7 @@ async fn mistakes_have_their_line_and_no_cluster_is_contacted() {
     user.write("fleet.yaml", &examples("docs/fleets.md", "yaml")[0]);
     user.run("switchyard validate -f web.yaml --fleet fleet.yaml --strict")
         .await
-        .ends(0, &["on canary, prod-eu-*", "on prod-us-*"]);
+        .ends(0, &["on canary, prod-eu-*, prod-us-*"]);
     // The stage has no soak of its own, and gets that which the range of its query needs.
     user.write("fleet.yaml", &examples("docs/checks.md", "yaml")[0].replace("soak: 10m", ""));
     let planned = user.run("switchyard plan -f web.yaml --fleet fleet.yaml --context canary").await;
@@ -218,7 +220,7 @@ async fn each_cluster_keeps_its_overrides_through_diff_prune_and_rollback() {
     let run = async |line: &str| user.run(&format!("switchyard {line} --fleet fleet.yaml --name fleet -n fleet")).await;
     user.write("fleet.yaml", &fleet("first"));
     user.write("app.yaml", &format!("{}---\n{}", config_map("one", "plain"), config_map("two", "plain")));
-    run("deploy -f app.yaml --create-namespace --yes").await.ends(0, &["2 created"]);
+    run("deploy -f app.yaml --create-namespace --yes").await.ends(0, &["4 created"]);
     user.run(&modes).await.ends(0, &["plain;first;"]);
     run("diff -f app.yaml").await.ends(0, &[]);
 
@@ -226,7 +228,7 @@ async fn each_cluster_keeps_its_overrides_through_diff_prune_and_rollback() {
     run("diff -f app.yaml --context east").await.ends(0, &[]);
     run("diff -f app.yaml").await.ends(1, &["second"]);
     user.write("app.yaml", &config_map("one", "plain"));
-    assert_eq!(run("deploy -f app.yaml --prune --yes").await.ends(0, &[]).out.matches("1 deleted").count(), 2);
+    run("deploy -f app.yaml --prune --yes").await.ends(0, &["2 deleted"]);
     user.run(&modes).await.ends(0, &["plain;second;"]);
     user.run("switchyard rollback --name fleet --context east,west --yes").await.ends(0, &[]);
     user.run(&modes).await.ends(0, &["plain;first;"]);

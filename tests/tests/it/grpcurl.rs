@@ -2,9 +2,11 @@
 
 use std::{
     io::Write,
+    net::SocketAddr,
     process::{Command, Stdio},
 };
 
+use k8s_openapi::api::core::v1::ConfigMap;
 use switchyard_proto::v1;
 use switchyard_tests::sandbox::{Tool, Toolbox};
 
@@ -23,23 +25,46 @@ fn answer(command: &mut Command, input: &str) -> String {
     said
 }
 
+async fn call(address: SocketAddr, method: &str, input: &str) -> String {
+    let arguments = ["-plaintext", "-d", "@", &address.to_string(), &format!("switchyard.v1.{method}")];
+    answer(Command::new(grpcurl().await).args(arguments), input)
+}
+
 #[tokio::test]
 async fn what_plan_prints_can_be_piped_into_execute_as_it_is() {
     let pair = Pair::shared().await;
     let namespace = pair.world.east().namespace_for("piped").await.unwrap();
     let design = Design::new().config_map("piped", &namespace, &[]).config_map("after", &namespace, &["piped"]);
     let request = serde_json::json!({"design": {"document": design.text()}, "clusters": ["east"]}).to_string();
-    let grpcurl = grpcurl().await;
-    let call = |address: String, method: &str| {
-        let mut command = Command::new(&grpcurl);
-        command.args(["-plaintext", "-d", "@", &address, method]);
-        command
-    };
-    let plan = answer(&mut call(pair.planner.address().to_string(), "switchyard.v1.PlannerService/Plan"), &request);
-    let mut execute = call(pair.executor.address().to_string(), "switchyard.v1.ExecutorService/Execute");
-    assert!(answer(&mut execute, &plan).contains("VERDICT_SUCCEEDED"));
-    let again = answer(&mut execute, &plan);
+    let plan = call(pair.planner.address(), "PlannerService/Plan", &request).await;
+    let execute = async || call(pair.executor.address(), "ExecutorService/Execute", &plan).await;
+    assert!(execute().await.contains("VERDICT_SUCCEEDED"));
+    let again = execute().await;
     assert_eq!(again.matches("CHANGE_UNCHANGED").count(), 4, "in each step's target and result:\n{again}");
+}
+
+#[tokio::test]
+async fn plan_of_a_fleet_with_overrides_can_be_piped_into_one_execute() {
+    let pair = Pair::shared().await;
+    let design = Design::new().config_map("one", "piped-fleet", &[]);
+    let patch = serde_json::json!({"target": "ConfigMap/one", "merge": "data: {colour: red}"});
+    let fleet = serde_json::json!({
+        "clusters": [{"name": "east"}, {"name": "west", "labels": {"region": "us"}}],
+        "overrides": [{"select": "region=us", "patches": [patch]}],
+    });
+    let request = serde_json::json!({
+        "design": {"document": design.text()}, "clusters": ["east", "west"], "options": {"createNamespaces": true},
+        "fleet": {"structured": fleet}, "onePlan": true,
+    });
+
+    let plan = call(pair.planner.address(), "PlannerService/Plan", &request.to_string()).await;
+    let events = call(pair.executor.address(), "ExecutorService/Execute", &plan).await;
+
+    assert!(events.contains("VERDICT_SUCCEEDED"), "{events}");
+    for (cluster, colour) in [(pair.world.east(), "blue"), (pair.world.west(), "red")] {
+        let maps = kube::Api::<ConfigMap>::namespaced(cluster.client().await.unwrap(), "piped-fleet");
+        assert_eq!(maps.get("one").await.unwrap().data.unwrap()["colour"], colour);
+    }
 }
 
 #[tokio::test]

@@ -19,7 +19,7 @@ use crate::{
     world::World,
 };
 
-const CRD: &str = "CustomResourceDefinition";
+pub(crate) const CRD: &str = "CustomResourceDefinition";
 const PVC: &str = "PersistentVolumeClaim";
 const RBAC: &str = "rbac.authorization.k8s.io";
 const FINALIZER: &str = "example.com/cleanup";
@@ -79,7 +79,7 @@ impl Case {
     }
 }
 
-fn documents<'a>(objects: impl Iterator<Item = &'a Value>) -> String {
+pub(crate) fn documents<'a>(objects: impl Iterator<Item = &'a Value>) -> String {
     objects.map(|it| format!("---\n{it}\n")).collect()
 }
 

@@ -145,6 +145,28 @@ async fn plan_survives_a_client_that_drops_unknown_fields_unless_it_is_altered()
     }
 }
 
+/// An executor of that release drops the same fields when it decodes a plan, and computes the same digest.
+#[tokio::test]
+async fn plan_for_clusters_that_differ_is_refused_once_it_is_read_with_the_protos_of_a56267d() {
+    use self::fourth::switchyard_proto::v1 as four;
+    let client = Pair::shared().await.client().await;
+    let map = |name| object("ConfigMap", name, "").to_string();
+    let other_content = with(&object("ConfigMap", "a", ""), "data", json!({"site": "west"})).to_string();
+    for (of_west, reason) in [(other_content, Reason::PlanInvalid), (map("b"), Reason::PlanDigestMismatch)] {
+        let design = Some(switchyard_tests::client::by_cluster([("east", map("a")), ("west", of_west)]));
+        let clusters = vec!["east".into(), "west".into()];
+        let plan = client
+            .plan(v1::PlanRequest { design, clusters, name: "differ".into(), ..Default::default() })
+            .await
+            .unwrap();
+
+        let execution = client.execute(passed_on::<four::PlanHeader, four::PlanStep>(&plan), Vec::new()).await.unwrap();
+        let refused = execution.finish().await.unwrap_err();
+
+        assert_eq!(reason_of(&refused), Some(reason), "{refused:?}");
+    }
+}
+
 #[tokio::test]
 async fn flags_and_variables_are_still_there() {
     for program in [Program::Planner, Program::Executor] {

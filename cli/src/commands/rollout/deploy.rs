@@ -78,13 +78,13 @@ impl Staged {
     pub(in crate::commands) async fn deploy(
         self,
         session: &Session<'_>,
-        origins: Vec<Origin<'_>>,
+        origin: Origin<'_>,
         report: Option<ReportFile>,
         mode: Mode,
         stdin: Stdin,
     ) -> Result<Exit, Error> {
         let &Session { executor, format, shows_diff, screen, stop, .. } = session;
-        let started = self.start(session, origins, &mode).await?;
+        let started = self.start(session, origin, &mode).await?;
         let view = View::before_events(&started.rollout.unwrap_or_default().rollout_id);
         let mut follower = Follower { executor, screen, stop, format, view, is_of_deploy: true };
         let has_no_preview = matches!(mode, Mode::Run);
@@ -125,30 +125,27 @@ impl Staged {
     async fn start(
         self,
         session: &Session<'_>,
-        origins: Vec<Origin<'_>>,
+        mut origin: Origin<'_>,
         mode: &Mode,
     ) -> Result<v1::StartRolloutResponse, Error> {
-        let &Session { executor, format, shows_diff, screen, stop, .. } = session;
+        let &Session { executor, shows_diff, stop, .. } = session;
         let start = v1::Start { request_id: String::new(), labels: session.labels.iter().cloned().collect() };
         let is_paused = matches!(mode, Mode::Ask(_));
         let mut parts = vec![Part::Start(start), Part::Strategy(self.strategy), Part::Paused(is_paused)];
         parts.extend(self.unplanned.into_iter().map(Part::Unplanned));
         if !mode.only_shows() && executor.has_feature("join").await? {
             // A chart may render differently once the rollout has begun, or each time, so its plans cannot be compared.
-            let chart = interruptible(stop, async { Ok(origins[0].digest_of_chart().await) }).await?;
+            let chart = interruptible(stop, async { Ok(origin.digest_of_chart().await) }).await?;
             let source_digest = chart.map(|chart| digest::of([chart, self.digest_of_settings]).to_vec());
             parts.push(Part::Join(v1::Join { source_digest: source_digest.unwrap_or_default() }));
         }
         // A rollout shows its clusters and not their events, so a terminal is no reason to record logs.
-        let logs = session.logs(false).await;
-        for mut origin in origins {
-            origin.set_logs(logs);
-            if shows_diff {
-                origin.record_diff();
-            }
-            let plan = interruptible(stop, origin.plan(mode.only_shows(), format == Format::Json, screen)).await?;
-            parts.extend(plan.parts.iter().cloned().map(Part::Encoded));
+        origin.set_logs(session.logs(false).await);
+        if shows_diff {
+            origin.record_diff();
         }
+        let plan = session.plan(&mut origin, mode.only_shows()).await?;
+        parts.extend(plan.parts.iter().cloned().map(Part::Encoded));
         let requests = stream::iter(parts).map(|part| v1::StartRolloutRequest { part: Some(part) }).boxed();
         match executor.rollouts.clone().start_rollout(requests).await {
             Ok(response) => Ok(response.into_inner()),

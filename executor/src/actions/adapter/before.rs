@@ -189,7 +189,7 @@ impl ByAdapter<'_> {
                     return Before::Barred(classify::changed_meanwhile(&subject));
                 };
                 let records = Records { cluster, subject, resource, instance: &self.cx.state.instance, deadline };
-                let recorded = record_use(&records, &read, (&self.cx.plan, task.order.step), "").await;
+                let recorded = record_use(&records, &read, (&self.cx.plan, task.order.step, object), "").await;
                 recorded.map_or_else(Before::Barred, |_| Before::Shared(other.to_owned()))
             }
             Ok(Found::NotThere) => Before::Absent,

@@ -63,7 +63,7 @@ impl Writer for Writes {
     }
 
     async fn share(&mut self, task: &Task<'_>, Shared { applied, metadata, .. }: Shared) -> Result<Applied, Verdict> {
-        let step = (&*task.cx.plan, task.order.step);
+        let step = (&*task.cx.plan, task.order.step, task.object);
         Ok(Applied {
             only_records: share::record_use(&task.records(), &metadata, step, task.origin()).await?,
             ..applied

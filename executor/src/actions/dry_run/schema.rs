@@ -26,7 +26,7 @@ use crate::{
         object::{self, Found},
     },
     plan::{
-        self,
+        self, Work,
         target::{ClusterIx, StepIx},
     },
     policy::{
@@ -49,8 +49,8 @@ const NOT_CHECKED: &str = "its validation rules (x-kubernetes-validations) and a
 /// The schemas of the plan's CRDs.
 #[derive(Default)]
 pub(in crate::actions) struct Schemas {
-    /// By step and version. Each is read once.
-    read: Mutex<BTreeMap<(StepIx, String), Once>>,
+    /// By step, variant and version. Each is read once.
+    read: Mutex<BTreeMap<(StepIx, u16, String), Once>>,
     changed: Mutex<HashSet<(StepIx, ClusterIx)>>,
 }
 
@@ -69,7 +69,10 @@ impl Schemas {
         let step = &task.cx.plan.steps[by];
         let deadline = task.order.answer_deadline;
         let version = task.subject.api_version.rsplit('/').next()?;
-        let schema = timeout_at(deadline, self.schema(by, version, step.object_or_hook()?)).await.ok()?.ok()?;
+        let schema = timeout_at(deadline, self.schema(by, version, step.work_on(task.at)?.object_or_hook()?))
+            .await
+            .ok()?
+            .ok()?;
         let causes = judge(schema, task.object, deadline).await?;
         let component = &step.component.name;
         Some(match causes.is_empty() {
@@ -96,7 +99,7 @@ impl Schemas {
         let failure = missing.failure();
         let step = &cx.plan.steps[by];
         let component = &step.component.name;
-        let Some(definition) = step.object_or_hook() else { return Attempt::ended(missing) };
+        let Some(definition) = step.work_on(at).and_then(Work::object_or_hook) else { return Attempt::ended(missing) };
         let version = subject.api_version.rsplit('/').next().unwrap_or_default();
         let reading = self.schema(by, version, definition);
         let schema = match timeout_at(order.answer_deadline, reading).await {
@@ -132,7 +135,7 @@ impl Schemas {
     async fn schema(&self, by: StepIx, version: &str, definition: &plan::Direct) -> Read {
         let cell = {
             let mut schemas = self.read.lock().expect("nothing panics while it holds the lock");
-            schemas.entry((by, version.to_owned())).or_default().clone()
+            schemas.entry((by, definition.variant, version.to_owned())).or_default().clone()
         };
         let read = || async {
             let manifest = definition.manifest.clone();

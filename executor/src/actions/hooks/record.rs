@@ -37,9 +37,11 @@ const PAUSE: Duration = Duration::from_millis(300);
 impl<'a> HookRunner<'a> {
     /// Returns the namespace of the record. Only a full deployment knows where its objects are, so others follow the Lease.
     pub(super) fn home(self) -> &'a str {
-        let planned = || self.direct.hooks.home.get_or_init(|| self.plan.home_of_hooks().map(String::from)).as_deref();
+        let planned = || self.state.home.get_or_init(|| self.plan.home_of_hooks(self.at).map(String::from)).as_deref();
         let home = match self.direct.inventory.past(self.at) {
-            Some(Past::Kinds(inventory)) if !self.plan.records_hooks() => inventory.hooks.as_deref().or_else(planned),
+            Some(Past::Kinds(inventory)) if !self.plan.records_hooks(self.at) => {
+                inventory.hooks.as_deref().or_else(planned)
+            }
             _ => planned(),
         };
         home.filter(|home| !home.is_empty()).unwrap_or(&self.plan.options.default_namespace)

@@ -13,7 +13,7 @@ use crate::{
             object::{self, Bare, Found, METADATA_ONLY},
         },
     },
-    plan::{self, Step, Work, target::StepIx},
+    plan::{self, Work, target::StepIx},
     policy::{
         deletion::{self, Live},
         hooks::{self, Cause, Decision, Facts, Record},
@@ -48,7 +48,7 @@ impl HookRunner<'_> {
             // Whoever may only look at objects is told about those.
             digest: (!(plan.compares && matches!(stored, Stored::Forbidden))).then_some(&digest),
         });
-        let has_hook = || plan.hooks().any(|(_, hook)| hook.object.is_on(at) && decision.event(&hook.events).is_some());
+        let has_hook = || plan.hooks_on(at).any(|(_, hook)| decision.event(&hook.events).is_some());
         if decision.cause == Cause::NothingChanges && has_hook() && self.changes(order).await {
             return Ok(Decision { cause: Cause::ObjectChanges, ..decision });
         }
@@ -58,7 +58,7 @@ impl HookRunner<'_> {
     /// Reports whether one of the plan's objects shows that the deployment is there. They are read one by one, since those of
     /// another tool have no label to list them by.
     async fn is_there(self) -> Result<bool, Verdict> {
-        let objects = self.plan.steps.iter().filter_map(Step::object_or_hook).filter(|it| it.is_on(self.at));
+        let objects = self.plan.steps.iter().filter_map(|step| step.work_on(self.at)?.object_or_hook());
         // A custom resource cannot exist before its CRD, and looking for the kind would take longer than all the rest.
         let telling = objects.filter(|it| it.kind_by.is_none() && !it.head.is_definition() && !it.head.is_namespace());
         let reads: Vec<_> = telling.map(|object| self.shows_deployment(object).boxed()).collect();
@@ -96,8 +96,8 @@ impl HookRunner<'_> {
     /// Reports whether the run changes an object, or may. Only those that the lists do not prove to be as planned cost a request.
     async fn changes(self, order: &Order) -> bool {
         let Self { plan, direct, at, .. } = self;
-        let comparisons = plan.steps.iter_enumerated().filter_map(|(step, planned)| match &planned.work {
-            Work::Direct(object) if object.is_on(at) => {
+        let comparisons = plan.steps.iter_enumerated().filter_map(|(step, planned)| match planned.work_on(at)? {
+            Work::Direct(object) => {
                 let is_proven = direct.inventory.seen_before((step, at)).is_some_and(|seen| seen.is_proven);
                 (!is_proven).then(|| self.differs(step, object, order).boxed())
             }

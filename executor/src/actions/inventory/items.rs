@@ -17,7 +17,7 @@ use super::{
 use crate::{
     kubernetes::objects::listing::Kind,
     plan::{
-        self, Step,
+        self,
         kind::{self, group},
         relations::Relations,
         target::{ClusterIx, StepIx},
@@ -71,7 +71,7 @@ impl<'a> Items<'a> {
             planned.entry(key(step.1)).and_modify(|twice| *twice = None).or_insert(Some(*step));
         }
         let is_of_kind = |it: &&plan::Direct| it.head.kind == kind.kind && it.head.group() == group(&kind.api_version);
-        for object in plan.steps.iter().filter_map(Step::object).filter(|it| it.is_on(at)).filter(is_of_kind) {
+        for object in plan.objects_on(at).filter(is_of_kind) {
             planned.entry(key(object)).or_default();
         }
         Self { prover, kind, at, planned, memory, origins: BTreeSet::new() }

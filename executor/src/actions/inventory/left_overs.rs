@@ -262,7 +262,7 @@ fn is_left_over(cx: &Context, at: ClusterIx, object: Live<'_>) -> bool {
     let is_recorded = || Tracking::of(&instance.id, metadata, &object.address()).is_some();
     // It was an ordinary object when it was listed, and the hook may have taken it over since.
     let has_name_of_hook = || {
-        let mut hooks = cx.plan.hooks().map(|(_, hook)| &hook.object).filter(|it| it.head.kind == object.kind);
+        let mut hooks = cx.plan.hooks_of(at).map(|hook| &hook.object).filter(|hook| hook.head.kind == object.kind);
         let is_there = |it| metadata.namespace.is_empty() || cx.plan.namespace_of(it) == metadata.namespace;
         hooks.any(|it| it.head.metadata.name == metadata.name && is_there(it))
     };

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::{Lists, list::Labelled, order::waves};
 use crate::{
     actions::context::Context,
-    plan::{self, kind::group, relations::is_custom, removal::OwnRights, target::ClusterIx},
+    plan::{kind::group, relations::is_custom, removal::OwnRights, target::ClusterIx},
     policy::{
         deletion::{Decision, Found, Live},
         ownership::tracking::Tracking,
@@ -57,16 +57,16 @@ fn compare_copies(cx: &Context, at: ClusterIx, lists: &Lists, left_overs: &[Labe
     // Only the cluster knows whether a custom kind is namespaced.
     let namespaces = cx.plan.steps.iter_enumerated().filter_map(|(ix, step)| match lists.seen.get(&ix) {
         Some(seen) => Some(seen.namespace.as_str()),
-        None => step.object()?.head.metadata.namespace.as_deref(),
+        None => cx.plan.work_for(step, at)?.object()?.head.metadata.namespace.as_deref(),
     });
     let planned = lists.seen.values().filter_map(|seen| {
         let defaults = seen.tracking.as_ref()?.default_namespaces.clone();
         Some(Found { namespace: &seen.namespace, defaults, is_planned: true, is_elsewhere: false })
     });
-    let dropped = left_overs.iter().filter_map(|it| {
-        let defaults = Tracking::of(&cx.plan.design.id, &it.metadata, &it.live().address())?.default_namespaces;
-        let is_elsewhere = cx.state.planned_elsewhere(it.live()).is_some();
-        Some(Found { namespace: &it.metadata.namespace, defaults, is_planned: false, is_elsewhere })
+    let dropped = left_overs.iter().filter_map(|left| {
+        let defaults = Tracking::of(&cx.plan.design.id, &left.metadata, &left.live().address())?.default_namespaces;
+        let is_elsewhere = cx.state.planned_elsewhere(at, left.live()).is_some();
+        Some(Found { namespace: &left.metadata.namespace, defaults, is_planned: false, is_elsewhere })
     });
     let found: Vec<_> = planned.chain(dropped).filter(|it| !it.namespace.is_empty()).collect();
     cx.state.compare_copies(at, &namespaces.collect(), &found);
@@ -79,7 +79,7 @@ async fn note_planned(cx: &Context, at: ClusterIx, deadline: Instant) {
         let resource = cx.cluster(at).find(api_version, kind, Instant::now(), deadline).await;
         resources.insert((api_version, kind), resource.ok());
     }
-    for object in cx.plan.steps.iter().filter_map(plan::Step::object).filter(|it| it.is_on(at)) {
+    for object in cx.plan.objects_on(at) {
         let head = &object.head;
         let (plural, is_namespaced) = match &resources[&(head.api_version.as_str(), head.kind.as_str())] {
             Some(resource) => (&resource.plural, resource.namespaced),
@@ -94,7 +94,7 @@ pub(in crate::actions) fn note_needs(cx: &Context, at: ClusterIx, objects: &[Lab
     let waves = waves(&cx.plan.design.id, objects.iter(), &OwnRights::default());
     let judge = cx.judge(at, None);
     let ordered = waves.into_iter().flat_map(|wave| wave.objects).collect::<Vec<_>>();
-    let heads = cx.plan.steps.iter().filter_map(plan::Step::object).map(|it| &it.head);
+    let heads = cx.plan.objects_of(at).map(|object| &object.head);
     let containers: HashSet<_> =
         heads.filter(|it| it.is_namespace() || it.is_definition()).map(|it| &it.metadata.name).collect();
     let has_crd = |object: Live<'_>| containers.contains(&format!("{}.{}", object.plural, group(object.api_version)));

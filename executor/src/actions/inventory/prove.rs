@@ -11,7 +11,10 @@ use super::list::Labelled;
 use crate::{
     actions::context::Context,
     kubernetes::objects::{Change, apply::Applied, listing::Kind},
-    plan::{self, kind, target::StepIx},
+    plan::{
+        self, kind,
+        target::{ClusterIx, StepIx},
+    },
     policy::{
         fields::{self, Policy, ignore},
         ownership::{managers, tracking::Tracking},
@@ -60,6 +63,7 @@ pub(in crate::actions) struct Signs {
 /// Checks the objects of one kind.
 pub(super) struct Prover<'a> {
     pub(super) cx: &'a Context,
+    pub(super) at: ClusterIx,
     pub(super) kind: &'a Kind,
     /// Name of the kind's schema. Nothing is proven without it.
     pub(super) schema: Option<&'a str>,
@@ -160,7 +164,7 @@ impl Prover<'_> {
     /// Returns a manifest as it is adjusted to the listed object.
     fn as_it_would_be_sent(&self, planned: &plan::Direct, manifest: Bytes, listed: &Value) -> Bytes {
         let mut ignored = Policy::of(&planned.manifest).ignored;
-        let is_scaled = self.cx.manifests.has_autoscaler(planned);
+        let is_scaled = self.cx.manifests.has_autoscaler(planned, self.at);
         let adjustable = Some(&manifest).filter(|_| is_scaled || !ignored.is_empty());
         let Some(mut adjusted) = adjustable.and_then(|it| serde_json::from_slice::<Value>(it).ok()) else {
             return manifest;

@@ -10,7 +10,7 @@ use crate::{
         client::discovery::Resource,
         objects::object::{self, Found},
     },
-    plan::target::ClusterIx,
+    plan::{Work, target::ClusterIx},
 };
 
 impl Inventory {
@@ -21,7 +21,9 @@ impl Inventory {
             let resource = &Resource { plural: "secrets".into(), namespaced: true, has_status: false };
             let mut reads = Vec::new();
             for (ix, step) in cx.plan.steps.iter_enumerated() {
-                let Some(secret) = step.object_or_hook().filter(|it| it.head.is_secret() && it.is_on(at)) else {
+                let Some(secret) =
+                    step.work_on(at).and_then(Work::object_or_hook).filter(|object| object.head.is_secret())
+                else {
                     continue;
                 };
                 let read = async move {

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use futures::{FutureExt as _, StreamExt as _, stream};
 use switchyard_proto::{
     KeptStartRolloutRequest,
     v1::{self, ExecuteRequest, execute_request::Part},
@@ -23,9 +24,10 @@ use crate::{
     api::grpc::refuse,
     engine::{
         Engine,
-        intake::{self, Accepted, Intake, Outlook},
+        intake::{self, Accepted, Intake, Outlook, revisions::Revisions},
     },
     in_use::InUse,
+    kubernetes::{client::access::Source, objects::revisions::Content},
 };
 
 /// Time that a stream may be silent before its plan is complete. Long enough for a person who types.
@@ -38,6 +40,8 @@ const CROWD: usize = 64;
 const MOST: usize = 1024;
 /// The same for one authenticated caller.
 const MOST_OF_CALLER: usize = MOST / 4;
+/// Number of revisions of one request that are read at the same time. Each may have 14 MiB.
+const REVISIONS_AT_ONCE: usize = 8;
 /// Interval between two checks of a silent stream.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 
@@ -107,6 +111,11 @@ impl Incoming {
                 return Ok((Box::pin(self.load_revision(caller, (stored, revision), intake)).await?, Vec::new()));
             }
             if let Some(Part::Stored(stored)) = &message.part
+                && !stored.revisions.is_empty()
+            {
+                return Ok((Box::pin(self.load_revisions(caller, stored, intake)).await?, Vec::new()));
+            }
+            if let Some(Part::Stored(stored)) = &message.part
                 && self.engine.has_store()
             {
                 return self.load_run(caller, stored, intake).await;
@@ -170,10 +179,42 @@ impl Incoming {
     ) -> Result<Accepted, Status> {
         let refuse = |error: intake::Error| refuse::intake(&error);
         let (cluster, source) = intake.source_of_revision(stored, revision).map_err(refuse)?;
-        let loaded = self.engine.revision(caller, (cluster, &source), revision).await?;
-        let (digest, content) =
-            loaded.map_err(|what| refuse(intake::Error::Invalid { field: intake::revision::FIELD.into(), what }))?;
+        let (digest, content) = self.read_revision(caller, (cluster, &source), revision).await?;
         intake.take_revision(stored, &digest, &content).map_err(refuse)
+    }
+
+    /// Completes a request with a revision for each group of its clusters.
+    async fn load_revisions(
+        &self,
+        caller: Option<&Identity>,
+        stored: &v1::StoredPlan,
+        mut intake: Intake,
+    ) -> Result<Accepted, Status> {
+        let refuse = |error: intake::Error| refuse::intake(&error);
+        let mut revisions = Revisions::new(stored).map_err(refuse)?;
+        let sources = stored.revisions.iter().map(|revision| intake.source_of_revision(stored, revision));
+        let sources = sources.collect::<Result<Vec<_>, _>>().map_err(refuse)?;
+        let mut reads = Vec::new();
+        for (revision, (cluster, source)) in stored.revisions.iter().zip(&sources) {
+            reads.push(self.read_revision(caller, (cluster, source), revision).boxed());
+        }
+        let mut reads = stream::iter(reads).buffered(REVISIONS_AT_ONCE).zip(stream::iter(&stored.revisions));
+        while let Some((read, revision)) = reads.next().await {
+            let (digest, content) = read?;
+            intake.add_revision(&mut revisions, revision, &digest, &content).map_err(refuse)?;
+        }
+        intake.take_revisions(stored, revisions).map_err(refuse)
+    }
+
+    /// Returns the digest that a cluster records of a revision, and its content.
+    async fn read_revision(
+        &self,
+        caller: Option<&Identity>,
+        cluster: (&String, &Source),
+        revision: &v1::StoredRevision,
+    ) -> Result<(String, Content), Status> {
+        let loaded = self.engine.revision(caller, cluster, revision).await?;
+        loaded.map_err(|what| refuse::intake(&intake::Error::Invalid { field: intake::revision::FIELD.into(), what }))
     }
 
     fn enter(&self, caller: Option<&Identity>) -> Result<Receiving<'_>, Status> {

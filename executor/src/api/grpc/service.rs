@@ -37,7 +37,7 @@ const ANSWERS: usize = 256 / BATCH;
 const RECHECK: Duration = Duration::from_millis(250);
 
 /// Features of the contract, beyond its first version, that this executor supports.
-const FEATURES: [&str; 24] = [
+const FEATURES: [&str; 25] = [
     "encoded",
     "start",
     "existing",
@@ -62,6 +62,7 @@ const FEATURES: [&str; 24] = [
     "history_max",
     "run_search",
     "logs",
+    "variants",
 ];
 
 /// Further features, with a store.

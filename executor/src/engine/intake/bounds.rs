@@ -73,17 +73,21 @@ pub(super) fn check_header(header: &v1::PlanHeader) -> Result<(), Error> {
     for name in &header.clusters {
         check(name, MAX_NAME, "header.clusters")?;
     }
-    if let Some(design) = &header.design {
-        check(&design.id, MAX_TEXT, "header.design.id")?;
-        check(&design.name, MAX_TEXT, "header.design.name")?;
-        check(&design.version, MAX_TEXT, "header.design.version")?;
-    }
+    check_design(header.design.as_ref(), "header")?;
     if let Some(options) = &header.options {
         check(&options.default_namespace, MAX_NAME, "header.options.default_namespace")?;
     }
     check(&header.instance, 63, "header.instance")?;
     check(&header.plan_id, MAX_NAME, "header.plan_id")?;
     check(&header.traceparent, MAX_NAME, "header.traceparent")
+}
+
+/// `field` is the message that has the design.
+pub(super) fn check_design(design: Option<&v1::DesignRef>, field: &str) -> Result<(), Error> {
+    let Some(v1::DesignRef { id, name, version }) = design else { return Ok(()) };
+    check(id, MAX_TEXT, &format!("{field}.design.id"))?;
+    check(name, MAX_TEXT, &format!("{field}.design.name"))?;
+    check(version, MAX_TEXT, &format!("{field}.design.version"))
 }
 
 pub(super) fn check_step(step: &v1::PlanStep, field: &str) -> Result<(), Error> {

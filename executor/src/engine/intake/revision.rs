@@ -5,19 +5,19 @@
 //! varint, compressed with zstd.
 
 use std::{
-    collections::HashSet,
+    collections::BTreeSet,
     io::{Read as _, Write as _},
 };
 
 use bytes::Bytes;
 use prost::Message as _;
 use ring::digest::{Context, SHA256};
-use switchyard_proto::v1;
-
-use super::{
-    Accepted, Error, Intake, decode, invalid,
-    stored::{self, Parts, clusters_of},
+use switchyard_proto::{
+    merge::{clusters_of, is_declared},
+    v1,
 };
+
+use super::{Accepted, Error, Intake, decode, invalid, narrow::Whole, stored};
 use crate::kubernetes::{client::access, objects::revisions::Content};
 
 /// The field that refusals of a revision name.
@@ -28,61 +28,50 @@ const LEVEL: i32 = 1;
 const WINDOW_LOG: u32 = 21;
 /// Bytes that are decompressed at a time.
 const CHUNK: u64 = 1 << 20;
-
-/// A plan, and one of its clusters.
-#[derive(Clone)]
-pub(crate) struct Source {
-    pub(crate) parts: Parts,
-    pub(crate) cluster: String,
-}
+/// Bytes of a digest that only tells the revisions of one deployment apart. A Lease has one for each of them.
+const SHORT_DIGEST: usize = 12;
 
 /// Reports whether a plan with this header has to be kept, to become a revision.
 pub(super) fn is_wanted(header: &v1::PlanHeader) -> bool {
     header.options.as_ref().is_some_and(|options| options.history_max > 0) && !header.dry_run
 }
 
-impl Source {
-    pub(crate) fn digest(&self) -> Option<String> {
-        let (header, steps) = self.read()?;
-        let mut digest = digest_of(&header);
-        self.narrow(steps, |step| {
-            digest.update(step);
-            Some(())
-        })?;
-        Some(hex::encode(digest.finish()))
+/// Returns the digest of a cluster's revision.
+pub(crate) fn digest(plan: &Whole, cluster: &str) -> Option<String> {
+    let mut digest = digest_of(&header_of(plan, cluster));
+    for step in plan.steps(cluster) {
+        digest.update(&step.encode_length_delimited_to_vec());
     }
+    Some(hex::encode(digest.finish()))
+}
 
-    pub(crate) fn content(&self) -> Option<Content> {
-        let (header, steps) = self.read()?;
-        let mut encoder = zstd::Encoder::new(Vec::new(), LEVEL).ok()?;
-        encoder.window_log(WINDOW_LOG).ok()?;
-        self.narrow(steps, |step| encoder.write_all(step).ok())?;
-        Some(Content { header: header.encode_to_vec().into(), steps: encoder.finish().ok()?.into() })
+/// Returns a digest that is the same for each order of the steps. In a plan for clusters that differ, that order depends on all of
+/// them, and a run of one alone must not become another revision.
+pub(crate) fn unordered_digest(plan: &Whole, cluster: &str) -> Option<String> {
+    let mut of_steps = BTreeSet::new();
+    for mut step in plan.steps(cluster) {
+        step.depends_on.retain(|earlier| is_declared(&step.id, earlier));
+        step.depends_on.sort_unstable();
+        let unordered = v1::PlanStep { runs_after: Vec::new(), wave: 0, ..step };
+        of_steps.insert(ring::digest::digest(&SHA256, &unordered.encode_to_vec()).as_ref().to_vec());
     }
+    let mut digest = digest_of(&header_of(plan, cluster));
+    of_steps.iter().for_each(|of_step| digest.update(of_step));
+    Some(hex::encode(&digest.finish().as_ref()[..SHORT_DIGEST]))
+}
 
-    fn read(&self) -> Option<(v1::PlanHeader, Vec<Bytes>)> {
-        let (_, header, steps) = stored::read(&self.parts.head, &self.parts.steps).ok()?;
-        let v1::PlanHeader { operation, design, include_dependencies, options, instance, .. } = header;
-        Some((
-            v1::PlanHeader { operation, design, include_dependencies, options, instance, ..Default::default() },
-            steps,
-        ))
+pub(crate) fn content(plan: &Whole, cluster: &str) -> Option<Content> {
+    let mut encoder = zstd::Encoder::new(Vec::new(), LEVEL).ok()?;
+    encoder.window_log(WINDOW_LOG).ok()?;
+    for step in plan.steps(cluster) {
+        encoder.write_all(&step.encode_length_delimited_to_vec()).ok()?;
     }
+    Some(Content { header: header_of(plan, cluster).encode_to_vec().into(), steps: encoder.finish().ok()?.into() })
+}
 
-    /// Calls `each` with the steps of the cluster, encoded. What they wait for on other clusters is left out.
-    pub(super) fn narrow(&self, steps: Vec<Bytes>, mut each: impl FnMut(&[u8]) -> Option<()>) -> Option<()> {
-        let mut kept = HashSet::new();
-        for bytes in steps {
-            let mut step = v1::PlanStep::decode(bytes).ok()?;
-            if std::mem::take(clusters_of(&mut step)?).contains(&self.cluster) {
-                step.depends_on.retain(|id| kept.contains(id));
-                step.runs_after.retain(|id| kept.contains(id));
-                each(&step.encode_length_delimited_to_vec())?;
-                kept.insert(step.id);
-            }
-        }
-        Some(())
-    }
+fn header_of(plan: &Whole, cluster: &str) -> v1::PlanHeader {
+    let v1::PlanHeader { operation, design, include_dependencies, options, instance, .. } = plan.header(cluster);
+    v1::PlanHeader { operation, design, include_dependencies, options, instance, ..Default::default() }
 }
 
 /// Begins the digest. It leaves out the options that only say how a plan is carried out.
@@ -101,8 +90,8 @@ impl Intake {
         stored: &v1::StoredPlan,
         v1::StoredRevision { design_id, namespace, number, clusters }: &'a v1::StoredRevision,
     ) -> Result<(&'a String, access::Source), Error> {
-        if !stored.run_id.is_empty() {
-            return invalid(FIELD, "name a run or a revision, not both");
+        if !stored.run_id.is_empty() || (stored.revision.is_some() && !stored.revisions.is_empty()) {
+            return invalid(FIELD, "set only one of run_id, revision and revisions");
         }
         let fits = |text: &str, most: usize| (1..=most).contains(&text.len());
         match clusters.first() {
@@ -123,7 +112,18 @@ impl Intake {
         digest: &str,
         content: &Content,
     ) -> Result<Accepted, Error> {
-        let v1::StoredRevision { design_id, clusters, number, .. } = stored.revision.clone().unwrap_or_default();
+        let revision = stored.revision.clone().unwrap_or_default();
+        let (header, steps) = self.open(&revision, digest, content)?;
+        self.take_decoded(stored, header, steps)
+    }
+
+    /// Returns the plan of a revision, for the clusters that the request names. Its memory is reserved.
+    pub(super) fn open(
+        &mut self,
+        v1::StoredRevision { design_id, clusters, number, .. }: &v1::StoredRevision,
+        digest: &str,
+        content: &Content,
+    ) -> Result<(v1::PlanHeader, Vec<v1::PlanStep>), Error> {
         let damaged = || Error::Invalid {
             field: FIELD.into(),
             what: format!("the Secrets of revision {number} are damaged or were replaced; choose another revision"),
@@ -149,12 +149,22 @@ impl Intake {
             let length = prost::decode_length_delimiter(&mut rest).map_err(|_| damaged())?;
             let bytes = rest.split_off(..length).ok_or_else(damaged)?;
             let mut step: v1::PlanStep = decode("switchyard.v1.PlanStep", &format!("steps[{}]", steps.len()), bytes)?;
-            clusters_of(&mut step).ok_or_else(damaged)?.clone_from(&clusters);
-            self.share.take(step.encoded_len() + size_of::<Bytes>())?;
-            steps.push(Bytes::from(step.encode_to_vec()));
+            clusters_of(&mut step).ok_or_else(damaged)?.clone_from(clusters);
+            self.share.take(step.encoded_len() + size_of_val(&step) + clusters.len() * size_of::<String>())?;
+            steps.push(step);
         }
-        header.clusters = clusters;
+        header.clusters.clone_from(clusters);
         header.step_count = u32::try_from(steps.len()).map_err(|_| damaged())?;
+        Ok((header, steps))
+    }
+
+    pub(super) fn take_decoded(
+        &mut self,
+        stored: &v1::StoredPlan,
+        header: v1::PlanHeader,
+        steps: Vec<v1::PlanStep>,
+    ) -> Result<Accepted, Error> {
+        let steps: Vec<_> = steps.into_iter().map(|step| Bytes::from(step.encode_to_vec())).collect();
         self.take_again(stored, stored::Head::default(), header, &steps)
     }
 }
@@ -165,6 +175,22 @@ mod tests {
 
     use super::*;
     use crate::engine::intake::tests::{assert_invalid, intake, plan_with, step};
+
+    /// A plan, and one of its clusters.
+    struct Source {
+        parts: stored::Parts,
+        cluster: String,
+    }
+
+    impl Source {
+        fn digest(&self) -> Option<String> {
+            digest(&Whole::read(&self.parts)?, &self.cluster)
+        }
+
+        fn content(&self) -> Option<Content> {
+            content(&Whole::read(&self.parts)?, &self.cluster)
+        }
+    }
 
     /// Returns a plan with the step `a` on east, and `b`, which depends on it, on east and west.
     fn source(cluster: &str, change: impl FnOnce(&mut v1::RunOptions)) -> Source {

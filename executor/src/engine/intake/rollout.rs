@@ -16,7 +16,7 @@ use switchyard_service::{
     status::capped,
 };
 
-use super::{Accepted, Error, Intake, bounds, checks, decode, invalid, known, revision, start, stored};
+use super::{Accepted, Error, Intake, bounds, checks, decode, invalid, known, narrow::Whole, start, stored};
 use crate::{plan::target::ClusterIx, policy::deployment::Deployment, rollout::outcome::MAX_CAUSE};
 
 const MAX_CLUSTERS: usize = 10_000;
@@ -143,13 +143,12 @@ impl Request {
         }) {
             return invalid("header", "the plans of a rollout must be of one design, and either all dry runs or none");
         }
-        // Clusters of one plan differ if components are placed on some of them.
+        let whole = accepted.parts.as_ref().and_then(Whole::read).expect("the intake has decoded and kept the parts");
         let mut positions = HashMap::new();
         for (at, name) in plan.clusters.iter_enumerated() {
-            let has: Vec<_> = plan.steps.iter().map(|step| step.clusters().binary_search(&at).is_ok()).collect();
-            let position = *positions.entry(has).or_insert(self.variants.len());
+            let position = *positions.entry(plan.content_on(at)).or_insert(self.variants.len());
             if position == self.variants.len() {
-                let variant = variant(&accepted, at)?;
+                let variant = variant(&accepted, &whole, at)?;
                 self.share.take(2 * variant.template.encoded_len() + plan.steps.len())?;
                 self.variants.push(variant);
             }
@@ -205,35 +204,34 @@ impl Request {
     }
 }
 
-fn variant(Accepted { plan, parts, header, .. }: &Accepted, at: ClusterIx) -> Result<Variant, Error> {
-    let cluster = plan.clusters[at].clone();
-    let is_there = |step: &&crate::plan::Step| step.clusters().binary_search(&at).is_ok();
-    if let Some(step) =
-        plan.steps.iter().filter(is_there).find(|step| !step.depends_on.iter().all(|ix| is_there(&&plan.steps[*ix])))
-    {
+fn variant(Accepted { plan, header, .. }: &Accepted, whole: &Whole, at: ClusterIx) -> Result<Variant, Error> {
+    let cluster = &plan.clusters[at];
+    if let Some(step) = whole.needing_another_cluster(cluster) {
         let what = format!(
             "{} depends on a component that is not on cluster `{cluster}`; a rollout deploys each cluster alone",
-            step.component.name
+            step.component.as_ref().map_or("", |component| &component.name)
         );
         return invalid("step.depends_on", what);
     }
-    let source = revision::Source { parts: parts.clone().expect("the intake keeps them"), cluster };
-    let mut steps = Vec::new();
-    source.narrow(stored::read(&source.parts.head, &source.parts.steps)?.2, |mut step| {
-        prost::decode_length_delimiter(&mut step).ok().map(|_| steps.push(Bytes::copy_from_slice(step)))
-    });
+    let steps: Vec<_> = whole.steps(cluster).map(|step| Bytes::from(step.encode_to_vec())).collect();
     if steps.is_empty() {
         return invalid(
             "header.clusters",
-            format!("the plan has nothing for cluster `{}`; leave that cluster out", source.cluster),
+            format!("the plan has nothing for cluster `{cluster}`; leave that cluster out"),
         );
     }
-    let header =
-        v1::PlanHeader { plan_id: String::new(), traceparent: String::new(), clusters: Vec::new(), ..header.clone() };
+    let header = v1::PlanHeader {
+        plan_id: String::new(),
+        traceparent: String::new(),
+        // As many of these as a run reports.
+        set_aside: header.set_aside.clone(),
+        warnings: header.warnings.clone(),
+        ..whole.header(cluster)
+    };
     let has_tests = plan.options.hooks != v1::Hooks::Never
-        && plan.hooks().any(|(_, hook)| hook.object.is_on(at) && hook.spec.events.contains(&hooks::Event::Test));
+        && plan.hooks_on(at).any(|(_, hook)| hook.spec.events.contains(&hooks::Event::Test));
     let template = Template { header, steps: stored::Steps { steps }.encode_to_vec().into() };
-    Ok(Variant { template, deployment: Deployment::of(plan), has_tests })
+    Ok(Variant { template, deployment: Deployment::of(plan, at), has_tests })
 }
 
 /// Returns the number of clusters.

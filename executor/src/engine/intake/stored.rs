@@ -12,6 +12,7 @@ use prost::{
 };
 use switchyard_proto::{
     digest::PlanDigest,
+    merge::clusters_of,
     v1::{self, cluster_access, execute_request::Part, plan_step::Route},
 };
 use switchyard_service::budget::Share;
@@ -251,13 +252,6 @@ fn split(steps: &Bytes, clusters: Option<&Vec<String>>) -> Result<Vec<Bytes>, Er
         Ok(step.encode_to_vec().into())
     });
     each.collect()
-}
-
-pub(super) fn clusters_of(step: &mut v1::PlanStep) -> Option<&mut Vec<String>> {
-    Some(match step.route.as_mut()? {
-        Route::Direct(route) => &mut route.clusters,
-        Route::Adapter(route) => &mut route.clusters,
-    })
 }
 
 /// Returns the plan for a run of a rollout. `shared` are encoded [`Steps`] that name no cluster.

@@ -236,7 +236,7 @@ fn more_adapters_than_can_be_numbered_are_refused() {
     let through = |port: usize| through(&format!("mesh-{}", port / 60_000), (port % 60_000 + 1) as u32, "{}");
     let most = MAX_TARGETS - 1;
     let accepted = feed(plan((0..most).map(through).collect())).unwrap();
-    let Work::Adapter(last) = &accepted.plan.steps[StepIx::from(most - 1)].work else { panic!("not an adapter") };
+    let Work::Adapter(last) = accepted.plan.steps[StepIx::from(most - 1)].first() else { panic!("not an adapter") };
     assert_eq!((last.address, accepted.plan.adapters.len()), (AdapterIx::from(most - 1), most));
     let refused = feed(plan((0..=most).map(through).collect()));
     assert!(matches!(refused, Err(Error::TooLarge(_))), "{refused:?}");
@@ -368,7 +368,7 @@ fn steps_run_on_clusters_of_the_plan() {
         feed(plan(vec![step]))
     };
     let accepted = on(&["east", "east"]).unwrap();
-    assert_eq!(accepted.plan.steps[StepIx(0)].object().unwrap().clusters, [ClusterIx(0)]);
+    assert_eq!(accepted.plan.steps[StepIx(0)].first().object().unwrap().clusters, [ClusterIx(0)]);
     assert_invalid(on(&["west"]), "steps[0].direct.clusters");
     assert_invalid(on(&[]), "steps[0].direct.clusters");
 }
@@ -421,7 +421,7 @@ fn adapter_address_must_be_usable_unless_nobody_is_called() {
     for (host, port) in [("", 1), ("a b", 1), ("user@mesh", 1), ("mesh/path", 1), ("mesh", 0), ("mesh", 65_536)] {
         assert!(matches!(run(host, port, false), Err(Error::Address { .. })), "{host}:{port}");
         let accepted = run(host, port, true).unwrap();
-        let Work::Adapter(adapter) = &accepted.plan.steps[StepIx(0)].work else { panic!("not an adapter") };
+        let Work::Adapter(adapter) = accepted.plan.steps[StepIx(0)].first() else { panic!("not an adapter") };
         assert_eq!(adapter.port, 0);
     }
 }
@@ -439,7 +439,7 @@ fn object_of_an_adapters_component_is_the_one_that_is_declared() {
     let object = |declaration: serde_json::Value, identity: Option<v1::ObjectIdentity>| {
         let steps = vec![v1::PlanStep { object: identity, ..through("mesh", 1, &declaration.to_string()) }];
         let accepted = feed(plan(steps)).unwrap();
-        let object = accepted.plan.steps[StepIx(0)].object();
+        let object = accepted.plan.steps[StepIx(0)].first().object();
         object.map(|object| serde_json::from_slice::<serde_json::Value>(&object.manifest).unwrap())
     };
     let of_declaration = object(declared("web", "Route", "a/v1"), None).unwrap();

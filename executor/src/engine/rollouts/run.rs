@@ -114,7 +114,7 @@ async fn start(work: &Work<'_>) -> Result<Follower, Error> {
 
 /// Returns the states in which a dry run has found the plan's objects.
 fn expected(plan: &Plan, dry_run: Vec<Event>) -> Expected {
-    let direct = plan.steps.iter_enumerated().filter(|(_, step)| matches!(step.work, plan::Work::Direct(_)));
+    let direct = plan.steps.iter_enumerated().filter(|(_, step)| matches!(step.first(), plan::Work::Direct(_)));
     let positions: HashMap<_, _> = direct.map(|(ix, step)| (&step.id, ix)).collect();
     let only_cluster = 0.into();
     let mut expected = Expected::default();

@@ -79,7 +79,7 @@ impl<'a> Watched<'a> {
             caller,
             deployment: recorded.deployment.clone(),
             watch: Watch::new(recorded, Version::new(&plan, &formers)),
-            has_objects: plan.steps.iter().filter_map(Step::object).any(|object| object.head.kind != "Job"),
+            has_objects: plan.objects().any(|object| object.head.kind != "Job"),
             source,
             secrets,
             patience: Patience { timeout: plan.time_on_cluster(), extension: plan.extension() },
@@ -179,9 +179,9 @@ fn recorded(plan: &Plan) -> Recorded {
     // A Job has completed before the soak, so it is no harm if somebody cleans it up.
     let may_be_gone = |object: Object| Object { expires: object.expires || object.kind == "Job", ..object };
     let objects: Vec<_> = objects::of_plan(plan, only_cluster).into_iter().map(may_be_gone).collect();
-    let mut deployment = Deployment { objects: Objects::pack(&objects), ..Deployment::of(plan) };
+    let mut deployment = Deployment { objects: Objects::pack(&objects), ..Deployment::of(plan, only_cluster) };
     // The run has succeeded, so its adapters have acknowledged whatever the cluster cannot show.
-    deployment.acknowledged.note(plan.steps.iter().filter_map(|step| Call::of(step, true)));
+    deployment.acknowledged.note(plan.works().filter_map(|work| Call::of(work, true)));
     Recorded { deployment, kinds: plan.kinds_on(only_cluster).collect(), in_progress: false }
 }
 

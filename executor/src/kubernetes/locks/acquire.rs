@@ -63,9 +63,13 @@ pub(super) struct Acquired {
 }
 
 /// Acquires the Leases of all clusters at the same time.
-pub(super) async fn all(claims: Vec<(Arc<Cluster>, Claim)>, wish: Wish<'_>) -> Vec<Pair> {
+pub(super) async fn all(claims: Vec<(Arc<Cluster>, Claim)>, wishes: &[Wish<'_>]) -> Vec<Pair> {
     let began = Instant::now();
-    let all = join_all(claims.into_iter().map(|(cluster, claim)| Pair::take(cluster, claim, wish))).await;
+    let mut takes = Vec::new();
+    for ((cluster, claim), &wish) in claims.into_iter().zip(wishes) {
+        takes.push(Pair::take(cluster, claim, wish));
+    }
+    let all = join_all(takes).await;
     // While one cluster kept the run waiting, the Leases of all may have come close to their end.
     if began.elapsed() < TIMES.renewal { all } else { join_all(all.into_iter().map(Pair::renewed)).await }
 }

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     plan::{
-        self, Work, kind,
+        self, kind,
         relations::{may_have_pods, may_serve_an_operator},
         target::{ClusterIx, Clusters, StepIx},
     },
@@ -76,16 +76,16 @@ impl Judge<'_> {
         let metadata = object.metadata;
         let role = match self.step.map(|step| &plan.steps[step]) {
             Some(step) => Role::Planned {
-                keep: step.object().and_then(|it| declared_keep(it, self.occasion())),
-                by_adapter: matches!(step.work, Work::Adapter(_)),
+                keep: step.object_on(self.at).and_then(|planned| declared_keep(planned, self.occasion())),
+                by_adapter: step.first().adapter().is_some(),
                 shares: plan.options.existing == Existing::Share,
             },
             None => Role::Dropped {
                 is_current: state.current.contains(&metadata.uid),
                 may_be_copy: state.copies.contains(&metadata.namespace)
-                    || self.state.planned_elsewhere(object).is_some(),
+                    || self.state.planned_elsewhere(self.at, object).is_some(),
                 plan: match plan.options.allow_prune_all {
-                    false if plan.steps.is_empty() => Plausible::Empty,
+                    false if plan.is_empty_for(self.at) => Plausible::Empty,
                     false if instance.is_derived => Plausible::Of(&state.origins),
                     _ => Plausible::Yes,
                 },
@@ -100,7 +100,8 @@ impl Judge<'_> {
         let by_pods = object.name().and_then(|name| state.by_pods.get(&name)).cloned();
         let need = self.need(&clusters, object).into_iter().chain(by_pods).max_by_key(|need| need.stay);
         let is_create_only = || {
-            self.step.and_then(|it| plan.steps[it].object()).is_some_and(|it| Policy::of(&it.manifest).is_create_only)
+            let planned = self.step.and_then(|step| plan.steps[step].object_on(self.at));
+            planned.is_some_and(|planned| Policy::of(&planned.manifest).is_create_only)
         };
         let same = &state.same;
         let occasion = self.occasion();
@@ -244,7 +245,7 @@ impl Judge<'_> {
         keys.extend(object.owners().chain(object.containers()));
         keys.extend(may_have_pods(object.api_version, object.kind).then(|| Key::PodsOf(uid.clone())));
         let listed = self.state.lock()[self.at].uses.get(uid).cloned();
-        let planned = || Some(self.state.plan.relations(self.state.plan.steps[self.step?].object()?).uses);
+        let planned = || Some(self.state.plan.relations(self.state.plan.steps[self.step?].object_on(self.at)?).uses);
         keys.extend(listed.or_else(planned).into_iter().flatten().map(Key::Named));
         let depends_on = object.component(&self.instance().id).1.into_iter();
         match self.step {

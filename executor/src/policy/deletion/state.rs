@@ -125,8 +125,7 @@ impl State {
     /// Records what the lists have shown: the origins of the plan's objects, and the objects that the plan does not have.
     pub(crate) fn listed<'a>(&self, at: ClusterIx, origins: BTreeSet<String>, dropped: impl Iterator<Item = Live<'a>>) {
         let Self { plan, instance, .. } = self;
-        let used: HashSet<_> =
-            plan.steps.iter().filter_map(plan::Step::object).map(|it| plan.namespace_of(it)).collect();
+        let used: HashSet<_> = plan.objects_of(at).map(|object| plan.namespace_of(object)).collect();
         let state = &mut self.lock()[at];
         state.origins.extend(origins);
         for object in dropped {
@@ -141,7 +140,7 @@ impl State {
                 {
                     state.tracked_deployment = Some(it.namespaces());
                 }
-                None if let Some(planned) = self.planned_elsewhere(object) => {
+                None if let Some(planned) = self.planned_elsewhere(at, object) => {
                     state.copies.insert(namespace.clone());
                     if planned == instance.default_namespace {
                         state.untracked_deployment = Some(namespace.clone());
@@ -182,7 +181,7 @@ impl State {
     /// decision said so. What is not the design's needs nothing of it.
     pub(crate) fn not_removed(&self, at: ClusterIx, step: StepIx, kept: Option<&Kept>) {
         let is_foreign = kept.is_some_and(|it| matches!(it.reason, KeepReason::NotOurs | KeepReason::Copy));
-        let Some(object) = self.plan.steps[step].object().filter(|_| !is_foreign) else { return };
+        let Some(object) = self.plan.steps[step].object_on(at).filter(|_| !is_foreign) else { return };
         let uses = self.plan.relations(object).uses.into_iter().map(Key::Named);
         let keys: Vec<_> = uses.chain(to_delete_later(&object.head.api_version)).collect();
         let by = format!("{} {}, which is not gone", object.head.kind, object.head.metadata.name);
@@ -265,18 +264,29 @@ impl State {
         object.containers().iter().any(|key| state.gone.contains(key))
     }
 
-    /// Returns the steps that have an object of this kind, and `key` as their id or as the name of the object.
-    fn steps<'a>(&'a self, object: Live<'a>, key: &str) -> impl Iterator<Item = (StepIx, &'a plan::Direct)> + use<'a> {
+    /// Returns the steps of a cluster's design that have an object of this kind, and `key` as their id or as the name of the object.
+    fn steps<'a>(
+        &'a self,
+        at: ClusterIx,
+        object: Live<'a>,
+        key: &str,
+    ) -> impl Iterator<Item = (StepIx, &'a plan::Direct)> + use<'a> {
         let steps = self.steps.get_or_init(|| {
             let mut steps = HashMap::<String, Vec<StepIx>>::new();
             for (ix, step) in self.plan.steps.iter_enumerated() {
-                for key in step.object().into_iter().flat_map(|it| [&it.head.metadata.name, &step.id]) {
+                for key in
+                    BTreeSet::from_iter(step.objects().flat_map(|planned| [&planned.head.metadata.name, &step.id]))
+                {
                     steps.entry(key.clone()).or_default().push(ix);
                 }
             }
             steps
         });
-        let found = steps.get(key).into_iter().flatten().filter_map(|&ix| Some((ix, self.plan.steps[ix].object()?)));
+        let found = steps
+            .get(key)
+            .into_iter()
+            .flatten()
+            .filter_map(move |&ix| Some((ix, self.plan.work_for(&self.plan.steps[ix], at)?.object()?)));
         found.filter(move |(_, it)| it.head.kind == object.kind && it.head.group() == group(object.api_version))
     }
 
@@ -284,17 +294,21 @@ impl State {
     pub(crate) fn step_of(&self, at: ClusterIx, object: Live<'_>) -> Option<StepIx> {
         let namespace = &object.metadata.namespace;
         let name = &object.metadata.name;
-        let is_there =
-            |it: &plan::Direct| it.is_on(at) && (namespace.is_empty() || self.plan.namespace_of(it) == namespace);
-        self.steps(object, name).find(|(_, it)| it.head.metadata.name == *name && is_there(it)).map(|(ix, _)| ix)
+        let is_same = |planned: &plan::Direct| {
+            planned.head.metadata.name == *name
+                && (namespace.is_empty() || self.plan.namespace_of(planned) == namespace)
+        };
+        let mut steps = self.steps(at, object, name).filter(|(_, planned)| is_same(planned)).map(|(ix, _)| ix);
+        steps.find(|&ix| self.plan.steps[ix].variant_on(at).is_some())
     }
 
     /// Returns another namespace in which the plan has the object's component. Ids that are derived from positions change with
     /// the design, so the object's name counts too.
-    pub(crate) fn planned_elsewhere<'a>(&'a self, object: Live<'a>) -> Option<&'a str> {
+    pub(crate) fn planned_elsewhere<'a>(&'a self, at: ClusterIx, object: Live<'a>) -> Option<&'a str> {
         let metadata = object.metadata;
         let keys = metadata.annotations.get(COMPONENT_ID).into_iter().chain([&metadata.name]);
-        let mut namespaces = keys.flat_map(|key| self.steps(object, key)).map(|(_, it)| self.plan.namespace_of(it));
+        let mut namespaces =
+            keys.flat_map(|key| self.steps(at, object, key)).map(|(_, planned)| self.plan.namespace_of(planned));
         namespaces.find(|namespace| !metadata.namespace.is_empty() && *namespace != metadata.namespace)
     }
 }

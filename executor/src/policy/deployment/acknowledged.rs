@@ -7,10 +7,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use super::objects::Object;
-use crate::{
-    plan::{Step, Work},
-    policy::proof::DESIGN_VERSION,
-};
+use crate::{plan::Work, policy::proof::DESIGN_VERSION};
 
 /// The digest of each component that its adapter has acknowledged, by kind, namespace and name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,10 +19,9 @@ pub(crate) struct Acknowledged(BTreeMap<String, String>);
 pub(crate) struct Call(String, Option<String>);
 
 impl Call {
-    /// Returns `None` if the step is not that of an adapter with an object.
-    pub(crate) fn of(step: &Step, is_acknowledged: bool) -> Option<Self> {
-        let Work::Adapter(adapter) = &step.work else { return None };
-        let object = adapter.object.as_ref()?;
+    /// Returns `None` if the work is not that of an adapter with an object.
+    pub(crate) fn of(work: &Work, is_acknowledged: bool) -> Option<Self> {
+        let object = work.adapter()?.object.as_ref()?;
         let metadata = &object.head.metadata;
         let key = key(&object.head.kind, metadata.namespace.as_deref().unwrap_or_default(), &metadata.name);
         // The annotations have the version of the design, which changes although the component does not.
@@ -45,8 +41,8 @@ impl Acknowledged {
     }
 
     /// Reports whether the adapter has acknowledged the component as a step has it; `None` if it has not in any form.
-    pub(crate) fn is_as_planned(&self, step: &Step) -> Option<bool> {
-        let Call(key, digest) = Call::of(step, true)?;
+    pub(crate) fn is_as_planned(&self, work: &Work) -> Option<bool> {
+        let Call(key, digest) = Call::of(work, true)?;
         Some(Some(self.0.get(&key)?) == digest.as_ref())
     }
 

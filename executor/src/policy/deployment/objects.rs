@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
 
-use crate::plan::{Plan, Step, target::ClusterIx};
+use crate::plan::{Plan, target::ClusterIx};
 
 /// Maximum size of the packed list, and of its JSON, in bytes.
 const MOST_PACKED: usize = 48 * 1024;
@@ -31,9 +31,8 @@ pub(crate) struct Object {
 
 /// Returns the objects that a plan has on a cluster, without its hooks.
 pub(crate) fn of_plan(plan: &Plan, at: ClusterIx) -> BTreeSet<Object> {
-    let there = plan.steps.iter().filter_map(Step::object).filter(|object| object.is_on(at));
     let has_ttl = |manifest: &[u8]| String::from_utf8_lossy(manifest).contains("\"ttlSecondsAfterFinished\"");
-    let objects = there.map(|object| Object {
+    let objects = plan.objects_on(at).map(|object| Object {
         kind: object.head.kind.clone(),
         api_version: object.head.api_version.clone(),
         namespace: object.head.metadata.namespace.clone().unwrap_or_default(),

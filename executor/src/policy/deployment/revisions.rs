@@ -12,6 +12,10 @@ pub(crate) struct Revision {
     pub(crate) number: u32,
     /// Digest of what it deploys. The Secrets are named after it, so equal revisions share them.
     pub(crate) digest: String,
+    /// A short digest that leaves out the order of the steps, which depends on the other clusters of a run. Empty in a revision of
+    /// an earlier release.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) unordered_digest: String,
     /// Namespace and number of the Secrets.
     pub(crate) namespace: String,
     pub(crate) parts: u32,
@@ -41,6 +45,14 @@ impl Deployment {
     /// Returns the revision that a plan with this digest repeats: the one that was last applied, or the newest.
     pub(crate) fn repeated(&self, digest: &str) -> Option<&Revision> {
         self.applied().into_iter().chain(self.revisions.last()).find(|it| it.digest == digest)
+    }
+
+    /// Returns a revision that deploys the same as a plan with these digests, in another order.
+    pub(crate) fn reordered(&self, digest: &str, unordered_digest: &str) -> Option<&Revision> {
+        self.revisions
+            .iter()
+            .rfind(|known| known.unordered_digest == unordered_digest)
+            .filter(|known| known.digest != digest)
     }
 
     pub(crate) fn applied(&self) -> Option<&Revision> {

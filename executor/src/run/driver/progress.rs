@@ -109,9 +109,9 @@ fn waiting_for(plan: &Plan, step: StepIx, target: Target, unit: &Unit) -> (Strin
             (format!("the next attempt: {}", why.unwrap_or_default()), unknown)
         }
         Phase::Waiting(Ready { readiness, note, .. }) => (note.clone().unwrap_or_default(), *readiness),
-        Phase::Written if plan.steps[step].hook().is_some() => ("the hook to complete".into(), unknown),
+        Phase::Written if plan.steps[step].is_hook() => ("the hook to complete".into(), unknown),
         Phase::Written if plan.operation == v1::Operation::Undeploy => ("the object to be deleted".into(), unknown),
-        Phase::Written => match &plan.steps[step].work {
+        Phase::Written => match plan.steps[step].first() {
             Work::Direct(direct) if direct.head.is_definition() => ("the kind to be served".into(), unknown),
             Work::Direct(_) | Work::Adapter(_) | Work::Hook(_) => {
                 ("the object to be ready".into(), v1::Readiness::Progressing)

@@ -80,8 +80,12 @@ impl<F: Actions> Driver<F> {
 
     /// Begins to restore the objects that the run has changed. A failure holds nothing back, and no cluster waits for another.
     pub(super) fn begin_restoring(&mut self) {
-        let in_order =
-            |step| Node { targets: self.plan.targets(step), runs_after: step.before().collect(), ..Node::default() };
+        let in_order = |step| Node {
+            targets: self.plan.targets(step),
+            runs_after: step.before().collect(),
+            is_ordered_by_cluster: self.plan.clusters_differ,
+            ..Node::default()
+        };
         let nodes: Vec<_> = self.plan.steps.iter().map(in_order).collect();
         self.begin(Stage::Restoring, Schedule::new(Mode::Execute, &nodes, &lanes(&self.plan, &self.limits)));
     }

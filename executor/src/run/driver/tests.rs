@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 use crate::{
     actions::Done,
-    plan::{Direct, Head, Metadata, Options, Step, Work, outcome::Patience, target::ClusterIx},
+    plan::{Direct, Head, Metadata, Options, Step, Variants, Version, Work, outcome::Patience, target::ClusterIx},
     run::{journal::Reader, report::RunIds},
 };
 
@@ -97,15 +97,11 @@ fn plan(text: &str) -> Arc<Plan> {
             left_out: Vec::new(),
             runs_after: Vec::new(),
             chart: None,
-            work: Work::Direct(Direct {
-                clusters: vec![ClusterIx(0), ClusterIx(1)],
-                manifest: bytes::Bytes::new(),
+            variants: Variants::new(vec![Work::Direct(Direct::new(
+                vec![ClusterIx(0), ClusterIx(1)],
+                bytes::Bytes::new(),
                 head,
-                kind_by: None,
-                namespace_by: None,
-                refers_to: Vec::new(),
-                has_pods: false,
-            }),
+            ))]),
         });
     }
     Arc::new(Plan {
@@ -116,6 +112,8 @@ fn plan(text: &str) -> Arc<Plan> {
         partial: false,
         design: v1::DesignRef::default(),
         clusters: vec!["east".into(), "west".into()].into(),
+        clusters_differ: false,
+        versions: vec![Version::default(); 2].into(),
         adapters: Vec::new().into(),
         instance: String::new(),
         has_outer_id: false,
@@ -123,7 +121,6 @@ fn plan(text: &str) -> Arc<Plan> {
             allow_prune_all: false,
             report_diff: false,
             history_max: 0,
-            app_version: String::new(),
             step_timeout: Some(Duration::from_secs(60)),
             max_in_flight: None,
             force_conflicts: false,

@@ -58,7 +58,9 @@ impl States {
         let mark = |&at: &ClusterIx| {
             // What an adapter did on a cluster is known from the check there. If that cannot tell, the adapter's answer counts.
             let there = find(Some(at));
-            let result = there.filter(has_succeeded).or(find(None)).or(there);
+            let was_passed_over = |result: &&v1::TargetResult| result.outcome() == v1::Outcome::Cancelled;
+            let result =
+                there.filter(|result| has_succeeded(result) || was_passed_over(result)).or(find(None)).or(there);
             let Some(result) = result else {
                 let effect = if is_in_doubt(target(plan, step, at)) { Effect::Unknown } else { Effect::None };
                 return Mark { is_reached: false, effect };
@@ -104,7 +106,7 @@ impl States {
             let target = target(plan, step, at);
             let result = results.and_then(|results| results.get(&target));
             // What a hook did stays, and does not keep a cluster from counting as rolled back.
-            let is_of_hook = step.hook().is_some() && mark.effect == Effect::Changed;
+            let is_of_hook = step.is_hook() && mark.effect == Effect::Changed;
             // Nor does a new object that is kept. A rollout would otherwise wait for ever for it to go.
             if is_of_rollout && result.is_some_and(|result| result.kept.is_some()) {
                 *mark = Mark { is_reached: false, effect: Effect::Reverted };
@@ -152,7 +154,7 @@ impl States {
 
 /// Returns the target through which a step acts on a cluster.
 fn target(plan: &Plan, step: &Step, at: ClusterIx) -> Target {
-    match &step.work {
+    match step.first() {
         crate::plan::Work::Adapter(adapter) if !plan.dry_run => Target::Adapter(adapter.address),
         _ => Target::Cluster(at),
     }

@@ -117,7 +117,7 @@ fn counted(names: impl Iterator<Item = &'static str>) -> HashMap<String, u32> {
 /// Returns where a step was fulfilled: the clusters on which it succeeded, or the adapter's address, whichever clusters the adapter
 /// wrote to.
 fn fulfilled_by(plan: &Plan, step: &Step, result: &v1::StepResult) -> Vec<String> {
-    match &step.work {
+    match step.first() {
         Work::Adapter(adapter) if result.outcome() == v1::Outcome::Succeeded => {
             vec![plan.adapters[adapter.address].clone()]
         }

@@ -163,7 +163,7 @@ impl Spans {
             names
         });
         let v1::Component { name, kind, .. } = &step.component;
-        match (keys(&step.component).map(|key| names[&key]), step.object_or_hook()) {
+        match (keys(&step.component).map(|key| names[&key]), step.first().object_or_hook()) {
             ([1, _], _) => name.clone(),
             ([_, same], Some(object)) if same > 1 => format!("{}/{name} ({kind})", self.plan.namespace_of(object)),
             _ => format!("{name} ({kind})"),

@@ -29,8 +29,9 @@ impl Schedule {
                     schedule.follow(earlier, later, Edge::End, |_, _| true);
                 }
             }
-            node.runs_after.iter().for_each(|&earlier| schedule.follow(earlier, later, Edge::End, |_, _| true));
-            node.after_write.iter().for_each(|&earlier| schedule.follow(earlier, later, Edge::Write, |_, _| true));
+            let crosses = |one, other| !node.is_ordered_by_cluster || involves_adapter(one, other);
+            node.runs_after.iter().for_each(|&earlier| schedule.follow(earlier, later, Edge::End, crosses));
+            node.after_write.iter().for_each(|&earlier| schedule.follow(earlier, later, Edge::Write, crosses));
         }
         schedule
             .ranked(numbered(nodes).rev().flat_map(|(later, node)| before(node).map(move |earlier| (earlier, later))))
@@ -41,7 +42,6 @@ impl Schedule {
     pub(crate) fn inverse(nodes: &[Node], lanes: &Targets<(usize, Duration)>) -> Self {
         let mut schedule = Self::without_edges(Mode::Execute, nodes, lanes);
         schedule.steps.iter_mut().for_each(|step| step.is_prepared = false);
-        let involves_adapter = |one: Target, other: Target| one.cluster().and(other.cluster()).is_none();
         let mut edges = Vec::new();
         for (earlier, node) in numbered(nodes) {
             let needed = node.depends_on.len() + node.uses.len();
@@ -158,6 +158,10 @@ impl Schedule {
         }
         self
     }
+}
+
+fn involves_adapter(one: Target, other: Target) -> bool {
+    one.cluster().and(other.cluster()).is_none()
 }
 
 fn numbered(nodes: &[Node]) -> impl DoubleEndedIterator<Item = (StepIx, &Node)> {

@@ -1,11 +1,9 @@
 //! Reads the stages of a fleet.
 
-use std::collections::HashSet;
-
 use switchyard_proto::MAX_STAGES;
 use switchyard_proto::v1::{OnStageFailure, PlannedStage};
 
-use super::{Field, MAX_TEXT, Reader, scalar};
+use super::{Field, Labels, MAX_TEXT, Reader, scalar};
 use crate::document::Value;
 use crate::fleet::stage::{Amount, Stage};
 use crate::problem::quoted;
@@ -14,12 +12,12 @@ const KEYS: [&str; 9] =
     ["name", "select", "atOnce", "maxFailures", "soak", "runTests", "approval", "separateApprover", "checks"];
 
 impl Reader<'_> {
-    /// `keys` are those of all labels, if they are known.
+    /// `labels` is `None` if they are not known.
     pub(super) fn stages(
         &mut self,
         stages: Option<Field<'_>>,
         on_failure: Option<Field<'_>>,
-        keys: Option<&HashSet<String>>,
+        labels: Option<&Labels>,
     ) -> Option<()> {
         let all = self.items(stages.clone().filter(|it| !it.0.is_null()), MAX_STAGES);
         // Without stages, all clusters would get the version at once.
@@ -32,7 +30,7 @@ impl Reader<'_> {
             );
         }
         for stage in all {
-            self.stage(&stage, keys);
+            self.stage(&stage, labels);
         }
         let field = on_failure?;
         self.fleet.on_failure = match self.text(&field, MAX_TEXT)? {
@@ -47,13 +45,13 @@ impl Reader<'_> {
         Some(())
     }
 
-    fn stage(&mut self, whole: &Field<'_>, keys: Option<&HashSet<String>>) -> Option<()> {
+    fn stage(&mut self, whole: &Field<'_>, labels: Option<&Labels>) -> Option<()> {
         let known = self.problems.len();
         let [name, select, at_once, max_failures, soak, tests, approval, separate, checks] =
             self.fields(whole, KEYS)?;
         self.refuse_empty_values(whole, &KEYS);
         // Its `select` may be the key that is misspelled.
-        let keys = keys.filter(|_| select.is_some() || self.problems.len() == known);
+        let labels = labels.filter(|_| select.is_some() || self.problems.len() == known);
         let name = name.or_else(|| self.refuse(whole, "a stage needs a `name`, such as `name: canary`"));
         let earlier: Vec<_> = self.fleet.stages.iter().map(|stage| stage.settings.name.clone()).collect();
         let is_taken = |name: &str| earlier.iter().any(|other| other == name);
@@ -70,7 +68,7 @@ impl Reader<'_> {
         }
         let at_once = at_once.and_then(|it| self.amount(&it, 1)).unwrap_or(Amount::Percent(100));
         let max_failures = max_failures.and_then(|it| self.amount(&it, 0)).unwrap_or(Amount::Number(0));
-        let members = self.members(whole, select.as_ref(), keys).unwrap_or_default();
+        let members = self.members(whole, select.as_ref(), labels).unwrap_or_default();
         let checks = self.checks(checks, &members);
         self.fleet.stages.push(Stage { settings, at_once, max_failures, checks });
         Some(())
@@ -81,12 +79,12 @@ impl Reader<'_> {
         &mut self,
         whole: &Field<'_>,
         select: Option<&Field<'_>>,
-        keys: Option<&HashSet<String>>,
+        labels: Option<&Labels>,
     ) -> Option<Vec<usize>> {
         let position = self.fleet.stages.len();
         let mut selected = match select {
-            Some(field) => self.select(field, keys)?,
-            None => keys.map(|_| (0..self.fleet.entries.len()).collect())?,
+            Some(field) => self.select(field, labels)?,
+            None => labels.map(|_| (0..self.fleet.entries.len()).collect())?,
         };
         selected.retain(|ix| *self.fleet.entries[*ix].stage.get_or_insert(position) == position);
         let taken = "earlier stages have all clusters that this one selects; move it up, or narrow their selectors";

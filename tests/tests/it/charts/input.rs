@@ -431,7 +431,7 @@ async fn release_of_helm_3_is_taken_over() {
 }
 
 #[tokio::test]
-async fn clusters_with_other_output_get_their_own_run_after_one_question() {
+async fn clusters_with_other_output_share_one_run_and_one_question() {
     let _turn = heavy().await;
     let control_plane = ControlPlane::builder().cluster("east").cluster("west").start().await.unwrap();
     let user = User::new(&control_plane.kubeconfig().to_string());
@@ -444,11 +444,11 @@ async fn clusters_with_other_output_get_their_own_run_after_one_question() {
     user.chart(&[("templates/password.yaml", PASSWORD)]);
     let mut asking = user.on_terminal(&format!("NO_COLOR=1 {deploy} --report run.html")).await;
     let preview = asking.until("to east, west?").await;
-    assert_eq!(preview.matches("+ create").count(), 2, "{preview}");
+    assert_eq!(preview.matches("+ create").count(), 1, "{preview}");
     asking.types("y\n").await;
     let ended = asking.end().await;
-    assert_eq!((ended.ends(0, &[]).out.matches("succeeded in").count(), ended.out.matches("[y/N]").count()), (2, 1));
-    assert!(["run.html", "run-2.html"].iter().all(|name| user.folder.path().join(name).exists()));
+    assert_eq!((ended.ends(0, &[]).out.matches("succeeded in").count(), ended.out.matches("[y/N]").count()), (1, 1));
+    assert_eq!(["run.html", "run-2.html"].map(|name| user.folder.path().join(name).exists()), [true, false]);
     user.run(&deploy.replace("deploy", "diff")).await.ends(0, &["nothing to change"]);
 
     let test = with(&object("ConfigMap", "check", ""), "metadata annotations", json!({"helm.sh/hook": "test"}));
@@ -461,9 +461,13 @@ async fn clusters_with_other_output_get_their_own_run_after_one_question() {
     let [east, west] = [0, 1].map(|ix| &control_plane.clusters()[ix]);
     let edit = json!([{"op": "replace", "path": "/spec/template/spec/containers/0/image", "value": "hotfix"}]);
     Api::of(east).await.patch(&web, &edit).await.unwrap();
-    let stopped = user.run(&format!("{deploy} -y --set image=new --on-failure stop")).await;
-    stopped.ends(4, &["CONFLICT"]).notes(&["nothing was started on west"]);
-    user.run(&format!("{deploy} -y --set image=new")).await.ends(4, &[]).notes(&["the run on west has succeeded"]);
-    let live = Api::of(west).await.send("GET", &path(&web), &Value::Null).await.unwrap();
-    assert_eq!(live["spec"]["template"]["spec"]["containers"][0]["image"], "new");
+    let image_on_west = async || {
+        let mut live = Api::of(west).await.send("GET", &path(&web), &Value::Null).await.unwrap();
+        live["spec"]["template"]["spec"]["containers"][0]["image"].take()
+    };
+    let before = image_on_west().await;
+    user.run(&format!("{deploy} -y --set image=new --atomic")).await.ends(4, &["CONFLICT"]);
+    assert_eq!(image_on_west().await, before);
+    user.run(&format!("{deploy} -y --set image=new")).await.ends(4, &["CONFLICT"]);
+    assert_eq!(image_on_west().await, "new");
 }

@@ -110,7 +110,7 @@ async fn each_cluster_goes_back_to_its_own_revision_and_has_only_its_own_objects
     for (version, contexts) in [("a", &*placed), ("b", east.name()), ("c", &*placed)] {
         user.write("a.yaml", &(config_map("one", version) + &config_map("only", version)));
         user.run(&format!(
-            "switchyard deploy -f a.yaml --name {ns} -n {ns} --create-namespace -y --context {contexts}"
+            "switchyard deploy -f a.yaml --name {ns} -n {ns} --create-namespace -y --context {contexts} --app-version v-{version}"
         ))
         .await
         .ends(0, &[]);
@@ -118,7 +118,9 @@ async fn each_cluster_goes_back_to_its_own_revision_and_has_only_its_own_objects
 
     let back = user.run(&format!("switchyard rollback --name {ns} --context {both} -y")).await;
 
-    back.ends(0, &[]).notes(&["the revisions differ"]);
+    assert_eq!(back.ends(0, &[]).out.matches("succeeded in").count(), 1);
+    let listed = user.run(&format!("switchyard list --context {both} -n {ns}")).await;
+    listed.ends(0, &[&format!("east {ns} {ns} v-b 4 deployed"), &format!("west {ns} {ns} v-a 3 deployed")]);
     assert_eq!([mode(east, ns).await, mode(west, ns).await], ["b", "a"]);
     assert!(super::config_maps(west, ns).await.get_opt("only").await.unwrap().is_none());
 }

@@ -1,4 +1,4 @@
-//! Random designs with random faults on three clusters, deployed and undeployed. The results are compared with the
+//! Random designs with random faults on three clusters, which differ for every other seed. The results are compared with the
 //! [model](super::model) of the rules and with the objects on the clusters.
 
 use std::collections::BTreeMap;
@@ -27,6 +27,9 @@ const SEEDS: u64 = 36;
 /// Number of concurrent designs.
 const AT_ONCE: usize = 3;
 
+const SOME_CLUSTERS: [[bool; 3]; 4] =
+    [[true, false, false], [false, true, false], [false, true, true], [true, false, true]];
+
 /// A kind, and the path of its objects.
 const KINDS: [(&str, &str, &str); 4] = [
     ("v1", "ConfigMap", "/api/v1/namespaces/NS/configmaps"),
@@ -41,32 +44,39 @@ struct Component {
     path: String,
     /// Whether every API server refuses it as invalid.
     is_invalid: bool,
+    /// Whether the design of each cluster has it.
+    is_on: [bool; 3],
 }
 
 /// A random design. Each component needs some of the earlier ones.
 struct Drawn {
-    design: Design,
+    /// That of each cluster.
+    designs: [Design; 3],
     components: Vec<Component>,
+    /// What each needs on any cluster.
     needs: Vec<Vec<usize>>,
 }
 
-fn draw(dice: &mut Dice, namespace: &str) -> Drawn {
+fn draw(dice: &mut Dice, namespace: &str, clusters_differ: bool) -> Drawn {
     let count = 4 + dice.below(16);
     let sparse = dice.percent(50);
-    let mut design = Design::new().drawing("picture");
+    let empty = Design::new();
+    let mut designs = CLUSTERS.map(|_| empty.next_version().drawing("picture"));
     let mut components = Vec::<Component>::new();
     let mut needs = Vec::<Vec<usize>>::new();
     for index in 0..count {
         let most = if sparse { 1 } else { 3 };
-        let needed: Vec<usize> = match index {
+        let is_on = match index {
+            1.. if clusters_differ && dice.percent(40) => *dice.one_of(&SOME_CLUSTERS),
+            _ => [true; 3],
+        };
+        let mut needed: Vec<usize> = match index {
             0 => Vec::new(),
             _ => (0..dice.below(most + 1)).map(|_| dice.below(index)).collect(),
         };
-        let mut names: Vec<&str> = needed.iter().map(|&need| components[need].name.as_str()).collect();
-        if dice.percent(10) {
-            // Always satisfied (D4).
-            names.push("picture");
-        }
+        needed.retain(|&need| (0..CLUSTERS.len()).any(|cluster| is_on[cluster] && components[need].is_on[cluster]));
+        // Always satisfied (D4).
+        let drawing = dice.percent(10).then_some("picture");
         let (version, kind, collection) = KINDS[dice.below(KINDS.len())];
         let is_invalid = kind == "ConfigMap" && dice.percent(12);
         let data = match (kind, is_invalid) {
@@ -77,13 +87,28 @@ fn draw(dice: &mut Dice, namespace: &str) -> Drawn {
             _ => "",
         };
         let name = format!("component-{index:02}");
-        let configuration = format!("{{metadata: {{namespace: {namespace}}}{data}}}");
-        design = design.component(&name, (version, kind), &names, &configuration);
+        for cluster in (0..CLUSTERS.len()).filter(|&cluster| is_on[cluster]) {
+            let there = needed.iter().map(|&need| &components[need]).filter(|need| need.is_on[cluster]);
+            let names: Vec<_> = there.map(|need| need.name.as_str()).chain(drawing).collect();
+            let site = site(clusters_differ, index, cluster);
+            let configuration = format!("{{metadata: {{namespace: {namespace}, labels: {{site: {site}}}}}{data}}}");
+            let design = std::mem::replace(&mut designs[cluster], empty.next_version());
+            designs[cluster] = design.with_id(&name, ("kubernetes", &name), (version, kind), &names, &configuration);
+        }
         let path = format!("{}/{name}", collection.replace("NS", namespace));
-        components.push(Component { name, path, is_invalid });
+        components.push(Component { name, path, is_invalid, is_on });
         needs.push(needed);
     }
-    Drawn { design, components, needs }
+    Drawn { designs, components, needs }
+}
+
+fn clusters_differ(seed: u64) -> bool {
+    seed % 2 == 1
+}
+
+/// Returns a label of a component's object on a cluster.
+fn site(clusters_differ: bool, component: usize, cluster: usize) -> &'static str {
+    if clusters_differ { CLUSTERS[cluster.min(component % CLUSTERS.len())] } else { "any" }
 }
 
 /// Draws the proxy's rules for one object in a deploy, and the expected result.
@@ -144,13 +169,17 @@ impl<'a> Trial<'a> {
         let lock = if has_leases(seed) { "lease" } else { "process" };
         let executor = Executor::start(&["--run-lock", lock]).await.unwrap();
         let client = Client::connect(&Pair::shared().await.planner.url(), executor.url()).await.unwrap();
-        let drawn = draw(dice, &namespace);
+        let drawn = draw(dice, &namespace, clusters_differ(seed));
         let there = vec![[Some(false); 3]; drawn.components.len()];
         Self { clusters, seed, drawn, proxies, client, there, _executor: executor }
     }
 
     async fn run(&self, operation: Operation) -> client::Outcome {
-        let request = client::deploy(self.drawn.design.text(), &CLUSTERS);
+        let mut request = client::deploy(self.drawn.designs[0].text(), &CLUSTERS);
+        if clusters_differ(self.seed) {
+            request.design =
+                Some(client::by_cluster(CLUSTERS.into_iter().zip(self.drawn.designs.iter().map(Design::text))));
+        }
         let request = PlanRequest { operation: operation.into(), ..request };
         let named = CLUSTERS.iter().zip(&self.proxies);
         let access = named.map(|(name, proxy)| client::kubeconfig(name, proxy.kubeconfig().to_string())).collect();
@@ -162,9 +191,12 @@ impl<'a> Trial<'a> {
     async fn up(&mut self, mut trouble: impl FnMut(&str) -> (Vec<Rule>, Fate)) {
         self.forget();
         let mut fates = Vec::new();
-        for Component { path, is_invalid, .. } in &self.drawn.components {
-            let each = self.proxies.iter().map(|proxy| {
+        for Component { path, is_invalid, is_on, .. } in &self.drawn.components {
+            let each = self.proxies.iter().zip(is_on).map(|(proxy, is_on)| {
                 let (rules, fate) = trouble(path);
+                if !is_on {
+                    return Fate::Done;
+                }
                 if *is_invalid {
                     return Fate::Refused;
                 }
@@ -182,7 +214,7 @@ impl<'a> Trial<'a> {
                 *there = match (ending, fate) {
                     // Not sent, or refused, so unchanged.
                     (Ending::Withheld { .. }, _) | (_, Fate::Refused) => *there,
-                    (_, Fate::Done) => Some(true),
+                    (_, Fate::Done) => Some(self.drawn.components[index].is_on[cluster]),
                     (_, Fate::Unknown) => None,
                 };
             }
@@ -256,7 +288,7 @@ impl<'a> Trial<'a> {
                     .map(|proxy| proxy.count(|seen| seen.method.as_str() == method && seen.path == component.path));
                 assert_eq!(sent.sum::<usize>(), 0, "what is withheld is not sent: {about}");
             } else {
-                assert_eq!(result.targets.len(), CLUSTERS.len(), "{about}");
+                assert_eq!(result.targets.len(), component.is_on.iter().filter(|is_on| **is_on).count(), "{about}");
             }
         }
         self.assert_order(outcome, needs);
@@ -299,9 +331,11 @@ impl<'a> Trial<'a> {
     async fn look(&mut self) {
         for (index, component) in self.drawn.components.iter().enumerate() {
             for (place, cluster) in self.clusters.clusters().iter().enumerate() {
-                let found = ask(cluster, "GET", &component.path, "application/json", &Value::Null).await.is_some();
-                let wanted = self.there[index][place].get_or_insert(found);
-                assert_eq!(*wanted, found, "seed {}: {} on {}", self.seed, component.name, cluster.name());
+                let found = ask(cluster, "GET", &component.path, "application/json", &Value::Null).await;
+                let wanted = self.there[index][place].get_or_insert(found.is_some());
+                let wanted = wanted.then(|| json!(site(clusters_differ(self.seed), index, place)));
+                let found = found.map(|object| object["metadata"]["labels"]["site"].clone());
+                assert_eq!(wanted, found, "seed {}: {} on {}", self.seed, component.name, cluster.name());
             }
         }
     }

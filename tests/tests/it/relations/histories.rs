@@ -1,4 +1,5 @@
 //! Seeded sequences of runs on two clusters, one of which is disturbed in the middle of a run, checked by the laws of the model.
+//! With an odd seed, each cluster has a design of its own.
 //!
 //! `SWITCHYARD_HISTORIES=100..600` chooses the seeds.
 
@@ -44,6 +45,8 @@ struct History<'a> {
     apis: &'a [Api],
     client: &'a Client,
     dice: Dice,
+    /// Draws the design of west, if that differs.
+    dice_of_west: Option<Dice>,
     /// The name of the deployment and of its namespace.
     id: String,
     log: Vec<String>,
@@ -74,7 +77,8 @@ async fn pods_keep_what_they_use_and_each_cluster_ends_as_the_summary_says() {
         let id = format!("h{seed}");
         let log = Vec::new();
         let seen = Vec::new();
-        let mut history = History { clusters, apis, client, dice: Dice(seed), id: id.clone(), log, seen };
+        let dice_of_west = (seed % 2 == 1).then_some(Dice(!seed));
+        let mut history = History { clusters, apis, client, dice: Dice(seed), dice_of_west, id: id.clone(), log, seen };
         let result = tokio::select! {
             result = history.play() => result,
             () = operate(apis, &id) => unreachable!(),
@@ -119,52 +123,55 @@ impl History<'_> {
             api.restore(&object("Namespace", &self.id, "")).await.unwrap();
             until(async || api.has(&placed(&self.id, "ServiceAccount", "default")).await).await;
         }
-        let mut plan = Vec::new();
+        let mut plans = [Vec::new(), Vec::new()];
         for number in 0..RUNS {
             let undeploys = number > 1 && self.dice.percent(25);
             if !undeploys {
-                plan = self.design(number, &plan);
+                let east = Self::design(&mut self.dice, &self.id, number, &plans[0]);
+                let west = self.dice_of_west.as_mut().map(|dice| Self::design(dice, &self.id, number, &plans[1]));
+                plans = [east.clone(), west.unwrap_or(east)];
             }
-            self.run(&plan, undeploys, number == 0).await?;
+            self.run(plans.clone(), undeploys, number == 0).await?;
         }
         Ok(())
     }
 
     /// Returns the next version of the design. What the workload mounts is kept, edited, renamed or dropped.
-    fn design(&mut self, number: usize, former: &[Value]) -> Vec<Value> {
-        let versioned = |it: &Value| with(it, "metadata labels version", number.to_string());
+    fn design(dice: &mut Dice, id: &str, number: usize, former: &[Value]) -> Vec<Value> {
+        let versioned = |object: &Value| with(object, "metadata labels version", number.to_string());
         let mut objects = Vec::new();
         for kind in MOUNTED {
-            let new = placed(&self.id, kind, &format!("{}-{number}", kind.to_lowercase()));
+            let new = placed(id, kind, &format!("{}-{number}", kind.to_lowercase()));
             let new = if kind == PVC { with(&new, "spec storageClassName", "late") } else { new };
-            objects.extend(match (former.iter().find(|it| it["kind"] == kind), self.dice.below(5)) {
+            objects.extend(match (former.iter().find(|object| object["kind"] == kind), dice.below(5)) {
                 (_, 0) => None,
-                (Some(it), 1) => Some(it.clone()),
-                (Some(it), 2) => Some(versioned(it)),
+                (Some(kept), 1) => Some(kept.clone()),
+                (Some(kept), 2) => Some(versioned(kept)),
                 _ => Some(versioned(&new)),
             });
         }
-        let image = if number > 0 && self.dice.percent(25) { "never".into() } else { format!("v{number}") };
-        let web = workload(&placed(&self.id, "Deployment", "web"), &image, &objects.iter().collect::<Vec<_>>());
+        let image = if number > 0 && dice.percent(25) { "never".into() } else { format!("v{number}") };
+        let web = workload(&placed(id, "Deployment", "web"), &image, &objects.iter().collect::<Vec<_>>());
         objects.push(versioned(&web));
-        if self.dice.percent(60) {
-            let widget = with(&placed(&self.id, "Widget", "widget"), "metadata finalizers", json!([FINALIZER]));
+        if dice.percent(60) {
+            let widget = with(&placed(id, "Widget", "widget"), "metadata finalizers", json!([FINALIZER]));
             // Without the dependency, a widget may be written whose operator never was.
-            let operator = format!("apps/namespaces/{}/Deployment/operator", self.id);
+            let operator = format!("apps/namespaces/{id}/Deployment/operator");
             let widget = with(&widget, "metadata annotations config.kubernetes.io/depends-on", operator);
-            objects.extend([versioned(&placed(&self.id, "Deployment", "operator")), versioned(&widget)]);
+            objects.extend([versioned(&placed(id, "Deployment", "operator")), versioned(&widget)]);
         }
         objects
     }
 
-    async fn run(&mut self, plan: &[Value], undeploys: bool, is_first: bool) -> anyhow::Result<()> {
+    async fn run(&mut self, mut plans: [Vec<Value>; 2], undeploys: bool, is_first: bool) -> anyhow::Result<()> {
         let rolls_back = !undeploys && self.dice.percent(60);
         let prunes = self.dice.percent(60);
-        let mut objects = plan.to_vec();
         if !undeploys && !is_first && self.dice.percent(30) {
             let web = format!("apps/namespaces/{}/Deployment/web", self.id);
             let broken = with(&placed(&self.id, "ConfigMap", "broken"), "data", json!({"no such key!": ""}));
-            objects.push(with(&broken, "metadata annotations config.kubernetes.io/depends-on", web));
+            let broken = with(&broken, "metadata annotations config.kubernetes.io/depends-on", web);
+            let is_equal = self.dice_of_west.is_none();
+            plans.iter_mut().take(1 + usize::from(is_equal)).for_each(|plan| plan.push(broken.clone()));
         }
         let waits = is_first || self.dice.percent(if rolls_back { 80 } else { 30 });
         let options = RunOptions {
@@ -176,12 +183,16 @@ impl History<'_> {
             on_failure: if rolls_back { OnFailure::RollBack } else { OnFailure::Continue }.into(),
             ..RunOptions::default()
         };
-        let request = PlanRequest {
+        let mut request = PlanRequest {
             name: self.id.clone(),
             operation: if undeploys { Operation::Undeploy } else { Operation::Deploy }.into(),
             options: Some(options),
-            ..client::deploy(documents(objects.iter()), &CLUSTERS)
+            ..client::deploy(documents(plans[0].iter()), &CLUSTERS)
         };
+        if self.dice_of_west.is_some() {
+            request.design =
+                Some(client::by_cluster(CLUSTERS.into_iter().zip(plans.iter().map(|plan| documents(plan.iter())))));
+        }
         let trouble = *self.dice.one_of(&[Trouble::Paused, Trouble::LosesLease, Trouble::EditedByHand]);
         let moment = if is_first { usize::MAX } else { self.dice.below(16) };
         let at = self.dice.below(CLUSTERS.len());
@@ -189,7 +200,8 @@ impl History<'_> {
         let before = self.snapshots().await;
         let (outcome, is_disturbed) = self.disturbed(request, trouble, at, moment).await?;
         let after = self.snapshots().await;
-        let names: Vec<_> = objects.iter().map(|it| text(&it["metadata"]["name"])).collect();
+        let names =
+            plans.each_ref().map(|plan| Vec::from_iter(plan.iter().map(|object| text(&object["metadata"]["name"]))));
         let summary = &outcome.summary;
         let notes = summary.rows.iter().filter(|it| !it.because.is_empty());
         let notes: Vec<_> = notes.map(|it| format!("{}: {:.200}", it.component, it.because)).collect();
@@ -213,7 +225,7 @@ impl History<'_> {
             let may_not_know = is_cut_short || trouble == Some(Trouble::Paused);
             let before = &before[ix];
             let after = &after[ix];
-            Run { plan: &objects, prunes, must_revert, may_not_know, state, before, after }.check().context(name)?;
+            Run { plan: &plans[ix], prunes, must_revert, may_not_know, state, before, after }.check().context(name)?;
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! A run of 300 components on two clusters is disturbed at a seeded moment, and ends as if it had not been.
+//! A run of 300 components on two clusters that differ is disturbed at a seeded moment, and ends as if it had not been.
 //!
 //! Three executors share a PostgreSQL behind a balancer. `SWITCHYARD_TAKEOVERS` is the number of seeds for each disturbance, and
 //! `SWITCHYARD_SEED` the first of them.
@@ -15,13 +15,16 @@ use switchyard_tests::{
 };
 
 use super::stage::{App, Stage, State, Store, TERM, eventually, resumed, within};
-use crate::{dice::Dice, world::heavy};
+use crate::{deletion::with, dice::Dice, world::heavy};
 
 const COMPONENTS: usize = 300;
 
 /// Number of components in a tier. The first, its head, depends on the whole tier before, and the others depend on the head. So
 /// while the write of a head is held, the run has no other request under way.
 const TIER: usize = 30;
+
+/// Further components of the last tier, each with the cluster that lacks it.
+const PLACED: [(&str, &str); 2] = [("only-east", "west"), ("only-west", "east")];
 
 /// What an executor logs when it has given up a run that is no longer its own.
 const LOST: &str = "run left to another executor";
@@ -90,7 +93,7 @@ async fn deployment_ends_as_if_it_had_not_been_disturbed() {
     let (app, draft) = prepare(&stage).await;
     assert_eq!(stage.run(&draft).await.verdict(), Verdict::Succeeded);
     let wanted = without_digests(app.state().await);
-    assert_eq!(wanted.len(), 2 * COMPONENTS);
+    assert_eq!(wanted.len(), 2 * COMPONENTS + PLACED.len());
 
     let by_default = [
         (Disturbance::Kill, 1),
@@ -126,12 +129,14 @@ async fn rollback_ends_as_if_it_had_not_been_disturbed() {
         Verdict::Succeeded
     );
     let before = app.state().await;
-    let last_tier: Vec<_> = (COMPONENTS - TIER..COMPONENTS).map(name).collect();
+    let last_tier: Vec<_> =
+        (COMPONENTS - TIER..COMPONENTS).map(name).chain(PLACED.map(|(name, _)| name.to_owned())).collect();
     let draft = design(&app, |_| Some(2))
         .apply("wrong", &last_tier.iter().map(String::as_str).collect::<Vec<_>>(), &app.wrong())
         .options(|options| options.set_on_failure(OnFailure::RollBack));
     let outcome_of = |number| if number % 3 == 1 { Outcome::Succeeded } else { Outcome::RolledBack };
     let mut wanted: BTreeMap<_, _> = (0..COMPONENTS).map(|number| (name(number), outcome_of(number))).collect();
+    wanted.extend(PLACED.map(|(name, _)| (name.to_owned(), Outcome::RolledBack)));
     wanted.insert("wrong".to_owned(), Outcome::Failed);
 
     let by_default = [
@@ -349,7 +354,7 @@ fn name(number: usize) -> String {
 /// Returns a plan for both clusters with those components for which `version` returns one.
 fn design(app: &App, version: impl Fn(usize) -> Option<u32>) -> Draft {
     let mut dice = Dice(0);
-    (0..COMPONENTS).fold(app.on(&["east", "west"]), |draft, number| {
+    let draft = (0..COMPONENTS).fold(app.on(&["east", "west"]), |draft, number| {
         let head = number / TIER * TIER;
         let mut needs = match number - head {
             0 => (head.saturating_sub(TIER)..head).collect(),
@@ -360,7 +365,16 @@ fn design(app: &App, version: impl Fn(usize) -> Option<u32>) -> Draft {
         let needs: Vec<_> = needs.into_iter().filter(|&other| version(other).is_some()).map(name).collect();
         let Some(version) = version(number) else { return draft };
         let object = app.object(&name(number), content((number - head) / 3, version));
-        draft.apply(&name(number), &needs.iter().map(String::as_str).collect::<Vec<_>>(), &object)
+        let draft = draft.apply(&name(number), &needs.iter().map(String::as_str).collect::<Vec<_>>(), &object);
+        let of_west = with(&object, "metadata labels site", format!("west-{version}"));
+        if number % 4 == 1 { draft.instead_on("west", Some(&of_west)) } else { draft }
+    });
+    // They come and go with the last component.
+    let Some(version) = version(COMPONENTS - 1) else { return draft };
+    PLACED.into_iter().fold(draft, |draft, (placed, without)| {
+        draft
+            .apply(placed, &[&name(COMPONENTS - TIER)], &app.object(placed, content(0, version)))
+            .instead_on(without, None)
     })
 }
 

@@ -15,7 +15,7 @@ impl Account {
     pub(crate) fn no_longer_ready(&mut self, Relapse { step, cluster, ready }: Relapse) {
         let planned = &self.plan.steps[step];
         let mut result = target_result(&self.plan, step, Target::Cluster(cluster), v1::Outcome::Succeeded);
-        result.object = planned.object().map(|object| v1::ObjectRef {
+        result.object = planned.object_on(cluster).map(|object| v1::ObjectRef {
             api_version: object.head.api_version.clone(),
             kind: object.head.kind.clone(),
             namespace: object.head.metadata.namespace.clone().unwrap_or_default(),

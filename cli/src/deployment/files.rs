@@ -1,0 +1,83 @@
+//! Puts the files of several clusters into one request, in which those that are equal stand once. Pure.
+
+use std::collections::{HashMap, HashSet};
+
+use switchyard_proto::v1::{self, File, FileGroup, design::Source};
+
+/// The files of some clusters.
+pub(super) struct OfClusters {
+    /// At least one.
+    pub(super) clusters: Vec<String>,
+    pub(super) files: Vec<File>,
+}
+
+/// Returns the design that gives each cluster its files, in their order.
+pub(super) fn design(mut all: Vec<OfClusters>) -> v1::Design {
+    if all.iter().all(|own| own.files == all[0].files) {
+        let files = all.pop().map(|only| only.files).unwrap_or_default();
+        return v1::Design { source: Some(Source::Files(v1::Files { files })) };
+    }
+    let mut groups = Vec::<FileGroup>::new();
+    let most_files = all.iter().map(|own| own.files.len()).max().unwrap_or_default();
+    for position in 0..most_files {
+        let mut known = HashMap::new();
+        for OfClusters { clusters, files } in &all {
+            let Some(file) = files.get(position) else { continue };
+            let group = *known.entry(file).or_insert(groups.len());
+            if group == groups.len() {
+                groups.push(FileGroup { clusters: Vec::new(), files: vec![file.clone()] });
+            }
+            groups[group].clusters.extend_from_slice(clusters);
+        }
+    }
+    name_by_cluster(&mut groups);
+    let cluster_count: usize = all.iter().map(|own| own.clusters.len()).sum();
+    for group in groups.iter_mut().filter(|group| group.clusters.len() == cluster_count) {
+        group.clusters.clear();
+    }
+    v1::Design { source: Some(Source::FilesByCluster(v1::FilesByCluster { groups })) }
+}
+
+/// Adds a cluster to the names of files that differ, so that a problem says where it is and shows the right line.
+fn name_by_cluster(groups: &mut [FileGroup]) {
+    let mut contents = HashMap::new();
+    let mut differing = HashSet::new();
+    for file in groups.iter().flat_map(|group| &group.files) {
+        if *contents.entry(&file.name).or_insert(&file.content) != &file.content {
+            differing.insert(file.name.clone());
+        }
+    }
+    for FileGroup { clusters, files } in groups {
+        for file in files.iter_mut().filter(|file| differing.contains(&file.name)) {
+            file.name = format!("{} for {}", file.name, clusters[0]);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(cluster: &str, files: &[(&str, &'static str)]) -> OfClusters {
+        let file =
+            |&(name, content): &(&str, &'static str)| File { name: name.into(), content: content.into(), keep: false };
+        OfClusters { clusters: vec![cluster.into()], files: files.iter().map(file).collect() }
+    }
+
+    #[test]
+    fn equal_files_stand_once_and_the_others_name_a_cluster() {
+        let all = vec![
+            of("east", &[("crd", "same"), ("password", "1")]),
+            of("west", &[("crd", "same"), ("password", "2"), ("ingress", "only")]),
+        ];
+
+        let Some(Source::FilesByCluster(files)) = design(all).source else { panic!("the clusters differ") };
+
+        let groups: Vec<_> =
+            files.groups.iter().map(|group| (&*group.files[0].name, group.clusters.join(","))).collect();
+        let wanted = [("crd", ""), ("password for east", "east"), ("password for west", "west"), ("ingress", "west")];
+        assert_eq!(groups, wanted.map(|(name, clusters)| (name, clusters.to_owned())));
+        let equal = design(vec![of("east", &[("a", "1")]), of("west", &[("a", "1")])]);
+        assert!(matches!(equal.source, Some(Source::Files(_))));
+    }
+}

@@ -1,0 +1,96 @@
+//! Calls an adapter for each variant of a step, since a call has one declaration for all of its clusters.
+
+use futures::future::join_all;
+use switchyard_proto::v1::Change;
+use tokio::time::{Duration, Instant, sleep};
+
+use super::{ByAdapter, before::Before};
+use crate::{
+    actions::{Attempt, Order},
+    plan::{self, Work},
+    policy::responses::classify::Verdict,
+};
+
+/// Pause before a variant is tried again.
+const PAUSE: Duration = Duration::from_millis(500);
+
+impl ByAdapter<'_> {
+    /// Carries a step out on all of its clusters. As with clusters that are equal, a failure on one keeps the adapter from those that
+    /// it has not been called for.
+    pub(in crate::actions) async fn carry_out(&self, order: &Order) -> Attempt {
+        let plan = &self.cx.plan;
+        let mut variants = plan.steps[order.step].works().iter().filter_map(Work::adapter);
+        let first = variants.next().expect("the step is that of an adapter");
+        let mut of_call = self.for_one_call(order);
+        let mut attempt = self.call(first, &of_call).await;
+        for work in variants {
+            if attempt.result.is_err() {
+                attempt.checked.extend(work.clusters.iter().map(|&at| Before::NoObject.account(at, false)));
+                continue;
+            }
+            of_call = self.for_one_call(order);
+            attempt = followed_by(attempt, self.call_until_final(work, &of_call).await);
+        }
+        if plan.options.wait_until_ready && !plan.undeploys() && attempt.result.is_ok() && attempt.sent > 0 {
+            order.progress.written();
+            join_all(attempt.checked.iter_mut().map(|checked| self.until_ready(checked, &of_call))).await;
+        }
+        attempt
+    }
+
+    /// Returns the order with the time of one call.
+    fn for_one_call(&self, order: &Order) -> Order {
+        Order {
+            deadline: order.deadline.min(Instant::now() + self.cx.plan.time_of_call()),
+            without: order.without.clone(),
+            progress: order.progress.clone(),
+            stop: order.stop.clone(),
+            ..*order
+        }
+    }
+
+    /// Repeats a call that may pass later. The schedule would repeat the whole step, and so the calls that have been made already.
+    async fn call_until_final(&self, work: &plan::Adapter, order: &Order) -> Attempt {
+        let began = Instant::now();
+        let mut tries = 0;
+        loop {
+            let attempt = self.call(work, order).await;
+            let Err(Verdict::Again { failure, patience, .. }) = &attempt.result else { return attempt };
+            tries += 1;
+            let has_time = Instant::now() + PAUSE < order.deadline.min(began + patience.budget);
+            if !has_time || tries >= patience.tries || order.stop.run_until_cancelled(sleep(PAUSE)).await.is_none() {
+                return Attempt { result: Err(Verdict::Refused(failure.clone())), ..attempt };
+            }
+        }
+    }
+}
+
+/// Returns the result of a step whose variants have succeeded so far, after one more.
+fn followed_by(mut earlier: Attempt, mut next: Attempt) -> Attempt {
+    let change = earlier.result.as_ref().map(|done| done.change).unwrap_or_default();
+    match &mut next.result {
+        Ok(done) => {
+            done.change = together(change, done.change);
+            // The step has left the object to another design only if all of its variants have.
+            if earlier.sent > 0 {
+                done.shared_with = None;
+            }
+        }
+        // The results of the clusters show every other change.
+        Err(_) if change == Change::Acknowledged => next.changed = Some(change),
+        Err(_) => {}
+    }
+    earlier.checked.append(&mut next.checked);
+    earlier.warnings.append(&mut next.warnings);
+    Attempt { sent: earlier.sent + next.sent, checked: earlier.checked, warnings: earlier.warnings, ..next }
+}
+
+fn together(one: Change, other: Change) -> Change {
+    match (one, other) {
+        _ if one == other => one,
+        (Change::Acknowledged, _) | (_, Change::Acknowledged) => Change::Acknowledged,
+        (Change::Removed, _) | (_, Change::Removed) => Change::Removed,
+        (Change::Absent, _) | (_, Change::Absent) => Change::Unchanged,
+        _ => Change::Configured,
+    }
+}

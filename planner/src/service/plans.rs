@@ -1,0 +1,204 @@
+//! Plans a request once for each group of clusters that get the same files and overrides, and makes one plan of these if it asks
+//! for that.
+
+use std::sync::Arc;
+
+use prost::Message as _;
+use switchyard_proto::{
+    merge::{Conflict, Merge},
+    v1::{self, PlanRequest, design::Source},
+};
+use switchyard_service::status::Refusal;
+use tonic::Status;
+
+use super::{refuse, weigh};
+use crate::budget::Budget;
+use crate::convert::{self, FilesByCluster, Intake, Messages, Mistake, Parts, Unfit};
+use crate::document::{At, Limits};
+use crate::files::Origins;
+use crate::fleet::{Fleet, Invalid, Variant};
+use crate::plan;
+use crate::problem::{Kind, Problem};
+use crate::registry::{Layers, Registry};
+
+/// What planning a request needs.
+pub(super) struct Planning<'a> {
+    pub(super) registry: &'a Registry,
+    pub(super) limits: Limits,
+    pub(super) traceparent: String,
+    pub(super) budget: &'a Budget,
+    /// What the plans of the groups take while further groups are planned.
+    pub(super) of_response: &'a Budget,
+}
+
+/// The status of a refused request, and the refusal behind it when it may be sent as separate parts.
+pub(super) struct Refused {
+    pub(super) status: Status,
+    pub(super) why: Option<(plan::Refusal, Origins)>,
+}
+
+/// Clusters that get the same plan.
+struct Group {
+    clusters: Vec<String>,
+    variant: Option<Variant>,
+}
+
+impl From<Refusal> for Refused {
+    fn from(refusal: Refusal) -> Self {
+        Self { status: refusal.into_status(), why: None }
+    }
+}
+
+impl Planning<'_> {
+    /// Returns the stages of the request's fleet, and its plans.
+    pub(super) fn plans(&self, mut request: PlanRequest) -> Result<(Option<v1::Strategy>, Vec<Parts>), Refused> {
+        let source = request.design.as_ref().and_then(|design| design.source.as_ref());
+        if request.fleet.is_none() && !matches!(source, Some(Source::FilesByCluster(_))) {
+            let messages = self.plan(self.intake(request)?)?;
+            return Ok((None, vec![self.sendable(messages)?]));
+        }
+        convert::check_clusters(&request.clusters).map_err(unfit)?;
+        let by_cluster = |design: &mut v1::Design| matches!(design.source, Some(Source::FilesByCluster(_)));
+        let files = match request.design.take_if(by_cluster).and_then(|design| design.source) {
+            Some(Source::FilesByCluster(files)) => Some(FilesByCluster::new(files, &request.clusters).map_err(unfit)?),
+            _ => None,
+        };
+        let fleet = request.fleet.take().map(|input| self.fleet(input, &request.clusters)).transpose()?;
+        // For the copy of the request that each plan takes.
+        spend(self.budget, weigh::weigh(&request.encode_to_vec()) + request.encoded_len())?;
+        let (fleet, mut members) = match fleet {
+            Some((fleet, members)) => (Some(fleet), members),
+            None => (None, vec![request.clusters.clone()]),
+        };
+        if let Some(files) = &files {
+            members = members.into_iter().flat_map(|clusters| files.divide(clusters)).collect();
+        }
+        let groups = members.into_iter().map(|clusters| {
+            let variant = fleet.clone().map(|fleet| Variant { fleet, cluster: clusters[0].clone() });
+            Group { clusters, variant }
+        });
+        let deploys = matches!(request.operation(), v1::Operation::Deploy | v1::Operation::Unspecified);
+        let strategy = if deploys { fleet.as_ref().and_then(|fleet| fleet.strategy(&request.clusters)) } else { None };
+        if request.one_plan || files.is_some() {
+            Ok((strategy, vec![self.one_plan(request, files.as_ref(), groups.collect())?]))
+        } else {
+            Ok((strategy, groups.map(|group| self.separate_plan(&request, group)).collect::<Result<_, _>>()?))
+        }
+    }
+
+    /// Reads a fleet, and groups the clusters by its overrides.
+    fn fleet(&self, input: v1::FleetInput, clusters: &[String]) -> Result<(Arc<Fleet>, Vec<Vec<String>>), Refused> {
+        let invalid = |invalid: Invalid| self.refused(invalid.into_refusal());
+        let fleet = convert::fleet(input.source, self.budget);
+        // With a spent budget, what was read is meaningless.
+        spend(self.budget, 0)?;
+        let fleet = fleet.map_err(invalid)?;
+        let groups = fleet.groups(clusters, input.values_applied).map_err(invalid)?;
+        Ok((Arc::new(fleet), groups))
+    }
+
+    fn separate_plan(&self, request: &PlanRequest, Group { clusters, variant }: Group) -> Result<Parts, Refused> {
+        let before = self.budget.mark();
+        let mut intake = self.intake(convert::on_clusters(request, clusters))?;
+        intake.variant = variant;
+        let parts = self.sendable(self.plan(intake)?)?;
+        self.budget.rewind(before);
+        let of_step = |step: &v1::PlanStep| {
+            let texts = parts.header.clusters.len() + step.depends_on.len() + step.runs_after.len();
+            step.encoded_len() + size_of_val(step) + texts * size_of::<String>()
+        };
+        spend(self.of_response, parts.header.encoded_len() + parts.steps.iter().map(of_step).sum::<usize>())?;
+        Ok(parts)
+    }
+
+    fn one_plan(
+        &self,
+        mut request: PlanRequest,
+        files: Option<&FilesByCluster>,
+        groups: Vec<Group>,
+    ) -> Result<Parts, Refused> {
+        // Copied for each group, the clusters would make the time grow with the square of their number.
+        let clusters = std::mem::take(&mut request.clusters);
+        let is_one_group = groups.len() == 1;
+        let mut merge = Merge::new(clusters.clone());
+        for group in groups {
+            let before = self.budget.mark();
+            let mut of_group = request.clone();
+            // Placements may name the clusters of other groups.
+            of_group.clusters.clone_from(if request.placements.is_empty() { &group.clusters } else { &clusters });
+            if let Some(files) = files {
+                of_group.design = Some(files.design_of(&group.clusters[0]));
+            }
+            let mut intake = self.intake(of_group)?;
+            intake.clusters = group.clusters;
+            intake.variant = group.variant;
+            let messages = self.plan(intake)?;
+            if is_one_group {
+                return self.sendable(messages);
+            }
+            let added = merge.add(messages.header, messages.steps).map_err(conflict)?;
+            self.budget.rewind(before);
+            spend(self.of_response, added)?;
+        }
+        let (header, steps) = merge.finish().map_err(conflict)?;
+        self.sendable(Messages { header, steps, encoded: request.encoded })
+    }
+
+    fn intake(&self, request: PlanRequest) -> Result<Intake, Refused> {
+        Intake::within(request, self.limits, self.budget).map_err(unfit)
+    }
+
+    fn plan(&self, mut intake: Intake) -> Result<Messages, Refused> {
+        let form = intake.registry.take();
+        let from_request = form.map(|form| Registry::from_form(form, Some(self.registry)));
+        let from_request = from_request.transpose().map_err(refuse::registry)?;
+        let layers = Layers { request: from_request.as_ref(), own: self.registry };
+        let planned = intake.plan(layers, self.budget);
+        let planned = planned.map_err(|why| self.refused((why, std::mem::take(&mut intake.origins))))?;
+        Ok(intake.messages(planned))
+    }
+
+    fn sendable(&self, messages: Messages) -> Result<Parts, Refused> {
+        let parts = Parts::new(messages, self.traceparent.clone());
+        let header = &parts.header;
+        tracing::info!(
+            design.id = header.design.as_ref().map(|design| &design.id),
+            steps = header.step_count,
+            set_aside = header.set_aside.len(),
+            warnings = header.warnings.len(),
+            "design planned"
+        );
+        if parts.largest.bytes > self.limits.bytes {
+            return Err(refuse::large_part(&parts.largest, self.limits.bytes).into());
+        }
+        Ok(parts)
+    }
+
+    fn refused(&self, (why, origins): (plan::Refusal, Origins)) -> Refused {
+        Refused { status: refuse::refusal(&why, &origins, self.budget).into_status(), why: Some((why, origins)) }
+    }
+}
+
+fn spend(budget: &Budget, bytes: usize) -> Result<(), Refused> {
+    budget.spend(bytes).map_err(|why| refuse::spent(why, budget).into())
+}
+
+fn conflict(conflict: Conflict) -> Refused {
+    let message = conflict.to_string();
+    unfit(match conflict {
+        Conflict::Cycle(_) => Unfit::Design(Problem::new(Kind::DependencyCycle, "", At::START, message).into()),
+        _ => Unfit::Mistakes(vec![Mistake { field: "clusters".into(), message }]),
+    })
+}
+
+/// Refuses a request that cannot be planned. An error in a structured design is reported like any other problem.
+fn unfit(unfit: Unfit) -> Refused {
+    let why = match &unfit {
+        Unfit::Design(problem) => {
+            let problems = vec![Problem::clone(problem)];
+            Some((plan::Refusal::Design { problems, left_out: 0, addresses: Vec::new() }, Origins::default()))
+        }
+        Unfit::TooLarge { .. } | Unfit::Mistakes(_) => None,
+    };
+    Refused { status: refuse::unfit(unfit).into_status(), why }
+}

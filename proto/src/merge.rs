@@ -1,0 +1,249 @@
+//! Makes one plan of the plans of clusters that differ, so that one run can deploy them all. Pure.
+//!
+//! The planner does that for a fleet and for files by cluster, and the executor for revisions. Steps are matched by their ids. What
+//! is equal is kept once, and the order is that of all plans together.
+
+mod header;
+mod order;
+
+use std::{
+    collections::{HashMap, HashSet},
+    fmt,
+};
+
+use prost::Message as _;
+
+use self::{header::Headers, order::Order};
+use crate::{
+    hooks,
+    v1::{self, PlanHeader, PlanStep, plan_step::Route},
+};
+
+/// Number of steps of a cycle that a message names.
+const NAMED: usize = 10;
+/// Memory of an entry in a table or a list, apart from the bytes of its texts.
+const ENTRY: usize = 64;
+
+/// The plans that were added so far.
+pub struct Merge {
+    clusters: Vec<String>,
+    /// Positions in `clusters`.
+    cluster_positions: HashMap<String, usize>,
+    headers: Headers,
+    steps: Vec<Step>,
+    /// Positions in `steps`, by id.
+    step_positions: HashMap<String, usize>,
+    order: Order,
+}
+
+/// Why clusters cannot share a plan.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Conflict {
+    /// The plans declare contrary orders. Each of these steps depends on the next, and the last on the first.
+    Cycle(Vec<String>),
+    /// So many inferred orders contradict each other that choosing among them would take too long.
+    Tangled,
+    /// Something differs of which a run has only one.
+    Differs {
+        /// Such as `the default namespace`.
+        what: String,
+        /// Two clusters between which it differs.
+        clusters: [String; 2],
+    },
+}
+
+struct Step {
+    id: String,
+    /// What all variants must have in common, and the cluster of the first. `None` while the step is on no cluster.
+    carrier: Option<(Carrier, usize)>,
+    /// The keys have neither clusters nor edges.
+    variants: HashMap<PlanStep, Variant>,
+}
+
+struct Variant {
+    /// Its place among the variants of its step.
+    number: usize,
+    clusters: Vec<usize>,
+}
+
+/// Who carries a step out, and with which chart.
+#[derive(PartialEq)]
+struct Carrier {
+    adapter: Option<(String, u32, i32)>,
+    chart: Option<v1::Chart>,
+}
+
+/// Returns the clusters that a step names; `None` if it has no route.
+pub fn clusters_of(step: &mut PlanStep) -> Option<&mut Vec<String>> {
+    Some(match step.route.as_mut()? {
+        Route::Direct(route) => &mut route.clusters,
+        Route::Adapter(route) => &mut route.clusters,
+    })
+}
+
+/// Reports whether an edge between these steps was declared in a design. The others lead to and from hooks.
+pub fn is_declared(later: &str, earlier: &str) -> bool {
+    hooks::split_id(later).is_none() && hooks::split_id(earlier).is_none()
+}
+
+impl Merge {
+    /// Begins a plan for these clusters.
+    pub fn new(clusters: Vec<String>) -> Self {
+        Self {
+            cluster_positions: clusters.iter().cloned().zip(0..).collect(),
+            clusters,
+            headers: Headers::default(),
+            steps: Vec::new(),
+            step_positions: HashMap::new(),
+            order: Order::default(),
+        }
+    }
+
+    /// Adds the plan for the clusters of its header. Steps may name further clusters, which are ignored. Returns the bytes of memory
+    /// that it adds, also once the plan is finished.
+    ///
+    /// # Errors
+    ///
+    /// If the plan cannot share a run with the earlier ones.
+    pub fn add(&mut self, header: PlanHeader, steps: Vec<PlanStep>) -> Result<usize, Conflict> {
+        let own: HashSet<_> =
+            header.clusters.iter().filter_map(|name| self.cluster_positions.get(name)).copied().collect();
+        // In an undeploy the edges are reversed, and no object records them.
+        let records_edges = header.operation() == v1::Operation::Deploy;
+        let mut bytes = self.headers.add(header)?;
+        for mut step in steps {
+            let position = self.position(&step.id);
+            let named = clusters_of(&mut step).map(std::mem::take).unwrap_or_default();
+            let positions = named.iter().filter_map(|name| self.cluster_positions.get(name)).copied();
+            let clusters: Vec<_> = positions.filter(|cluster| own.contains(cluster)).collect();
+            if clusters.is_empty() {
+                continue;
+            }
+            bytes += clusters.iter().map(|&cluster| ENTRY + self.clusters[cluster].len()).sum::<usize>();
+            bytes += self.add_edges(position, &step);
+            let mut declared = std::mem::take(&mut step.depends_on);
+            declared.retain(|earlier| records_edges && is_declared(&step.id, earlier));
+            declared.sort_unstable();
+            let variant = Some(v1::StepVariant { depends_on: declared });
+            bytes +=
+                self.add_variant(position, PlanStep { runs_after: Vec::new(), wave: 0, variant, ..step }, clusters)?;
+        }
+        Ok(bytes)
+    }
+
+    fn position(&mut self, id: &str) -> usize {
+        if let Some(&position) = self.step_positions.get(id) {
+            return position;
+        }
+        self.step_positions.insert(id.to_owned(), self.steps.len());
+        self.steps.push(Step { id: id.to_owned(), carrier: None, variants: HashMap::new() });
+        self.order.add_step()
+    }
+
+    fn add_edges(&mut self, position: usize, step: &PlanStep) -> usize {
+        let mut bytes = 0;
+        for (ids, edge) in [(&step.depends_on, order::Edge::DependsOn), (&step.runs_after, order::Edge::RunsAfter)] {
+            for id in ids {
+                let earlier = self.position(id);
+                if self.order.add_edge(position, earlier, edge) {
+                    bytes += 2 * ENTRY + id.len();
+                }
+            }
+        }
+        bytes
+    }
+
+    fn add_variant(&mut self, position: usize, variant: PlanStep, mut clusters: Vec<usize>) -> Result<usize, Conflict> {
+        let step = &mut self.steps[position];
+        if let Some(known) = step.variants.get_mut(&variant) {
+            known.clusters.append(&mut clusters);
+            return Ok(0);
+        }
+        let (carrier, first_cluster) = step.carrier.get_or_insert_with(|| (Carrier::of(&variant), clusters[0]));
+        if *carrier != Carrier::of(&variant) {
+            let what = format!("the adapter or the chart of component {}", step.id);
+            let clusters = [*first_cluster, clusters[0]].map(|cluster| self.clusters[cluster].clone());
+            return Err(Conflict::Differs { what, clusters });
+        }
+        let bytes = 3 * size_of::<PlanStep>() + variant.encoded_len();
+        step.variants.insert(variant, Variant { number: step.variants.len(), clusters });
+        Ok(bytes)
+    }
+
+    /// Returns the header, without an id, and the messages of the steps.
+    ///
+    /// # Errors
+    ///
+    /// If the plans have no common order.
+    pub fn finish(self) -> Result<(PlanHeader, Vec<PlanStep>), Conflict> {
+        let Self { clusters, mut headers, mut steps, mut order, .. } = self;
+        let ids: Vec<_> = steps.iter().map(|step| step.id.clone()).collect();
+        order.keep_edges_from(|earlier| !steps[earlier].variants.is_empty());
+        let sorted = order.sort().map_err(|failure| match failure {
+            order::Failure::Cycle(cycle) => Conflict::Cycle(cycle.into_iter().map(|step| ids[step].clone()).collect()),
+            order::Failure::Tangled => Conflict::Tangled,
+        })?;
+        for (later, earlier) in sorted.dropped {
+            headers.warn_of_order(&ids[later], &ids[earlier]);
+        }
+        let mut messages = Vec::new();
+        let mut step_count = 0;
+        let mut clusters_differ = false;
+        for (position, wave) in sorted.waves {
+            let mut variants: Vec<_> = std::mem::take(&mut steps[position].variants).into_iter().collect();
+            variants.sort_unstable_by_key(|(_, variant)| variant.number);
+            let has_variants = variants.len() > 1;
+            for (mut message, mut variant) in variants {
+                clusters_differ |= variant.clusters.len() < clusters.len();
+                variant.clusters.sort_unstable();
+                if let Some(named) = clusters_of(&mut message) {
+                    named.extend(variant.clusters.into_iter().map(|cluster| clusters[cluster].clone()));
+                }
+                if !has_variants {
+                    message.variant = None;
+                }
+                if variant.number == 0 {
+                    let named = |edge| order.before(position, edge).map(|earlier| ids[earlier].clone()).collect();
+                    message.depends_on = named(order::Edge::DependsOn);
+                    message.runs_after = named(order::Edge::RunsAfter);
+                    step_count += 1;
+                }
+                messages.push(PlanStep { wave, ..message });
+            }
+        }
+        let header = headers.finish();
+        clusters_differ |= !header.versions.is_empty();
+        Ok((PlanHeader { clusters, step_count, clusters_differ, ..header }, messages))
+    }
+}
+
+impl Carrier {
+    fn of(step: &PlanStep) -> Self {
+        let adapter = match &step.route {
+            Some(Route::Adapter(route)) => Some((route.host.clone(), route.port, route.protocol)),
+            Some(Route::Direct(_)) | None => None,
+        };
+        Self { adapter, chart: step.chart.clone() }
+    }
+}
+
+impl fmt::Display for Conflict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Cycle(ids) => {
+                let more = if ids.len() > NAMED { " → …" } else { "" };
+                let named = ids[..ids.len().min(NAMED)].join(" → ");
+                write!(f, "the dependencies and hooks of different clusters form a cycle: {named}{more} → {}", ids[0])?;
+            }
+            Self::Tangled => f.write_str("the clusters need contrary orders of too many components")?,
+            Self::Differs { what, clusters: [one, other] } => {
+                write!(f, "{what} differs between clusters {one} and {other}")?;
+            }
+        }
+        f.write_str("; one run cannot deploy them together, so choose fewer clusters for each run")
+    }
+}
+
+#[cfg(test)]
+mod tests;
