@@ -26,6 +26,7 @@ mod distance;
 mod entrant;
 mod lists;
 mod null;
+mod overrides;
 mod records;
 mod redeploy;
 mod registrations;
@@ -99,6 +100,8 @@ pub(crate) enum Named {
     Registrations,
     /// A rollout to 1,000 null API servers on three executors beside one run, and the cost of rollouts that wait.
     Rollouts(rollouts::Args),
+    /// The command on 200 null API servers with an override each, beside equal ones and a tenth of them.
+    Overrides(overrides::Args),
     /// The processor time of an executor while 1,000 null API servers soak with three checks each.
     Checks(checks::Args),
     /// Three executors on PostgreSQL under load and with kills; fails if a run is lost or memory grows.
@@ -188,6 +191,10 @@ async fn run(args: Args) -> anyhow::Result<()> {
         let text = registrations::measure().await?;
         println!("{text}");
         return Ok(fs::write(out.join("registrations.md"), text)?);
+    }
+    if let Some(Named::Overrides(overrides)) = &args.named {
+        print!("{}", overrides::measure(overrides, args.rounds).await?);
+        return Ok(());
     }
     if let Some(Named::Rollouts(rollouts)) = &args.named {
         let text = rollouts::measure(rollouts).await?;

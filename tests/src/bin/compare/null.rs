@@ -101,6 +101,15 @@ impl NullServers {
         let url = format!("https://{address}/{name}");
         Kubeconfig::new().context(name, &url, self.authority.certificate(), credential).to_string()
     }
+
+    /// Returns a kubeconfig with a context for each of these names.
+    pub(super) fn kubeconfig_of_all(&self, names: &[String]) -> String {
+        let add = |all: Kubeconfig, name: &String| {
+            let url = format!("https://{}/{name}", self.address);
+            all.context(name, &url, self.authority.certificate(), Credential::Token("null".to_owned()))
+        };
+        names.iter().fold(Kubeconfig::new(), add).to_string()
+    }
 }
 
 /// Starts a relay that is `away` from `target`: an answer takes at least that long. Returns its address.
@@ -220,6 +229,10 @@ fn as_created(applied: &[u8]) -> String {
 fn answer(method: &Method, path: &str, body: &[u8]) -> (StatusCode, Bytes) {
     let is_write = *method == Method::PATCH;
     if is_write && path.contains("/configmaps/") {
+        return (StatusCode::CREATED, as_created(body).into());
+    }
+    // The Secrets of a revision.
+    if *method == Method::POST && path.ends_with("/secrets") {
         return (StatusCode::CREATED, as_created(body).into());
     }
     let (status, value) = match path {
