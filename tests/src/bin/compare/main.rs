@@ -193,7 +193,7 @@ async fn run(args: Args) -> anyhow::Result<()> {
         return Ok(fs::write(out.join("registrations.md"), text)?);
     }
     if let Some(Named::Overrides(overrides)) = &args.named {
-        print!("{}", overrides::measure(overrides, args.rounds).await?);
+        print!("{}", overrides::measure(overrides).await?);
         return Ok(());
     }
     if let Some(Named::Rollouts(rollouts)) = &args.named {

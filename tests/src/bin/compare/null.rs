@@ -7,7 +7,10 @@ use std::{
     collections::HashMap,
     convert::Infallible,
     net::SocketAddr,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering},
+    },
     thread,
     time::Duration,
 };
@@ -31,8 +34,8 @@ use tokio_rustls::TlsAcceptor;
 
 /// Streams per connection, as of an API server.
 const STREAMS: u32 = 250;
-/// Metadata that an API server adds to a new ConfigMap, including the managed fields.
-const ADDED: &str = r#""metadata":{"uid":"5f0c1f4e-3f0e-4f3b-9a52-0b4a51f6d0ff","resourceVersion":"1","creationTimestamp":"2026-12-01T00:00:00Z","managedFields":[{"manager":"null","operation":"Apply","apiVersion":"v1","time":"2026-12-01T00:00:00Z","fieldsType":"FieldsV1","fieldsV1":{"f:data":{"f:text":{}},"f:metadata":{"f:annotations":{"f:component.meshery.io/id":{},"f:design.meshery.io/version":{}},"f:labels":{"f:design.meshery.io/id":{}}}}}],"#;
+/// Metadata that an API server adds to a new ConfigMap, besides its uid.
+const ADDED: &str = r#""resourceVersion":"1","creationTimestamp":"2026-12-01T00:00:00Z","managedFields":[{"manager":"null","operation":"Apply","apiVersion":"v1","time":"2026-12-01T00:00:00Z","fieldsType":"FieldsV1","fieldsV1":{"f:data":{"f:text":{}},"f:metadata":{"f:annotations":{"f:component.meshery.io/id":{},"f:design.meshery.io/version":{}},"f:labels":{"f:design.meshery.io/id":{}}}}}],"#;
 /// Kinds of the core group, as in a real cluster.
 const KINDS: [&str; 17] = [
     "Binding",
@@ -210,7 +213,6 @@ fn answer_from(
         return Some((StatusCode::OK, found.to_string().into()));
     }
     let mut object: Value = serde_json::from_str(&as_created(body)).ok()?;
-    object["metadata"]["uid"] = uuid::Uuid::new_v4().to_string().into();
     if resource == "pods" {
         let container = json!({"name": "web", "ready": true, "restartCount": 0, "state": {"running": {}}});
         let conditions = json!([{"type": "Ready", "status": "True"}]);
@@ -223,7 +225,11 @@ fn answer_from(
 }
 
 fn as_created(applied: &[u8]) -> String {
-    String::from_utf8_lossy(applied).replacen(r#""metadata":{"#, ADDED, 1)
+    // The executor warns of two objects with one uid.
+    static CREATED: AtomicU64 = AtomicU64::new(0);
+    let number = CREATED.fetch_add(1, Ordering::Relaxed);
+    let metadata = format!(r#""metadata":{{"uid":"5f0c1f4e-3f0e-4f3b-9a52-{number:012x}",{ADDED}"#);
+    String::from_utf8_lossy(applied).replacen(r#""metadata":{"#, &metadata, 1)
 }
 
 fn answer(method: &Method, path: &str, body: &[u8]) -> (StatusCode, Bytes) {

@@ -19,6 +19,9 @@ pub(crate) struct Args {
     /// Number of objects on each.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
     objects: u16,
+    /// Number of rounds.
+    #[arg(long, default_value_t = 11)]
+    rounds: usize,
 }
 
 #[derive(Clone, Copy)]
@@ -33,7 +36,7 @@ struct Bench {
     folder: Folder,
 }
 
-pub(super) async fn measure(&Args { clusters, objects }: &Args, rounds: usize) -> anyhow::Result<String> {
+pub(super) async fn measure(&Args { clusters, objects, rounds }: &Args) -> anyhow::Result<String> {
     let servers = NullServers::start()?;
     let bench = Bench { command: programs::command().await?, folder: Folder::new("overrides")? };
     let names: Vec<_> = (0..clusters).map(|number| format!("c{number}")).collect();
