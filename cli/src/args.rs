@@ -191,6 +191,12 @@ pub(crate) struct Input {
     /// File that lists clusters, with their overrides and the stages of a rollout; --context then chooses among these
     #[arg(long, value_name = "FILE", help_heading = "Target")]
     pub(crate) fleet: Option<PathBuf>,
+    /// File with patches for the objects, as for kubectl or kustomize; can be repeated
+    #[arg(long = "patch", value_name = "FILE", help_heading = "Input")]
+    pub(crate) patches: Vec<PathBuf>,
+    /// Replace an image, as in web:1.4.2 or web=registry.example/web:1.4.2; can be repeated
+    #[arg(long = "image", value_name = "IMAGE", value_parser = switchyard_planner::fleet::parse_image, help_heading = "Input")]
+    pub(crate) images: Vec<v1::Image>,
     /// Refuse keys that look misspelled or misplaced instead of warning; `validate` also refuses what does not match its schema
     #[arg(long, help_heading = "Input")]
     strict: bool,
@@ -752,6 +758,10 @@ impl Input {
         self.files.is_empty() && self.kustomize.is_empty() && self.chart.reference.is_none()
     }
 
+    pub(crate) fn has_patches(&self) -> bool {
+        !self.patches.is_empty() || !self.images.is_empty()
+    }
+
     pub(crate) fn takes_stdin(&self) -> bool {
         self.files.iter().chain(&self.chart.values).any(|path| path.as_os_str() == "-")
     }
@@ -785,6 +795,8 @@ impl Input {
             check_schemas: false,
             fleet: None,
             one_plan: false,
+            patches: Vec::new(),
+            images: Vec::new(),
         }
     }
 }
@@ -856,6 +868,8 @@ impl Run {
             report_diff: false,
             logs: v1::Logs::Unspecified.into(),
             history_max: apply.history_max.unwrap_or_default(),
+            // Set once it is known that the executor takes it.
+            fleet_name: String::new(),
             app_version: apply.app_version.clone().unwrap_or_default(),
         });
     }

@@ -9,6 +9,7 @@ mod files;
 pub(crate) mod fleet;
 mod from_helm;
 pub(crate) mod origin;
+pub(crate) mod patches;
 mod problems;
 
 use std::path::PathBuf;

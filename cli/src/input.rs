@@ -58,6 +58,14 @@ pub(crate) fn content(path: &Path) -> Result<Vec<u8>, Error> {
     Ok(read(&[path.to_owned()])?.into_iter().flat_map(|file| file.content).collect())
 }
 
+/// Reads a file that is named by a flag of its own.
+pub(crate) async fn one_file(path: &Path) -> Result<File, Error> {
+    let owned = path.to_owned();
+    let content =
+        tokio::task::spawn_blocking(move || content(&owned)).await.map_err(|error| Error::System(error.into()))??;
+    Ok(File { name: path.display().to_string(), content: content.into(), keep: false })
+}
+
 fn expand(path: &Path) -> Result<Vec<PathBuf>, Error> {
     if path.to_str().is_some_and(|text| text.starts_with("https://") || text.starts_with("http://")) {
         return Err(Error::Usage("-f takes no URL; download the file, or pipe it to `-f -`".into()));

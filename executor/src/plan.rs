@@ -104,6 +104,7 @@ pub(crate) struct Options {
     pub(crate) logs: v1::Logs,
     pub(crate) is_rollback: bool,
     pub(crate) history_max: usize,
+    pub(crate) fleet_name: String,
 }
 
 /// A component that an adapter carries out.

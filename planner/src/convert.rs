@@ -129,8 +129,13 @@ impl Intake {
             strict,
             check_schemas,
             fleet,
+            patches,
+            images,
         } = request;
         let mut mistakes = Mistakes::default();
+        if !patches.is_empty() || !images.is_empty() {
+            mistakes.add("patches", "patches and images need the service, or the embedded planner".into());
+        }
         if fleet.is_some() {
             mistakes.add("fleet", "a fleet can give several plans; use the service, or the embedded planner".into());
         }
@@ -563,6 +568,9 @@ fn options(mut options: v1::RunOptions, mistakes: &mut Mistakes) -> v1::RunOptio
     }
     if options.app_version.len() > switchyard_proto::MAX_APP_VERSION {
         mistakes.add("options.app_version", format!("must have at most {} bytes", switchyard_proto::MAX_APP_VERSION));
+    }
+    if options.fleet_name.len() > switchyard_proto::MAX_FLEET_NAME {
+        mistakes.add("options.fleet_name", format!("must have at most {} bytes", switchyard_proto::MAX_FLEET_NAME));
     }
     options
 }

@@ -23,11 +23,13 @@ pub(crate) struct Joined {
 
 /// The files that a text consists of. Empty if the text did not come from files.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Origins(Vec<Origin>, Option<Arc<FleetFile>>);
+pub(crate) struct Origins(Vec<Origin>, Vec<Arc<FleetFile>>);
 
-/// The file of the positions from [`At::FLEET`] on.
+/// The file of a fleet, or one with patches.
 pub(crate) struct FleetFile {
-    /// Empty if the fleet came as a message, which has no lines.
+    /// Its first position, from [`At::FLEET`] on.
+    pub(crate) start: At,
+    /// Empty if it came as a message, which has no lines.
     pub(crate) name: String,
     pub(crate) text: String,
 }
@@ -40,7 +42,7 @@ impl std::fmt::Debug for FleetFile {
 
 impl FleetFile {
     fn place(&self, at: At) -> Option<Place> {
-        let before = self.text.get(..at.offset() - At::FLEET.offset()).filter(|_| !self.name.is_empty())?;
+        let before = self.text.get(..at.offset() - self.start.offset()).filter(|_| !self.name.is_empty())?;
         let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
         Some(Place { line: memchr::memchr_iter(b'\n', before.as_bytes()).count() + 1, column })
     }
@@ -111,15 +113,16 @@ impl Joined {
 impl Origins {
     /// Returns the origins of a text that is one whole file.
     pub(crate) fn one(name: String) -> Self {
-        Self(vec![Origin { name, range: 0..usize::MAX, lines_before: 0, keeps: false }], None)
+        Self(vec![Origin { name, range: 0..usize::MAX, lines_before: 0, keeps: false }], Vec::new())
     }
 
-    pub(crate) fn with_fleet(self, fleet: Option<Arc<FleetFile>>) -> Self {
-        Self(self.0, fleet)
+    /// `files` are in the order of their positions.
+    pub(crate) fn with_fleet(self, files: Vec<Arc<FleetFile>>) -> Self {
+        Self(self.0, files)
     }
 
     fn fleet(&self, at: At) -> Option<&FleetFile> {
-        self.1.as_deref().filter(|_| at >= At::FLEET)
+        self.1[..self.1.partition_point(|file| file.start <= at)].last().map(Arc::as_ref)
     }
 
     pub(crate) fn files(&self) -> &[Origin] {

@@ -1,6 +1,8 @@
 //! A fleet: which labels a cluster has, which overrides it gets, and in which stage it is. Pure. The `switchyard` command reads it
 //! too, for its contexts and for the values of a chart.
 
+pub(crate) mod change;
+mod image;
 mod merge;
 pub(crate) mod patch;
 mod read;
@@ -13,11 +15,15 @@ use std::sync::Arc;
 use switchyard_proto::v1;
 use wildmatch::WildMatchPattern;
 
-use self::patch::Patch;
+use self::change::{Change, Changes};
+#[doc(hidden)]
+pub use self::image::parse_image;
 use self::stage::Stage;
 use crate::files::{FleetFile, Origins};
 use crate::problem::{Kind, Problem, quoted};
 use crate::text::At;
+
+const MAX_PROBLEMS: usize = 100;
 
 /// Names of contexts may have a `?`, so only `*` is special.
 type Pattern = WildMatchPattern<'*', '\0'>;
@@ -32,6 +38,8 @@ pub struct Fleet {
     stages: Vec<Stage>,
     on_failure: v1::OnStageFailure,
     prometheus: Option<v1::Prometheus>,
+    /// What is valid, and most likely not meant.
+    doubts: Vec<Problem>,
 }
 
 /// An item of `clusters`.
@@ -45,7 +53,7 @@ struct Entry {
 }
 
 struct Override {
-    patches: Vec<Patch>,
+    changes: Vec<Change>,
     values: Vec<(String, At)>,
 }
 
@@ -56,12 +64,19 @@ pub struct Invalid {
     pub(crate) origins: Origins,
 }
 
-/// The patches for some clusters.
+/// The patches and images of a request, which all of its clusters get before their overrides.
+#[derive(Default)]
+pub(crate) struct Common {
+    files: Vec<Arc<FleetFile>>,
+    changes: Vec<Change>,
+}
+
+/// The patches and images for some clusters.
 #[derive(Clone)]
 pub(crate) struct Variant {
-    pub(crate) fleet: Arc<Fleet>,
-    /// One of the clusters.
-    pub(crate) cluster: String,
+    pub(crate) common: Arc<Common>,
+    /// With one of the clusters.
+    pub(crate) fleet: Option<(Arc<Fleet>, String)>,
 }
 
 fn problem(field: impl Into<String>, at: At, message: impl Into<String>) -> Problem {
@@ -132,6 +147,11 @@ impl Fleet {
         self.overrides.iter().flat_map(|overriding| &overriding.values).map(|(name, _)| name.as_str())
     }
 
+    /// Reports whether any cluster gets something of its own.
+    pub fn has_overrides(&self) -> bool {
+        self.entries.iter().any(|entry| !entry.overrides.is_empty())
+    }
+
     /// Returns the stages that have some of these clusters; `None` if the fleet has no stages.
     pub fn strategy(&self, clusters: &[String]) -> Option<v1::Strategy> {
         if self.stages.is_empty() {
@@ -180,12 +200,12 @@ impl Fleet {
     }
 
     fn check(&self, problems: impl IntoIterator<Item = Problem>) -> Result<(), Invalid> {
-        let problems: Vec<_> = problems.into_iter().take(read::MAX_PROBLEMS).collect();
+        let problems: Vec<_> = problems.into_iter().take(MAX_PROBLEMS).collect();
         if problems.is_empty() { Ok(()) } else { Err(self.invalid(problems)) }
     }
 
     fn invalid(&self, mut problems: Vec<Problem>) -> Invalid {
-        let origins = Origins::default().with_fleet(Some(self.file.clone()));
+        let origins = Origins::default().with_fleet(vec![self.file.clone()]);
         problems.sort_by_key(|it| it.at);
         problems.iter_mut().for_each(|it| origins.localize(it));
         Invalid { problems, origins }
@@ -193,9 +213,16 @@ impl Fleet {
 }
 
 impl Variant {
-    pub(crate) fn patches(&self) -> patch::Patches<'_> {
-        let overrides = self.fleet.overrides_of(&self.cluster).iter();
-        overrides.flat_map(|&ix| &self.fleet.overrides[usize::from(ix)].patches).collect()
+    pub(crate) fn changes(&self) -> Changes<'_> {
+        let Some((fleet, cluster)) = &self.fleet else { return Changes::new(self.common.changes.iter(), Vec::new()) };
+        let overrides =
+            fleet.overrides_of(cluster).iter().flat_map(|&position| &fleet.overrides[usize::from(position)].changes);
+        Changes::new(self.common.changes.iter().chain(overrides), fleet.doubts.clone())
+    }
+
+    /// Returns the files that the changes are in, in the order of their positions.
+    pub(crate) fn files(&self) -> Vec<Arc<FleetFile>> {
+        self.fleet.iter().map(|(fleet, _)| &fleet.file).chain(&self.common.files).cloned().collect()
     }
 }
 

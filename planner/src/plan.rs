@@ -388,7 +388,7 @@ fn planned(
     origins: &mut Origins,
 ) -> Result<Plan, Refusal> {
     let Read { content, mut problems, doubts, text, origins: files } = read;
-    *origins = files.with_fleet(wishes.variant.as_ref().map(|it| it.fleet.file.clone()));
+    *origins = files.with_fleet(wishes.variant.as_ref().map(Variant::files).unwrap_or_default());
     let origins = &*origins;
     budget.check()?;
     let mut warnings = Warnings::default();

@@ -266,6 +266,7 @@ impl Problem {
     pub(crate) fn code_and_hint(&self) -> (&'static str, &'static str) {
         match (self.kind, self.subcode()) {
             (Kind::NotADesign, Some(Subcode::UnknownKey)) => ("UNKNOWN_KEY", "Correct, move or remove the key."),
+            (Kind::NotADesign, None) if self.at >= At::PATCHES => ("PATCH_INVALID", "Correct the patch or the image."),
             (Kind::NotADesign, None) if self.at >= At::FLEET => ("FLEET_INVALID", "Correct the fleet file."),
             (Kind::NotADesign, Some(Subcode::NameMissing)) => {
                 ("DESIGN_NAME_MISSING", "Choose a name, and use the same one for every later deploy and undeploy.")

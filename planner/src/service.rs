@@ -79,6 +79,8 @@ impl Planner {
                 "logs",
                 "checks",
                 "one_plan",
+                "patches",
+                "fleet_name",
             ]
             .map(String::from)
             .into(),

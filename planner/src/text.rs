@@ -11,6 +11,8 @@ impl At {
     pub const START: Self = Self(0);
     /// The start of the fleet file. Its values are merged into the design, so its positions come after those of any design.
     pub(crate) const FLEET: Self = Self(0xff00_0000);
+    /// The start of the files with patches, after the largest fleet.
+    pub(crate) const PATCHES: Self = Self(0xff80_0000);
 
     /// Creates a position. Documents of 4 GiB or more are not supported; an offset beyond that is cut to the largest position.
     pub fn new(offset: usize) -> Self {

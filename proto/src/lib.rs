@@ -50,6 +50,9 @@ pub const MAX_CHART_VALUES: usize = 1024 * 1024;
 /// Highest value of `RunOptions.history_max`.
 pub const MAX_HISTORY: u32 = 100;
 
+/// Maximum length of `RunOptions.fleet_name`, in bytes.
+pub const MAX_FLEET_NAME: usize = 253;
+
 /// Maximum length of `RunOptions.app_version`, in bytes.
 pub const MAX_APP_VERSION: usize = 253;
 

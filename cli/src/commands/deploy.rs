@@ -14,7 +14,7 @@ use crate::{
     approval::Stdin,
     args::{self, Apply, Approval, Remove},
     connect::{self, Executor},
-    deployment::{Calls, ChartSource, Deployment, Source, fleet::Fleet},
+    deployment::{Calls, ChartSource, Deployment, Source, fleet::Fleet, patches},
     error::{Error, Exit},
     interrupt::interruptible,
     records,
@@ -68,6 +68,7 @@ impl Subcommand {
         let executor = interruptible(stop, starting).await?;
         let working = async {
             let mut deployment = self.deployment(source, fleet, &executor, stop).await?;
+            interruptible(stop, patches::add(&mut deployment.request, input, &planner)).await?;
             deployment.request.dry_run = mode.only_shows();
             let staged = if rolls_out {
                 Some(interruptible(stop, Staged::new(&mut deployment, &input.contexts, &executor)).await?)
@@ -178,8 +179,8 @@ impl Subcommand {
             _ => input.contexts.clone(),
         };
         let (clusters, namespace) = executor.destination(&named, input.namespace.as_ref())?;
-        // A mistake in a fleet is shown before any of its clusters is contacted.
-        if fleet.is_none() {
+        // A mistake in a fleet or a patch is shown before any cluster is contacted.
+        if fleet.is_none() && input.patches.is_empty() {
             executor.connect(&clusters);
         }
         let mut request = input.request(clusters, namespace);
@@ -188,16 +189,22 @@ impl Subcommand {
         if matches!(source, Source::Name) {
             interruptible(stop, records::resolve(executor, &mut request)).await?;
         }
-        if self.deploys() && apply.history_max.is_none() && keeps_revisions(executor).await {
+        if self.deploys() && apply.history_max.is_none() && knows(executor, "history_max").await {
             request.options.get_or_insert_default().history_max = HISTORY_MAX;
+        }
+        if let Some(name) = fleet.as_ref().and_then(Fleet::recorded_name)
+            && self.operation() == Operation::Deploy
+            && knows(executor, "fleet_name").await
+        {
+            request.options.get_or_insert_default().fleet_name = name;
         }
         Ok(Deployment { source, fleet, request })
     }
 }
 
-/// The executor of an earlier release would refuse a plan that asks for revisions.
-async fn keeps_revisions(executor: &Executor) -> bool {
-    !executor.is_server() || executor.has_feature("history_max").await.unwrap_or(false)
+/// The executor of an earlier release would refuse a plan with an option that it does not know.
+async fn knows(executor: &Executor, option: &str) -> bool {
+    !executor.is_server() || executor.has_feature(option).await.unwrap_or(false)
 }
 
 fn usage<T>(text: &str) -> Result<T, Error> {

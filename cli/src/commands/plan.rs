@@ -9,8 +9,8 @@ use switchyard_proto::{
 
 use crate::{
     args::{Input, Output, PlanFormat},
-    connect,
-    deployment::{ChartSource, Deployment, PLACEHOLDER, Source, fleet::Fleet},
+    connect::{self, Executor},
+    deployment::{ChartSource, Deployment, PLACEHOLDER, Source, fleet::Fleet, patches},
     error::{Error, Exit},
     model::rollout::in_no_stage,
     picture,
@@ -59,16 +59,39 @@ fn check_stages(strategy: &v1::Strategy, plan: &Plan, screen: &Screen) -> Result
 
 pub(super) async fn plan(input: &Input, format: PlanFormat, screen: &Screen) -> Result<Exit, Error> {
     let (plan, strategy) = planned(input, false, format == PlanFormat::Json, screen).await?;
-    match (format, strategy) {
-        (PlanFormat::Text, Some(strategy)) => screen.result(&render::rollout::strategy(&strategy)),
-        (PlanFormat::Json, Some(strategy)) => screen.result(&json::line("strategy", &strategy)),
-        (PlanFormat::Mermaid | PlanFormat::Dot, _) | (_, None) => {}
+    if let Some(strategy) = strategy {
+        show_stages(strategy, format, screen);
     }
     show(plan, input, format, screen);
     Ok(Exit::Done)
 }
 
-/// Returns the plan of the input, and the stages of its fleet if they are known.
+fn show_stages(mut strategy: v1::Strategy, format: PlanFormat, screen: &Screen) {
+    // `atOnce` and `maxFailures` depend on the number of clusters, and it is not known how many a pattern matches.
+    let mut has_patterns = false;
+    for stage in strategy.stages.iter_mut().filter(|stage| stage.clusters.iter().any(|name| name.contains('*'))) {
+        has_patterns = true;
+        stage.at_once = 0;
+        stage.max_failures = 0;
+    }
+    let advice = "name the clusters with --context";
+    match format {
+        PlanFormat::Text => {
+            screen.result(&render::rollout::strategy(&strategy));
+            if has_patterns {
+                screen.say(&format!("for a stage with a pattern, `atOnce` and `maxFailures` are not shown; {advice}"));
+            }
+        }
+        // A program could pass such stages on, and would roll out without those limits.
+        PlanFormat::Json if has_patterns => {
+            screen.say(&format!("the stages are left out, since one has a pattern; {advice}"))
+        }
+        PlanFormat::Json => screen.result(&json::line("strategy", &strategy)),
+        PlanFormat::Mermaid | PlanFormat::Dot => {}
+    }
+}
+
+/// Returns the plan of the input, and the stages of its fleet.
 async fn planned(
     input: &Input,
     check_schemas: bool,
@@ -86,12 +109,29 @@ async fn planned(
         Some(fleet) => fleet.names(),
         None => vec![PLACEHOLDER.into()],
     };
-    // A stage may take a percentage of the clusters, and without a kubeconfig it is not known how many a pattern matches.
-    let has_pattern = clusters.iter().any(|name| name.contains('*'));
-    let strategy = if has_pattern { None } else { fleet.as_ref().and_then(|fleet| fleet.strategy(&clusters)) };
-    let request = PlanRequest { check_schemas, ..input.request(clusters, input.namespace.clone().unwrap_or_default()) };
+    let strategy = fleet.as_ref().and_then(|fleet| fleet.strategy(&clusters));
+    let namespace = match &input.namespace {
+        Some(namespace) => namespace.clone(),
+        // The target of a patch may name the namespace that `deploy` takes from the context.
+        None if fleet.is_some() || !input.patches.is_empty() => {
+            namespace_of_context(input, fleet.as_ref()).await.unwrap_or_default()
+        }
+        None => String::new(),
+    };
+    let mut request = PlanRequest { check_schemas, ..input.request(clusters, namespace) };
+    patches::add(&mut request, input, &planner).await?;
     let plan = Deployment { source, fleet, request }.plan_without_clusters(&planner, is_json, screen).await?;
     Ok((plan, strategy))
+}
+
+/// Returns the default namespace of a deployment; `None` if the kubeconfig does not tell. No cluster is contacted.
+async fn namespace_of_context(input: &Input, fleet: Option<&Fleet<'_>>) -> Option<String> {
+    let executor = Executor::connecting(None).await.ok()?;
+    let contexts = match fleet {
+        Some(fleet) if input.contexts.is_empty() => fleet.members(executor.all_contexts().await.ok()?).ok()?,
+        _ => input.contexts.clone(),
+    };
+    executor.destination(&contexts, None).ok().map(|(_, namespace)| namespace)
 }
 
 fn show(Plan { header, mut steps, variants, .. }: Plan, input: &Input, format: PlanFormat, screen: &Screen) {

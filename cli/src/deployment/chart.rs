@@ -175,6 +175,8 @@ fn search_of(request: &PlanRequest) -> PlanRequest {
         with_dependents: false,
         placements: Vec::new(),
         fleet: None,
+        patches: Vec::new(),
+        images: Vec::new(),
         ..with_files(request, Vec::new())
     }
 }

@@ -11,8 +11,10 @@ use switchyard_planner::{
     budget::Budget,
     fleet::{self, Invalid},
 };
-use switchyard_proto::v1::{self, fleet_input::Source};
-use tokio::task::spawn_blocking;
+use switchyard_proto::{
+    MAX_FLEET_NAME,
+    v1::{self, fleet_input::Source},
+};
 
 use super::problems::show_problems;
 use crate::{
@@ -57,10 +59,7 @@ impl<'a> Fleet<'a> {
                 "the server of --planner would ignore --fleet; upgrade it, or leave --planner out".into(),
             ));
         }
-        let owned = path.to_owned();
-        let content =
-            spawn_blocking(move || input::content(&owned)).await.map_err(|error| Error::System(error.into()))??;
-        let file = v1::File { name: path.display().to_string(), content: content.into(), keep: false };
+        let file = input::one_file(path).await?;
         let fleet = fleet::Fleet::read(&file.name, &file.content, &Budget::of_document(file.content.len()));
         let fleet = fleet
             .map_err(|invalid| show_problems(&invalid.into_problems(), std::slice::from_ref(&file), is_json, screen))?;
@@ -74,13 +73,28 @@ impl<'a> Fleet<'a> {
     }
 
     pub(crate) async fn contexts(&self, executor: &Executor) -> Result<Vec<String>, Error> {
-        let mut contexts = executor.all_contexts().await?;
+        self.members(executor.all_contexts().await?).map_err(|invalid| self.show(invalid))
+    }
+
+    /// Returns those of all `contexts` that are in the fleet.
+    pub(crate) fn members(&self, mut contexts: Vec<String>) -> Result<Vec<String>, Invalid> {
         // An executor with contexts does not list its own cluster, so that no pattern deploys to it by accident.
         let in_cluster = IN_CLUSTER.to_owned();
         if self.fleet.names().contains(&in_cluster) && !contexts.contains(&in_cluster) {
             contexts.push(in_cluster);
         }
-        self.fleet.members(&contexts).map_err(|invalid| self.show(invalid))
+        self.fleet.members(&contexts)
+    }
+
+    /// Returns what the clusters record of the fleet; `None` if leaving it out would change no object.
+    pub(crate) fn recorded_name(&self) -> Option<String> {
+        // Without its folder, the name is the same in every job, so that a repeated `deploy` still joins its rollout.
+        let name = self.path.file_name()?.to_string_lossy();
+        if self.fleet.has_overrides() {
+            Some(name[..name.floor_char_boundary(MAX_FLEET_NAME)].to_owned())
+        } else {
+            None
+        }
     }
 
     pub(crate) fn has_stages(&self) -> bool {

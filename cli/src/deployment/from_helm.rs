@@ -97,9 +97,10 @@ impl Takeover {
         new.include_dependencies = false;
         new.except.clear();
         new.placements.clear();
-        new.fleet = None;
         let staying: HashSet<_> = calls.plan(&new).await?.steps.into_iter().map(|step| step.id).collect();
-        let mut old = with_files(&new, self.manifest.clone());
+        // The objects of the release are adopted as Helm has written them, also one that a patch now drops.
+        let unpatched = PlanRequest { fleet: None, patches: Vec::new(), images: Vec::new(), ..new };
+        let mut old = with_files(&unpatched, self.manifest.clone());
         if calls.plan(&old).await?.steps.iter().all(|step| staying.contains(&step.id)) {
             return Ok(());
         }

@@ -54,5 +54,6 @@ fn files_of(request: &PlanRequest) -> Vec<v1::File> {
     if let Some(v1::fleet_input::Source::File(file)) = request.fleet.as_ref().and_then(|fleet| fleet.source.as_ref()) {
         files.push(file.clone());
     }
+    files.extend_from_slice(&request.patches);
     files
 }

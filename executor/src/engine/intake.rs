@@ -24,7 +24,7 @@ use std::{
 use bytes::Bytes;
 use prost::Message;
 use switchyard_proto::{
-    LONGEST_STEP, MAX_APP_VERSION, MAX_HISTORY,
+    LONGEST_STEP, MAX_APP_VERSION, MAX_FLEET_NAME, MAX_HISTORY,
     digest::PlanDigest,
     unknown_fields,
     v1::{self, cluster_access, execute_request::Part, plan_step::Route},
@@ -713,8 +713,12 @@ fn options(options: v1::RunOptions) -> Result<Options, Error> {
     if options.app_version.len() > MAX_APP_VERSION {
         return invalid("header.options.app_version", format!("must have at most {MAX_APP_VERSION} bytes"));
     }
+    if options.fleet_name.len() > MAX_FLEET_NAME {
+        return invalid("header.options.fleet_name", format!("must have at most {MAX_FLEET_NAME} bytes"));
+    }
     Ok(Options {
         history_max: options.history_max as usize,
+        fleet_name: options.fleet_name,
         on_failure,
         require_ready: options.require_ready,
         recreate_immutable: options.recreate_immutable,

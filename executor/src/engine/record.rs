@@ -21,6 +21,7 @@ use super::{
     intake::{Accepted, narrow::Whole, revision, stored::Parts},
 };
 use crate::{
+    actions::Site,
     kubernetes::{
         locks::{Locks, record::OnCluster},
         objects::{
@@ -100,6 +101,26 @@ pub(super) fn deployments(Accepted { plan, start, .. }: &Accepted, run_id: &str,
             ..Deployment::of(plan, at)
         }
     })
+}
+
+/// Returns a warning if a plan without a fleet would take back the overrides that clusters have.
+pub(super) fn warning_of_fleet(plan: &Plan, sites: &Clusters<Site>) -> Option<String> {
+    if !plan.deploys() || plan.options.is_rollback || !plan.options.fleet_name.is_empty() {
+        return None;
+    }
+    // A plan without objects only searches the cluster.
+    let written = sites.iter_enumerated().filter(|(at, _)| !plan.is_empty_for(*at));
+    let recorded = written.filter_map(|(_, site)| Some((&site.cluster.name, &site.cluster.record.get()?.fleet_name)));
+    let mut with_fleet = recorded.filter(|(_, fleet_name)| !fleet_name.is_empty());
+    let (cluster, fleet_name) = with_fleet.next()?;
+    let others = match with_fleet.count() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    Some(capped(&format!(
+        "the last deployment to cluster {cluster}{others} had the fleet {fleet_name}, and this one names no fleet with \
+         overrides; unless you deploy with that fleet, its overrides are taken back"
+    )))
 }
 
 impl Recording {

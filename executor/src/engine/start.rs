@@ -233,6 +233,7 @@ impl Start {
         for (at, site) in sites.iter_enumerated() {
             self.locks.warnings.extend(preflight::warnings(&engine.access, plan, at, &site.cluster));
         }
+        self.locks.warnings.extend(record::warning_of_fleet(plan, sites));
         Ok(())
     }
 

@@ -73,6 +73,7 @@ pub(crate) struct Record {
     pub(crate) acknowledged: Acknowledged,
     /// Whether the design has copies in other namespaces.
     pub(crate) has_copies: bool,
+    pub(crate) fleet_name: String,
 }
 
 /// Whether the API server stores the result of a request. `No` is a dry run.

@@ -66,6 +66,9 @@ pub(crate) struct Deployment {
     pub(crate) revisions: Vec<Revision>,
     #[serde(skip_serializing_if = "Acknowledged::is_empty")]
     pub(crate) acknowledged: Acknowledged,
+    /// The fleet whose overrides were last applied; empty for none.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) fleet_name: String,
     /// Whether a run that has not ended is a rollback.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_rollback: bool,
@@ -198,6 +201,7 @@ impl Deployment {
             plan: plan.id.clone(),
             state: State::Unknown,
             is_rollback: plan.options.is_rollback,
+            fleet_name: plan.options.fleet_name.clone(),
             ..Self::default()
         }
     }
@@ -272,6 +276,9 @@ impl Deployment {
             if !end.partial || !self.version.is_empty() {
                 next.version.clone_from(&self.version);
             }
+            if !end.partial || !self.fleet_name.is_empty() {
+                next.fleet_name.clone_from(&self.fleet_name);
+            }
             next.objects = match former {
                 Some(former) if end.partial => {
                     let all = former.objects.as_ref().and_then(Objects::unpack);
@@ -323,8 +330,8 @@ impl Deployment {
                 revision.is_unverified = false;
             }
         }
-        let Self { revision, plan, partial, version, objects, .. } = before;
-        if is_back { Self { revision, plan, partial, version, objects, ..next } } else { next }
+        let Self { revision, plan, partial, version, objects, fleet_name, .. } = before;
+        if is_back { Self { revision, plan, partial, version, objects, fleet_name, ..next } } else { next }
     }
 
     /// Returns what hides this deployment from those who still find it in the lock namespace.

@@ -23,10 +23,10 @@ pub(crate) fn fleet(source: Option<Source>, budget: &Budget) -> Result<Fleet, In
     };
     let clusters: Value =
         clusters.into_iter().map(|v1::FleetCluster { name, labels }| json!({"name": name, "labels": labels})).collect();
-    let overrides = overrides.into_iter().map(|v1::Override { select, patches, values }| {
-        let patches: Value =
-            patches.into_iter().map(|v1::Patch { target, merge }| json!({"target": target, "merge": merge})).collect();
-        json!({"select": select, "patches": patches, "values": values})
+    let overrides = overrides.into_iter().map(|v1::Override { select, patches, values, images }| {
+        let patches: Value = patches.into_iter().map(patch_as_json).collect();
+        let images: Value = images.into_iter().map(image_as_json).collect();
+        json!({"select": select, "patches": patches, "images": images, "values": values})
     });
     let stages = (!stages.is_empty()).then(|| stages.into_iter().map(stage_as_json).collect::<Value>());
     let fields = [
@@ -37,6 +37,14 @@ pub(crate) fn fleet(source: Option<Source>, budget: &Budget) -> Result<Fleet, In
         ("prometheus", prometheus.map(prometheus_as_json).into()),
     ];
     Fleet::read("", without_nulls(Value::from_iter(fields)).to_string().as_bytes(), budget)
+}
+
+fn patch_as_json(v1::Patch { target, merge, label_selector }: v1::Patch) -> Value {
+    without_nulls(json!({"target": set(target), "labelSelector": set(label_selector), "merge": merge}))
+}
+
+fn image_as_json(v1::Image { name, new_name, new_tag, digest }: v1::Image) -> Value {
+    without_nulls(json!({"name": set(name), "newName": set(new_name), "newTag": set(new_tag), "digest": set(digest)}))
 }
 
 fn stage_as_json(stage: v1::Stage) -> Value {

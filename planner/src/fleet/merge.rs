@@ -1,190 +1,167 @@
-//! Merges a patch into an object, as `kubectl patch` does for the lists of a pod. A JSON merge patch would replace `containers`, and so
-//! drop everything but the image that its author meant to change.
+//! Merges a patch into an object, as `kubectl patch` does. A JSON merge patch would replace `containers`, and so drop everything but
+//! the image that its author meant to change.
 
-use std::collections::HashMap;
+mod list;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{HashMap, HashSet};
 
 use crate::document::{At, Entry, Map, Node, Value};
+use crate::manifest::schema::BuiltIn;
+use crate::problem::quoted;
 
-const DIRECTIVE: &str = "$patch";
+pub(super) const DIRECTIVE: &str = "$patch";
+pub(super) const RETAIN_KEYS: &str = "$retainKeys";
+/// These stand before the name of a list.
+const SET_ORDER: &str = "$setElementOrder/";
+const DELETE_VALUES: &str = "$deleteFromPrimitiveList/";
 
-/// Returns the key that identifies the items of a list; `None` if the list is replaced.
-fn key_of(parent: &str, list: &str) -> Option<&'static str> {
-    Some(match (parent, list) {
-        (_, "containers" | "initContainers" | "env" | "volumes") | ("spec", "imagePullSecrets") | ("", "webhooks") => {
-            "name"
-        }
-        (_, "volumeMounts") => "mountPath",
-        ("containers" | "initContainers", "ports") => "containerPort",
-        ("spec", "ports") => "port",
-        _ => return None,
-    })
+/// What is wrong with a patch, and where. The message has no value of a field, which may be a secret.
+pub(super) struct Mistake {
+    pub(super) at: At,
+    pub(super) message: String,
 }
 
-fn directive<'n>(item: &'n Node<'_>) -> Option<&'n str> {
-    item.get(&[DIRECTIVE])?.as_str()
+/// What kubectl accepts, and is most likely not meant.
+pub(super) enum Doubt {
+    NothingDeleted(Mistake),
+    /// A container is added where another one was to be changed.
+    Container(Mistake),
 }
 
-fn identity<'n>(item: &'n Node<'_>, key: &str) -> Option<&'n str> {
-    match &item.get(&[key])?.value {
-        Value::String(text) | Value::Number(text) => Some(text),
-        _ => None,
+/// Where a value lies in its object.
+#[derive(Clone, Copy)]
+struct Place<'p> {
+    /// `None` in a custom resource, and for a field that the planner does not know.
+    schema: Option<BuiltIn>,
+    /// Its key, and that of the map that has it.
+    name: &'p str,
+    parent: &'p str,
+}
+
+#[derive(Default)]
+struct Merging {
+    doubts: Vec<Doubt>,
+}
+
+pub(super) fn merge(
+    object: &mut Map<'_>,
+    patch: &Map<'static>,
+    schema: Option<BuiltIn>,
+) -> Result<Vec<Doubt>, Mistake> {
+    let mut merging = Merging::default();
+    merging.map(object, patch, Place { schema, name: "", parent: "" })?;
+    Ok(merging.doubts)
+}
+
+fn mistake<T>(at: At, message: impl Into<String>) -> Result<T, Mistake> {
+    Err(Mistake { at, message: message.into() })
+}
+
+fn is_directive(key: &str) -> bool {
+    [DIRECTIVE, RETAIN_KEYS].contains(&key) || key.starts_with(SET_ORDER) || key.starts_with(DELETE_VALUES)
+}
+
+fn deletes(patch: &Node<'_>) -> bool {
+    patch.get(&[DIRECTIVE]).and_then(Node::as_str) == Some("delete")
+}
+
+fn items_of<'n>(Entry { key, node }: &'n Entry<'static>) -> Result<&'n [Node<'static>], Mistake> {
+    node.as_list().map_or_else(|| mistake(node.at, format!("{} must be a list", quoted(key))), Ok)
+}
+
+impl<'p> Place<'p> {
+    fn field(self, name: &'p str) -> Self {
+        Self { schema: self.schema.and_then(|schema| schema.field(name)), name, parent: self.name }
+    }
+
+    fn item(self) -> Self {
+        Self { schema: self.schema.and_then(BuiltIn::item), ..self }
     }
 }
 
-/// `name` is the key under which the map lies. The error says what is wrong with the patch, and where.
-pub(super) fn merge(object: &mut Map<'_>, patch: &Map<'static>, name: &str) -> Result<(), (At, String)> {
-    let positions: HashMap<_, _> = object.iter().map(|it| it.key.clone()).zip(0..).collect();
-    let mut removed = vec![false; object.0.len()];
-    for Entry { key, node } in patch.iter() {
-        if key == DIRECTIVE {
-            return Err((
-                node.at,
-                format!("`{DIRECTIVE}` is only for the items of a list that is merged, as `delete` or `replace`"),
-            ));
+impl Merging {
+    fn map(&mut self, object: &mut Map<'_>, patch: &Map<'static>, place: Place<'_>) -> Result<(), Mistake> {
+        match patch.get(DIRECTIVE).map(|directive| (directive.at, directive.as_str())) {
+            Some((_, Some("delete"))) => {
+                object.0.clear();
+                return Ok(());
+            }
+            Some((_, Some("replace"))) => object.0.clear(),
+            Some((at, _)) => return mistake(at, format!("`{DIRECTIVE}` is only for `delete` and `replace`")),
+            None if place.schema.is_some_and(|schema| schema.has_strategy("replace")) => object.0.clear(),
+            None => retain_keys(object, patch)?,
         }
-        let position = match (positions.get(key.as_ref()).copied(), node.is_null()) {
-            (position, true) => {
-                position.into_iter().for_each(|it: usize| removed[it] = true);
+        let mut orders = HashMap::new();
+        for entry in patch.iter() {
+            if let Some(name) = entry.key.strip_prefix(SET_ORDER) {
+                orders.insert(name, items_of(entry)?);
+            }
+        }
+        let mut positions: HashMap<_, _> = object.iter().map(|entry| entry.key.clone()).zip(0..).collect();
+        let mut removed = HashSet::new();
+        for Entry { key, node } in patch.iter().filter(|entry| !is_directive(&entry.key)) {
+            let known = positions.get(key.as_ref()).copied();
+            if node.is_null() || (known.is_none() && deletes(node)) {
+                removed.insert(key.as_ref());
                 continue;
             }
-            (Some(position), false) => position,
-            (None, false) => {
+            let position: usize = *positions.entry(key.clone()).or_insert(object.0.len());
+            if known.is_none() {
                 object.0.push(Entry { key: key.clone(), node: Node::new(node.at, Value::Null) });
-                object.0.len() - 1
+            }
+            self.value(&mut object.0[position].node, node, orders.remove(key.as_ref()), place.field(key))?;
+        }
+        for entry in patch.iter().filter(|entry| is_directive(&entry.key)) {
+            let name = entry.key.split_once('/').map_or("", |(_, name)| name);
+            let Some(Value::List(list)) = positions.get(name).map(|&position| &mut object.0[position].node.value)
+            else {
+                continue;
+            };
+            if entry.key.starts_with(DELETE_VALUES) {
+                list::delete_values(list, items_of(entry)?);
+            } else if let Some(order) = orders.remove(name) {
+                list::reorder(list, order, place.field(name))?;
+            }
+        }
+        object.0.retain(|entry| !removed.contains(entry.key.as_ref()));
+        Ok(())
+    }
+
+    /// `order` is that which the patch sets for a list.
+    fn value(
+        &mut self,
+        value: &mut Node<'_>,
+        patch: &Node<'static>,
+        order: Option<&[Node<'static>]>,
+        place: Place<'_>,
+    ) -> Result<(), Mistake> {
+        let empty = match (&mut value.value, &patch.value) {
+            (Value::Map(map), Value::Map(patch)) => return self.map(map, patch, place),
+            (Value::List(list), Value::List(patch)) => return self.list(list, patch, order, place),
+            (_, Value::Map(_)) => Value::Map(Map::default()),
+            (_, Value::List(_)) => Value::List(Vec::new()),
+            _ => {
+                *value = patch.clone();
+                return Ok(());
             }
         };
-        merge_value(&mut object.0[position].node, node, name, key)?;
+        *value = Node::new(patch.at, empty);
+        self.value(value, patch, order, place)
     }
-    let mut removed = removed.into_iter();
-    object.0.retain(|_| removed.next() != Some(true));
+}
+
+fn retain_keys(object: &mut Map<'_>, patch: &Map<'static>) -> Result<(), Mistake> {
+    let Some(directive) = patch.iter().find(|entry| entry.key == RETAIN_KEYS) else { return Ok(()) };
+    let kept: HashSet<_> = items_of(directive)?.iter().filter_map(Node::as_str).collect();
+    let mut set = patch.iter().filter(|entry| !is_directive(&entry.key) && !entry.node.is_null());
+    if let Some(Entry { key, node }) = set.find(|entry| !kept.contains(entry.key.as_ref())) {
+        return mistake(
+            node.at,
+            format!("the patch sets {}, which is not in its `{RETAIN_KEYS}`; add it", quoted(key)),
+        );
+    }
+    object.0.retain(|entry| kept.contains(entry.key.as_ref()));
     Ok(())
-}
-
-fn merge_value(value: &mut Node<'_>, patch: &Node<'static>, parent: &str, name: &str) -> Result<(), (At, String)> {
-    let empty = match (&mut value.value, &patch.value) {
-        (Value::Map(map), Value::Map(patch)) => return merge(map, patch, name),
-        (Value::List(list), Value::List(patch)) => return merge_list(list, patch, key_of(parent, name), name),
-        (_, Value::Map(_)) => Value::Map(Map::default()),
-        (_, Value::List(_)) => Value::List(Vec::new()),
-        _ => {
-            *value = patch.clone();
-            return Ok(());
-        }
-    };
-    *value = Node::new(patch.at, empty);
-    merge_value(value, patch, parent, name)
-}
-
-fn merge_list(
-    list: &mut Vec<Node<'_>>,
-    patch: &[Node<'static>],
-    key: Option<&str>,
-    name: &str,
-) -> Result<(), (At, String)> {
-    let is_marker = |it: &Node<'_>| directive(it) == Some("replace") && it.as_map().is_some_and(|it| it.0.len() == 1);
-    // A custom resource may have a list of this name with other items.
-    let key = key.filter(|key| {
-        !patch.iter().any(is_marker) && !list.is_empty() && list.iter().all(|it| identity(it, key).is_some())
-    });
-    if key.is_none() || patch.is_empty() {
-        list.clear();
-    }
-    let mut positions: HashMap<String, Vec<usize>> = HashMap::new();
-    for (position, item) in list.iter().enumerate() {
-        positions.entry(key.and_then(|key| identity(item, key)).unwrap_or_default().into()).or_default().push(position);
-    }
-    for item in patch.iter().filter(|it| !is_marker(it)) {
-        let wanted = key.map(|key| {
-            identity(item, key)
-                .ok_or_else(|| (item.at, format!("each item of `{name}` needs its `{key}`, by which it is merged")))
-        });
-        // One port can be listed for each of the three protocols.
-        let protocol = |it: &Node<'_>| identity(it, "protocol").unwrap_or("TCP").to_owned();
-        let same = wanted.transpose()?.and_then(|it| positions.get(it)).into_iter().flatten().take(3).copied();
-        let position = same.filter(|&it| !list[it].is_null()).min_by_key(|&it| protocol(&list[it]) != protocol(item));
-        let position = position.filter(|&it| identity(item, "protocol").is_none_or(|own| own == protocol(&list[it])));
-        match (position, directive(item) == Some("delete")) {
-            (Some(position), true) => list[position].value = Value::Null,
-            (None, true) => {
-                return Err((
-                    item.at,
-                    format!("`{name}` has no such item to delete, or is a list that is replaced as a whole"),
-                ));
-            }
-            (Some(position), false) => merge_value(&mut list[position], item, "", name)?,
-            (None, false) => merge_value(list.push_mut(Node::new(item.at, Value::Null)), item, "", name)?,
-        }
-    }
-    list.retain(|it| key.is_none() || !it.is_null());
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-    use proptest::test_runner::{Config, RngSeed};
-    use serde_json::{Value as Json, json};
-
-    use super::*;
-    use crate::document::{self, Limits, Text};
-
-    fn merged(object: &str, patch: &str) -> Result<Json, String> {
-        let [mut object, patch] = [object, patch].map(|text| {
-            let node = document::read(Text::new(text), &Limits::default()).0.unwrap();
-            node.owned(&|at| at).as_map().unwrap().clone()
-        });
-        merge(&mut object, &patch, "").map_err(|(_, why)| why)?;
-        Ok(serde_json::from_str(&document::map_to_json(&object)).unwrap())
-    }
-
-    #[test]
-    fn lists_that_kubectl_would_get_wrong_or_does_not_know() {
-        let dns = "spec: {ports: [{port: 53, protocol: UDP}, {port: 53}]}";
-        for (object, patch, wanted) in [
-            (
-                dns,
-                "spec: {ports: [{port: 53, name: t}]}",
-                "spec: {ports: [{port: 53, protocol: UDP}, {port: 53, name: t}]}",
-            ),
-            (dns, "spec: {ports: [{port: 53, protocol: UDP, $patch: delete}]}", "spec: {ports: [{port: 53}]}"),
-            (dns, "spec: {ports: []}", "spec: {ports: []}"),
-            ("env: [A=1]", "env: [B=2]", "env: [B=2]"),
-            ("env: [{name: A}]", "env: [{name: B, value: $(A)}]", "env: [{name: A}, {name: B, value: $(A)}]"),
-        ] {
-            assert_eq!(merged(object, patch), merged(wanted, "{}"), "{patch}");
-        }
-        for (patch, part) in [
-            ("env: [{value: x}]", "needs its `name`"),
-            ("env: [{name: B, $patch: delete}]", "no such item"),
-            ("a: {$patch: delete}", "only for"),
-        ] {
-            assert!(merged("env: [{name: A}]", patch).unwrap_err().contains(part), "{patch}");
-        }
-    }
-
-    fn maps() -> impl Strategy<Value = Json> {
-        let leaf = prop::sample::select(vec![json!(null), json!(1), json!("a"), json!([1, 2]), json!([3])]);
-        let value = leaf.prop_recursive(3, 20, 3, |inner| {
-            prop::collection::btree_map("[abc]", inner, 0..3).prop_map(|it| json!(it))
-        });
-        prop::collection::btree_map("[abc]", value, 0..3).prop_map(|it| json!(it))
-    }
-
-    fn holds(result: &Json, object: &Json, patch: &Json) -> bool {
-        ["a", "b", "c"].into_iter().all(|key| match patch.get(key) {
-            None => result.get(key) == object.get(key),
-            Some(Json::Null) => result.get(key).is_none(),
-            Some(inner @ Json::Object(_)) => result[key].is_object() && holds(&result[key], &object[key], inner),
-            Some(value) => result[key] == *value,
-        })
-    }
-
-    proptest! {
-        #![proptest_config(Config { cases: 1_000, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Config::default() })]
-
-        #[test]
-        fn what_a_patch_names_is_set_or_gone_and_all_else_stays(object in maps(), patch in maps()) {
-            prop_assert!(holds(&merged(&object.to_string(), &patch.to_string()).unwrap(), &object, &patch));
-        }
-    }
 }

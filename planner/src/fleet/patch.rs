@@ -1,130 +1,179 @@
 //! Which objects a patch hits, and what it may not change.
 
-use std::collections::HashMap;
+use std::collections::HashSet;
 
 use switchyard_proto::hooks;
 
-use super::{merge::merge, problem};
-use crate::budget::{Budget, Spent};
+use super::merge::{self, DIRECTIVE, Doubt, Mistake, RETAIN_KEYS};
+use super::selector::Selector;
 use crate::design::{Component, manifests};
-use crate::document::{At, Map, Node};
+use crate::document::{At, Map, Node, Value};
 use crate::manifest;
-use crate::problem::{Problems, quoted};
+use crate::problem::quoted;
 
-pub(crate) struct Patch {
+/// The fields that say which object a manifest is. A patch may repeat them, as those for kustomize do.
+const HEAD: [&[&str]; 4] = [&["apiVersion"], &["kind"], &["metadata", "name"], &["metadata", "namespace"]];
+
+pub(super) struct Patch {
     pub(super) target: Target,
-    /// Its path in the fleet, and the position of its target.
-    pub(super) field: String,
-    pub(super) at: At,
-    pub(super) merge: Map<'static>,
-    /// Memory of `merge`.
-    pub(super) bytes: usize,
+    /// What it has of [`HEAD`].
+    head: [Option<Node<'static>>; 4],
+    /// The other fields; `None` if it drops the object.
+    merge: Option<Map<'static>>,
 }
 
+/// What an object must have to be hit; `None` for anything.
+#[derive(Default)]
 pub(super) struct Target {
-    written: String,
-    kind: String,
+    pub(super) kind: Option<String>,
     group: Option<String>,
     namespace: Option<String>,
-    name: String,
+    pub(super) name: Option<String>,
+    /// A valid selector.
+    pub(super) labels: Option<String>,
 }
 
-/// A patch, whether it has hit, and an object that it has nearly hit.
-type Tried<'f> = (&'f Patch, bool, Option<String>);
-
-/// The patches of one plan, by the name of their target.
-#[derive(Default)]
-pub(crate) struct Patches<'f>(HashMap<&'f str, Vec<Tried<'f>>>);
+/// A component, with the name and the namespace that its object will have.
+pub(crate) struct Object<'o, 't> {
+    pub(crate) component: &'o mut Component<'t>,
+    pub(crate) name: &'o str,
+    pub(crate) namespace: &'o str,
+}
 
 impl Target {
     pub(super) fn parse(text: &str) -> Option<Self> {
         let parts: Vec<_> = text.split('/').collect();
         let (kind, namespace, name) = match parts[..] {
             _ if parts.contains(&"") => return None,
-            [kind, name] => (kind, None, name),
-            [kind, namespace, name] => (kind, Some(namespace.into()), name),
+            [kind] if super::selector::is_word(kind) => (kind, None, None),
+            [kind, name] => (kind, None, Some(name.into())),
+            [kind, namespace, name] => (kind, Some(namespace.into()), Some(name.into())),
             _ => return None,
         };
         let (kind, group) = kind.split_once('.').map_or((kind, None), |(kind, group)| (kind, Some(group.into())));
-        Some(Self { written: text.into(), kind: kind.into(), group, namespace, name: name.into() })
+        Some(Self { kind: Some(kind.into()), group, namespace, name, labels: None })
+    }
+
+    /// Returns the object that a patch names itself; `None` if it lacks the kind or the name.
+    pub(super) fn of_head(patch: &Node<'_>) -> Option<Self> {
+        let [api_version, kind, name, namespace] = HEAD.map(|keys| patch.get(keys)?.as_str().map(str::to_owned));
+        let group = api_version.map(|api_version| manifest::group(&api_version).to_owned());
+        Some(Self { kind: Some(kind?), group, namespace, name: Some(name?), labels: None })
+    }
+
+    pub(super) fn is_of_kind(&self, object: &Object<'_, '_>) -> bool {
+        self.kind.as_ref().is_none_or(|kind| kind.eq_ignore_ascii_case(&object.component.kind))
+    }
+
+    pub(super) fn hits(&self, object: &Object<'_, '_>) -> bool {
+        let label = |key: &str| object.component.configuration.get("metadata")?.get(&["labels", key])?.as_str();
+        self.is_of_kind(object)
+            && self.name.as_ref().is_none_or(|name| name == object.name)
+            && self.group.as_ref().is_none_or(|group| group == manifest::group(&object.component.api_version))
+            && self.namespace.as_ref().is_none_or(|namespace| object.is_namespaced() && namespace == object.namespace)
+            && self.labels.as_deref().and_then(Selector::parse).is_none_or(|selector| selector.matches(label))
+    }
+
+    /// Returns it as a message names it.
+    pub(super) fn describe(&self) -> String {
+        let group = self.group.as_ref().filter(|group| !group.is_empty());
+        let kind = self.kind.iter().chain(group).cloned().collect::<Vec<_>>().join(".");
+        let path =
+            quoted(&[kind].iter().chain(&self.namespace).chain(&self.name).cloned().collect::<Vec<_>>().join("/"));
+        match (&self.kind, &self.labels) {
+            (_, None) => path,
+            (None, Some(labels)) => format!("the labels {}", quoted(labels)),
+            (Some(_), Some(labels)) => format!("{path} with the labels {}", quoted(labels)),
+        }
     }
 }
 
-/// Returns a field that decides which object this is, or when it is applied. Both are settled before any patch.
-pub(super) fn fixed_field(merge: &Node<'_>) -> Option<(String, At)> {
-    let at = |keys: &[&str]| merge.get(keys).map(|node| (keys.join("."), node));
-    let identity =
-        [&["apiVersion"][..], &["kind"], &["metadata", "name"], &["metadata", "namespace"]].into_iter().filter_map(at);
-    let replaced = [&["metadata"][..], &["metadata", "annotations"]]
-        .into_iter()
-        .filter_map(at)
-        .filter(|it| it.1.as_map().is_none());
-    let annotations = merge.get(&["metadata", "annotations"]).and_then(Node::as_map).into_iter().flat_map(Map::iter);
-    let order = annotations
-        .filter(|it| [hooks::HELM, hooks::ARGO_CD, manifests::DEPENDS_ON].iter().any(|key| it.key.starts_with(key)));
-    identity
-        .chain(replaced)
-        .chain(order.map(|it| (it.key.to_string(), &it.node)))
-        .map(|(key, node)| (key, node.at))
-        .next()
-}
+impl Object<'_, '_> {
+    fn is_namespaced(&self) -> bool {
+        !manifest::is_cluster_scoped(manifest::group(&self.component.api_version), &self.component.kind)
+    }
 
-impl<'f> FromIterator<&'f Patch> for Patches<'f> {
-    fn from_iter<T: IntoIterator<Item = &'f Patch>>(all: T) -> Self {
-        let mut patches = Self::default();
-        all.into_iter().for_each(|it| patches.0.entry(&it.target.name).or_default().push((it, false, None)));
-        patches
+    /// Returns it as a target names it.
+    pub(super) fn describe(&self) -> String {
+        let kind = &*self.component.kind;
+        let Self { name, namespace, .. } = self;
+        quoted(&if self.is_namespaced() { format!("{kind}/{namespace}/{name}") } else { format!("{kind}/{name}") })
     }
 }
 
-impl Patches<'_> {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+impl Patch {
+    pub(super) fn new(target: Target, mut merge: Map<'static>) -> Result<Self, Mistake> {
+        let drops = merge.get(DIRECTIVE).and_then(Node::as_str) == Some("delete");
+        if drops {
+            merge.remove(DIRECTIVE);
+        }
+        if let Some((key, at)) = fixed_field(&merge) {
+            return Err(cannot_replace(&key, at));
+        }
+        let head = HEAD.map(|keys| match (keys, merge.get_mut(keys[0])) {
+            ([_, key], Some(Node { value: Value::Map(metadata), .. })) => metadata.remove(key),
+            ([key], _) => merge.remove(key),
+            _ => None,
+        });
+        Ok(Self { target, head, merge: if drops { None } else { Some(merge) } })
     }
 
-    /// Applies those that hit a component, whose object has this `name`.
-    pub(crate) fn apply(
-        &mut self,
-        component: &mut Component<'_>,
-        (name, default_namespace): (&str, &str),
-        problems: &mut Problems,
-        budget: &Budget,
-    ) -> Result<(), Spent> {
-        let group = manifest::group(&component.api_version);
-        let given = manifest::namespace(component);
-        let namespace = Some(given.as_deref().unwrap_or(default_namespace))
-            .filter(|_| !manifest::is_cluster_scoped(group, &component.kind));
-        for (Patch { target, field, merge: patch, bytes, .. }, has_hit, near) in
-            self.0.get_mut(name).into_iter().flatten()
-        {
-            budget.check()?;
-            let is_of_kind = target.kind.eq_ignore_ascii_case(&component.kind);
-            if is_of_kind
-                && target.group.as_ref().is_none_or(|it| it == group)
-                && target.namespace.as_deref().is_none_or(|it| Some(it) == namespace)
-            {
-                *has_hit = true;
-                budget.spend(*bytes)?;
-                if let Err((at, why)) = merge(&mut component.configuration, patch, "") {
-                    problems.push(problem(format!("{field}.merge"), at, why));
-                }
-            } else if near.is_none() || is_of_kind {
-                *near = Some(quoted(
-                    &[&*component.kind].into_iter().chain(namespace).chain([name]).collect::<Vec<_>>().join("/"),
-                ));
+    pub(super) fn drops(&self) -> bool {
+        self.merge.is_none()
+    }
+
+    /// Applies it to an object that it hits.
+    pub(super) fn apply(&self, object: &mut Object<'_, '_>) -> Result<Vec<Doubt>, Mistake> {
+        let Component { api_version, kind, configuration, .. } = &mut *object.component;
+        let own = [&**api_version, &**kind, object.name, object.namespace];
+        for ((keys, repeated), own) in HEAD.iter().zip(&self.head).zip(own) {
+            if let Some(other) = repeated.as_ref().filter(|repeated| repeated.as_str() != Some(own)) {
+                return Err(cannot_replace(&keys.join("."), other.at));
             }
         }
-        Ok(())
-    }
-
-    pub(crate) fn report_misses(self, problems: &mut Problems) {
-        for (patch, _, near) in self.0.into_values().flatten().filter(|it| !it.1) {
-            let advice = near.map_or("correct its `target`".into(), |it| format!("did you mean {it}?"));
-            problems.push(problem(
-                format!("{}.target", patch.field),
-                patch.at,
-                format!("the patch for {} hits no object; {advice}", quoted(&patch.target.written)),
-            ));
+        let Some(patch) = &self.merge else { return Ok(Vec::new()) };
+        match (&**api_version, &**kind) {
+            ("v1", "Secret") => remove_other_form(configuration, patch, ["data", "stringData"]),
+            ("v1", "ConfigMap") => remove_other_form(configuration, patch, ["data", "binaryData"]),
+            _ => {}
         }
+        merge::merge(configuration, patch, manifest::schema::BuiltIn::of_kind(api_version, kind))
     }
+}
+
+/// Removes the keys that a patch has in one of two maps from the other one. The API server takes both as one, and a password that
+/// is left in `stringData` would win over that in the patch's `data`.
+fn remove_other_form(object: &mut Map<'_>, patch: &Map<'_>, [one, other]: [&str; 2]) {
+    for (of_patch, of_object) in [(one, other), (other, one)] {
+        let Some(patched) = patch.get(of_patch).and_then(Node::as_map) else { continue };
+        let Some(Node { value: Value::Map(values), .. }) = object.get_mut(of_object) else { continue };
+        let keys: HashSet<_> = patched.iter().map(|entry| &*entry.key).collect();
+        values.0.retain(|entry| !keys.contains(&*entry.key));
+    }
+}
+
+fn cannot_replace(key: &str, at: At) -> Mistake {
+    let why = "which says what the object is or when it is applied; leave it out";
+    Mistake { at, message: format!("a patch cannot replace {}, {why}", quoted(key)) }
+}
+
+/// Returns what would change the annotations for hooks and dependencies, which are settled before any patch, or would take away all
+/// of the metadata.
+fn fixed_field(patch: &Map<'_>) -> Option<(String, At)> {
+    let directive = |map: &Map<'_>| [DIRECTIVE, RETAIN_KEYS].into_iter().find_map(|key| Some(map.get(key)?.at));
+    if let Some(at) = directive(patch) {
+        return Some(("metadata".into(), at));
+    }
+    let mut map = patch;
+    for (key, path) in [("metadata", "metadata"), ("annotations", "metadata.annotations")] {
+        let node = map.get(key)?;
+        let Some(inner) = node.as_map() else { return Some((path.into(), node.at)) };
+        if let Some(at) = directive(inner) {
+            return Some((path.into(), at));
+        }
+        map = inner;
+    }
+    let is_of_order =
+        |key: &str| [hooks::HELM, hooks::ARGO_CD, manifests::DEPENDS_ON].iter().any(|fixed| key.starts_with(fixed));
+    map.iter().find(|entry| is_of_order(&entry.key)).map(|entry| (entry.key.to_string(), entry.node.at))
 }

@@ -1,19 +1,21 @@
 //! Reads the JSON form of `switchyard.v1.Fleet`, written as JSON or YAML, and finds all its problems.
 
+mod changes;
 mod checks;
+mod selectors;
 mod stages;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use switchyard_proto::LONGEST_SOAK;
 
-use super::patch::{Patch, Target, fixed_field};
-use super::selector::{Selector, is_word};
-use super::{Entry, Fleet, Invalid, Override, Pattern, problem};
+use self::selectors::{Labels, NEEDS_QUOTES, labels_of};
+use super::selector::is_word;
+use super::{Entry, Fleet, Invalid, MAX_PROBLEMS, Override, Pattern, problem};
 use crate::budget::Budget;
-use crate::document::{At, Limits, Node, Path, Stream, Value};
+use crate::document::{self, At, Limits, Node, Path, Stream, Value};
 use crate::encoding;
 use crate::files::FleetFile;
 use crate::problem::{Problem, Subcode, quoted};
@@ -25,13 +27,9 @@ const MAX_OVERRIDES: usize = 1_000;
 const MAX_NAME: usize = 253;
 /// Maximum length of a selector, a target and the name of a file.
 const MAX_TEXT: usize = 1_024;
-pub(super) const MAX_PROBLEMS: usize = 100;
 
 /// A value and its path.
 type Field<'n> = (&'n Node<'static>, Path);
-
-/// The positions of the entries that have a label, by its key and its value.
-type Labels = HashMap<String, HashMap<String, Vec<usize>>>;
 
 struct Reader<'b> {
     fleet: Fleet,
@@ -42,15 +40,26 @@ struct Reader<'b> {
 impl Fleet {
     /// Reads a file. Without a `name`, problems have no lines. If the budget is spent, the result is meaningless.
     pub fn read(name: &str, content: &[u8], budget: &Budget) -> Result<Self, Invalid> {
+        let mut reader = Reader::new(name, content, At::FLEET, budget);
+        let documents = reader.documents_of_file();
+        if let Some(root) = reader.only_document(documents, At::FLEET, 0) {
+            reader.root(&root);
+        }
+        reader.fleet.check(reader.problems).map(|()| reader.fleet)
+    }
+}
+
+impl<'b> Reader<'b> {
+    /// Decodes a file, whose positions begin at `start`.
+    fn new(name: &str, content: &[u8], start: At, budget: &'b Budget) -> Self {
         let text = match content.len() {
             ..=MAX_BYTES => encoding::decode(content).map_err(|error| error.to_string()),
             bytes => {
                 Err(format!("the fleet has {bytes} bytes; the limit is {MAX_BYTES}. Use patterns for its clusters"))
             }
         };
-        let file = Arc::new(FleetFile { name: name.into(), text: text.as_deref().unwrap_or_default().into() });
-        let fleet = Self {
-            file,
+        let fleet = Fleet {
+            file: Arc::new(FleetFile { start, name: name.into(), text: text.as_deref().unwrap_or_default().into() }),
             entries: Vec::new(),
             by_name: HashMap::new(),
             patterns: Vec::new(),
@@ -58,43 +67,56 @@ impl Fleet {
             stages: Vec::new(),
             on_failure: switchyard_proto::v1::OnStageFailure::Pause,
             prometheus: None,
+            doubts: Vec::new(),
         };
-        let mut reader = Reader { fleet, problems: Vec::new(), budget };
-        match text {
-            Ok(text) => {
-                _ = reader
-                    .document(&text, &|at| At::new(At::FLEET.offset() + at.offset()))
-                    .map(|root| reader.root(&root))
-            }
-            Err(why) => reader.problems.push(problem("", At::FLEET, why)),
-        }
-        reader.fleet.check(reader.problems).map(|()| reader.fleet)
+        let problems = text.err().map(|why| problem("", start, why)).into_iter().collect();
+        Self { fleet, problems, budget }
     }
-}
 
-impl Reader<'_> {
-    /// Patches become parts of manifests, so YAML is read as kubectl reads it.
-    fn document(&mut self, text: &str, moved: &dyn Fn(At) -> At) -> Option<Node<'static>> {
+    fn documents_of_file(&mut self) -> Vec<Node<'static>> {
+        let file = self.fleet.file.clone();
+        let documents = self.documents(&file.text, &|at| At::new(file.start.offset() + at.offset()));
+        for position in 0..self.problems.len() {
+            let at = self.problems[position].at;
+            if self.is_unquoted_selector(at) {
+                self.problems[position] = problem("", at, NEEDS_QUOTES);
+            }
+        }
+        documents
+    }
+
+    /// Reads a text that a value has.
+    fn document(&mut self, text: &str, at: At) -> Option<Node<'static>> {
+        let known = self.problems.len();
+        let documents = self.documents(text, &|_| at);
+        self.only_document(documents, at, known)
+    }
+
+    /// Returns `None` if there are several documents, or more than the `known` problems. A text without any is null, at `start`.
+    fn only_document(&mut self, mut documents: Vec<Node<'static>>, start: At, known: usize) -> Option<Node<'static>> {
+        if let Some(second) = documents.get(1) {
+            self.problems.push(problem("", second.at, "there must be one document; remove the `---` before this one"));
+        }
+        if self.problems.len() > known {
+            return None;
+        }
+        Some(documents.pop().unwrap_or(Node::new(start, Value::Null)))
+    }
+
+    /// Patches become parts of manifests, so YAML is read as kubectl reads it. Returns nothing if the text has problems.
+    fn documents(&mut self, text: &str, moved: &dyn Fn(At) -> At) -> Vec<Node<'static>> {
         let mut stream = Stream::default();
         let spent = stream.read(text, 0..text.len(), |_| true, &Limits::default(), self.budget);
-        let spent = spent.and_then(|()| self.budget.spend(stream.documents.iter().map(|it| 2 * it.bytes()).sum()));
+        let spent =
+            spent.and_then(|()| self.budget.spend(stream.documents.iter().map(|document| 2 * document.bytes()).sum()));
         let mut problems = stream.problems.into_parts().0;
         problems.extend(spent.err().map(|why| problem("", At::START, why.to_string())));
-        problems.extend(
-            stream
-                .documents
-                .get(1)
-                .map(|it| problem("", it.at, "there must be one document; remove the `---` before this one")),
-        );
         if problems.is_empty() {
-            return Some(stream.documents.pop().unwrap_or(Node::new(At::START, Value::Null)).owned(moved));
+            return stream.documents.iter().map(|document| document.owned(moved)).collect();
         }
-        self.problems.extend(problems.into_iter().take(MAX_PROBLEMS).map(|it| Problem {
-            at: moved(it.at),
-            earlier: None,
-            ..it
-        }));
-        None
+        let moved = problems.into_iter().map(|found| Problem { at: moved(found.at), earlier: None, ..found });
+        self.problems.extend(moved.take(MAX_PROBLEMS));
+        Vec::new()
     }
 
     fn root(&mut self, root: &Node<'static>) -> Option<()> {
@@ -161,17 +183,21 @@ impl Reader<'_> {
 
     /// `labels` is `None` if they are not known.
     fn an_override(&mut self, whole: &Field<'_>, labels: Option<&Labels>) -> Option<()> {
-        let [select, patches, values] = self.fields(whole, ["select", "patches", "values"])?;
-        let patches: Vec<_> = self.items(patches, usize::MAX).iter().filter_map(|it| self.patch(it)).collect();
+        let [select, patches, images, values] = self.fields(whole, ["select", "patches", "images", "values"])?;
+        let mut changes: Vec<_> =
+            self.items(patches, usize::MAX).iter().filter_map(|patch| self.patch(patch)).collect();
+        changes.extend(self.images(images));
         let values: Vec<_> = self
             .items(values, usize::MAX)
             .iter()
             .filter_map(|it| Some((self.text(it, MAX_TEXT)?.to_owned(), it.0.at)))
             .collect();
-        let position = Some(self.fleet.overrides.len() as u16).filter(|_| !(patches.is_empty() && values.is_empty()));
-        self.fleet.overrides.push(Override { patches, values });
+        let position =
+            if changes.is_empty() && values.is_empty() { None } else { Some(self.fleet.overrides.len() as u16) };
+        self.fleet.overrides.push(Override { changes, values });
 
-        let field = select.or_else(|| self.refuse(whole, "an override needs `select`, such as `select: region=us`"))?;
+        let needed = "an override needs `select`, such as `select: region=us`, or `select: \"*\"` for all clusters";
+        let field = select.or_else(|| self.refuse(whole, needed))?;
         let selected = self.select(&field, labels)?;
         selected.iter().for_each(|ix| self.fleet.entries[*ix].overrides.extend(position));
         self.budget
@@ -179,87 +205,43 @@ impl Reader<'_> {
             .map_or_else(|why| self.refuse(&field, why.to_string()), Some)
     }
 
-    /// Returns the positions of the entries that a selector matches, at least one.
-    fn select(&mut self, field: &Field<'_>, labels: Option<&Labels>) -> Option<Vec<usize>> {
-        let text = self.text(field, MAX_TEXT)?;
-        let forms =
-            "write key=value, key!=value, key in (a,b), key notin (a,b), key or !key, with commas between several";
-        let selector = Selector::parse(text)
-            .or_else(|| self.refuse(field, format!("{} is not a selector; {forms}", quoted(text))))?;
-        // With `!=`, a misspelled key would select every cluster.
-        let labels = labels?;
-        if let Some(key) = selector.keys().find(|key| !labels.contains_key(*key)) {
-            return self.refuse(
-                field,
-                format!("no cluster has the label {}; correct it, or add it to `clusters`", quoted(key)),
-            );
-        }
-        // Trying every entry would make the time grow with the square of their number if each has an override.
-        let candidates: BTreeSet<_> = match selector.required() {
-            Some((key, values)) => {
-                values.iter().filter_map(|value| labels[key].get(*value)).flatten().copied().collect()
-            }
-            None => (0..self.fleet.entries.len()).collect(),
-        };
-        let selected: Vec<_> =
-            candidates.into_iter().filter(|&ix| selector.matches(&self.fleet.entries[ix].labels)).collect();
-        Some(selected).filter(|it| !it.is_empty()).or_else(|| {
-            self.refuse(field, format!("{} matches no cluster; compare it with the labels in `clusters`", quoted(text)))
-        })
-    }
-
-    fn patch(&mut self, patch: &Field<'_>) -> Option<Patch> {
-        let [Some(target), Some((merge, path))] = self.fields(patch, ["target", "merge"])? else {
-            return self.refuse(
-                patch,
-                "a patch needs `target` and `merge`, as in {target: Deployment/web, merge: {spec: {replicas: 6}}}",
-            );
-        };
-        let at = target.0.at;
-        let text = self.text(&target, MAX_TEXT)?;
-        let target = Target::parse(text).or_else(|| {
-            self.refuse(&target, format!("{} is no object; write KIND/NAMESPACE/NAME or KIND/NAME", quoted(text)))
-        });
-        let merge = merge.as_str().map_or_else(|| Some(merge.clone()), |text| self.document(text, &|_| merge.at))?;
-        if let Some((key, at)) = fixed_field(&merge) {
-            let why = format!(
-                "a patch cannot replace {}, which says what the object is or when it is applied; leave it out",
-                quoted(&key)
-            );
-            return self.refuse(&(&Node::new(at, Value::Null), path), why);
-        }
-        let bytes = merge.bytes();
-        let Value::Map(merge) = merge.value else { return self.wrong(&(&merge, path), "a map of the fields to set") };
-        Some(Patch { target: target?, field: patch.1.to_string(), at, merge, bytes })
-    }
-
     /// Returns the values of a map that may have only these keys.
     fn fields<'n, const N: usize>(&mut self, field: &Field<'n>, keys: [&str; N]) -> Option<[Option<Field<'n>>; N]> {
-        let map = field.0.as_map();
         let known = keys.map(|name| format!("`{name}`")).join(", ");
-        let map = map.or_else(|| self.wrong(field, &format!("a map with {known}")))?;
-        for it in map.iter().filter(|it| !keys.contains(&it.key.as_ref())) {
-            let why = Subcode::UnknownKey.message(format_args!("{}; the keys here are {known}", quoted(&it.key)));
-            // Only values have a position, and one that is a block begins on a later line.
-            let before = self
-                .fleet
-                .file
-                .text
-                .get(..it.node.at.offset() - At::FLEET.offset())
-                .filter(|_| self.problems.len() < MAX_PROBLEMS);
-            let at = before
-                .and_then(|text| text.rfind(it.key.as_ref()))
-                .map_or(it.node.at, |ix| At::new(At::FLEET.offset() + ix));
-            self.refuse::<()>(&(&Node::new(at, Value::Null), field.1.clone().key(&it.key)), why);
+        let map = field.0.as_map().or_else(|| self.wrong(field, &format!("a map with {known}")))?;
+        let mut values: [Option<&Node<'static>>; N] = [None; N];
+        for entry in map.iter() {
+            let name = quoted(&entry.key);
+            let why = match keys.iter().position(|key| is_spelling_of(key, &entry.key)) {
+                Some(position) if values[position].replace(&entry.node).is_none() => continue,
+                Some(position) => format!("{name} is `{}` once more; remove one of the two", keys[position]),
+                None if entry.node.is_null() && map.get("select").or(map.get("labelSelector")).is_some() => {
+                    let advice = "within `{}`, YAML ends a value at a comma, so put a selector with a comma in quotes";
+                    Subcode::UnknownKey.message(format_args!("{name}; {advice}. The keys here are {known}"))
+                }
+                None => Subcode::UnknownKey.message(format_args!("{name}; the keys here are {known}")),
+            };
+            if self.problems.len() < MAX_PROBLEMS {
+                let at = self.start_of_key(entry);
+                self.problems.push(problem(field.1.clone().key(&entry.key), at, why));
+            }
         }
         self.budget.check().ok()?;
-        Some(keys.map(|key| Some((map.get(key).filter(|it| !it.is_null())?, field.1.clone().key(key)))))
+        let value = |position: usize| values[position].filter(|value| !value.is_null());
+        Some(std::array::from_fn(|position| Some((value(position)?, field.1.clone().key(keys[position])))))
+    }
+
+    /// Only values have a position, and one that is a block begins on a later line.
+    fn start_of_key(&self, entry: &document::Entry<'_>) -> At {
+        let start = self.fleet.file.start.offset();
+        let before = self.fleet.file.text.get(..entry.node.at.offset() - start);
+        before.and_then(|text| text.rfind(entry.key.as_ref())).map_or(entry.node.at, |offset| At::new(start + offset))
     }
 
     /// A template with an unset variable must not remove a soak or a bound, or let the canary select every cluster.
     fn refuse_empty_values(&mut self, (node, path): &Field<'_>, keys: &[&str]) {
         for member in node.as_map().into_iter().flat_map(|map| map.iter()) {
-            if member.node.is_null() && keys.contains(&member.key.as_ref()) {
+            if member.node.is_null() && keys.iter().any(|key| is_spelling_of(key, &member.key)) {
                 let why = format!("`{}` has no value; give it one, or remove it", member.key);
                 self.refuse::<()>(&(&member.node, path.clone().key(&member.key)), why);
             }
@@ -305,7 +287,11 @@ impl Reader<'_> {
     }
 
     fn wrong<T>(&mut self, field: &Field<'_>, wanted: &str) -> Option<T> {
-        let what = if field.1.to_string().is_empty() { "the fleet".into() } else { format!("`{}`", field.1) };
+        let what = match field.1.to_string().as_str() {
+            "" if field.0.at >= At::PATCHES => "the patch".into(),
+            "" => "the fleet".into(),
+            path => format!("`{path}`"),
+        };
         self.refuse(field, format!("{what} is {}; it must be {wanted}", field.0.value.type_name()))
     }
 
@@ -317,14 +303,10 @@ impl Reader<'_> {
     }
 }
 
-fn labels_of(entries: &[Entry]) -> Labels {
-    let mut labels = Labels::new();
-    for (position, entry) in entries.iter().enumerate() {
-        for (key, value) in &entry.labels {
-            labels.entry(key.clone()).or_default().entry(value.clone()).or_default().push(position);
-        }
-    }
-    labels
+/// Reports whether a key is `written` as it is, or as the contract has it, such as `at_once` for `atOnce`.
+fn is_spelling_of(key: &str, written: &str) -> bool {
+    let in_contract = key.chars().flat_map(|c| [c.is_ascii_uppercase().then_some('_'), Some(c.to_ascii_lowercase())]);
+    key == written || in_contract.flatten().eq(written.chars())
 }
 
 /// Returns a string or a number as text, and nothing for other values.

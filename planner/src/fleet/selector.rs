@@ -1,7 +1,5 @@
 //! Label selectors, as kubectl reads them.
 
-use std::collections::HashMap;
-
 pub(super) struct Selector<'a>(Vec<Requirement<'a>>);
 
 struct Requirement<'a> {
@@ -30,11 +28,19 @@ impl<'a> Selector<'a> {
         parts.map(|part| Requirement::parse(part.trim())).collect::<Option<_>>().map(Self)
     }
 
-    pub(super) fn matches(&self, labels: &HashMap<String, String>) -> bool {
-        self.0.iter().all(|it| {
-            labels.get(it.key).is_some_and(|value| it.values.as_ref().is_none_or(|all| all.contains(&value.as_str())))
-                != it.is_negated
+    /// `label` returns the value of a key.
+    pub(super) fn matches<'v>(&self, label: impl Fn(&str) -> Option<&'v str>) -> bool {
+        self.0.iter().all(|Requirement { key, values, is_negated }| {
+            let has_label = label(key).is_some_and(|value| values.as_ref().is_none_or(|all| all.contains(&value)));
+            has_label != *is_negated
         })
+    }
+
+    /// Returns each value that it names, after its key.
+    pub(super) fn values(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
+        self.0
+            .iter()
+            .flat_map(|Requirement { key, values, .. }| values.iter().flatten().map(move |value| (*key, *value)))
     }
 
     /// Returns a key, and the values of which every selected cluster has one; `None` if the selector asks for no value.

@@ -23,6 +23,34 @@ static BUILT_IN: LazyLock<HashMap<String, Node<'static>>> = LazyLock::new(|| {
     }
 });
 
+/// The schema of one of Kubernetes' own kinds, or of a value in it.
+#[derive(Clone, Copy)]
+pub(crate) struct BuiltIn(&'static Node<'static>);
+
+impl BuiltIn {
+    pub(crate) fn of_kind(api_version: &str, kind: &str) -> Option<Self> {
+        BUILT_IN.get(&format!("{api_version} {kind}")).map(Self)
+    }
+
+    pub(crate) fn field(self, key: &str) -> Option<Self> {
+        let schema = resolved(self.0);
+        schema.get(&["properties", key]).or(schema.get(&["additionalProperties"])).map(Self)
+    }
+
+    pub(crate) fn item(self) -> Option<Self> {
+        resolved(self.0).get(&["items"]).map(Self)
+    }
+
+    /// Reports whether a patch treats the value in this way: `merge` for a list, or `replace` for a map.
+    pub(crate) fn has_strategy(self, strategy: &str) -> bool {
+        text(self.0, "x-kubernetes-patch-strategy").is_some_and(|all| all.split(',').any(|one| one == strategy))
+    }
+
+    pub(crate) fn merge_key(self) -> Option<&'static str> {
+        text(self.0, "x-kubernetes-patch-merge-key")
+    }
+}
+
 /// Something that an API server refuses.
 pub(crate) struct Finding {
     /// Path in the object. `None` is its apiVersion.

@@ -13,6 +13,8 @@ use crate::budget::{Budget, Spent};
 use crate::design::{Component, Components, Harm, Location, Position, Renamed, Typo, manifests};
 use crate::document::{At, Map, Node, Path, Value};
 use crate::fleet::Variant;
+use crate::fleet::change::{Changes, Fate};
+use crate::fleet::patch::Object;
 use crate::manifest::{self, Chosen, Identity, Rule};
 use crate::problem::{Kind, Problem, Problems, Subcode, quoted, shortened};
 use crate::registry::{Chart, Found, Layers, NearMisses, Protocol, Registrant, Wanted};
@@ -42,6 +44,14 @@ pub(super) struct Drawing {
     pub(super) position: Option<String>,
 }
 
+/// A component that a patch has dropped. Others may still name it, and do not wait for it.
+pub(super) struct Dropped {
+    pub(super) id: String,
+    pub(super) name: String,
+    /// What dependencies call it besides its name.
+    pub(super) key: Option<String>,
+}
+
 /// All components of a design.
 #[derive(Default)]
 pub(super) struct Drafts<'t, 'r> {
@@ -49,6 +59,7 @@ pub(super) struct Drafts<'t, 'r> {
     pub(super) set_aside: Vec<SetAside>,
     /// Parallel to `set_aside`.
     pub(super) drawings: Vec<Drawing>,
+    pub(super) dropped: Vec<Dropped>,
     /// Ids of identical copies, each with that of the component that remains.
     pub(super) copies: Vec<(String, String)>,
     /// Keys of identical copies in a legacy file, each with the id of the component that remains. Dependencies refer to them.
@@ -91,7 +102,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
         // Reported once it is known which of them are copies.
         let mut twins: Vec<(usize, Problem)> = Vec::new();
         let variant = self.variant.take();
-        let mut patches = variant.as_ref().map(Variant::patches).unwrap_or_default();
+        let mut changes = variant.as_ref().map(Variant::changes).unwrap_or_default();
         self.report(components.typos(), None, problems, warnings);
         while let Some(mut component) = components.next(problems) {
             let mut twin = None;
@@ -124,6 +135,17 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 continue;
             }
             self.report(components.typos(), Some(&component), problems, warnings);
+            if component.change(&mut changes, default_namespace, problems, budget)? == Fate::Dropped {
+                budget.spend(DRAWING)?;
+                let id = component.id.to_string();
+                let key = if component.is_manifest() {
+                    Some(id.clone())
+                } else {
+                    component.position.key().map(str::to_owned)
+                };
+                self.dropped.push(Dropped { id, name: component.name.to_string(), key });
+                continue;
+            }
             self.check_wave(&component, problems, warnings);
             twins.extend(twin.map(|problem| (self.semantic.len(), problem)));
             let chart = found.model.and_then(|model| model.chart.as_ref());
@@ -138,13 +160,6 @@ impl<'t, 'r> Drafts<'t, 'r> {
             if self.semantic.capacity() == 0 {
                 // Reserved exactly, so that nothing is moved later, and only once there is room for at least one.
                 self.semantic.reserve_exact(components.left() + 1);
-            }
-            if !patches.is_empty() {
-                let (configured, rule) = component.naming();
-                let name = manifest::choose(&component.name, &configured, &rule)
-                    .map(|it| it.name().to_owned())
-                    .unwrap_or_default();
-                patches.apply(&mut component, (&name, default_namespace), problems, budget)?;
             }
             let displayed = !component.name.is_empty();
             let mut check = Check {
@@ -171,9 +186,13 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 left_out: Vec::new(),
             });
         }
-        // A file that cannot be read may have their objects.
-        if problems.is_empty() {
-            patches.report_misses(problems);
+        for doubt in changes.finish(problems) {
+            if self.strict {
+                problems.push(doubt);
+            } else {
+                let Problem { at, field, message, .. } = doubt;
+                warnings.add(|| Warning { at, ..Warning::of_design(&field, Code::ValueSuspicious, message) });
+            }
         }
         drop(ids);
         self.scopes();
@@ -410,6 +429,24 @@ impl Draft<'_, '_> {
 }
 
 impl<'t> Component<'t> {
+    fn change(
+        &mut self,
+        changes: &mut Changes<'_>,
+        default_namespace: &str,
+        problems: &mut Problems,
+        budget: &Budget,
+    ) -> Result<Fate, Spent> {
+        if changes.is_empty() {
+            return Ok(Fate::Kept);
+        }
+        let (configured, rule) = self.naming();
+        let name =
+            manifest::choose(&self.name, &configured, &rule).map(|chosen| chosen.name().to_owned()).unwrap_or_default();
+        let given = manifest::namespace(self);
+        let namespace = given.as_deref().unwrap_or(default_namespace);
+        changes.apply(Object { component: self, name: &name, namespace }, problems, budget)
+    }
+
     /// Returns the name in its configuration, and the rule for the names of its kind.
     fn naming(&self) -> (Cow<'t, str>, Rule) {
         let configured = self.configuration.get("metadata").and_then(|metadata| metadata.get(&["name"]));

@@ -76,6 +76,9 @@ pub(super) fn names<'d>(drafts: &'d Drafts<'_, '_>) -> Names<'d> {
     for (drawing, set_aside) in drafts.drawings.iter().zip(&drafts.set_aside) {
         names.add(&set_aside.name, drawing.position.as_deref(), None);
     }
+    for dropped in &drafts.dropped {
+        names.add(&dropped.name, dropped.key.as_deref(), None);
+    }
     names
 }
 

@@ -115,7 +115,7 @@ fn add_before(graphs: &[&Graph], from: &[u32], kept: &mut [bool]) {
 
 /// Resolves ids and names to components.
 struct Table<'a> {
-    /// Numbers by id. Drawings have none.
+    /// Numbers by id. Drawings and dropped components have none.
     ids: HashMap<&'a str, Option<u32>>,
     names: &'a Names<'a>,
     semantic: &'a [Draft<'a, 'a>],
@@ -126,7 +126,8 @@ impl<'a> Table<'a> {
     fn new(drafts: &'a Drafts<'_, '_>, names: &'a Names<'_>) -> Self {
         let semantic = drafts.semantic.iter().zip(0..).map(|(draft, number)| (&*draft.component.id, Some(number)));
         let drawings = drafts.set_aside.iter().map(|drawing| (drawing.id.as_str(), None));
-        let mut ids: HashMap<_, _> = drawings.chain(semantic).collect();
+        let dropped = drafts.dropped.iter().map(|dropped| (dropped.id.as_str(), None));
+        let mut ids: HashMap<_, _> = drawings.chain(dropped).chain(semantic).collect();
         // An identical copy became one step with the component that it copies.
         for (copy, first) in &drafts.copies {
             if let Some(&number) = ids.get(first.as_str()) {

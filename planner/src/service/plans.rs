@@ -16,7 +16,7 @@ use crate::budget::Budget;
 use crate::convert::{self, FilesByCluster, Intake, Messages, Mistake, Parts, Unfit};
 use crate::document::{At, Limits};
 use crate::files::Origins;
-use crate::fleet::{Fleet, Invalid, Variant};
+use crate::fleet::{Common, Fleet, Invalid, Variant};
 use crate::plan;
 use crate::problem::{Kind, Problem};
 use crate::registry::{Layers, Registry};
@@ -40,7 +40,7 @@ pub(super) struct Refused {
 /// Clusters that get the same plan.
 struct Group {
     clusters: Vec<String>,
-    variant: Option<Variant>,
+    variant: Variant,
 }
 
 impl From<Refusal> for Refused {
@@ -52,10 +52,12 @@ impl From<Refusal> for Refused {
 impl Planning<'_> {
     /// Returns the stages of the request's fleet, and its plans.
     pub(super) fn plans(&self, mut request: PlanRequest) -> Result<(Option<v1::Strategy>, Vec<Parts>), Refused> {
+        let common = self.common(&mut request)?;
         let source = request.design.as_ref().and_then(|design| design.source.as_ref());
         if request.fleet.is_none() && !matches!(source, Some(Source::FilesByCluster(_))) {
-            let messages = self.plan(self.intake(request)?)?;
-            return Ok((None, vec![self.sendable(messages)?]));
+            let mut intake = self.intake(request)?;
+            intake.variant = Some(Variant { common, fleet: None });
+            return Ok((None, vec![self.sendable(self.plan(intake)?)?]));
         }
         convert::check_clusters(&request.clusters).map_err(unfit)?;
         let by_cluster = |design: &mut v1::Design| matches!(design.source, Some(Source::FilesByCluster(_)));
@@ -74,8 +76,8 @@ impl Planning<'_> {
             members = members.into_iter().flat_map(|clusters| files.divide(clusters)).collect();
         }
         let groups = members.into_iter().map(|clusters| {
-            let variant = fleet.clone().map(|fleet| Variant { fleet, cluster: clusters[0].clone() });
-            Group { clusters, variant }
+            let fleet = fleet.clone().map(|fleet| (fleet, clusters[0].clone()));
+            Group { clusters, variant: Variant { common: common.clone(), fleet } }
         });
         let deploys = matches!(request.operation(), v1::Operation::Deploy | v1::Operation::Unspecified);
         let strategy = if deploys { fleet.as_ref().and_then(|fleet| fleet.strategy(&request.clusters)) } else { None };
@@ -84,6 +86,15 @@ impl Planning<'_> {
         } else {
             Ok((strategy, groups.map(|group| self.separate_plan(&request, group)).collect::<Result<_, _>>()?))
         }
+    }
+
+    /// Takes the patches and images out of a request.
+    fn common(&self, request: &mut PlanRequest) -> Result<Arc<Common>, Refused> {
+        let common =
+            Common::read(&std::mem::take(&mut request.patches), &std::mem::take(&mut request.images), self.budget);
+        // With a spent budget, what was read is meaningless.
+        spend(self.budget, 0)?;
+        common.map_err(|invalid| self.refused(invalid.into_refusal()))
     }
 
     /// Reads a fleet, and groups the clusters by its overrides.
@@ -100,7 +111,7 @@ impl Planning<'_> {
     fn separate_plan(&self, request: &PlanRequest, Group { clusters, variant }: Group) -> Result<Parts, Refused> {
         let before = self.budget.mark();
         let mut intake = self.intake(convert::on_clusters(request, clusters))?;
-        intake.variant = variant;
+        intake.variant = Some(variant);
         let parts = self.sendable(self.plan(intake)?)?;
         self.budget.rewind(before);
         let of_step = |step: &v1::PlanStep| {
@@ -131,7 +142,7 @@ impl Planning<'_> {
             }
             let mut intake = self.intake(of_group)?;
             intake.clusters = group.clusters;
-            intake.variant = group.variant;
+            intake.variant = Some(group.variant);
             let messages = self.plan(intake)?;
             if is_one_group {
                 return self.sendable(messages);

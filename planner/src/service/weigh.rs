@@ -106,6 +106,7 @@ fn part(shape: Shape, field: u32) -> (usize, Shape) {
         (Shape::Registry, 2) => (MODEL, Shape::Flat),
         (Shape::Registrant, 4) => (0, Shape::Value),
         (Shape::Registry, 3) | (Shape::Registrant, _) => (0, Shape::Flat),
+        (Shape::Request, 21 | 22) => (OF_FLEET, Shape::Flat),
         (Shape::Request, 19) => (0, Shape::FleetInput),
         (Shape::FleetInput, 2) => (0, Shape::Fleet),
         (Shape::Fleet, _) => (OF_FLEET, Shape::OfFleet),

@@ -1,6 +1,7 @@
 //! Fleets: selectors and patches beside kubectl, mistakes, and deployments with overrides.
 
 mod one_run;
+mod patches;
 
 use futures::TryStreamExt as _;
 use serde_json::{Value, json};
@@ -49,8 +50,8 @@ async fn planned(labels: &[Value], select: &str, merge: &str) -> Result<Vec<(v1:
         name: format!("c{ix}"),
         labels: serde_json::from_value(it.clone()).unwrap(),
     };
-    let patches = vec![v1::Patch { target: "deployment.apps/web".into(), merge: merge.into() }];
-    let overrides = vec![v1::Override { select: select.into(), patches, values: Vec::new() }];
+    let patches = vec![v1::Patch { target: "deployment.apps/web".into(), merge: merge.into(), ..Default::default() }];
+    let overrides = vec![v1::Override { select: select.into(), patches, ..Default::default() }];
     let fleet =
         v1::Fleet { clusters: labels.iter().enumerate().map(cluster).collect(), overrides, ..Default::default() };
     let clusters = fleet.clusters.iter().map(|it| it.name.clone()).collect();
@@ -139,6 +140,23 @@ async fn mistakes_have_their_line_and_no_cluster_is_contacted() {
         (with("select: region=us"), "4:11", "matches no cluster"),
         (with("select: regoin!=us"), "4:11", "no cluster has the label"),
         (with("select: region is eu"), "4:11", "not a selector"),
+        (with("select: !region"), "4:", "in quotes"),
+        (with("select: ! region"), "4:", "in quotes"),
+        (with("select: !region,a=b"), "4:11", "in quotes"),
+        (with("select: *"), "4:11", "in quotes"),
+        (with("{select: region=eu,a=b}"), "4:", "with a comma in quotes"),
+        (with("select: {region: eu}"), "4:11", "such as \"region=eu\""),
+        (with("{select: region, images: {web: 'web:'}}"), "4:34", "empty tag"),
+        (with("{select: region, images: {wbe: ':2'}}"), "4:34", "no container has"),
+        (with("{select: region, images: [{name: web, newTag: 1.10}]}"), "4:49", "put it in quotes"),
+        (with("{select: region, images: [{name: web, newTag: , newName: a}]}"), "4:", "has no value"),
+        (with("{select: region, patches: [{target: Deployment, labelSelector: , merge: {}}]}"), "4:", "has no value"),
+        (with("{select: region, patches: [{labelSelector: a=b, merge: {}}]}"), "4:46", "hits no object"),
+        (stage("{name: a, at_once: 0}"), "4:22", "from 1"),
+        (stage("{name: a, at_once: }"), "4:", "has no value"),
+        (stage("{name: a, atOnce: 1, at_once: 2}"), "4:24", "once more"),
+        (patch("Deployment/web", "{metadata: {annotations: {$patch: delete}}}"), "7:46", "cannot replace"),
+        (patch("Deployment/web", "{kind: StatefulSet}"), "7:19", "cannot replace"),
         (with("{select: region, values: [eu.yaml]}"), "4:29", "for a chart"),
         (format!("{east}stages: []\n"), "3:9", "there is no stage"),
         (format!("{east}stages:\n"), "3:", "there is no stage"),

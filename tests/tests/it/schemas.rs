@@ -14,6 +14,9 @@ use crate::{
 
 const TABLE: &str = "planner/src/manifest/schemas.json";
 
+/// How a patch is merged into a field.
+const OF_PATCHES: [&str; 2] = ["x-kubernetes-patch-strategy", "x-kubernetes-patch-merge-key"];
+
 /// Returns the fields and types of all kinds in an OpenAPI 2 document.
 fn table(document: &Value) -> BTreeMap<String, Value> {
     let definitions = document["definitions"].as_object().unwrap();
@@ -42,6 +45,14 @@ fn short(name: &str) -> String {
 
 /// Leaves out descriptions, and the status, which no manifest sets. Adds the definitions that it refers to to `open`.
 fn reduced(schema: &Value, open: &mut Vec<String>) -> Value {
+    let mut reduced = type_of(schema, open);
+    for key in OF_PATCHES.into_iter().filter(|key| schema.get(key).is_some()) {
+        reduced[key] = schema[key].clone();
+    }
+    reduced
+}
+
+fn type_of(schema: &Value, open: &mut Vec<String>) -> Value {
     match schema["$ref"].as_str().map(|it| it.trim_start_matches("#/definitions/")) {
         Some(name) if name.ends_with(".Quantity") => return json!({}),
         Some(name) if name.ends_with(".IntOrString") => return json!({"x-kubernetes-int-or-string": true}),
@@ -85,6 +96,9 @@ async fn table_knows_every_field_of_the_api_server_with_its_type() {
     let mut seen = Vec::new();
     let mut wrong = Vec::new();
     while let Some((path, mut theirs, mut known)) = open.pop() {
+        if OF_PATCHES.iter().any(|key| theirs[key] != known[key]) {
+            wrong.push(format!("patches of {path}"));
+        }
         if let (Some(their_name), Some(name)) = (theirs["$ref"].as_str(), known["$ref"].as_str()) {
             if seen.contains(&(their_name, name)) {
                 continue;

@@ -37,7 +37,7 @@ const ANSWERS: usize = 256 / BATCH;
 const RECHECK: Duration = Duration::from_millis(250);
 
 /// Features of the contract, beyond its first version, that this executor supports.
-const FEATURES: [&str; 25] = [
+const FEATURES: [&str; 26] = [
     "encoded",
     "start",
     "existing",
@@ -63,6 +63,7 @@ const FEATURES: [&str; 25] = [
     "run_search",
     "logs",
     "variants",
+    "fleet_name",
 ];
 
 /// Further features, with a store.

@@ -90,6 +90,7 @@ fn cautious(mut one: v1::RunOptions, other: v1::RunOptions) -> v1::RunOptions {
     one.require_ready |= other.require_ready;
     one.keep_crds_in_use |= other.keep_crds_in_use;
     one.create_namespaces |= other.create_namespaces;
+    one.fleet_name = one.fleet_name.max(other.fleet_name.clone());
     one.history_max = one.history_max.max(other.history_max);
     one.set_on_failure(one.on_failure().max(other.on_failure()));
     one

@@ -50,12 +50,13 @@ pub(super) fn read<'a>(
         if others.is_empty() { others = more } else { deployment::merge(&mut others, more) }
     }
     let former = deployment::position(&others, run).map(|ix| others.remove(ix));
-    if let Some(Deployment { namespaces, acknowledged, .. }) = &former {
+    if let Some(Deployment { namespaces, acknowledged, fleet_name, .. }) = &former {
         let has_copies = others.iter().any(|other| !other.is_removed);
         cluster.record.get_or_init(|| Record {
             namespaces: namespaces.clone(),
             acknowledged: acknowledged.clone(),
             has_copies,
+            fleet_name: fleet_name.clone(),
         });
     }
     (former, others)

@@ -121,6 +121,7 @@ fn plan(text: &str) -> Arc<Plan> {
             allow_prune_all: false,
             report_diff: false,
             history_max: 0,
+            fleet_name: String::new(),
             step_timeout: Some(Duration::from_secs(60)),
             max_in_flight: None,
             force_conflicts: false,

@@ -320,6 +320,21 @@ impl Case {
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn takeover_adopts_an_object_that_a_patch_drops() {
+    let case = Case::new("from-helm-patched", Tool::Helm).await;
+    case.user
+        .chart(&[("templates/one.yaml", &config_map("one", "1")), ("templates/two.yaml", &config_map("two", "1"))]);
+    case.user.run(&format!("helm install {} chart", case.id)).await.ends(0, &[]);
+    case.user.write("patch.yaml", "{target: ConfigMap/two, merge: {$patch: delete}}");
+
+    case.run("deploy -y --chart chart --from-helm --patch patch.yaml").await.ends(0, &["left over"]);
+
+    assert!(case.get("ConfigMap", "two").await.is_some());
+    case.run("deploy -y --chart chart --patch patch.yaml --prune").await.ends(0, &["1 deleted"]);
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn failed_list_is_not_taken_for_the_absence_of_a_release() {
     let case = Case::new("from-helm-unlisted", Tool::Helm).await;
     case.user.chart(&[("templates/web.yaml", WEB)]);

@@ -1,0 +1,26 @@
+//! `--patch` and `--image`: changes of the objects for all clusters.
+
+use std::path::Path;
+
+use switchyard_proto::v1::PlanRequest;
+
+use crate::{args, connect::Planner, error::Error, input};
+
+/// Adds them to a request.
+pub(crate) async fn add(request: &mut PlanRequest, flags: &args::Input, planner: &Planner) -> Result<(), Error> {
+    if !flags.has_patches() {
+        return Ok(());
+    }
+    if !planner.has_feature("patches").await? {
+        let why = "the server of --planner would ignore --patch and --image; upgrade it, or leave --planner out";
+        return Err(Error::Usage(why.into()));
+    }
+    for path in &flags.patches {
+        if path == Path::new("-") {
+            return Err(Error::Usage("--patch takes a file, not standard input".into()));
+        }
+        request.patches.push(input::one_file(path).await?);
+    }
+    request.images.clone_from(&flags.images);
+    Ok(())
+}

@@ -1,0 +1,114 @@
+//! Reads selectors, and finds the clusters that they choose.
+
+use std::collections::{BTreeSet, HashMap};
+
+use super::{Field, MAX_PROBLEMS, MAX_TEXT, Reader};
+use crate::document::{At, Node};
+use crate::fleet::selector::Selector;
+use crate::fleet::{Entry, problem};
+use crate::problem::quoted;
+
+pub(super) const NEEDS_QUOTES: &str = "YAML takes a `!` or `*` at the start of a selector for its own; put the selector in quotes, as in `select: \"!canary\"`";
+
+/// The positions of the entries that have a label, by its key and its value.
+pub(super) type Labels = HashMap<String, HashMap<String, Vec<usize>>>;
+
+pub(super) fn labels_of(entries: &[Entry]) -> Labels {
+    let mut labels = Labels::new();
+    for (position, entry) in entries.iter().enumerate() {
+        for (key, value) in &entry.labels {
+            labels.entry(key.clone()).or_default().entry(value.clone()).or_default().push(position);
+        }
+    }
+    labels
+}
+
+impl Reader<'_> {
+    /// Returns the positions of the entries that a selector matches, at least one.
+    pub(super) fn select(&mut self, field: &Field<'_>, labels: Option<&Labels>) -> Option<Vec<usize>> {
+        if field.0.as_str() == Some("*") {
+            return labels.map(|_| (0..self.fleet.entries.len()).collect());
+        }
+        let selector = self.selector(field)?;
+        // With `!=`, a misspelled key would select every cluster.
+        let labels = labels?;
+        if let Some(key) = selector.keys().find(|key| !labels.contains_key(*key)) {
+            let why = format!("no cluster has the label {}; correct it, or add it to `clusters`", quoted(key));
+            return self.refuse(field, why);
+        }
+        // Trying every entry would make the time grow with the square of their number if each has an override.
+        let candidates: BTreeSet<_> = match selector.required() {
+            Some((key, values)) => {
+                values.iter().filter_map(|value| labels[key].get(*value)).flatten().copied().collect()
+            }
+            None => (0..self.fleet.entries.len()).collect(),
+        };
+        let matches = |entry: &Entry| selector.matches(|key| entry.labels.get(key).map(String::as_str));
+        let selected: Vec<_> =
+            candidates.into_iter().filter(|&position| matches(&self.fleet.entries[position])).collect();
+        if selected.is_empty() {
+            let text = quoted(field.0.as_str().unwrap_or_default());
+            return self.refuse(field, format!("{text} matches no cluster; compare it with the labels in `clusters`"));
+        }
+        self.doubt_values(field, &selector, labels);
+        Some(selected)
+    }
+
+    /// Notes a value that no cluster has. Misspelled after `!=`, it selects the very clusters that it should exclude.
+    fn doubt_values(&mut self, (node, path): &Field<'_>, selector: &Selector<'_>, labels: &Labels) {
+        let Some((key, value)) = selector.values().find(|(key, value)| !labels[*key].contains_key(*value)) else {
+            return;
+        };
+        if self.fleet.doubts.len() < MAX_PROBLEMS {
+            let known: BTreeSet<_> = labels[key].keys().collect();
+            let mut some: Vec<_> = known.iter().take(5).map(|known| quoted(known)).collect();
+            if known.len() > some.len() {
+                some.push("…".into());
+            }
+            let why = format!(
+                "no cluster has the value {} for the label {}; correct it to one of {}",
+                quoted(value),
+                quoted(key),
+                some.join(", ")
+            );
+            self.fleet.doubts.push(problem(path.clone(), node.at, why));
+        }
+    }
+
+    pub(super) fn selector<'n>(&mut self, field: &Field<'n>) -> Option<Selector<'n>> {
+        // `! canary` would be read as `canary`, its opposite.
+        if self.is_unquoted_selector(field.0.at) {
+            return self.refuse(field, NEEDS_QUOTES);
+        }
+        if let Some(map) = field.0.as_map() {
+            let labels = map.get("matchLabels").and_then(Node::as_map).unwrap_or(map).iter().take(5);
+            let parts: Vec<_> =
+                labels.filter_map(|label| Some(format!("{}={}", label.key, label.node.as_str()?))).collect();
+            let example = if parts.is_empty() { "region=us".into() } else { parts.join(",") };
+            return self.wrong(field, &format!("a selector as for kubectl, such as {}", quoted(&example)));
+        }
+        let text = self.text(field, MAX_TEXT)?;
+        let forms =
+            "write key=value, key!=value, key in (a,b), key notin (a,b), key or !key, with commas between several";
+        let is_cut = text.contains('(') && !text.contains(')');
+        let advice = if is_cut { "within `{}`, YAML ends a value at a comma, so put it in quotes" } else { forms };
+        Selector::parse(text).or_else(|| self.refuse(field, format!("{} is not a selector; {advice}", quoted(text))))
+    }
+
+    /// Reports whether a position is in a selector whose first character YAML has taken for a tag or an alias.
+    pub(super) fn is_unquoted_selector(&self, at: At) -> bool {
+        let file = &self.fleet.file;
+        let offset = at.offset() - file.start.offset();
+        let Some(before) = file.text.get(..offset) else { return false };
+        // Only the text near the position is searched, since a file of JSON may be one line.
+        let near = &before[before.ceil_char_boundary(offset.saturating_sub(MAX_TEXT))..];
+        let line = near.rsplit('\n').next().unwrap_or_default();
+        let Some((key, value)) = line.rsplit_once(": ") else { return false };
+        let whole_value = file.text[offset - value.len()..].trim_start();
+        let is_alias = whole_value.strip_prefix('*').is_some_and(|rest| rest.starts_with(char::is_alphanumeric));
+        ["select", "labelSelector"].iter().any(|name| key.ends_with(name))
+            && whole_value.starts_with(['!', '*'])
+            && !whole_value.starts_with("!!")
+            && !is_alias
+    }
+}
