@@ -31,8 +31,12 @@ use crate::{
     },
 };
 
-/// Time by which the search for the cause of a crash may delay the rollback.
-const DETAILS_LIMIT: Duration = Duration::from_secs(3);
+/// How often the objects are read for the cause of a crash, and the pause after each read. Within a few seconds alone, a slow
+/// cluster would be read only once.
+const DETAILS_READS: usize = 6;
+const DETAILS_PAUSE: Duration = Duration::from_millis(500);
+/// Time by which that may delay the rollback on such a cluster.
+const DETAILS_LIMIT: Duration = Duration::from_secs(20);
 
 /// What a soak needs of the cluster's plan. The plan itself is not kept, since a thousand clusters may soak at once.
 pub(super) struct Watched<'a> {
@@ -116,17 +120,18 @@ impl<'a> Watched<'a> {
         Ok(look.map(|seen| Seen { checks, ..seen }))
     }
 
-    /// Reads the objects again until one says what is wrong, for a few seconds. A pod can crash after its workload was read, and the
+    /// Reads the objects again until one says what is wrong, a few times. A pod can crash after its workload was read, and the
     /// workload's controller can be late to notice.
     pub(super) async fn wait_for_details(&mut self) -> Option<String> {
         let cluster = self.cluster.take()?;
         let reading = async {
-            loop {
+            for _ in 0..DETAILS_READS {
                 if let Some(details) = self.read(&cluster).await.ok()?.ok()?.details() {
                     return Some(details);
                 }
-                sleep(DETAILS_LIMIT / 6).await;
+                sleep(DETAILS_PAUSE).await;
             }
+            None
         };
         timeout(DETAILS_LIMIT, Box::pin(reading).instrument(unsampled())).await.ok()?
     }
