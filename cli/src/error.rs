@@ -6,7 +6,7 @@ use switchyard_service::status::ExtendedReason;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-/// Exit codes. Scripts depend on them. Of several runs, the highest counts.
+/// Exit codes. Scripts depend on them. Of several results, the highest counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Exit {
     Done = 0,

@@ -174,11 +174,10 @@ mod tests {
             .collect();
         let pool = prost_reflect::DescriptorPool::decode(switchyard_proto::FILE_DESCRIPTOR_SET).unwrap();
         let options = pool.get_message_by_name("switchyard.v1.RunOptions").unwrap();
-        // The command sets these two by itself, and no message names them.
-        for option in options
-            .fields()
-            .filter(|field| field.name().contains('_') && !["is_rollback", "report_diff"].contains(&field.name()))
-        {
+        // The command sets these by itself, and no message names them.
+        for option in options.fields().filter(|field| {
+            field.name().contains('_') && !["is_rollback", "report_diff", "fleet_name"].contains(&field.name())
+        }) {
             let flag = with_flags(option.name());
             assert!(flag.strip_prefix("--").is_some_and(|flag| flags.contains(&flag)), "{flag}");
         }

@@ -108,6 +108,7 @@ mod tests {
                 ProblemCode::DesignNameMissing,
                 ProblemCode::AnnotationInvalid,
                 ProblemCode::FleetInvalid,
+                ProblemCode::PatchInvalid,
             ]
             .map(name),
         );
