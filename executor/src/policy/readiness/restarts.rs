@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use serde_json::Value;
 
 use super::{
-    containers::Container,
+    containers::{Container, Trouble},
     pods::Pods,
     status::{list, time},
 };
@@ -59,6 +59,11 @@ pub(crate) fn least_stable<'a>(pods: &Pods<'a>, waited: Option<Waited>, now: Sys
 }
 
 fn judge(pod: &Value, container: Container<'_>, waited: Option<Waited>, now: SystemTime) -> Stability {
+    // The status of a workload follows that of its pods, so it can still count a container that has just ended.
+    let will_restart = pod["status"]["phase"] == "Running" && pod["spec"]["restartPolicy"] == "Always";
+    if waited.is_some() && will_restart && !container.is_running() && container.trouble() == Trouble::Failed {
+        return Stability::OnTrial;
+    }
     // An init container that has completed does not run again.
     if container.restarts() == 0 || container.status["state"]["running"].is_null() {
         return Stability::Stable;
@@ -121,6 +126,18 @@ mod tests {
         assert_eq!(stability(plain(), [0, 2], Some(1), 11), Stability::OnTrial);
         assert_eq!(stability(plain(), [0, 2], Some(1), 12), Stability::Stable);
         assert_eq!(stability(probed(), [0, 20], Some(30), 60), Stability::Stable);
+    }
+
+    #[test]
+    fn container_that_has_just_ended_holds_the_run_unless_it_stays_ended() {
+        let judged = |policy: &str, statuses: &str, exit_code: u8| {
+            let status = json!({"name": "app", "restartCount": 3, "state": {"terminated": {"exitCode": exit_code}}});
+            let pod = json!({"spec": {"restartPolicy": policy}, "status": {"phase": "Running", statuses: [status]}});
+            judge(&pod, Container::all(&pod).next().unwrap(), Some(Waited { changed: at(0), ready: at(1) }), at(50))
+        };
+        assert_eq!(judged("Always", "containerStatuses", 1), Stability::OnTrial);
+        assert_eq!(judged("Always", "initContainerStatuses", 0), Stability::Stable);
+        assert_eq!(judged("OnFailure", "containerStatuses", 0), Stability::Stable);
     }
 
     #[test]
