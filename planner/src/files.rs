@@ -42,7 +42,10 @@ impl std::fmt::Debug for FleetFile {
 
 impl FleetFile {
     fn place(&self, at: At) -> Option<Place> {
-        let before = self.text.get(..at.offset() - self.start.offset()).filter(|_| !self.name.is_empty())?;
+        if self.name.is_empty() {
+            return None;
+        }
+        let before = self.text.get(..at.offset() - self.start.offset())?;
         let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
         Some(Place { line: memchr::memchr_iter(b'\n', before.as_bytes()).count() + 1, column })
     }

@@ -180,8 +180,11 @@ impl State {
     /// Records that the object of a step is still there although an undeploy or a rollback was to delete it. `kept` is why, if the
     /// decision said so. What is not the design's needs nothing of it.
     pub(crate) fn not_removed(&self, at: ClusterIx, step: StepIx, kept: Option<&Kept>) {
-        let is_foreign = kept.is_some_and(|it| matches!(it.reason, KeepReason::NotOurs | KeepReason::Copy));
-        let Some(object) = self.plan.steps[step].object_on(at).filter(|_| !is_foreign) else { return };
+        let is_foreign = kept.is_some_and(|kept| matches!(kept.reason, KeepReason::NotOurs | KeepReason::Copy));
+        if is_foreign {
+            return;
+        }
+        let Some(object) = self.plan.steps[step].object_on(at) else { return };
         let uses = self.plan.relations(object).uses.into_iter().map(Key::Named);
         let keys: Vec<_> = uses.chain(to_delete_later(&object.head.api_version)).collect();
         let by = format!("{} {}, which is not gone", object.head.kind, object.head.metadata.name);

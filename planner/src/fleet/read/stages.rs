@@ -50,8 +50,9 @@ impl Reader<'_> {
         let [name, select, at_once, max_failures, soak, tests, approval, separate, checks] =
             self.fields(whole, KEYS)?;
         self.refuse_empty_values(whole, &KEYS);
-        // Its `select` may be the key that is misspelled.
-        let labels = labels.filter(|_| select.is_some() || self.problems.len() == known);
+        // Such a stage must not take all clusters, or later stages would be blamed for having none.
+        let may_have_misspelled_select = select.is_none() && self.problems.len() > known;
+        let labels = if may_have_misspelled_select { None } else { labels };
         let name = name.or_else(|| self.refuse(whole, "a stage needs a `name`, such as `name: canary`"));
         let earlier: Vec<_> = self.fleet.stages.iter().map(|stage| stage.settings.name.clone()).collect();
         let is_taken = |name: &str| earlier.iter().any(|other| other == name);
