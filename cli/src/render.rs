@@ -23,7 +23,7 @@ pub use self::{
     tables::plan,
 };
 pub(crate) use self::{
-    changes::{changes_of, question},
+    changes::{DryRuns, changes_of, question},
     deployments::{deployments, history, status},
     findings::{caution, error, problem, quotation, remark, valid, valid_on_clusters, warning},
     live_rollout::{Attendance, UNATTENDED},

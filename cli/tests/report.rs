@@ -214,6 +214,23 @@ fn diffs_of_the_preview_are_shown_once_and_with_what_became_of_them() {
 }
 
 #[test]
+fn a_field_that_changes_on_all_clusters_is_shown_once() {
+    let with_replicas = |replicas: u32| {
+        let mut result = configured("image", json!(1), json!(2));
+        result.diff.extend(configured("replicas", json!(1), json!(replicas)).diff);
+        result
+    };
+    let mut run = Run::new("shop", &["a", "b", "c", "d"], |_| ());
+    run.ran("Deployment web", &[], (0, 10), &[with_replicas(3), with_replicas(5)]);
+    run.end(10, Verdict::Succeeded, &[]);
+
+    let page = run.page();
+
+    assert_says(&page, "changes", "configured on all 4 clusters image 1 2 on b, c, d replicas 1 5 on a replicas 1 3");
+    assert_says(&page, "changes", "image");
+}
+
+#[test]
 fn a_run_without_its_whole_summary_has_no_verdict() {
     let mut run = shop(false);
     run.events.pop();

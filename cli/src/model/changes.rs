@@ -2,12 +2,13 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{BTreeMap, HashMap},
 };
 
 use switchyard_proto::v1::{Change, FieldDiff, KeptObject, Outcome, Standing, TargetResult};
 
 use super::{
+    fields::{self, Split},
     names::{object_label, target_name},
     run::Run,
     states::hook_event,
@@ -66,15 +67,19 @@ pub(crate) struct Shown {
     pub(crate) parts: Vec<Entry>,
 }
 
-#[derive(Debug, Default)]
-pub(crate) struct Changes(pub(crate) Vec<Entry>);
+#[derive(Debug)]
+pub(crate) struct Changes {
+    pub(crate) entries: Vec<Entry>,
+    /// The position of each cluster in a list of clusters.
+    places: HashMap<String, usize>,
+}
 
 impl Changes {
     pub(crate) fn of(run: &Run<'_>) -> Self {
         let labels = &run.labels;
         let order: HashMap<_, _> = run.plan.iter().enumerate().map(|(ix, step)| (&step.id, ix)).collect();
         let mut targets: Vec<_> = run.results().collect();
-        let places: HashMap<_, _> = run.started.clusters.iter().map(|cluster| cluster.name.as_str()).zip(0..).collect();
+        let places: HashMap<_, _> = run.started.clusters.iter().map(|cluster| cluster.name.clone()).zip(0..).collect();
         targets.sort_by_key(|result| {
             (order.get(&result.step_id), &result.step_id, places.get(target_name(result)), target_name(result))
         });
@@ -111,13 +116,27 @@ impl Changes {
             entries.push(entry(action, &label, note.map_or("", |note| note), &left.cluster));
         }
         entries.sort_by_key(|entry| entry.action);
-        Self(merged(entries))
+        Self { entries: merged(entries), places }
+    }
+
+    /// Combines what dry runs on single clusters have found. Each stands for its group, and `clusters` are those of all groups.
+    pub(crate) fn of_groups(clusters: &[String], groups: Vec<(Vec<String>, Self)>) -> Self {
+        let mut entries = Vec::new();
+        let mut first_by_label = HashMap::new();
+        for (group, changes) in groups {
+            for entry in changes.entries {
+                first_by_label.entry(entry.label.clone()).or_insert(entries.len());
+                entries.push(Entry { clusters: group.clone(), ..entry });
+            }
+        }
+        entries.sort_by_key(|entry| (entry.action, first_by_label[&entry.label]));
+        Self { entries: merged(entries), places: clusters.iter().cloned().zip(0..).collect() }
     }
 
     /// Returns the number of objects for each action, over all clusters.
     pub(crate) fn counts(&self) -> BTreeMap<Action, usize> {
         let mut counts = BTreeMap::new();
-        for entry in self.0.iter() {
+        for entry in &self.entries {
             *counts.entry(entry.action).or_default() += entry.clusters.len();
         }
         counts
@@ -126,23 +145,38 @@ impl Changes {
     /// Returns what is not unchanged. Entries of an object that differ only in their fields become one, so that a change of all
     /// clusters is not repeated for each that has a further one.
     pub(crate) fn shown(&self) -> Vec<Shown> {
-        // A field that is left out on one cluster would seem to change only on the others.
-        let is_complete = |entry: &Entry| !entry.fields.is_empty() && entry.fields_left_out == 0;
+        let is_complete = |entry: &Entry| fields::is_complete(&entry.fields, entry.fields_left_out);
         let are_alike = |one: &Entry, other: &Entry| {
             is_complete(one)
                 && is_complete(other)
                 && (one.action, &one.label, &one.note) == (other.action, &other.label, &other.note)
         };
-        self.0.chunk_by(are_alike).filter(|alike| alike[0].action != Action::Unchanged).map(by_field).collect()
+        let changed = self.entries.chunk_by(are_alike).filter(|alike| alike[0].action != Action::Unchanged);
+        changed.map(|alike| self.by_field(alike)).collect()
+    }
+
+    /// Groups the fields of some entries by the clusters on which they change.
+    fn by_field(&self, alike: &[Entry]) -> Shown {
+        let diffs: Vec<_> = alike.iter().map(|entry| entry.fields.as_slice()).collect();
+        let Split { common, parts } = fields::split(&diffs);
+        let part = |(positions, fields): (Vec<usize>, _)| {
+            let mut clusters: Vec<_> =
+                positions.into_iter().flat_map(|position| alike[position].clusters.clone()).collect();
+            clusters.sort_by_key(|cluster| self.places.get(cluster));
+            Entry { fields, clusters, ..alike[0].clone() }
+        };
+        let mut parts: Vec<_> = parts.into_iter().map(part).collect();
+        parts.sort_by_key(|part| Reverse(part.clusters.len()));
+        Shown { common: part(((0..alike.len()).collect(), common)), parts }
     }
 
     fn has(&self, action: Action) -> bool {
-        self.0.iter().any(|entry| entry.action == action)
+        self.entries.iter().any(|entry| entry.action == action)
     }
 
     /// Reports whether the run may write something.
     pub(crate) fn needs_approval(&self) -> bool {
-        self.0.iter().any(|entry| !matches!(entry.action, Action::Unchanged | Action::LeftOver | Action::Keep))
+        self.entries.iter().any(|entry| !matches!(entry.action, Action::Unchanged | Action::LeftOver | Action::Keep))
     }
 
     /// Returns the exit code of a comparison. An object that could not be read may be anything.
@@ -157,34 +191,6 @@ impl Changes {
             Exit::Done
         }
     }
-}
-
-/// Groups the fields of some entries by the clusters on which they change.
-fn by_field(alike: &[Entry]) -> Shown {
-    if let [only] = alike {
-        return Shown { common: only.clone(), parts: Vec::new() };
-    }
-    let mut entries_by_field = HashMap::<_, Vec<_>>::new();
-    for (position, entry) in alike.iter().enumerate() {
-        for field in HashSet::<_>::from_iter(&entry.fields) {
-            entries_by_field.entry(field).or_default().push(position);
-        }
-    }
-    let mut fields_by_entries = BTreeMap::<_, Vec<_>>::new();
-    for field in alike.iter().flat_map(|entry| &entry.fields) {
-        if let Some(positions) = entries_by_field.remove(field) {
-            fields_by_entries.entry(positions).or_default().push(field.clone());
-        }
-    }
-    let part = |positions: Vec<usize>, fields| {
-        let clusters = positions.into_iter().flat_map(|position| alike[position].clusters.clone()).collect();
-        Entry { fields, clusters, ..alike[0].clone() }
-    };
-    let all: Vec<_> = (0..alike.len()).collect();
-    let common_fields = fields_by_entries.remove(&all).unwrap_or_default();
-    let mut parts: Vec<_> = fields_by_entries.into_iter().map(|(positions, fields)| part(positions, fields)).collect();
-    parts.sort_by_key(|part| Reverse(part.clusters.len()));
-    Shown { common: part(all, common_fields), parts }
 }
 
 fn action(outcome: Outcome, change: Change, kept: Option<&KeptObject>) -> Action {
@@ -342,7 +348,7 @@ mod tests {
                 }
             }
 
-            let Changes(entries) = Changes::of(&Run::read(&[], &events));
+            let entries = Changes::of(&Run::read(&[], &events)).entries;
 
             prop_assert!(entries.iter().map(|entry| entry.action == Action::Delete).is_sorted());
             prop_assert_eq!(entries.len(), expected.len());

@@ -248,15 +248,17 @@ impl<'a> Run<'a> {
         for (item, target) in items {
             targets.entry(item).or_default().push(target);
         }
+        targets.into_iter().map(|(item, names)| (item, self.named(names))).collect()
+    }
+
+    /// Returns the names of some targets, or a few words for all of many clusters.
+    pub(crate) fn named(&self, mut names: Vec<&str>) -> String {
+        names.sort_unstable();
+        names.dedup();
         let clusters = &self.started.clusters;
-        let named = |mut names: Vec<&str>| {
-            names.sort_unstable();
-            names.dedup();
-            let is_all = names.len() == clusters.len()
-                && clusters.iter().all(|cluster| names.binary_search(&cluster.name.as_str()).is_ok());
-            if is_all && names.len() > 3 { format!("all {} clusters", names.len()) } else { names.join(", ") }
-        };
-        targets.into_iter().map(|(item, names)| (item, named(names))).collect()
+        let is_all = names.len() == clusters.len()
+            && clusters.iter().all(|cluster| names.binary_search(&cluster.name.as_str()).is_ok());
+        if is_all && names.len() > 3 { format!("all {} clusters", names.len()) } else { names.join(", ") }
     }
 }
 

@@ -1,5 +1,7 @@
 //! The result of a dry run or a comparison as a diff.
 
+use std::collections::HashSet;
+
 use anstyle::Style;
 use switchyard_proto::v1::{ExecuteResponse, FieldDiff, Operation, PlanHeader, PlanStep};
 
@@ -23,22 +25,42 @@ pub fn changes(steps: &[PlanStep], events: &[ExecuteResponse]) -> String {
 }
 
 pub(crate) fn changes_of(run: &Run<'_>) -> String {
-    listed(&Changes::of(run), run)
+    listed(&Changes::of(run), warnings(run))
 }
 
-/// Returns what a dry run on one cluster has found, for all these clusters.
-pub(super) fn changes_on(clusters: &[String], dry_run: &Run<'_>) -> String {
-    let mut changes = Changes::of(dry_run);
-    // The heading names the clusters, and the counts are those of one cluster.
-    for entry in &mut changes.0 {
-        entry.clusters = vec![String::new()];
+/// The dry runs of a rollout, which has one for each cluster.
+#[derive(Default)]
+pub(crate) struct DryRuns {
+    groups: Vec<(Vec<String>, Changes)>,
+    warnings: Vec<String>,
+}
+
+impl DryRuns {
+    /// Adds a dry run that stands for all these clusters.
+    pub(crate) fn add(&mut self, clusters: Vec<String>, dry_run: &Run<'_>) {
+        self.groups.push((clusters, Changes::of(dry_run)));
+        self.warnings.extend(warnings(dry_run));
     }
-    let heading = paint(STRONG, &format!("On {}:", some_of(clusters, CLUSTERS)));
-    format!("{heading}\n{}\n\n", listed(&changes, dry_run))
+
+    /// Returns one diff for all clusters, which are named in the order of `order`; nothing if no dry run was added.
+    pub(crate) fn diff<'a>(mut self, order: impl Iterator<Item = &'a String>) -> String {
+        let added: HashSet<_> = self.groups.iter().flat_map(|(clusters, _)| clusters).collect();
+        let clusters: Vec<_> = order.filter(|cluster| added.contains(cluster)).cloned().collect();
+        match &mut self.groups[..] {
+            [] => return String::new(),
+            // The heading names the clusters, and the counts are those of one cluster.
+            [(group, _)] => *group = vec![String::new()],
+            _ => {}
+        }
+        let mut known = HashSet::new();
+        self.warnings.retain(|warning| known.insert(warning.clone()));
+        let heading = paint(STRONG, &format!("On {}:", some_of(&clusters, CLUSTERS)));
+        format!("{heading}\n{}\n\n", listed(&Changes::of_groups(&clusters, self.groups), self.warnings))
+    }
 }
 
-fn listed(changes: &Changes, run: &Run<'_>) -> String {
-    let mut lines = warnings(run);
+fn listed(changes: &Changes, warnings: Vec<String>) -> String {
+    let mut lines = warnings;
     for Shown { common, parts } in changes.shown() {
         entry(&common, &mut lines);
         for part in parts {
@@ -153,7 +175,51 @@ fn field(field: &FieldDiff, shown: &mut Vec<String>) {
 
 #[cfg(test)]
 mod tests {
+    use switchyard_proto::v1::{Change, Outcome, TargetResult, execute_response::Event, target_result::Target};
+
     use super::*;
+    use crate::model::run::tests::response;
+
+    #[test]
+    fn dry_runs_of_a_rollout_show_a_common_field_once() {
+        let names = |names: &str| names.split(' ').map(str::to_owned).collect::<Vec<_>>();
+        let field =
+            |path: &str, after: &str| FieldDiff { path: path.into(), after: after.into(), ..FieldDiff::default() };
+        let mut dry_runs = DryRuns::default();
+        for (clusters, replicas) in [("a c", "2"), ("b", "3")] {
+            let result = |step_id: &str, diff| TargetResult {
+                step_id: step_id.into(),
+                target: Some(Target::Cluster(clusters[..1].into())),
+                outcome: Outcome::Succeeded.into(),
+                change: Change::Configured.into(),
+                diff,
+                ..TargetResult::default()
+            };
+            let results = [
+                result("db", vec![field("image", "8"), field("replicas", replicas)]),
+                result("web", vec![field("image", "9")]),
+            ];
+            let events = results.map(|result| response(Event::TargetResult(result)));
+            dry_runs.add(names(clusters), &Run::read(&[], &events));
+        }
+
+        let diff = dry_runs.diff(names("a b c d").iter());
+
+        let wanted = [
+            "On a, b, c:",
+            "~ change db  a, b, c",
+            "    image: + 8",
+            "  on a, c:",
+            "    replicas: + 2",
+            "  on b:",
+            "    replicas: + 3",
+            "~ change web  a, b, c",
+            "    image: + 9",
+            "",
+            "6 to change",
+        ];
+        assert_eq!(anstream::adapter::strip_str(diff.trim_end()).to_string(), wanted.join("\n"));
+    }
 
     fn shown(before: &str, after: &str) -> String {
         let mut lines = Vec::new();

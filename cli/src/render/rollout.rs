@@ -10,9 +10,7 @@ use switchyard_proto::v1::{self, RolloutCluster, RolloutClusterState as State, R
 use switchyard_service::rollout::{Pause, command};
 
 use super::{
-    caution,
-    changes::changes_on,
-    json, markdown,
+    caution, json, markdown,
     tables::table,
     text::{BAD, FAINT, GOOD, STRONG, WARY, escape, paint, paragraph, some_of},
 };
@@ -27,7 +25,6 @@ use crate::{
             Badge, View, cluster_badge, grouped, on_failure, rollout_badge, rules, seconds, stage_name, subject,
             warnings,
         },
-        run::Run,
         states::Tone,
         wording::with_flags,
     },
@@ -200,11 +197,6 @@ fn advice(text: &str, commands: &[String]) -> Vec<String> {
     let mut lines = vec![escape(&format!("  {text}"))];
     lines.extend(commands.iter().map(|command| escape(&format!("    {command}"))));
     lines
-}
-
-/// Returns the diff of a dry run, which these clusters have in common.
-pub(crate) fn diff(clusters: &[&RolloutCluster], dry_run: &Run<'_>) -> String {
-    changes_on(&names(clusters), dry_run)
 }
 
 pub(crate) fn conclusion(view: &View, diffs: &str, format: Format) -> String {

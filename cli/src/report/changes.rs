@@ -1,10 +1,14 @@
 //! What a run changed or would change, field by field.
 
-use std::collections::BTreeSet;
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use switchyard_proto::v1::{Change, FieldDiff, Outcome, Standing, TargetResult};
 
 use crate::model::{
+    fields::{self, Split},
     lines::{self, Sign},
     names::target_name,
     run::{Component, Run},
@@ -13,8 +17,11 @@ use crate::model::{
 
 pub(super) struct Changed {
     pub(super) component: usize,
+    /// Has the fields that change on all of `targets`.
     pub(super) diff: Diff,
     pub(super) targets: String,
+    /// The fields that change on only some, and those targets.
+    pub(super) parts: Vec<(Diff, String)>,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -22,17 +29,53 @@ pub(super) struct Diff {
     pub(super) change: State,
     /// What became of the change, if it is not known to be in the cluster.
     pub(super) fate: Option<State>,
-    pub(super) fields: Vec<Field>,
+    /// Comes before the fields, so that complete diffs are neighbours when they are sorted.
     pub(super) fields_left_out: u32,
+    pub(super) fields: Vec<Field>,
 }
 
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Hash, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Field {
     pub(super) path: String,
     /// The field manager that changed the field last, if that is known.
     pub(super) changed_by: String,
     /// CSS class and text.
     pub(super) lines: Vec<(&'static str, String)>,
+}
+
+impl Changed {
+    pub(super) fn has_fields(&self) -> bool {
+        !self.diff.fields.is_empty() || !self.parts.is_empty()
+    }
+
+    /// Makes one change of diffs that differ only in their fields.
+    fn of(run: &Run, component: usize, alike: &[(Diff, Vec<&str>)]) -> Self {
+        let diffs: Vec<_> = alike.iter().map(|(diff, _)| diff.fields.as_slice()).collect();
+        let Split { common, mut parts } = fields::split(&diffs);
+        let targets_of = |positions: &[usize]| -> Vec<&str> {
+            positions.iter().flat_map(|&position| alike[position].1.iter().copied()).collect()
+        };
+        parts.sort_by_cached_key(|(positions, _)| (Reverse(targets_of(positions).len()), targets_of(positions)));
+        let with = |fields| Diff { fields, ..alike[0].0 };
+        let all: Vec<_> = (0..alike.len()).collect();
+        Self {
+            component,
+            diff: with(common),
+            targets: run.named(targets_of(&all)),
+            parts: parts
+                .into_iter()
+                .map(|(positions, fields)| (with(fields), run.named(targets_of(&positions))))
+                .collect(),
+        }
+    }
+}
+
+impl Diff {
+    fn differs_only_in_fields(&self, other: &Self) -> bool {
+        fields::is_complete(&self.fields, self.fields_left_out)
+            && fields::is_complete(&other.fields, other.fields_left_out)
+            && (self.change, self.fate) == (other.change, other.fate)
+    }
 }
 
 /// Returns the word for a change.
@@ -56,13 +99,18 @@ pub(super) fn of(run: &Run, preview: &Run) -> Vec<Changed> {
         let previewed = preview.position(component.id).map(|ix| &preview.components[ix].units);
         let targets: BTreeSet<_> =
             component.units.keys().chain(previewed.iter().flat_map(|units| units.keys())).collect();
-        let diffs = targets.into_iter().filter_map(|&target| {
+        let mut targets_by_diff = BTreeMap::<_, Vec<_>>::new();
+        for &target in targets {
             let previewed = previewed.and_then(|units| units.get(target)).map(|unit| unit.result);
-            Some((diff(run, preview, component, target, previewed)?, target))
-        });
-        changes.extend(run.merged(diffs).into_iter().map(|(diff, targets)| Changed { component: ix, diff, targets }));
+            if let Some(diff) = diff(run, preview, component, target, previewed) {
+                targets_by_diff.entry(diff).or_default().push(target);
+            }
+        }
+        let diffs: Vec<_> = targets_by_diff.into_iter().collect();
+        let alike = diffs.chunk_by(|(one, _), (other, _)| one.differs_only_in_fields(other));
+        changes.extend(alike.map(|alike| Changed::of(run, ix, alike)));
     }
-    changes.sort_by_key(|changed| (changed.diff.change.tone != Tone::Bad, changed.diff.fields.is_empty()));
+    changes.sort_by_key(|changed| (changed.diff.change.tone != Tone::Bad, !changed.has_fields()));
     changes
 }
 

@@ -17,7 +17,7 @@ use crate::{
         rollout::{View, stage_name, subject},
         run::Run,
     },
-    render::{self, Attendance, LiveRollout, Screen},
+    render::{self, Attendance, DryRuns, LiveRollout, Screen},
     rollout,
 };
 
@@ -168,13 +168,14 @@ impl Follower<'_> {
         self.executor.rollouts.clone().abort_rollout(request).await.map(drop).map_err(Error::Refused)
     }
 
-    /// Returns the diffs of the last dry runs on the clusters that are `wanted`, equal ones once.
+    /// Returns the diffs of the last dry runs on the clusters that are `wanted`, with what is equal shown once.
     pub(super) async fn diffs(&self, wanted: impl Fn(&RolloutCluster) -> bool) -> Result<String, Error> {
-        let mut text = String::new();
-        for (dry_run, clusters) in self.view.by_diff(wanted) {
-            text += &render::rollout::diff(&clusters, &Run::read(&[], &self.events(dry_run).await?));
+        let mut dry_runs = DryRuns::default();
+        for (run_id, clusters) in self.view.by_diff(wanted) {
+            let names = clusters.iter().map(|cluster| cluster.name.clone()).collect();
+            dry_runs.add(names, &Run::read(&[], &self.events(run_id).await?));
         }
-        Ok(text)
+        Ok(dry_runs.diff(self.view.clusters.iter().map(|cluster| &cluster.name)))
     }
 
     async fn awaited_diffs(&self) -> Result<String, Error> {

@@ -29,7 +29,7 @@ impl Diff {
     pub(crate) fn of(dry_run: &Run<'_>) -> Self {
         let changes = Changes::of(dry_run);
         let count = |(action, count): (Action, usize)| Badge::new(tone(action), format!("{count} {}", action.words()));
-        let mut changed: Vec<_> = changes.0.iter().filter(|entry| entry.action != Action::Unchanged).collect();
+        let mut changed: Vec<_> = changes.entries.iter().filter(|entry| entry.action != Action::Unchanged).collect();
         changed.sort_by_key(|entry| (std::cmp::Reverse(entry.action), &entry.label));
         Self {
             counts: changes.counts().into_iter().rev().map(count).collect(),
