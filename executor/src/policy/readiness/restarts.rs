@@ -61,7 +61,7 @@ pub(crate) fn least_stable<'a>(pods: &Pods<'a>, waited: Option<Waited>, now: Sys
 fn judge(pod: &Value, container: Container<'_>, waited: Option<Waited>, now: SystemTime) -> Stability {
     // The status of a workload follows that of its pods, so it can still count a container that has just ended.
     let will_restart = pod["status"]["phase"] == "Running" && pod["spec"]["restartPolicy"] == "Always";
-    if waited.is_some() && will_restart && !container.is_running() && container.trouble() == Trouble::Failed {
+    if will_restart && !container.is_running() && container.trouble() == Trouble::Failed {
         return Stability::OnTrial;
     }
     // An init container that has completed does not run again.
@@ -129,11 +129,14 @@ mod tests {
     }
 
     #[test]
-    fn container_that_has_just_ended_holds_the_run_unless_it_stays_ended() {
+    fn container_that_has_just_ended_is_not_stable_unless_it_stays_ended() {
         let judged = |policy: &str, statuses: &str, exit_code: u8| {
             let status = json!({"name": "app", "restartCount": 3, "state": {"terminated": {"exitCode": exit_code}}});
             let pod = json!({"spec": {"restartPolicy": policy}, "status": {"phase": "Running", statuses: [status]}});
-            judge(&pod, Container::all(&pod).next().unwrap(), Some(Waited { changed: at(0), ready: at(1) }), at(50))
+            let container = Container::all(&pod).next().unwrap();
+            let in_run = judge(&pod, container, Some(Waited { changed: at(0), ready: at(1) }), at(50));
+            assert_eq!(judge(&pod, container, None, at(50)), in_run);
+            in_run
         };
         assert_eq!(judged("Always", "containerStatuses", 1), Stability::OnTrial);
         assert_eq!(judged("Always", "initContainerStatuses", 0), Stability::Stable);
