@@ -1,5 +1,6 @@
 //! Fleets: selectors and patches beside kubectl, mistakes, and deployments with overrides.
 
+mod old_planner;
 mod one_run;
 mod patches;
 
