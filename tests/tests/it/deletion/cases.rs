@@ -10,7 +10,7 @@ use switchyard_tests::{
     fault::{Canned, Fault, Loss, Proxy, Rule},
 };
 
-use super::{Api, Request, design, fates, lease, object, with};
+use super::{Api, Request, design, fates, lease, object, until, with};
 use crate::world::{RUNS_OUT, World};
 
 const PVC: &str = "PersistentVolumeClaim";
@@ -148,6 +148,13 @@ async fn working_deployment_stays_while_its_successor_is_stalled() {
     case.of(&[&blue]).run(Succeeded).await;
     let next = case.of(&[&green]).prune().options(|it| it.require_ready = true);
     assert_eq!(fates(&next.run(Partial).await)["blue"], "RUN_INCOMPLETE");
+    // A pod that is created after the deadline counts as progress, and the Deployment is then not stalled for a moment.
+    until(async || {
+        let status = case.api.get(&green).await.unwrap()["status"].take();
+        let is_stalled = |condition: &Value| condition["reason"] == "ProgressDeadlineExceeded";
+        status["updatedReplicas"] == 1 && status["conditions"].as_array().is_some_and(|all| all.iter().any(is_stalled))
+    })
+    .await;
     next.expect(Partial, &[(&blue, "RUN_INCOMPLETE")]).await;
     assert!(case.api.has(&blue).await);
 }
