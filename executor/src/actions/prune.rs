@@ -1,7 +1,10 @@
 //! Reports or prunes the objects that the search has found, dependents first. A run and its dry run differ only in how they
 //! remove one object.
 
-use std::{collections::HashSet, sync::OnceLock};
+use std::{
+    collections::HashSet,
+    sync::{OnceLock, atomic::Ordering},
+};
 
 use futures::{FutureExt as _, StreamExt as _, future::join_all, stream};
 use switchyard_proto::v1::{self, KeepReason, Verdict as RunVerdict};
@@ -104,7 +107,10 @@ impl<'a> Prune<'a> {
             self.prune(at, dropped, first).boxed()
         });
         let each: Vec<_> = each.collect();
-        Search { found: join_all(each).await.concat(), ..Search::default() }
+        let found = join_all(each).await.concat();
+        let has_failed = found.iter().any(|left_over| matches!(left_over.fate, Fate::Failed(..)));
+        self.direct.left_overs.has_failed_before_steps.store(has_failed, Ordering::Relaxed);
+        Search { found, ..Search::default() }
     }
 
     /// Prunes left-overs that are in the way of a step, and returns their fates. They are reported with the others.
@@ -144,7 +150,9 @@ impl<'a> Prune<'a> {
         }
         let Some(all) = self.search_all().await else { return Search::default() };
         let has_failed = if plan.dry_run { self.cx.state.would_fail() } else { verdict != RunVerdict::Succeeded };
-        if plan.prunes() && has_failed {
+        if self.direct.left_overs.has_failed_before_steps.load(Ordering::Relaxed) {
+            self.hold_all(KeepReason::RunIncomplete, "another left-over could not be removed");
+        } else if plan.prunes() && has_failed {
             let why = if plan.options.require_ready { "succeeded and is ready" } else { "succeeded" };
             self.hold_all(KeepReason::RunIncomplete, &format!("not every component {why}"));
         } else if plan.prunes() {

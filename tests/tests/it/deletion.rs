@@ -3,6 +3,7 @@
 mod cases;
 mod histories;
 mod model;
+mod site;
 mod throttled;
 
 use std::{collections::BTreeMap, time::Duration};
@@ -236,7 +237,7 @@ impl Request {
     }
 }
 
-fn left_overs(outcome: &Outcome) -> impl Iterator<Item = &v1::LeftOver> {
+pub(crate) fn left_overs(outcome: &Outcome) -> impl Iterator<Item = &v1::LeftOver> {
     outcome.events.iter().filter_map(|event| if let Some(Event::LeftOver(it)) = &event.event { Some(it) } else { None })
 }
 

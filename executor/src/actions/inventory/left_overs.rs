@@ -54,6 +54,8 @@ pub(in crate::actions) struct LeftOvers {
     has_met: Clusters<AtomicBool>,
     /// Those that were pruned while the steps were running, until they are reported.
     pub(in crate::actions) pruned_ahead: Mutex<Vec<LeftOver>>,
+    /// Whether one that had to go before the steps of an undeploy was not removed, on any cluster.
+    pub(in crate::actions) has_failed_before_steps: AtomicBool,
 }
 
 /// Result of the search on one cluster.
@@ -83,6 +85,7 @@ impl LeftOvers {
             by_cluster: plan.clusters.iter().map(|_| OnceCell::new()).collect(),
             has_met: plan.clusters.iter().map(|_| AtomicBool::new(false)).collect(),
             pruned_ahead: Mutex::default(),
+            has_failed_before_steps: AtomicBool::new(false),
         }
     }
 

@@ -136,13 +136,24 @@ impl Judge<'_> {
         let dropped = self.step.is_none().then(|| Key::DroppedComponent(component.clone()));
         let keys = object.keys().chain(dropped).chain(roles).chain([Key::Component(component)]);
         let here = keys.filter_map(|key| clusters[self.at].needs.get(&key));
-        // A dependent that is placed on other clusters needs the object from there.
-        let dependents = self.step.iter().flat_map(|&step| &steps[step].depends_on).flat_map(|&dependent| {
-            let placed = steps[dependent].clusters();
-            let on = if placed.contains(&self.at) { std::slice::from_ref(&self.at) } else { placed };
-            on.iter().filter_map(move |&at| clusters[at].needs.get(&Key::After(dependent)))
+        let of_dependents = self.step.iter().flat_map(|&step| {
+            steps[step].depends_on.iter().flat_map(move |&dependent| {
+                self.needing(step, dependent).filter_map(move |at| clusters[at].needs.get(&Key::After(dependent)))
+            })
         });
-        here.chain(dependents).max_by_key(|need| need.stay).cloned()
+        here.chain(of_dependents).max_by_key(|need| need.stay).cloned()
+    }
+
+    /// Returns the clusters on which a dependent may need this cluster's object of `step`.
+    fn needing(self, step: StepIx, dependent: StepIx) -> impl Iterator<Item = ClusterIx> {
+        let plan = &self.state.plan;
+        let is_here = plan.steps[dependent].variant_on(self.at).is_some();
+        let placed = if is_here { &[] } else { plan.steps[dependent].clusters() };
+        // A dependent that is placed on other clusters needs the object from there. But where clusters have designs of their own,
+        // it uses the object of its cluster if there is one, and must not keep that of a cluster which has never had it.
+        let elsewhere =
+            placed.iter().filter(move |&&at| !plan.clusters_differ || plan.steps[step].variant_on(at).is_none());
+        is_here.then_some(self.at).into_iter().chain(elsewhere.copied())
     }
 
     /// Judges an object in the Namespace or CRD that is to be deleted.

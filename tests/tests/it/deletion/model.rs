@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::ensure;
 use serde_json::Value;
-use switchyard_proto::v1::{self, Change, Verdict};
+use switchyard_proto::v1::{self, Change, Verdict, target_result::Target};
 use switchyard_tests::client::Outcome;
 
 use super::{fate, left_overs, path, text};
@@ -25,8 +25,9 @@ pub(super) struct Model {
     components: BTreeMap<(String, String), (Value, Value)>,
 }
 
-/// A run, and the cluster around it.
+/// A run, and one of its clusters around it.
 pub(super) struct Run {
+    pub(super) cluster: &'static str,
     pub(super) user: User,
     /// The objects of the plan, by path.
     pub(super) plan: Snapshot,
@@ -63,6 +64,10 @@ impl Run {
         self.before.iter().filter(|(key, was)| !is_terminating(was) && !lives(key, was)).map(|(key, _)| key).collect()
     }
 
+    fn is_here(&self, result: &v1::TargetResult) -> bool {
+        matches!(&result.target, Some(Target::Cluster(name)) if name == self.cluster)
+    }
+
     fn result<'a>(&self, outcome: &'a Outcome, key: &str) -> Option<&'a v1::StepResult> {
         outcome.results.iter().find(|it| self.plan.get(key).is_some_and(|object| object["id"] == it.step_id))
     }
@@ -70,7 +75,7 @@ impl Run {
     /// Returns what an outcome says about the removal of an object.
     pub(super) fn fate(&self, outcome: &Outcome, key: &str) -> Option<String> {
         if let Some(result) = self.result(outcome, key).filter(|_| self.undeploys) {
-            let target = result.targets.first();
+            let target = result.targets.iter().find(|target| self.is_here(target));
             return Some(target.map_or("WITHHELD".into(), |it| fate(it.change(), it.kept.as_ref(), it.error.as_ref())));
         }
         let left =
@@ -181,6 +186,7 @@ impl Model {
         let warnings: String = run
             .dry
             .targets()
+            .filter(|target| run.is_here(target))
             .flat_map(|it| &it.warnings)
             .filter(|it| it.contains("go with it"))
             .map(|it| it.clone() + ",")
@@ -210,9 +216,11 @@ impl Model {
         }
         for (key, object) in run.plan.iter().filter(|_| !run.undeploys) {
             let (Some(result), Some(now)) = (run.result(&run.real, key), run.after.get(key)) else { continue };
-            let is_reverted =
-                run.rolls_back && run.has_failed() && result.rolled_back.iter().all(|it| it.error.is_none());
-            let is_applied = result.targets.iter().any(|it| it.change() != Change::Unspecified) && !is_reverted;
+            let is_stuck = result.rolled_back.iter().any(|target| run.is_here(target) && target.error.is_some());
+            let is_reverted = run.rolls_back && run.has_failed() && !is_stuck;
+            let is_written =
+                result.targets.iter().any(|target| run.is_here(target) && target.change() != Change::Unspecified);
+            let is_applied = is_written && !is_reverted;
             let former = run.before.get(key).map(label);
             if is_applied || former != Some(label(now)) {
                 let users = self.users.entry(path(object)).or_default();

@@ -7,14 +7,14 @@ use switchyard_proto::v1::{
 };
 use switchyard_tests::{
     client::{self, Outcome},
-    fault::{Fault, Gate, Proxy, Rule},
+    fault::{Canned, Fault, Gate, Proxy, Rule},
     sandbox::Tool,
 };
 
 use super::{TWO, on_both};
 use crate::{
     command::config_map,
-    deletion::{Api, object, with},
+    deletion::{Api, left_overs, object, with},
     pair::Pair,
     relations::{CRD, documents},
     world::within,
@@ -104,6 +104,48 @@ async fn run_of_one_cluster_alone_changes_nothing_and_no_cluster_holds_the_secre
     let swapped = request(name, [&[secret("password-of-east")], &[east[3].clone(), secret("password-of-west")]]);
     run(swapped).await;
     assert_eq!([apis[0].has(&east[3]).await, apis[1].has(&east[3]).await], [false, true]);
+}
+
+#[tokio::test]
+async fn object_that_stays_keeps_its_dependency_only_on_its_own_cluster() {
+    let name = "own-needs";
+    let settings = placed(name, "ConfigMap", "settings");
+    let after_settings = format!("/namespaces/{name}/ConfigMap/settings");
+    let annotations = json!({"config.kubernetes.io/depends-on": after_settings, "helm.sh/resource-policy": "keep"});
+    let kept = with(&placed(name, "ConfigMap", "kept"), "metadata annotations", annotations);
+    let mut both = request(name, [&[settings.clone(), kept], std::slice::from_ref(&settings)]);
+    run(both.clone()).await;
+
+    both.set_operation(v1::Operation::Undeploy);
+    run(both).await;
+
+    let [east, west] = apis().await;
+    assert_eq!([east.has(&settings).await, west.has(&settings).await], [true, false]);
+}
+
+#[tokio::test]
+async fn dry_run_of_an_undeploy_knows_that_a_failed_prune_on_one_cluster_ends_that_of_the_other() {
+    let name = "own-prune";
+    let [base, user, other] = ["base", "user", "other"].map(|object| placed(name, "ConfigMap", object));
+    let after_base = format!("/namespaces/{name}/ConfigMap/base");
+    let user = with(&user, "metadata annotations", json!({"config.kubernetes.io/depends-on": after_base}));
+    run(request(name, [&[base.clone(), user.clone()], &[base.clone(), other.clone()]])).await;
+    let pair = Pair::shared().await;
+    let proxy = Proxy::before(pair.world.east()).await.unwrap();
+    proxy.add(Rule::delete("/configmaps/user", Fault::Answer(Canned::status(403))));
+    let mut undeploy = request(name, [std::slice::from_ref(&base); 2]);
+    undeploy.set_operation(v1::Operation::Undeploy);
+
+    for dry_run in [true, false] {
+        let access = vec![client::kubeconfig("east", proxy.kubeconfig().to_string())];
+        let outcome =
+            within(pair.client().await.run(PlanRequest { dry_run, ..undeploy.clone() }, access)).await.unwrap();
+
+        let of_west = left_overs(&outcome).find(|left_over| left_over.cluster == "west").unwrap();
+        let why = of_west.kept.as_ref().map(|kept| kept.message.as_str());
+        assert_eq!(why, Some("another left-over could not be removed"), "dry run: {dry_run}");
+    }
+    assert!(apis().await[1].has(&other).await);
 }
 
 #[tokio::test]
