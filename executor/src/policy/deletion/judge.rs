@@ -150,7 +150,7 @@ impl Judge<'_> {
         let is_here = plan.steps[dependent].variant_on(self.at).is_some();
         let placed = if is_here { &[] } else { plan.steps[dependent].clusters() };
         // A dependent that is placed on other clusters needs the object from there. But where clusters have designs of their own,
-        // it uses the object of its cluster if there is one, and must not keep that of a cluster which has never had it.
+        // it uses the object on its own cluster if there is one. Otherwise one kept object would stop the undeploy on all clusters.
         let elsewhere =
             placed.iter().filter(move |&&at| !plan.clusters_differ || plan.steps[step].variant_on(at).is_none());
         is_here.then_some(self.at).into_iter().chain(elsewhere.copied())
