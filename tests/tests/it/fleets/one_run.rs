@@ -133,7 +133,8 @@ async fn dry_run_of_an_undeploy_knows_that_a_failed_prune_on_one_cluster_ends_th
     let pair = Pair::shared().await;
     let proxy = Proxy::before(pair.world.east()).await.unwrap();
     proxy.add(Rule::delete("/configmaps/user", Fault::Answer(Canned::status(403))));
-    let mut undeploy = request(name, [std::slice::from_ref(&base); 2]);
+    // On east, `base` is no step. It would fail with its dependent, and that alone would end the prune.
+    let mut undeploy = request(name, [std::slice::from_ref(&other), std::slice::from_ref(&base)]);
     undeploy.set_operation(v1::Operation::Undeploy);
 
     for dry_run in [true, false] {
@@ -141,6 +142,11 @@ async fn dry_run_of_an_undeploy_knows_that_a_failed_prune_on_one_cluster_ends_th
         let outcome =
             within(pair.client().await.run(PlanRequest { dry_run, ..undeploy.clone() }, access)).await.unwrap();
 
+        assert!(
+            outcome.results.iter().all(|result| result.outcome() == v1::Outcome::Succeeded),
+            "{:#?}",
+            outcome.results
+        );
         let of_west = left_overs(&outcome).find(|left_over| left_over.cluster == "west").unwrap();
         let why = of_west.kept.as_ref().map(|kept| kept.message.as_str());
         assert_eq!(why, Some("another left-over could not be removed"), "dry run: {dry_run}");
