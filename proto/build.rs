@@ -41,7 +41,10 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".switchyard.v1.EncodedPart",
             ".switchyard.v1.ExecuteRequest",
             ".switchyard.v1.File",
+            ".switchyard.v1.GetRevisionResponse",
             ".switchyard.v1.Patch",
+            ".switchyard.v1.PlanSource",
+            ".switchyard.v1.RenderedChart",
             ".meshes.ProcessOAMRequest",
             ".meshes.ProvisionRequest",
         ])

@@ -3,9 +3,12 @@
 mod chart;
 mod deployments;
 mod examples;
+mod name;
+mod objects;
 mod output;
 mod registry;
 mod rollout;
+mod tips;
 
 use std::{path::PathBuf, time::Duration};
 
@@ -18,11 +21,14 @@ use switchyard_proto::v1::{self, PlanRequest, RunOptions};
 use switchyard_service::config::duration;
 
 pub(crate) use self::{
-    chart::Chart,
+    chart::{Chart, Offline, Tls},
     deployments::{Clusters, List, Named},
+    name::Name,
+    objects::{Content, Get, ObjectOutput, Render},
     output::{Format, LogFlags, Output, PlanFormat, RunOutput},
     registry::{Import, Models, Registry},
     rollout::{Abort, Reading, Rollout, Steering, Webhooks},
+    tips::with_own_tips,
 };
 use crate::token::TokenFile;
 
@@ -42,6 +48,8 @@ pub(crate) enum Command {
         #[command(flatten)]
         input: Input,
         #[command(flatten)]
+        offline: Offline,
+        #[command(flatten)]
         output: Output,
     },
     /// Show the steps and their order, without contacting a cluster
@@ -49,10 +57,15 @@ pub(crate) enum Command {
     Plan {
         #[command(flatten)]
         input: Input,
+        #[command(flatten)]
+        offline: Offline,
         /// Format of the plan
         #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT")]
         output: PlanFormat,
     },
+    /// Print the objects that would be sent to each cluster
+    #[command(after_help = examples::RENDER)]
+    Render(Render),
     /// Show how the clusters differ from the files; exits with 1 if they do, and with 4 if an object would be refused
     #[command(after_help = examples::DIFF)]
     Diff {
@@ -73,7 +86,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         webhooks: Webhooks,
     },
-    /// Show what would be deleted, ask, and delete it; --name alone is enough for manifests
+    /// Show what would be deleted, ask, and delete it; the name alone is enough for manifests
     #[command(after_help = examples::UNDEPLOY)]
     Undeploy {
         #[command(flatten)]
@@ -83,7 +96,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         approval: Approval,
     },
-    /// Run the test hooks of a deployment; --name alone runs those that were deployed
+    /// Run the test hooks of a deployment; the name alone runs those that were deployed
     #[command(after_help = examples::TEST)]
     Test(Test),
     /// List the deployments on clusters
@@ -101,6 +114,9 @@ pub(crate) enum Command {
     /// List the revisions that clusters keep of a deployment
     #[command(after_help = examples::HISTORY)]
     History(Named),
+    /// Print the manifests, the values or the notes of a revision
+    #[command(after_help = examples::GET)]
+    Get(Get),
     /// Show what would change, ask, and deploy an earlier revision, or the plan of an earlier run, again
     #[command(after_help = examples::ROLLBACK)]
     Rollback(Rollback),
@@ -164,15 +180,14 @@ pub(crate) enum Command {
 /// What is planned, and by whom.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Input {
-    /// File, folder (read recursively) or - for standard input; can be repeated
+    /// File, folder (read recursively), URL or - for standard input; can be repeated
     #[arg(short, long = "filename", value_name = "PATH", help_heading = "Input")]
     pub(crate) files: Vec<PathBuf>,
     /// Folder or URL that kustomize builds; can be repeated
     #[arg(short, long, value_name = "FOLDER", help_heading = "Input")]
     pub(crate) kustomize: Vec<PathBuf>,
-    /// Name of the deployment, like that of a Helm release; required for manifests and charts. Without files, also an id
-    #[arg(long, help_heading = "Target")]
-    pub(crate) name: Option<String>,
+    #[command(flatten)]
+    pub(crate) name: Name,
     /// Name of a further copy of the same design
     #[arg(long, value_name = "NAME", help_heading = "Target")]
     pub(crate) instance: Option<String>,
@@ -456,9 +471,8 @@ pub(crate) struct History {
 /// Which runs are listed.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Filters {
-    /// Only runs of the deployment or design with this name or id
-    #[arg(long)]
-    pub(crate) name: Option<String>,
+    #[command(flatten)]
+    pub(crate) name: Name,
     /// Only runs with these labels
     #[arg(short = 'l', long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = pair)]
     selector: Vec<(String, String)>,
@@ -482,17 +496,19 @@ pub(crate) struct Filters {
 /// A new run of a revision, or of an earlier run's plan.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Rollback {
-    /// Name of the deployment, or the id of its design; the plan then comes from the cluster
-    #[arg(long, required_unless_present = "to", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    pub(crate) name: Option<String>,
-    /// With --name, the number of a revision [default: the last good one]; without, the id of a run or its first characters
-    #[arg(long, value_name = "REVISION|RUN")]
-    pub(crate) to: Option<String>,
+    #[command(flatten)]
+    pub(crate) name: Name,
+    /// The same as --to
+    #[arg(value_name = "REVISION", conflicts_with = "to")]
+    revision: Option<String>,
+    /// With a name, the number of a revision [default: the last good one]; without, the id of a run or its first characters
+    #[arg(long, value_name = "REVISION|RUN", required_unless_present = "deployment-name")]
+    to: Option<String>,
     /// Instance of the deployment
-    #[arg(long, value_name = "NAME", requires = "name", help_heading = "Target")]
+    #[arg(long, value_name = "NAME", requires = "deployment-name", help_heading = "Target")]
     pub(crate) instance: Option<String>,
     /// Namespace of the deployment, if there are several with this name
-    #[arg(short, long, value_name = "NAME", requires = "name", help_heading = "Target")]
+    #[arg(short, long, value_name = "NAME", requires = "deployment-name", help_heading = "Target")]
     pub(crate) namespace: Option<String>,
     /// Contexts of the kubeconfig, one for each cluster [default: the current context]
     #[arg(
@@ -500,7 +516,7 @@ pub(crate) struct Rollback {
         alias = "kube-context",
         value_name = "NAME",
         value_delimiter = ',',
-        requires = "name",
+        requires = "deployment-name",
         help_heading = "Target"
     )]
     pub(crate) contexts: Vec<String>,
@@ -689,7 +705,7 @@ impl Filters {
             labels: self.selector.iter().cloned().collect(),
             cluster: self.context.clone().unwrap_or_default(),
             going_on: self.active.then_some(true),
-            name: self.name.clone().unwrap_or_default(),
+            name: self.name.get().unwrap_or_default().to_owned(),
             verdict: verdict.into(),
             ..v1::ListRunsRequest::default()
         }
@@ -702,6 +718,11 @@ fn step_timeout(timeout: Duration) -> prost_types::Duration {
 }
 
 impl Rollback {
+    /// Returns the revision or the run to go back to.
+    pub(crate) fn to(&self) -> Option<&str> {
+        self.to.as_deref().or(self.revision.as_deref())
+    }
+
     /// Returns the part for a run. That an earlier run was allowed to prune, force or recreate does not allow it to this one.
     pub(crate) fn stored(&self, run_id: String) -> v1::StoredPlan {
         v1::StoredPlan {
@@ -741,6 +762,7 @@ impl Command {
             Self::List(List { clusters, .. })
             | Self::Status { named: Named { clusters, .. }, .. }
             | Self::History(Named { clusters, .. }) => clusters.output.is_json(),
+            Self::Render(Render { output, .. }) | Self::Get(Get { output, .. }) => output.is_json(),
             Self::Rollout(command) => command.is_json(),
             Self::Registry(Registry::List(flags)) => flags.output.is_json(),
             Self::Report { .. } | Self::Registry(Registry::Import(_)) | Self::Completion { .. } => false,
@@ -750,7 +772,7 @@ impl Command {
 
 impl Input {
     pub(crate) fn has_name(&self) -> bool {
-        self.name.is_some()
+        self.name.get().is_some()
     }
 
     /// Reports whether nothing is named to be read or rendered.
@@ -763,7 +785,12 @@ impl Input {
     }
 
     pub(crate) fn takes_stdin(&self) -> bool {
-        self.files.iter().chain(&self.chart.values).any(|path| path.as_os_str() == "-")
+        self.files
+            .iter()
+            .cloned()
+            .chain(self.chart.values_files())
+            .chain(self.chart.password_file())
+            .any(|path| path.as_os_str() == "-")
     }
 
     /// Returns a request to deploy with the default options. It has no files yet.
@@ -790,7 +817,7 @@ impl Input {
                 .map(|(components, clusters)| v1::Placement { components: list(components), clusters: list(clusters) })
                 .collect(),
             instance: self.instance.clone().unwrap_or_default(),
-            name: self.name.clone().unwrap_or_default(),
+            name: self.name.get().unwrap_or_default().to_owned(),
             strict: self.strict,
             check_schemas: false,
             fleet: None,
@@ -835,10 +862,6 @@ impl Run {
             (false, true) => v1::Prune::Never,
             (false, false) => v1::Prune::Report,
         };
-        let mut managers = apply.take_over_managers.clone();
-        if apply.from_helm && !managers.iter().any(|manager| manager == "helm") {
-            managers.push("helm".into());
-        }
         request.include_dependencies = apply.include_dependencies || remove.remove_dependencies;
         request.options = Some(RunOptions {
             step_timeout: self.timeout.map(step_timeout),
@@ -860,9 +883,10 @@ impl Run {
             require_ready: apply.wait || apply.rollback_on_failure,
             allow_prune_all: self.allow_prune_all || is_by_name,
             recreate_immutable: apply.recreate_immutable,
-            take_over_managers: managers,
+            take_over_managers: apply.take_over_managers.clone(),
             roll_back_on_cancel: apply.rollback_on_cancel || apply.rollback_on_failure,
-            keep_crds_in_use: apply.keep_crds_in_use,
+            // Helm does not upgrade the `crds` folder, so the cluster may have newer CRDs than the chart.
+            keep_crds_in_use: apply.keep_crds_in_use || apply.from_helm,
             hooks: self.hooks.option().unwrap_or_default().into(),
             is_rollback: false,
             report_diff: false,

@@ -3,62 +3,58 @@
 //! helm only reads. It keeps releases in memory here, which also gives it a client that sends no object anywhere, while
 //! `.Capabilities` and `lookup` still ask the cluster. With its usual client, a dry run fails on every custom resource whose CRD is
 //! in the chart, and on every object that helm does not own.
+//!
+//! `helm template` alone prints the `crds` folders, but has no notes and always revision 1. A dry run of `helm install` or
+//! `helm upgrade` has the notes, the merged values and any revision.
 
+mod dependencies;
+mod fetch;
 mod files;
+mod helm;
 pub(crate) mod output;
+mod proxy;
 pub(crate) mod release;
-mod values;
+pub(crate) mod values;
 
 use std::{
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
 };
 
 use serde_json::{Value, json};
-use switchyard_executor::embedded;
 use switchyard_proto::{presentable, v1::File};
-use tempfile::TempDir;
 use tokio::{process::Command, sync::OnceCell};
 
-use self::values::Values;
+pub(crate) use self::helm::Helm;
+use self::{
+    fetch::Fetched,
+    files::Contents,
+    output::Api,
+    proxy::Proxy,
+    release::Stored,
+    values::{Argument, Values},
+};
 use crate::{
     args,
-    connect::IN_CLUSTER,
     digest::{self, Digest},
     error::Error,
-    program::{self, Failure},
-    render::{self, Screen},
+    program::{self, Failure, Pipes},
     store,
 };
 
-/// Variables with which helm would use another cluster or identity than the run, or print values.
-const OVERRIDES: [&str; 9] = [
-    "HELM_DEBUG",
-    "HELM_KUBEAPISERVER",
-    "HELM_KUBEASGROUPS",
-    "HELM_KUBEASUSER",
-    "HELM_KUBECAFILE",
-    "HELM_KUBECONTEXT",
-    "HELM_KUBEINSECURE_SKIP_TLS_VERIFY",
-    "HELM_KUBETLS_SERVER_NAME",
-    "HELM_KUBETOKEN",
-];
-const INSTALL: &str = "install Helm 3.16 or later as https://helm.sh/docs/intro/install describes";
 /// A file in the state folder that exists if helm had version 3 the last time.
 const WAS_THREE: &str = "helm-3";
 
 /// A chart that is at hand, with its values.
 pub(crate) struct Chart {
-    helm: PathBuf,
-    kubeconfig: Option<PathBuf>,
+    helm: Helm,
     /// As the user has named it, without credentials.
     shown: String,
-    path: PathBuf,
-    with_crds: bool,
+    fetched: Fetched,
+    flags: args::Chart,
     values: Values,
-    /// Only the user may enter it.
-    folder: TempDir,
-    is_helm_three: OnceCell<bool>,
+    contents: OnceCell<Contents>,
 }
 
 /// What a chart sees of its release.
@@ -69,10 +65,33 @@ pub(crate) struct Release {
     /// `None` renders without a cluster.
     pub(crate) context: Option<String>,
     pub(crate) is_upgrade: bool,
-    /// Values beneath those of the command, as YAML.
-    pub(crate) values: Option<Vec<u8>>,
-    /// Files with the values of its cluster, above those of `--values`.
-    pub(crate) overrides: Vec<PathBuf>,
+    /// The values of an earlier deployment, beneath those of the command.
+    pub(crate) reused: Option<Argument>,
+    /// The values of its cluster, above those of `--values`.
+    pub(crate) overrides: Vec<Argument>,
+}
+
+/// The manifests and hooks of a chart, with one file for each template.
+#[derive(Clone, Default)]
+pub(crate) struct Manifests {
+    pub(crate) crds: Vec<File>,
+    pub(crate) templates: Vec<File>,
+}
+
+/// A chart as Helm would deploy it, without its `crds` folders.
+pub(crate) struct Rendering {
+    pub(crate) templates: Vec<File>,
+    /// The values that the user has given, as JSON; empty if there are none.
+    pub(crate) values: String,
+    pub(crate) notes: String,
+}
+
+/// The cluster as a chart is to see it once its CRDs are installed.
+pub(crate) struct WithCrds {
+    proxy: Proxy,
+    apis: BTreeSet<Api>,
+    /// For helm's cache of discovery, which would otherwise stay in the user's home folder.
+    cache: tempfile::TempDir,
 }
 
 /// Returns the chart that the input names: that of `--chart`, or a chart's folder after `-f`.
@@ -91,221 +110,245 @@ pub(crate) fn named(input: &args::Input) -> Result<Option<&Path>, Error> {
 }
 
 impl Chart {
-    /// Reads the values, and downloads the chart unless it is local, so that all clusters get the same version.
+    /// Downloads the chart unless it is local, so that all clusters get the same version.
     pub(crate) async fn fetch(
+        helm: Helm,
         reference: &Path,
         flags: &args::Chart,
-        helm: Option<&Path>,
-        kubeconfig: Option<PathBuf>,
+        values: Values,
     ) -> Result<Self, Error> {
-        let folder = private_folder()?;
-        let copy = flags.clone();
-        let place = folder.path().to_owned();
-        let values = tokio::task::spawn_blocking(move || Values::write(&copy, &place));
-        let mut chart = Self {
-            helm: helm.unwrap_or(Path::new("helm")).to_owned(),
-            kubeconfig,
-            shown: presentable(&reference.to_string_lossy()),
-            path: reference.to_owned(),
-            with_crds: !flags.skip_crds,
-            values: values.await.map_err(|error| Error::System(error.into()))??,
-            folder,
-            is_helm_three: OnceCell::new(),
-        };
-        chart.values.hidden.push((reference.display().to_string(), chart.shown.clone()));
-        chart.values.hidden.extend(flags.repo.as_ref().map(|url| (url.clone(), presentable(url))));
-        if flags.repo.is_none() && reference.exists() {
-            return Ok(chart);
-        }
-        if flags.repo.is_none()
-            && (reference.is_absolute() || chart.shown.starts_with('.') || !chart.shown.contains('/'))
-        {
-            let forms = "name a folder, an archive, a URL, oci://REGISTRY/NAME or REPOSITORY/NAME";
-            return Err(Error::Usage(format!("the chart {} does not exist; {forms}", chart.shown)));
-        }
-        let mut pull = chart.helm();
-        let into = chart.subfolder("chart")?;
-        pull.args(["pull", "--destination"]).arg(&into).args(flags.plain_http.then_some("--plain-http"));
-        pull.args(flags.version.iter().map(|version| format!("--version={version}")));
-        pull.args(flags.repo.iter().map(|url| format!("--repo={url}")));
-        chart.run(pull.arg("--").arg(reference), &format!("download the chart {}", chart.shown)).await?;
-        chart.path = only_file_in(into);
-        Ok(chart)
+        let fetched = fetch::fetch(&helm, reference, flags).await?;
+        let shown = presentable(&reference.to_string_lossy());
+        Ok(Self { helm, shown, fetched, flags: flags.clone(), values, contents: OnceCell::new() })
     }
 
-    /// Returns the version in `Chart.yaml`; empty if there is none, which helm reports when it renders the chart.
-    pub(crate) fn version(&self) -> String {
-        files::version(&self.path).unwrap_or_default()
+    pub(crate) async fn contents(&self) -> &Contents {
+        let path = self.fetched.path.clone();
+        let read = async || tokio::task::spawn_blocking(move || Contents::read(&path)).await.unwrap_or_default();
+        self.contents.get_or_init(read).await
+    }
+
+    /// Reports whether a `crds` folder may have something to deploy.
+    pub(crate) async fn has_crds(&self) -> bool {
+        !self.flags.skip_crds && !self.contents().await.crds.is_empty()
+    }
+
+    /// Reports whether the result may depend on `.Release.Revision`. Values count too, since a chart may render them with `tpl`.
+    pub(crate) async fn may_use_revision(&self, release: &Release) -> bool {
+        let has_revision = |argument: &Argument| memchr::memmem::find(argument.content(), b".Revision").is_some();
+        self.contents().await.has_revision || self.arguments(release).any(has_revision)
     }
 
     /// Returns the digest of the chart and the values of the command; `None` if some of that cannot be read here.
     pub(crate) async fn digest(&self) -> Option<Digest> {
-        let values = self.values.digest()?;
-        let archive = if self.path.is_dir() { self.pack().await.ok()? } else { self.path.clone() };
+        if self.values.are_from_a_plugin() {
+            return None;
+        }
+        let folder = fetch::private_folder().ok()?;
+        let path = &self.fetched.path;
+        let archive = if path.is_dir() { self.pack(folder.path()).await.ok()? } else { path.clone() };
         let files = tokio::task::spawn_blocking(move || files::digest(&archive)).await.ok()?.ok()?;
-        Some(digest::of([&files[..], &values, &[self.with_crds.into()]]))
+        let args::Chart { skip_crds, reuse_values, post_renderer, post_renderer_args, .. } = &self.flags;
+        let flags = format!("{skip_crds} {reuse_values} {post_renderer:?} {post_renderer_args:?}");
+        Some(digest::of([&files[..], &values::digest(self.arguments(&Release::default())), flags.as_bytes()]))
+    }
+
+    /// Returns the digest of all values of a release.
+    pub(crate) fn digest_of_values(&self, release: &Release) -> Digest {
+        values::digest(self.arguments(release))
     }
 
     /// Returns an archive of the chart's folder. Only helm knows which files count, after `.helmignore`, links and packed dependencies.
-    async fn pack(&self) -> Result<PathBuf, Error> {
-        let into = self.subfolder("packed")?;
-        let mut helm = self.helm();
-        helm.args(["package", "--destination"]).arg(&into).arg("--").arg(&self.path);
-        self.run(&mut helm, &format!("pack the chart {}", self.shown)).await?;
-        Ok(only_file_in(into))
+    async fn pack(&self, into: &Path) -> Result<PathBuf, Error> {
+        let mut helm = self.helm.command();
+        helm.args(["package", "--destination"]).arg(into).arg("--").arg(&self.fetched.path);
+        self.helm.run(&mut helm, Pipes::default(), &format!("pack the chart {}", self.shown)).await?;
+        Ok(fetch::archive_in(into))
     }
 
-    fn subfolder(&self, name: &str) -> Result<PathBuf, Error> {
-        let path = self.folder.path().join(name);
-        fs::create_dir(&path).map(|()| path).map_err(Error::System)
-    }
-
-    /// Returns the manifests and hooks, with one file for each template.
-    pub(crate) async fn render(&self, release: &Release, screen: &Screen) -> Result<Vec<File>, Error> {
-        if release.context.is_none() {
-            return self.template(release, &[]).await;
+    /// Renders an install without a cluster.
+    pub(crate) async fn render_offline(&self, release: &Release, offline: &args::Offline) -> Result<Manifests, Error> {
+        let mut apis = offline.api_versions.clone();
+        for api in self.own_apis(None).await {
+            apis.extend([format!("{}/{}", api.api_version(), api.kind), api.api_version()]);
         }
+        let mut flags: Vec<_> =
+            offline.kube_version.iter().map(|version| format!("--kube-version={version}")).collect();
+        if !apis.is_empty() {
+            flags.push(format!("--api-versions={}", apis.join(",")));
+        }
+        self.template_with(release, &flags, None).await
+    }
+
+    /// Renders the chart for a cluster, as revision 1.
+    pub(crate) async fn template(&self, release: &Release, cluster: Option<&WithCrds>) -> Result<Manifests, Error> {
         // Helm 3 needs `--validate` to ask the cluster for its APIs, and Helm 4 refuses that flag here. It gets one that Helm 3 refuses,
         // so output proves that the guess was right: asking for the version takes as long as rendering a small chart.
-        let flags = |is_three| ["--dry-run=server", if is_three { "--validate" } else { "--force-conflicts=false" }];
+        let flags = |is_three| {
+            ["--dry-run=server", if is_three { "--validate" } else { "--force-conflicts=false" }].map(String::from)
+        };
         let mark = store::state_folder().ok().map(|folder| folder.join(WAS_THREE));
         let was_three = mark.as_ref().is_some_and(|mark| mark.exists());
-        let mut files = self.template(release, &flags(was_three)).await;
-        if files.is_err() && self.is_helm_three().await? != was_three {
-            if let Some(mark) = mark {
-                // Without the file, the next command only guesses wrongly again.
-                if was_three { fs::remove_file(mark) } else { fs::write(mark, "") }.ok();
-            }
-            files = self.template(release, &flags(!was_three)).await;
+        let guessed = self.template_with(release, &flags(was_three), cluster).await;
+        if guessed.is_ok() || self.helm.is_three().await? == was_three {
+            return guessed;
         }
-        let mut files = files?;
-        // Helm installs the CRDs before it renders, so a template may ask whether they are there. No version takes further APIs
-        // together with a cluster, and without one it cannot look anything up, so only objects of those APIs are taken from there.
-        let apis = if release.is_upgrade { Vec::new() } else { output::defined_apis(&files) };
-        if !apis.is_empty() {
-            let flag = format!("--api-versions={}", apis.join(","));
-            let alone = Release { context: None, ..release.clone() };
-            match self.template(&alone, &[&flag]).await {
-                Ok(other) => output::add_users_of(&apis, &mut files, other),
-                Err(_) => screen.note(&render::caution(
-                    "the chart cannot be rendered as if its CRDs were installed; objects that it creates only then come with the \
-                     next deployment",
-                )),
-            }
+        if let Some(mark) = mark {
+            // Without the file, the next command only guesses wrongly again.
+            if was_three { fs::remove_file(mark) } else { fs::write(mark, "") }.ok();
         }
+        self.template_with(release, &flags(!was_three), cluster).await
+    }
+
+    /// Renders the chart for a cluster. An install always has revision 1.
+    pub(crate) async fn render(
+        &self,
+        release: &Release,
+        revision: u32,
+        cluster: Option<&WithCrds>,
+    ) -> Result<Rendering, Error> {
+        let Release { name, namespace, is_upgrade, .. } = release;
+        let earlier = json!({
+            "name": name, "namespace": namespace, "version": revision.saturating_sub(1), "info": {"status": "deployed"}, "chart": {"metadata": {}},
+        });
+        let arguments = [if *is_upgrade { "upgrade" } else { "install" }, "--dry-run=server", "--output=json"];
+        let printed = self.dry_run(release, &arguments, is_upgrade.then_some(earlier), cluster).await;
+        let unknown = |_| Error::Usage(format!("helm has printed no release for the chart {}", self.shown));
+        let stored = printed.and_then(|json| serde_json::from_slice::<Stored>(&json).map_err(unknown));
+        if stored.is_err() {
+            self.helm.is_three().await?;
+        }
+        let stored = stored?;
+        let templates = self.templates(&stored.manifests()).await?;
+        Ok(Rendering { templates, values: stored.values(), notes: stored.info.notes })
+    }
+
+    /// Returns a view of the cluster with the chart's CRDs; `None` if no template asks for them. `crds` are the files that are deployed;
+    /// until they are known, those of all subcharts count.
+    pub(crate) async fn with_crds(
+        &self,
+        client: &kube::Client,
+        crds: Option<&[File]>,
+    ) -> Result<Option<WithCrds>, Error> {
+        let apis = self.own_apis(crds).await;
+        if apis.is_empty() {
+            return Ok(None);
+        }
+        let proxy = Proxy::start(client.clone(), apis.clone()).await.map_err(Error::System)?;
+        Ok(Some(WithCrds { proxy, apis, cache: fetch::private_folder()? }))
+    }
+
+    async fn own_apis(&self, crds: Option<&[File]>) -> BTreeSet<Api> {
+        let contents = self.contents().await;
+        match crds {
+            _ if self.flags.skip_crds || !contents.asks_for_apis => BTreeSet::new(),
+            Some(files) => output::defined_apis(files.iter().map(|file| &file.content[..])),
+            None => output::defined_apis(contents.crds.iter().map(String::as_bytes)),
+        }
+    }
+
+    async fn template_with(
+        &self,
+        release: &Release,
+        flags: &[String],
+        cluster: Option<&WithCrds>,
+    ) -> Result<Manifests, Error> {
+        let more = [(!self.flags.skip_crds).then_some("--include-crds"), release.is_upgrade.then_some("--is-upgrade")];
+        let flags = flags.iter().map(String::as_str).chain(more.into_iter().flatten());
+        let arguments: Vec<_> = ["template"].into_iter().chain(flags).collect();
+        let (printed, contents) = tokio::join!(self.dry_run(release, &arguments, None, cluster), self.contents());
+        let printed = self.text(printed?)?;
+        let (crds, rest) = output::split_crds(&printed, &contents.crds);
+        Ok(Manifests { crds, templates: self.templates(rest).await? })
+    }
+
+    /// Passes manifests and hooks through the post-renderer, and makes files of them.
+    async fn templates(&self, rendered: &str) -> Result<Vec<File>, Error> {
+        let mut files = match &self.flags.post_renderer {
+            Some(program) => output::templates(&self.post_render(program, rendered).await?),
+            None => output::templates(rendered),
+        };
+        let helm_release = self.contents().await.looks_for_helm_annotations();
+        files.iter_mut().for_each(|file| file.helm_release = helm_release);
         Ok(files)
     }
 
-    /// Returns the chart's `NOTES.txt`, which `helm template` does not print.
-    pub(crate) async fn notes(&self, release: &Release) -> Result<String, Error> {
-        if self.path.is_dir() && !self.path.join("templates/NOTES.txt").exists() {
-            return Ok(String::new());
-        }
-        let verb = if release.is_upgrade { "upgrade" } else { "install" };
-        let out = self.dry_run(release, &[verb, "--dry-run=server", "--output=json"]).await?;
-        Ok(serde_json::from_slice::<Value>(&out).unwrap_or_default()["info"]["notes"]
-            .as_str()
-            .unwrap_or_default()
-            .into())
-    }
-
-    /// Returns what `helm get` prints of a release that Helm has installed.
-    pub(crate) async fn get(&self, what: &[&str], release: &Release, revision: u64) -> Result<Vec<u8>, Error> {
-        let mut helm = self.helm_for(release);
-        helm.arg("get").args(what).arg(format!("--revision={revision}")).args(["--", &release.name]);
-        self.run(&mut helm, &format!("read the release {}", release.name)).await
-    }
-
-    async fn template(&self, release: &Release, flags: &[&str]) -> Result<Vec<File>, Error> {
-        let more = [self.with_crds.then_some("--include-crds"), release.is_upgrade.then_some("--is-upgrade")];
-        let arguments: Vec<_> = ["template"].iter().chain(flags).copied().chain(more.into_iter().flatten()).collect();
-        let out = String::from_utf8(self.dry_run(release, &arguments).await?);
-        let out = out.map_err(|_| Error::Usage(format!("the chart {} renders text that is not UTF-8", self.shown)))?;
-        Ok(output::files(&out))
-    }
-
-    async fn dry_run(&self, release: &Release, arguments: &[&str]) -> Result<Vec<u8>, Error> {
-        let Release { name, namespace, context, .. } = release;
-        let file = |content: &[u8]| {
-            let path = self.folder.path().join(uuid::Uuid::new_v4().to_string());
-            fs::write(&path, content).map(|()| path).map_err(Error::System)
-        };
-        let earlier = json!({"name": name, "namespace": namespace, "version": 1, "info": {"status": "deployed"}, "chart": {"metadata": {}}});
-        let releases = Value::from_iter((arguments[0] == "upgrade").then_some(earlier));
-        let mut helm = self.helm_for(release);
-        helm.env("HELM_DRIVER", "memory").env("HELM_MEMORY_DRIVER_DATA", file(releases.to_string().as_bytes())?);
-        helm.args(arguments);
-        if let Some(values) = &release.values {
-            helm.arg("--values").arg(file(values)?);
-        }
-        helm.args(&self.values.arguments);
-        // helm reads the argument as CSV.
-        helm.args(
-            release
-                .overrides
-                .iter()
-                .map(|path| format!("--values=\"{}\"", path.display().to_string().replace('"', "\"\""))),
-        );
-        helm.args(["--", name]).arg(&self.path);
-        let cluster = context.as_ref().map(|context| format!(" for cluster {context}")).unwrap_or_default();
-        self.run(&mut helm, &format!("render the chart {}{cluster}", self.shown)).await
-    }
-
-    async fn is_helm_three(&self) -> Result<bool, Error> {
-        let ask = async || {
-            let version = self.run(self.helm().args(["version", "--short"]), "tell its version").await?;
-            embedded::is_helm_three(&String::from_utf8_lossy(&version))
-                .ok_or_else(|| Error::Usage(format!("{} is too old; {INSTALL}", self.helm.display())))
-        };
-        self.is_helm_three.get_or_try_init(ask).await.copied()
-    }
-
-    fn helm(&self) -> Command {
-        let mut helm = Command::new(&self.helm);
-        for variable in OVERRIDES {
-            helm.env_remove(variable);
-        }
-        helm
-    }
-
-    fn helm_for(&self, Release { namespace, context, .. }: &Release) -> Command {
-        let mut helm = self.helm();
-        helm.env("HELM_NAMESPACE", namespace).envs(self.kubeconfig.iter().map(|paths| ("KUBECONFIG", paths)));
-        // Without a kubeconfig, helm finds the cluster of its pod as well.
-        let has_contexts = self.kubeconfig.iter().flat_map(std::env::split_paths).any(|path| path.exists());
-        helm.envs(
-            context
-                .iter()
-                .filter(|context| has_contexts || *context != IN_CLUSTER)
-                .map(|context| ("HELM_KUBECONTEXT", context)),
-        );
-        helm
-    }
-
-    async fn run(&self, helm: &mut Command, purpose: &str) -> Result<Vec<u8>, Error> {
-        program::output(helm).await.map_err(|failure| match failure {
-            Failure::Missing => Error::Usage(format!(
-                "charts are rendered with helm, and {} was not found; {INSTALL}",
-                if self.helm == Path::new("helm") { "it".into() } else { self.helm.to_string_lossy() }
-            )),
-            Failure::Said(said) => {
-                // The warnings before an error quote whole maps of values.
-                let error = said.match_indices("Error: ").find(|(at, _)| *at == 0 || said[..*at].ends_with('\n'));
-                let error = error.map_or(&*said, |(at, mark)| &said[at + mark.len()..]);
-                let error = error.split("\n\nUse --debug flag").next().unwrap_or_default().to_owned();
-                let said = self.values.hidden.iter().fold(error, |text, (hidden, shown)| text.replace(hidden, shown));
-                Error::Program { what: format!("helm cannot {purpose}"), said }
+    /// helm is not asked to do that, because Helm 3 takes a program and Helm 4 a plugin.
+    async fn post_render(&self, program: &Path, rendered: &str) -> Result<String, Error> {
+        let mut pipes = Pipes::default();
+        pipes.stdin = Some(rendered.to_owned().into());
+        let name = program.display();
+        let printed = program::output(Command::new(program).args(&self.flags.post_renderer_args), pipes).await;
+        let printed = self.text(printed.map_err(|failure| match failure {
+            Failure::Missing => {
+                Error::Usage(format!("--post-renderer {name} was not found; name a program on PATH, or its path"))
             }
+            Failure::Said(said) => {
+                Error::Program { what: format!("the post-renderer {name} has failed"), said: self.values.masked(&said) }
+            }
+        })?)?;
+        // A chart may render nothing, but a script whose pipeline has failed must not make left-overs of all objects.
+        if printed.trim().is_empty() && !rendered.trim().is_empty() {
+            return Err(Error::Usage(format!(
+                "the post-renderer {name} has printed nothing; it must print the manifests to deploy"
+            )));
+        }
+        Ok(printed)
+    }
+
+    fn text(&self, printed: Vec<u8>) -> Result<String, Error> {
+        String::from_utf8(printed)
+            .map_err(|_| Error::Usage(format!("the chart {} renders text that is not UTF-8", self.shown)))
+    }
+
+    /// Returns the arguments for all values, those that take precedence last.
+    fn arguments<'a>(&'a self, release: &'a Release) -> impl Iterator<Item = &'a Argument> {
+        release.reused.iter().chain(self.values.files()).chain(&release.overrides).chain(self.values.settings())
+    }
+
+    /// `earlier` is the release that helm finds.
+    async fn dry_run(
+        &self,
+        release: &Release,
+        arguments: &[&str],
+        earlier: Option<Value>,
+        cluster: Option<&WithCrds>,
+    ) -> Result<Vec<u8>, Error> {
+        let Release { name, namespace, context, .. } = release;
+        let mut helm = self.helm.command_for(context.as_deref());
+        if let Some(WithCrds { proxy, cache, .. }) = cluster {
+            helm.env_remove("HELM_KUBECONTEXT").env("KUBECONFIG", cache.path().join("none"));
+            helm.env("HELM_KUBEAPISERVER", &proxy.url).env("KUBECACHEDIR", cache.path());
+        }
+        let mut pipes = Pipes::default();
+        let releases = pipes.file(Value::from_iter(earlier).to_string().into(), "releases").map_err(Error::System)?;
+        helm.env("HELM_NAMESPACE", namespace).env("HELM_DRIVER", "memory").env("HELM_MEMORY_DRIVER_DATA", releases);
+        helm.args(arguments);
+        for argument in self.arguments(release) {
+            helm.arg(argument.pass(&mut pipes).map_err(Error::System)?);
+        }
+        helm.args(["--", name]).arg(&self.fetched.path);
+        let on = context.as_ref().map(|context| format!(" for cluster {context}")).unwrap_or_default();
+        let printed = self.helm.run(&mut helm, pipes, &format!("render the chart {}{on}", self.shown)).await;
+        printed.map_err(|error| match error {
+            Error::Program { what, said } => {
+                let said = cluster.map_or_else(|| said.clone(), |cluster| cluster.proxy.without_address(&said));
+                Error::Program { what, said: self.values.masked(&said) }
+            }
+            other => other,
         })
     }
 }
 
-/// Returns the archive that helm has written into an empty folder, or else that folder.
-fn only_file_in(folder: PathBuf) -> PathBuf {
-    fs::read_dir(&folder).into_iter().flatten().flatten().next().map_or(folder, |entry| entry.path())
+impl WithCrds {
+    /// Reports whether these files define all that it adds to the cluster.
+    pub(crate) fn has_only(&self, crds: &[File]) -> bool {
+        self.apis == output::defined_apis(crds.iter().map(|file| &file.content[..]))
+    }
 }
 
-fn private_folder() -> Result<TempDir, Error> {
-    let only_the_user = std::os::unix::fs::PermissionsExt::from_mode(0o700);
-    tempfile::Builder::new().prefix("switchyard-chart-").permissions(only_the_user).tempdir().map_err(Error::System)
+impl Manifests {
+    pub(crate) fn into_files(self) -> Vec<File> {
+        [self.crds, self.templates].concat()
+    }
 }

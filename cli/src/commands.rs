@@ -1,9 +1,11 @@
 //! The subcommands.
 
 mod deploy;
+mod get;
 mod plan;
 mod records;
 mod registry;
+mod render;
 mod rollback;
 mod rollout;
 mod runs;
@@ -24,8 +26,14 @@ use crate::{
 pub(crate) async fn run(command: Command, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
     let deploy = async |verb, flags, apply, remove| Subcommand { verb, flags, apply, remove }.run(screen, stop).await;
     match command {
-        Command::Validate { input, output } => interruptible(stop, plan::validate(&input, output, screen)).await,
-        Command::Plan { input, output } => interruptible(stop, plan::plan(&input, output, screen)).await,
+        Command::Validate { input, offline, output } => {
+            interruptible(stop, plan::validate(&input, &offline, output, screen)).await
+        }
+        Command::Plan { input, offline, output } => {
+            interruptible(stop, plan::plan(&input, &offline, output, screen)).await
+        }
+        Command::Render(flags) => Box::pin(render::run(&flags, screen, stop)).await,
+        Command::Get(flags) => get::run(&flags, screen, stop).await,
         Command::Diff { run, apply } => deploy(Verb::Diff, run, apply, Remove::default()).await,
         Command::Deploy { run, apply, approval, webhooks } => {
             deploy(Verb::Deploy(approval, webhooks), run, apply, Remove::default()).await

@@ -110,20 +110,26 @@ impl Executor {
         if let Some(url) = &flags.url {
             return Self::server(url, &flags.credentials).await;
         }
-        let mut settings = Settings::default();
-        settings.kubeconfig = find_kubeconfig(flags.kubeconfig.as_deref())?;
-        settings.lock_namespace = flags.lock_namespace.clone().unwrap_or(settings.lock_namespace);
+        let mut settings = settings_for_reading(flags.kubeconfig.as_deref(), flags.lock_namespace.as_deref())?;
         settings.health_rules.clone_from(&flags.health_rules);
-        settings.interactive = io::stdin().is_terminal();
         Self::embed(settings).await
+    }
+
+    /// Does the same for a command that reads revisions. `server` is the value of `--executor`.
+    pub(crate) async fn for_revisions(
+        server: Option<(&str, &args::Credentials)>,
+        kubeconfig: Option<&Path>,
+        lock_namespace: Option<&str>,
+    ) -> Result<Self, Error> {
+        if let Some((url, credentials)) = server {
+            return Self::server(url, credentials).await;
+        }
+        Self::embed(settings_for_reading(kubeconfig, lock_namespace)?).await
     }
 
     /// Returns an executor in this process, only for its connections to clusters.
     pub(crate) async fn connecting(kubeconfig: Option<&Path>) -> Result<Self, Error> {
-        let mut settings = Settings::default();
-        settings.kubeconfig = find_kubeconfig(kubeconfig)?;
-        settings.interactive = io::stdin().is_terminal();
-        Self::embed(settings).await
+        Self::embed(settings_for_reading(kubeconfig, None)?).await
     }
 
     pub(crate) async fn start(
@@ -293,6 +299,14 @@ impl Executor {
             other => other,
         })
     }
+}
+
+fn settings_for_reading(kubeconfig: Option<&Path>, lock_namespace: Option<&str>) -> Result<Settings, Error> {
+    let mut settings = Settings::default();
+    settings.kubeconfig = find_kubeconfig(kubeconfig)?;
+    settings.lock_namespace = lock_namespace.map_or(settings.lock_namespace, String::from);
+    settings.interactive = io::stdin().is_terminal();
+    Ok(settings)
 }
 
 pub(crate) fn find_kubeconfig(flag: Option<&Path>) -> Result<Option<PathBuf>, Error> {

@@ -50,9 +50,8 @@ pub(crate) async fn list(executor: &Executor, filters: &Filters) -> Result<(Vec<
         before.as_ref().is_some_and(|before| before.run_id != run.run_id && start(run) >= start(before))
     };
     let is_wanted = |run: &RunInfo| {
-        let is_named =
-            |name: &String| run.design.as_ref().is_some_and(|design| design.name == *name || design.id == *name);
-        filters.name.as_ref().is_none_or(is_named) && before.as_ref().is_none_or(|before| before.run_id != run.run_id)
+        let is_named = |name: &str| run.design.as_ref().is_some_and(|design| design.name == name || design.id == name);
+        filters.name.get().is_none_or(is_named) && before.as_ref().is_none_or(|before| before.run_id != run.run_id)
     };
     let older = all(executor, request).try_skip_while(|run| ready(Ok(is_newer(run))));
     let mut wanted = pin!(older.try_filter(|run| ready(is_wanted(run))));

@@ -7,10 +7,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use switchyard_proto::v1::File;
+use switchyard_proto::{presentable, v1::File};
 use walkdir::{DirEntry, WalkDir};
 
-use crate::error::Error;
+use crate::{args::Tls, download, error::Error};
 
 /// Extensions of the files that are read in a folder, as by kubectl.
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
@@ -41,7 +41,7 @@ pub(crate) fn read(paths: &[PathBuf]) -> Result<Vec<File>, Error> {
         read.map_err(|source| Error::Unreadable { path, source })?;
         let too_large = || Error::Usage(format!("with {name}, the input exceeds 256 MiB; split it into deployments"));
         room = room.checked_sub(content.len()).ok_or_else(too_large)?;
-        files.push(File { name, content: content.into(), keep: false });
+        files.push(File { name, content: content.into(), ..File::default() });
     }
     Ok(files)
 }
@@ -58,18 +58,24 @@ pub(crate) fn content(path: &Path) -> Result<Vec<u8>, Error> {
     Ok(read(&[path.to_owned()])?.into_iter().flat_map(|file| file.content).collect())
 }
 
+/// Reads a file that is named by a flag of its own, or downloads it.
+pub(crate) async fn file_or_url(path: &Path, tls: &Tls) -> Result<File, Error> {
+    let Some(url) = download::url_in(path) else { return one_file(path).await };
+    Ok(File { name: presentable(url), content: download::get(url, None, tls).await?, ..File::default() })
+}
+
 /// Reads a file that is named by a flag of its own.
 pub(crate) async fn one_file(path: &Path) -> Result<File, Error> {
+    if let Some(url) = download::url_in(path) {
+        return Err(Error::Usage(format!("{} is a URL, where a file is needed; download it first", presentable(url))));
+    }
     let owned = path.to_owned();
     let content =
         tokio::task::spawn_blocking(move || content(&owned)).await.map_err(|error| Error::System(error.into()))??;
-    Ok(File { name: path.display().to_string(), content: content.into(), keep: false })
+    Ok(File { name: path.display().to_string(), content: content.into(), ..File::default() })
 }
 
 fn expand(path: &Path) -> Result<Vec<PathBuf>, Error> {
-    if path.to_str().is_some_and(|text| text.starts_with("https://") || text.starts_with("http://")) {
-        return Err(Error::Usage("-f takes no URL; download the file, or pipe it to `-f -`".into()));
-    }
     if is_stdin(path) || !path.is_dir() {
         return Ok(vec![path.to_owned()]);
     }

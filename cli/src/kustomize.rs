@@ -1,25 +1,58 @@
 //! Builds kustomize folders, with `kustomize` or else with `kubectl`.
 
-use std::path::Path;
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+};
 
-use switchyard_proto::{presentable, v1::File};
+use bytes::Bytes;
+use serde_json::Value;
+use switchyard_proto::{presentable, userinfo, v1::File};
 use tokio::process::Command;
 
 use crate::{
+    download,
     error::Error,
-    program::{self, Failure},
+    program::{self, Failure, Pipes},
+    sops::{Sops, in_output::has_ciphertext},
+    yaml,
 };
 
 pub(crate) fn is_kustomization(folder: &Path) -> bool {
-    ["kustomization.yaml", "kustomization.yml", "Kustomization"].iter().any(|name| folder.join(name).is_file())
+    kustomization_in(folder).is_some()
 }
 
-pub(crate) async fn build(folder: &Path) -> Result<File, Error> {
+fn kustomization_in(folder: &Path) -> Option<PathBuf> {
+    ["kustomization.yaml", "kustomization.yml", "Kustomization"]
+        .iter()
+        .map(|name| folder.join(name))
+        .find(|path| path.is_file())
+}
+
+pub(crate) async fn build(folder: &Path, sops: &mut Sops<'_>) -> Result<File, Error> {
     let name = presentable(&folder.to_string_lossy());
+    let mut content = run(folder, &name).await?;
+    if has_ciphertext(&content) {
+        let mut paths = BTreeSet::new();
+        add_used(folder, &mut paths);
+        let read = |path| Some((path, Bytes::from(fs::read(path).ok()?)));
+        let files: Vec<_> = paths.iter().map(PathBuf::as_path).filter_map(read).collect();
+        content = sops.in_built(&String::from_utf8_lossy(&content), &files).await?.into();
+    }
+    Ok(File { name: format!("{name} (built)"), content: content.into(), ..File::default() })
+}
+
+async fn run(folder: &Path, name: &str) -> Result<Vec<u8>, Error> {
     for (program, verb) in [("kustomize", "build"), ("kubectl", "kustomize")] {
-        match program::output(Command::new(program).args([verb, "--"]).arg(folder)).await {
-            Ok(content) => return Ok(File { name: format!("{name} (built)"), content: content.into(), keep: false }),
+        match program::output(Command::new(program).args([verb, "--"]).arg(folder), Pipes::default()).await {
+            Ok(content) => return Ok(content),
             Err(Failure::Said(said)) => {
+                let mut said = download::without_credentials(&said);
+                // A URL may also be taken for a path, which has lost the second slash of its scheme.
+                if let Some(credentials) = userinfo(&folder.to_string_lossy()) {
+                    said = said.replace(&format!("{credentials}@"), "");
+                }
                 return Err(Error::Program { what: format!("{program} cannot build {name}"), said });
             }
             Err(Failure::Missing) => {}
@@ -29,4 +62,26 @@ pub(crate) async fn build(folder: &Path) -> Result<File, Error> {
         "{name} is built with kustomize or kubectl, and neither is on PATH; install one as \
          https://kubectl.docs.kubernetes.io/installation describes"
     )))
+}
+
+/// Adds the local files and folders that a kustomization names, and those of its bases. Any text counts that is the path of one, so
+/// that no field of kustomize is missed.
+fn add_used(folder: &Path, paths: &mut BTreeSet<PathBuf>) {
+    let content = kustomization_in(folder).and_then(|path| fs::read(path).ok()).unwrap_or_default();
+    let mut open = yaml::documents(&content);
+    while let Some(value) = open.pop() {
+        match value {
+            Value::Object(fields) => open.extend(fields.into_values()),
+            Value::Array(items) => open.extend(items),
+            Value::String(text) => {
+                // A generator takes `KEY=PATH` too.
+                let name = text.split_once('=').map_or(&*text, |(_, name)| name);
+                let Ok(path) = folder.join(name).canonicalize() else { continue };
+                if (path.is_file() || is_kustomization(&path)) && paths.insert(path.clone()) {
+                    add_used(&path, paths);
+                }
+            }
+            _ => {}
+        }
+    }
 }

@@ -7,6 +7,7 @@ mod commands;
 mod connect;
 mod deployment;
 mod digest;
+mod download;
 mod error;
 mod history;
 mod input;
@@ -19,8 +20,10 @@ mod reconnect;
 mod records;
 mod rollout;
 mod run;
+mod sops;
 mod store;
 mod token;
+mod yaml;
 
 pub mod picture;
 pub mod render;
@@ -40,7 +43,7 @@ use crate::{
 
 /// Runs the command with the arguments of this process.
 pub fn main() -> ExitCode {
-    let matches = Args::command().get_matches();
+    let matches = Args::command().try_get_matches().unwrap_or_else(|error| args::with_own_tips(error).exit());
     let Args { command } = Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let screen = Screen::new();
     let is_json = command.is_json();
@@ -64,7 +67,10 @@ pub fn main() -> ExitCode {
     });
     screen.end_progress();
     let ended = ended.and_then(|exit| screen.check().map(|()| exit).map_err(Error::Output));
-    let exit: Exit = ended.unwrap_or_else(|error| {
+    let exit: Exit = ended.unwrap_or_else(|mut error| {
+        if let Error::Program { said, .. } = &mut error {
+            *said = screen.masked(said);
+        }
         // Each problem has had its line.
         if is_json && !matches!(error, Error::Problems(_)) {
             screen.result(&render::json::error(&error));
@@ -78,9 +84,9 @@ pub fn main() -> ExitCode {
 /// Returns the subcommand and the name of its deployment, such as `deploy shop`.
 fn span_name(matches: &clap::ArgMatches) -> String {
     let Some((verb, flags)) = matches.subcommand() else { return String::new() };
-    match flags.try_get_one::<String>("name") {
-        Ok(Some(name)) => format!("{verb} {name}"),
-        Ok(None) | Err(_) => verb.to_owned(),
+    match ["name", "deployment"].into_iter().find_map(|id| flags.try_get_one::<String>(id).ok().flatten()) {
+        Some(name) => format!("{verb} {name}"),
+        None => verb.to_owned(),
     }
 }
 

@@ -11,7 +11,10 @@ use switchyard_proto::v1::{
 };
 use tonic::Status;
 
-use crate::connect::Planner;
+use crate::{
+    connect::Planner,
+    sops::in_output::{carries_ciphertext, has_ciphertext},
+};
 
 /// A plan, for the executor and for people.
 #[derive(Debug, Default)]
@@ -25,6 +28,10 @@ pub(crate) struct Plan {
     pub(crate) steps: Vec<PlanStep>,
     /// The number of variants of the steps that have some, by their ids.
     pub(crate) variants: HashMap<String, usize>,
+    /// Ids of the steps whose objects have ciphertext of SOPS that they are not meant to carry.
+    pub(crate) with_ciphertext: Vec<String>,
+    /// What it was made from, for the executor.
+    pub(crate) sources: Vec<v1::PlanSource>,
 }
 
 impl Plan {
@@ -34,6 +41,16 @@ impl Plan {
     }
 
     fn add(&mut self, mut step: PlanStep) {
+        let object = match &step.route {
+            Some(Route::Direct(direct)) => &direct.manifest,
+            Some(Route::Adapter(adapter)) => &adapter.declaration,
+            None => "",
+        };
+        if has_ciphertext(object.as_bytes())
+            && !serde_json::from_str(object).is_ok_and(|object| may_have_ciphertext(&object))
+        {
+            self.with_ciphertext.push(step.id.clone());
+        }
         if step.variant.take().is_some() {
             *self.variants.entry(step.id.clone()).or_default() += 1;
         }
@@ -99,6 +116,11 @@ pub(crate) async fn plan(planner: &Planner, request: PlanRequest) -> Result<Plan
             Err(_) => return Err(Refusal::Problems(problems)),
         }
     }
+}
+
+/// Takes a manifest, or the declaration of a component.
+fn may_have_ciphertext(object: &serde_json::Value) -> bool {
+    [object, &object["component"], &object["configuration"]].into_iter().any(carries_ciphertext)
 }
 
 fn too_old_for_one_plan() -> Refusal {

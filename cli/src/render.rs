@@ -11,6 +11,7 @@ mod live;
 mod live_rollout;
 mod markdown;
 mod models;
+pub(crate) mod objects;
 mod results;
 pub(crate) mod rollout;
 mod screen;

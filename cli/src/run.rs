@@ -37,6 +37,7 @@ pub(crate) struct Call {
     pub(crate) stored: Option<v1::StoredPlan>,
     pub(crate) labels: HashMap<String, String>,
     pub(crate) expectations: Vec<Expectation>,
+    pub(crate) sources: Vec<v1::PlanSource>,
 }
 
 pub(crate) enum Source {
@@ -169,10 +170,11 @@ impl Follower<'_> {
         };
         let start = Part::Start(v1::Start { request_id: request_id.clone(), labels: call.labels.clone() });
         let parts = call.parts.clone();
-        // Expectations have to come after the header, which is the first part, and before the trailer.
+        // Expectations and sources have to come after the header, which is the first part, and before the trailer.
         let mut plan = (0..parts.len()).map(move |ix| Part::Encoded(parts[ix].clone()));
         let expectations = call.expectations.clone().into_iter().map(Part::Expect);
-        let all = [start].into_iter().chain(plan.next()).chain(expectations).chain(plan);
+        let sources = call.sources.clone().into_iter().map(Part::Source);
+        let all = [start].into_iter().chain(plan.next()).chain(sources).chain(expectations).chain(plan);
         let all = all.chain(call.stored.clone().map(Part::Stored));
         let stop = self.stop.clone();
         let cancel = stream::once(async move {

@@ -86,6 +86,8 @@ impl Unmasked {
 #[derive(Clone, Default)]
 pub(crate) struct Secrets {
     own: Dictionary,
+    /// Values that the user has declared to be secret, by encrypting them. They are masked in names and images too.
+    encrypted: Dictionary,
     foreign: Option<Arc<Secrets>>,
 }
 
@@ -94,6 +96,7 @@ pub(crate) struct Secrets {
 #[derive(Default)]
 pub(crate) struct OfDesign {
     manifests: Vec<Bytes>,
+    encrypted: Vec<String>,
     planned: OnceLock<Arc<Secrets>>,
     former: Mutex<Former>,
 }
@@ -102,6 +105,8 @@ pub(crate) struct OfDesign {
 #[derive(Default)]
 struct Former {
     values: BTreeSet<Vec<u8>>,
+    /// The encrypted values of earlier revisions.
+    encrypted: BTreeSet<String>,
     /// The Secrets themselves, by cluster, namespace and name.
     secrets: BTreeMap<[String; 3], Value>,
     /// These and the planned ones; `None` if there are new values.
@@ -112,6 +117,18 @@ impl OfDesign {
     /// Takes the manifests of the design's Secrets.
     pub(crate) fn new(manifests: Vec<Bytes>) -> Self {
         Self { manifests, ..Self::default() }
+    }
+
+    /// Adds values that were encrypted.
+    pub(crate) fn with_encrypted<'a>(self, values: impl Iterator<Item = &'a str>) -> Self {
+        Self { encrypted: values.map(String::from).collect(), ..self }
+    }
+
+    /// Adds values that were encrypted for an earlier revision. Objects may still have them.
+    pub(crate) fn add_former_encrypted(&self, values: Vec<String>) {
+        let mut former = self.former();
+        former.encrypted.extend(values);
+        former.all = None;
     }
 
     /// Adds the values that a Secret has in a cluster. Other objects may still repeat them.
@@ -137,11 +154,12 @@ impl OfDesign {
 
     /// Returns the secret values.
     pub(crate) fn secrets(&self) -> Arc<Secrets> {
-        let Former { values, all, .. } = &mut *self.former();
-        if values.is_empty() {
+        let Former { values, encrypted, all, .. } = &mut *self.former();
+        if values.is_empty() && encrypted.is_empty() {
             return self.planned().clone();
         }
-        let former = || Secrets { own: Dictionary::new(values.iter().cloned().collect()), foreign: None };
+        let former =
+            || Secrets { own: Dictionary::new(values.iter().cloned().collect()), ..Secrets::of_encrypted(&*encrypted) };
         all.get_or_insert_with(|| Arc::new(former().and(Secrets::clone(self.planned())))).clone()
     }
 
@@ -149,7 +167,7 @@ impl OfDesign {
         self.planned.get_or_init(|| {
             let objects = self.manifests.iter().filter_map(|manifest| serde_json::from_slice(manifest).ok());
             let values = objects.flat_map(|object| Self::values_of(&object)).collect();
-            Arc::new(Secrets { own: Dictionary::new(values), foreign: None })
+            Arc::new(Secrets { own: Dictionary::new(values), ..Secrets::of_encrypted(&self.encrypted) })
         })
     }
 
@@ -205,6 +223,16 @@ impl Secrets {
         Self::gathered(|values| values.object(object))
     }
 
+    /// Collects the secret values of several objects.
+    pub(crate) fn of_objects<'a>(objects: impl IntoIterator<Item = &'a Value>) -> Self {
+        Self::gathered(|values| objects.into_iter().for_each(|object| values.object(object)))
+    }
+
+    /// Adds the values of a design, without copying them.
+    pub(crate) fn beside(self, design: Arc<Self>) -> Self {
+        Self { foreign: Some(design), ..self }
+    }
+
     /// Collects the credentials in a kubeconfig in JSON.
     pub(crate) fn of_kubeconfig(kubeconfig: &str) -> Self {
         let kubeconfig = serde_json::from_str(kubeconfig).unwrap_or_default();
@@ -214,6 +242,10 @@ impl Secrets {
     /// Collects the given values.
     pub(crate) fn of_values<'a>(each: impl IntoIterator<Item = &'a str>) -> Self {
         Self::gathered(|values| each.into_iter().for_each(|value| values.value(value)))
+    }
+
+    fn of_encrypted<'a>(values: impl IntoIterator<Item = &'a String>) -> Self {
+        Self { encrypted: Self::of_values(values.into_iter().map(String::as_str)).own, ..Self::default() }
     }
 
     /// Collects all texts and numbers in the given values, at any depth.
@@ -238,13 +270,14 @@ impl Secrets {
 
     /// Combines the values of both.
     pub(crate) fn and(self, other: Self) -> Self {
-        Self { own: self.own.and(other.own), foreign: self.foreign.or(other.foreign) }
+        let encrypted = self.encrypted.and(other.encrypted);
+        Self { own: self.own.and(other.own), encrypted, foreign: self.foreign.or(other.foreign) }
     }
 
     fn gathered(gather: impl FnOnce(&mut Values)) -> Self {
         let mut values = Values::default();
         gather(&mut values);
-        Self { own: Dictionary::new(values.into_inner()), foreign: None }
+        Self { own: Dictionary::new(values.into_inner()), ..Self::default() }
     }
 
     /// Makes a text from outside printable: removes a quoted diff,
@@ -267,52 +300,66 @@ impl Secrets {
 
     /// Returns `text` with every secret value masked.
     pub(crate) fn mask(&self, text: &str) -> String {
-        self.replace(text, |_| MASK.into())
+        replace(text, self.all(), |_| MASK.into())
+    }
+
+    /// Returns `text` with only the values masked that were encrypted, and keeps the line breaks.
+    pub(crate) fn mask_encrypted(&self, text: &str) -> String {
+        replace(text, self.with_foreign().map(|secrets| &secrets.encrypted), mask_in_each_line)
     }
 
     /// Does the same and keeps the line breaks: a value of several lines gets a mask in each.
     pub(crate) fn mask_by_line(&self, text: &str) -> String {
-        self.replace(text, |secret| {
-            let lines = secret.split('\n').map(|line| if line.is_empty() { "" } else { MASK });
-            lines.collect::<Vec<_>>().join("\n")
-        })
+        replace(text, self.all(), mask_in_each_line)
     }
 
-    fn replace(&self, text: &str, by: impl Fn(&str) -> String) -> String {
-        let mut out = String::with_capacity(text.len());
-        let mut at = 0;
-        for range in merged(text, self.places(text)) {
-            out.push_str(&text[at..range.start]);
-            at = range.end;
-            out.push_str(&by(&text[range]));
-        }
-        out + &text[at..]
+    fn with_foreign(&self) -> impl Iterator<Item = &Self> {
+        [self].into_iter().chain(self.foreign.as_deref())
     }
 
-    fn places(&self, text: &str) -> Vec<Place> {
-        let dictionaries = [Some(&self.own), self.foreign.as_ref().map(|foreign| &foreign.own)];
-        let dictionaries: Vec<_> = dictionaries.into_iter().flatten().filter(|it| !it.is_empty()).collect();
-        let mut places = Vec::<Place>::new();
-        if dictionaries.is_empty() {
-            return places;
-        }
-        views::each(text, |view| {
-            for at in 0..view.bytes.len() {
-                let span = |length| {
-                    let (start, end) = view.range(at, length);
-                    end - start
-                };
-                let found = dictionaries.iter().map(|dictionary| dictionary.find(&view.bytes, at, span)).max();
-                let Some(found) = found.filter(|found| found.length > 0) else { continue };
-                let (start, end) = view.range(at, found.length);
-                let place = Place { start, end, is_whole: found.is_whole };
-                if !places.last_mut().is_some_and(|last| last.absorb(place)) {
-                    places.push(place);
-                }
+    fn all(&self) -> impl Iterator<Item = &Dictionary> {
+        self.with_foreign().flat_map(|secrets| [&secrets.own, &secrets.encrypted])
+    }
+}
+
+fn replace<'a>(text: &str, dictionaries: impl Iterator<Item = &'a Dictionary>, by: impl Fn(&str) -> String) -> String {
+    let mut out = String::with_capacity(text.len());
+    let mut at = 0;
+    for range in merged(text, places(text, dictionaries)) {
+        out.push_str(&text[at..range.start]);
+        at = range.end;
+        out.push_str(&by(&text[range]));
+    }
+    out + &text[at..]
+}
+
+fn places<'a>(text: &str, dictionaries: impl Iterator<Item = &'a Dictionary>) -> Vec<Place> {
+    let dictionaries: Vec<_> = dictionaries.filter(|dictionary| !dictionary.is_empty()).collect();
+    let mut places = Vec::<Place>::new();
+    if dictionaries.is_empty() {
+        return places;
+    }
+    views::each(text, |view| {
+        for at in 0..view.bytes.len() {
+            let span = |length| {
+                let (start, end) = view.range(at, length);
+                end - start
+            };
+            let found = dictionaries.iter().map(|dictionary| dictionary.find(&view.bytes, at, span)).max();
+            let Some(found) = found.filter(|found| found.length > 0) else { continue };
+            let (start, end) = view.range(at, found.length);
+            let place = Place { start, end, is_whole: found.is_whole };
+            if !places.last_mut().is_some_and(|last| last.absorb(place)) {
+                places.push(place);
             }
-        });
-        places
-    }
+        }
+    });
+    places
+}
+
+fn mask_in_each_line(secret: &str) -> String {
+    let lines = secret.split('\n').map(|line| if line.is_empty() { "" } else { MASK });
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 /// Where a secret value is in a text, in bytes.

@@ -9,6 +9,7 @@ pub(crate) mod outcome;
 pub(crate) mod quantity;
 pub(crate) mod relations;
 pub(crate) mod removal;
+mod source;
 mod step;
 pub(crate) mod target;
 
@@ -23,6 +24,7 @@ pub(crate) use self::{
     hook::Hook,
     of_cluster::Version,
     order::Node,
+    source::Sources,
     step::{Step, Variants, Work},
 };
 use self::{
@@ -50,6 +52,9 @@ pub(crate) struct Plan {
     /// Whether each cluster has a design of its own, which lacks the steps that do not act on it.
     pub(crate) clusters_differ: bool,
     pub(crate) versions: Clusters<Version>,
+    pub(crate) sources: Sources,
+    /// Whether a step names a chart of the registry, also if the run installs none.
+    pub(crate) names_charts: bool,
     /// Addresses of the adapters.
     pub(crate) adapters: Adapters<String>,
     pub(crate) options: Options,
@@ -97,7 +102,10 @@ pub(crate) struct Options {
     /// Whether a component that is not ready holds back its dependents. Implies `wait_until_ready`.
     pub(crate) require_ready: bool,
     pub(crate) recreate_immutable: bool,
+    /// Those that the request names, and those of Helm if the run takes over a release or its objects.
     pub(crate) take_over_managers: Vec<String>,
+    /// Whether the request allows the run to adopt the objects of any Helm release.
+    pub(crate) adopts_from_helm: bool,
     pub(crate) roll_back_on_cancel: bool,
     pub(crate) keep_crds_in_use: bool,
     pub(crate) hooks: v1::Hooks,

@@ -23,7 +23,7 @@ use switchyard_proto::{derived, v1};
 
 use crate::budget::{Budget, Spent};
 use crate::document::{Doubt, Limits, Node};
-use crate::files::{Joined, Origins};
+use crate::files::{Handling, Joined, Origins};
 use crate::fleet::Variant;
 use crate::manifest;
 use crate::plan::{
@@ -233,8 +233,8 @@ impl Intake {
         let mut files = None;
         if let Design::Files(given) = &mut self.design {
             let joined = files.insert(Joined::with_capacity(given.iter().map(|file| file.content.len() + 1).sum()));
-            for v1::File { name, content, keep } in std::mem::take(given) {
-                joined.keeps = keep;
+            for v1::File { name, content, keep, rendered, helm_release } in std::mem::take(given) {
+                joined.handling = Handling { keeps: keep, is_rendered: rendered, is_of_helm_release: helm_release };
                 joined.add(&name, &content, self.limits.bytes, budget)?;
             }
         }

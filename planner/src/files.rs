@@ -16,9 +16,20 @@ pub(crate) struct Joined {
     pub(crate) origins: Origins,
     /// Problems of the files that could not be decoded.
     pub(crate) problems: Problems,
-    /// Whether the objects in the files that are added next are never deleted.
-    pub(crate) keeps: bool,
+    /// That of the files that are added next.
+    pub(crate) handling: Handling,
     lines: usize,
+}
+
+/// What the request says about the objects of a file.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Handling {
+    /// Whether they are never deleted.
+    pub(crate) keeps: bool,
+    /// Whether Helm has rendered them.
+    pub(crate) is_rendered: bool,
+    /// Whether they get the label and the annotations of a Helm release.
+    pub(crate) is_of_helm_release: bool,
 }
 
 /// The files that a text consists of. Empty if the text did not come from files.
@@ -57,7 +68,7 @@ pub(crate) struct Origin {
     pub(crate) name: String,
     pub(crate) range: Range<usize>,
     lines_before: usize,
-    keeps: bool,
+    pub(crate) handling: Handling,
 }
 
 impl Joined {
@@ -105,7 +116,7 @@ impl Joined {
             name,
             range: start..start + text.len(),
             lines_before: self.lines,
-            keeps: self.keeps,
+            handling: self.handling,
         });
         self.text.push_str(text);
         self.text.push('\n');
@@ -116,7 +127,7 @@ impl Joined {
 impl Origins {
     /// Returns the origins of a text that is one whole file.
     pub(crate) fn one(name: String) -> Self {
-        Self(vec![Origin { name, range: 0..usize::MAX, lines_before: 0, keeps: false }], Vec::new())
+        Self(vec![Origin { name, range: 0..usize::MAX, lines_before: 0, handling: Handling::default() }], Vec::new())
     }
 
     /// `files` are in the order of their positions.
@@ -141,9 +152,9 @@ impl Origins {
         self.fleet(at).map(|file| &file.name).or(self.of(at).map(|file| &file.name)).map_or("", String::as_str)
     }
 
-    /// Reports whether the objects in the file that contains a position are never deleted.
-    pub(crate) fn keeps(&self, at: At) -> bool {
-        self.of(at).is_some_and(|file| file.keeps)
+    /// Returns the handling of the file that contains a position.
+    pub(crate) fn handling(&self, at: At) -> Handling {
+        self.of(at).map(|file| file.handling).unwrap_or_default()
     }
 
     /// Converts the line and column of a position in the whole text to those in its file.

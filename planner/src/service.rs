@@ -80,6 +80,7 @@ impl Planner {
                 "checks",
                 "one_plan",
                 "patches",
+                "rendered",
                 "fleet_name",
             ]
             .map(String::from)

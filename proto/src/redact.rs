@@ -5,8 +5,8 @@ use std::fmt;
 use crate::{
     meshes::{ProcessOamRequest, ProvisionRequest},
     v1::{
-        AdapterRoute, Chart, ClusterAccess, Design, DirectRoute, EncodedPart, ExecuteRequest, File, Patch,
-        cluster_access, design, execute_request::Part,
+        AdapterRoute, Chart, ClusterAccess, Design, DirectRoute, EncodedPart, ExecuteRequest, File,
+        GetRevisionResponse, Patch, PlanSource, RenderedChart, cluster_access, design, execute_request::Part,
     },
 };
 
@@ -41,6 +41,30 @@ pub fn presentable(url: &str) -> String {
 impl fmt::Debug for Patch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Patch").field("target", &self.target).finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for PlanSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PlanSource")
+            .field("clusters", &self.clusters)
+            .field("chart", &self.chart)
+            .finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for RenderedChart {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RenderedChart")
+            .field("name", &self.name)
+            .field("version", &self.version)
+            .finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for GetRevisionResponse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("GetRevisionResponse").field("source", &self.source).finish_non_exhaustive()
     }
 }
 
@@ -139,6 +163,7 @@ impl fmt::Debug for ExecuteRequest {
             Some(Part::Start(_)) => "start",
             Some(Part::Expect(_)) => "expect",
             Some(Part::Stored(_)) => "stored",
+            Some(Part::Source(_)) => "source",
         };
         f.debug_struct("ExecuteRequest").field("part", &part).finish()
     }
@@ -187,7 +212,7 @@ mod tests {
         for text in shown {
             assert!(!text.contains(CANARY), "{text}");
         }
-        let file = File { name: "a.yaml".into(), content: CANARY.into(), keep: false };
+        let file = File { name: "a.yaml".into(), content: CANARY.into(), ..Default::default() };
         assert_eq!(format!("{file:?}"), r#"File { name: "a.yaml", content: 10 bytes }"#);
     }
 

@@ -44,7 +44,7 @@ pub fn deploy(document: impl Into<String>, clusters: &[&str]) -> PlanRequest {
 pub fn by_cluster<'a>(texts: impl IntoIterator<Item = (&'a str, String)>) -> v1::Design {
     let group = |(cluster, text): (&str, String)| v1::FileGroup {
         clusters: vec![cluster.to_owned()],
-        files: vec![v1::File { name: format!("{cluster}.yaml"), content: text.into(), keep: false }],
+        files: vec![v1::File { name: format!("{cluster}.yaml"), content: text.into(), ..Default::default() }],
     };
     let groups = texts.into_iter().map(group).collect();
     v1::Design { source: Some(v1::design::Source::FilesByCluster(v1::FilesByCluster { groups })) }

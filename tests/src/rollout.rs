@@ -14,7 +14,7 @@ const PATIENCE: Duration = Duration::from_secs(90);
 
 /// Plans with a fleet file, and returns the responses as the parts of StartRollout.
 pub async fn plan(client: &Client, request: v1::PlanRequest, fleet: &str) -> Result<Vec<Part>, Status> {
-    let file = v1::File { name: "fleet.yaml".into(), content: fleet.to_owned().into(), keep: false };
+    let file = v1::File { name: "fleet.yaml".into(), content: fleet.to_owned().into(), ..Default::default() };
     let fleet = Some(v1::FleetInput { source: Some(v1::fleet_input::Source::File(file)), values_applied: false });
     let responses: Vec<_> =
         client.planner().plan(v1::PlanRequest { fleet, ..request }).await?.into_inner().try_collect().await?;

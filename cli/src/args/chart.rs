@@ -2,7 +2,7 @@
 
 use std::{fmt, path::PathBuf};
 
-#[derive(Clone, Default, clap::Args)]
+#[derive(Clone, Default, PartialEq, Eq, clap::Args)]
 #[group(id = "chart-flags")]
 pub(crate) struct Chart {
     /// Helm chart to render for each cluster: a folder, an archive, a URL, oci://… or REPOSITORY/NAME
@@ -11,13 +11,7 @@ pub(crate) struct Chart {
     /// Version of the chart, or a range such as ^16.2 [default: the latest]
     #[arg(long, value_name = "VERSION", help_heading = "Chart")]
     pub(crate) version: Option<String>,
-    /// Repository that has the chart
-    #[arg(long, value_name = "URL", help_heading = "Chart")]
-    pub(crate) repo: Option<String>,
-    /// Reach an oci:// registry without TLS
-    #[arg(long, help_heading = "Chart")]
-    pub(crate) plain_http: bool,
-    /// File or URL with values, or - for standard input; can be repeated, and later ones take precedence
+    /// Files or URLs with values, or - for standard input; later ones take precedence
     #[arg(long, value_name = "FILE", help_heading = "Chart")]
     pub(crate) values: Vec<PathBuf>,
     /// Values as for helm, such as image.tag=v2,replicas=3; can be repeated
@@ -29,19 +23,131 @@ pub(crate) struct Chart {
     /// The same, but every value is read from a file
     #[arg(long, value_name = "KEY=FILE", help_heading = "Chart")]
     pub(crate) set_file: Vec<String>,
+    /// The same, but every value is JSON
+    #[arg(long, value_name = "KEY=JSON", help_heading = "Chart")]
+    pub(crate) set_json: Vec<String>,
+    /// One value, in which commas and backslashes mean nothing special
+    #[arg(long, value_name = "KEY=VALUE", help_heading = "Chart")]
+    pub(crate) set_literal: Vec<String>,
+    /// Keep the values of the last deployment, beneath those that are given
+    #[arg(long, alias = "reset-then-reuse-values", help_heading = "Chart")]
+    pub(crate) reuse_values: bool,
+    /// Go back to the chart's defaults for all values that are not given, also if that prunes objects
+    #[arg(long, conflicts_with = "reuse_values", help_heading = "Chart")]
+    pub(crate) reset_values: bool,
     /// Leave out the `crds` folder of the chart
     #[arg(long, help_heading = "Chart")]
     pub(crate) skip_crds: bool,
+    /// Program that gets the rendered manifests on standard input, and prints those to deploy
+    #[arg(long, value_name = "PROGRAM", help_heading = "Chart")]
+    pub(crate) post_renderer: Option<PathBuf>,
+    /// An argument for that program; can be repeated
+    #[arg(
+        long,
+        value_name = "ARGUMENT",
+        requires = "post_renderer",
+        allow_hyphen_values = true,
+        help_heading = "Chart"
+    )]
+    pub(crate) post_renderer_args: Vec<String>,
+    /// Download the dependencies that the chart's folder lacks, without changing that folder
+    #[arg(long, help_heading = "Download")]
+    pub(crate) dependency_update: bool,
+    /// Repository that has the chart
+    #[arg(long, value_name = "URL", help_heading = "Download")]
+    pub(crate) repo: Option<String>,
+    /// Let the latest version be a prerelease
+    #[arg(long, help_heading = "Download")]
+    pub(crate) devel: bool,
+    /// Check the chart's signature
+    #[arg(long, help_heading = "Download")]
+    pub(crate) verify: bool,
+    /// Public keys for --verify [default: that of helm]
+    #[arg(long, value_name = "FILE", requires = "verify", help_heading = "Download")]
+    pub(crate) keyring: Option<PathBuf>,
+    /// User at the repository or registry; the password comes from --password-file or SWITCHYARD_REPO_PASSWORD
+    #[arg(long, value_name = "NAME", help_heading = "Download")]
+    pub(crate) username: Option<String>,
+    /// File with the password of --username, or - for standard input
+    #[arg(long, value_name = "FILE", requires = "username", help_heading = "Download")]
+    pub(crate) password_file: Option<PathBuf>,
+    /// The same as --password-file -
+    #[arg(long, requires = "username", conflicts_with = "password_file", help_heading = "Download")]
+    pub(crate) password_stdin: bool,
+    /// Send the login of --repo also to another server that has its charts
+    #[arg(long, requires = "repo", help_heading = "Download")]
+    pub(crate) pass_credentials: bool,
+    /// Reach an oci:// registry without TLS
+    #[arg(long, help_heading = "Download")]
+    pub(crate) plain_http: bool,
+    #[command(flatten)]
+    pub(crate) tls: Tls,
+}
+
+/// How the server of a chart or of a URL is reached.
+#[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
+pub(crate) struct Tls {
+    /// PEM file with the authorities that the servers of charts and URLs are verified with [default: those of the system]
+    #[arg(long, value_name = "FILE", help_heading = "Download")]
+    pub(crate) ca_file: Option<PathBuf>,
+    /// PEM file with a client certificate for those servers
+    #[arg(long, value_name = "FILE", requires = "key_file", help_heading = "Download")]
+    pub(crate) cert_file: Option<PathBuf>,
+    /// PEM file with the key of --cert-file
+    #[arg(long, value_name = "FILE", requires = "cert_file", help_heading = "Download")]
+    pub(crate) key_file: Option<PathBuf>,
+    /// Do not verify those servers; clusters still are
+    #[arg(long, help_heading = "Download")]
+    pub(crate) insecure_skip_tls_verify: bool,
+}
+
+/// How a chart is rendered without a cluster.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub(crate) struct Offline {
+    /// The helm program for charts [default: the one on PATH]
+    #[arg(long, value_name = "PATH", help_heading = "Services")]
+    pub(crate) helm: Option<PathBuf>,
+    /// Version of Kubernetes that a chart sees without a cluster, such as 1.34 [default: that of helm]
+    #[arg(long, value_name = "VERSION", help_heading = "Chart")]
+    pub(crate) kube_version: Option<String>,
+    /// APIs that it sees besides those of Kubernetes, such as monitoring.coreos.com/v1
+    #[arg(long, value_name = "API", value_delimiter = ',', help_heading = "Chart")]
+    pub(crate) api_versions: Vec<String>,
 }
 
 impl Chart {
     pub(crate) fn has_values(&self) -> bool {
-        !(self.values.is_empty() && self.set.is_empty() && self.set_string.is_empty() && self.set_file.is_empty())
+        let settings = [&self.set, &self.set_string, &self.set_file, &self.set_json, &self.set_literal];
+        !self.values.is_empty() || settings.iter().any(|lines| !lines.is_empty())
     }
 
     /// Reports whether a flag is given that means nothing without a chart.
     pub(crate) fn has_options(&self) -> bool {
-        self.has_values() || self.version.is_some() || self.repo.is_some() || self.plain_http || self.skip_crds
+        *self != Self { reference: self.reference.clone(), tls: self.tls.clone(), ..Self::default() }
+    }
+
+    /// Returns the file with the password.
+    pub(crate) fn password_file(&self) -> Option<PathBuf> {
+        if self.password_stdin { Some("-".into()) } else { self.password_file.clone() }
+    }
+
+    /// Returns the files and URLs of `--values`. Commas separate several, unless a file or a URL has one.
+    pub(crate) fn values_files(&self) -> Vec<PathBuf> {
+        let is_source = |text: &str| text == "-" || text.contains("://") || std::path::Path::new(text).exists();
+        let split = |path: &PathBuf| match path.to_str() {
+            Some(list) if !path.exists() && (!list.contains("://") || list.split(',').all(is_source)) => {
+                list.split(',').map(PathBuf::from).collect()
+            }
+            _ => vec![path.clone()],
+        };
+        self.values.iter().flat_map(split).collect()
+    }
+}
+
+impl Offline {
+    /// Reports whether a flag describes a cluster.
+    pub(crate) fn describes_cluster(&self) -> bool {
+        self.kube_version.is_some() || !self.api_versions.is_empty()
     }
 }
 

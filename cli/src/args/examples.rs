@@ -3,11 +3,11 @@
 pub(super) const ALL: &str = "\
 Examples:
   switchyard deploy -f shop.yaml
-  switchyard deploy -f manifests/ --name shop --context east,west --prune --yes
-  switchyard diff --name shop -k overlays/prod
+  switchyard deploy shop -f manifests/ --context east,west --prune --yes
+  switchyard diff shop -k overlays/prod
   switchyard list --all-contexts
   switchyard status shop
-  switchyard rollback --name shop
+  switchyard rollback shop
 
 Exit codes: 0 done or no difference, 1 differs, 2 invalid input or usage, 3 refused, 4 failed or would fail, 5 indeterminate, \
 6 a rollout waits for a person (keep its store), 7 a rollout has passed with failures, 130 interrupted.";
@@ -22,25 +22,30 @@ Examples:
   switchyard plan -f manifests/
   switchyard plan -f shop.yaml -o mermaid";
 
+pub(super) const RENDER: &str = "\
+Examples:
+  switchyard render db --chart ./postgresql --values prod.yaml --context east,west
+  switchyard render shop -k overlays/prod --fleet fleet.yaml -o json";
+
 pub(super) const DIFF: &str = "\
 Examples:
-  switchyard diff --name shop -f manifests/
-  switchyard diff --name shop -k overlays/prod --prune -o markdown > diff.md";
+  switchyard diff shop -f manifests/
+  switchyard diff shop -k overlays/prod --prune -o markdown > diff.md";
 
 pub(super) const DEPLOY: &str = "\
 Examples:
-  switchyard deploy --name shop -f manifests/ -n shop --create-namespace
-  switchyard deploy --name db --chart ./postgresql --values prod.yaml --wait
-  switchyard deploy --name shop -k prod --context east,west --atomic --yes";
+  switchyard deploy shop -f manifests/ -n shop --create-namespace
+  switchyard deploy db --chart ./postgresql --values prod.yaml --wait
+  switchyard deploy shop -k prod --context east,west --atomic --yes";
 
 pub(super) const UNDEPLOY: &str = "\
 Examples:
-  switchyard undeploy --name shop -n shop --dry-run
+  switchyard undeploy shop -n shop --dry-run
   switchyard undeploy -f shop.yaml --yes";
 
 pub(super) const TEST: &str = "\
 Examples:
-  switchyard test --name db -n shop";
+  switchyard test db -n shop";
 
 pub(super) const LIST: &str = "\
 Examples:
@@ -56,15 +61,20 @@ pub(super) const HISTORY: &str = "\
 Examples:
   switchyard history shop";
 
+pub(super) const GET: &str = "\
+Examples:
+  switchyard get manifests shop --revision 3
+  switchyard get values db --show-secrets > values.yaml";
+
 pub(super) const ROLLBACK: &str = "\
 Examples:
-  switchyard rollback --name shop
-  switchyard rollback --name shop --to 3 --context east,west --prune
+  switchyard rollback shop
+  switchyard rollback shop --to 3 --context east,west --prune
   switchyard rollback --to 3f2a91c0 --prune";
 
 pub(super) const RUNS: &str = "\
 Examples:
-  switchyard runs --name shop
+  switchyard runs shop
   switchyard runs --active --executor executor.example:7002";
 
 pub(super) const REGISTRY_LIST: &str = "\
@@ -79,7 +89,7 @@ Examples:
 
 pub(super) const ROLLOUT: &str = "\
 Examples:
-  switchyard deploy -f manifests/ --name shop --fleet fleet.yaml
+  switchyard deploy shop -f manifests/ --fleet fleet.yaml
   switchyard rollout status shop
   switchyard rollout approve shop
   switchyard rollout resume 3f2a91c0 --retry";

@@ -9,9 +9,8 @@ pub(crate) enum Rollout {
     /// List rollouts, newest first
     #[command(alias = "ls")]
     List {
-        /// Only those of this deployment
-        #[arg(long)]
-        name: Option<String>,
+        #[command(flatten)]
+        name: super::Name,
         /// Only those that have not ended
         #[arg(long)]
         active: bool,

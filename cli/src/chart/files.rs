@@ -1,47 +1,124 @@
-//! Reads the files of a chart, for its version and its digest.
+//! Reads the files of a chart, for what helm does not tell or only in a call of its own.
 
 use std::{
     collections::BTreeMap,
-    fs::File,
-    io::{self, Read as _},
+    fs::{self, File},
+    io::{self, Read},
     path::Path,
 };
 
 use flate2::read::GzDecoder;
+use memchr::memmem;
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 use switchyard_proto::MAX_APP_VERSION;
+use walkdir::WalkDir;
 
-use crate::digest::{self, Digest};
+use super::output::is_in_crds;
+use crate::{
+    digest::{self, Digest},
+    input::MAX_BYTES,
+};
 
 const FILE: &str = "Chart.yaml";
-/// Maximum number of bytes that are read of it.
-const MOST: u64 = 1 << 20;
+/// Levels of archives within archives that are read.
+const DEEPEST: usize = 10;
 
-#[derive(Deserialize)]
+/// What is known of a chart and its subcharts, also of those that the values turn off. What cannot be read is left out: helm reports it.
+#[derive(Default)]
+pub(crate) struct Contents {
+    pub(crate) name: String,
+    pub(crate) version: String,
+    /// The content of each file in a `crds` folder.
+    pub(super) crds: Vec<String>,
+    /// Whether a template or the values have `.Revision`.
+    pub(crate) has_revision: bool,
+    pub(super) asks_for_apis: bool,
+    has_crd_template: bool,
+    has_lookup: bool,
+    has_helm_annotation: bool,
+    bytes_read: usize,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
 struct Metadata {
+    name: String,
     version: String,
 }
 
-/// Takes a folder or an archive. Asking helm would take as long as rendering a small chart.
-pub(super) fn version(chart: &Path) -> Option<String> {
-    let text = if chart.is_dir() {
-        io::read_to_string(File::open(chart.join(FILE)).ok()?.take(MOST))
-    } else {
-        let mut archive = open(chart).ok()?;
-        // Those of its dependencies lie deeper.
-        let is_its_own = |path: &Path| path.ends_with(FILE) && path.iter().count() == 2;
-        let mut entries = archive.entries().ok()?.map_while(Result::ok);
-        io::read_to_string(entries.find(|entry| entry.path().is_ok_and(|path| is_its_own(&path)))?.take(MOST))
-    };
-    let Metadata { version } = switchyard_executor::embedded::read_as_helm(&text.ok()?)?;
-    (version.len() <= MAX_APP_VERSION).then_some(version)
+impl Contents {
+    /// Takes a folder or an archive.
+    pub(super) fn read(chart: &Path) -> Self {
+        let mut contents = Self::default();
+        if !chart.is_dir() {
+            if let Ok(mut archive) = File::open(chart) {
+                contents.add_archive(&mut archive, 0);
+            }
+            return contents;
+        }
+        // The folder may hold much else, such as a whole repository.
+        for name in [FILE, "values.yaml", "templates", "crds", "charts"] {
+            let files = WalkDir::new(chart.join(name)).follow_links(true).into_iter().flatten();
+            for file in files.filter(|entry| entry.file_type().is_file()) {
+                let path = Path::new("chart").join(file.path().strip_prefix(chart).unwrap_or(file.path()));
+                if let Ok(mut content) = fs::File::open(file.path()) {
+                    contents.add(&path.to_string_lossy(), &mut content, 0);
+                }
+            }
+        }
+        contents
+    }
+
+    pub(crate) fn may_have_crds(&self) -> bool {
+        self.has_crd_template || !self.crds.is_empty()
+    }
+
+    /// Reports whether the chart may ask if an object is its own, and leave it out if it lacks Helm's annotations.
+    pub(super) fn looks_for_helm_annotations(&self) -> bool {
+        self.has_lookup && self.has_helm_annotation
+    }
+
+    fn add_archive(&mut self, archive: &mut dyn Read, depth: usize) {
+        for mut entry in unpack(archive).entries().into_iter().flatten().map_while(Result::ok) {
+            let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
+            self.add(&path, &mut entry, depth);
+        }
+    }
+
+    /// `path` begins with the folder of a chart, which is within `depth` further archives.
+    fn add(&mut self, path: &str, file: &mut dyn Read, depth: usize) {
+        if path.ends_with(".tgz") && path.rsplit('/').nth(1) == Some("charts") {
+            if depth < DEEPEST {
+                self.add_archive(file, depth + 1);
+            }
+            return;
+        }
+        let Ok(text) = io::read_to_string(file.take(MAX_BYTES.saturating_sub(self.bytes_read) as u64)) else { return };
+        self.bytes_read += text.len();
+        let has = |word: &str| memmem::find(text.as_bytes(), word.as_bytes()).is_some();
+        if is_in_crds(path) {
+            self.crds.push(text.trim_start_matches('\u{feff}').to_owned());
+        } else if path.contains("/templates/") || path.ends_with("/values.yaml") {
+            self.has_revision |= has(".Revision");
+            self.asks_for_apis |= has("APIVersions");
+            self.has_crd_template |= has("kind: CustomResourceDefinition");
+            self.has_lookup |= has("lookup");
+            self.has_helm_annotation |= has("meta.helm.sh/release-");
+        } else if depth == 0 && path.split_once('/').is_some_and(|(_, rest)| rest == FILE) {
+            let Metadata { name, version } = switchyard_executor::embedded::read_as_helm(&text).unwrap_or_default();
+            if name.len().max(version.len()) <= MAX_APP_VERSION {
+                self.name = name;
+                self.version = version;
+            }
+        }
+    }
 }
 
 /// Returns the digest of the names and contents in an archive. Their times and their order differ each time that helm packs a chart.
 pub(super) fn digest(archive: &Path) -> io::Result<Digest> {
     let mut files = BTreeMap::new();
-    for entry in open(archive)?.entries()? {
+    for entry in unpack(File::open(archive)?).entries()? {
         let mut entry = entry?;
         let name = entry.path_bytes().into_owned();
         let mut content = Sha256::new();
@@ -54,14 +131,12 @@ pub(super) fn digest(archive: &Path) -> io::Result<Digest> {
     Ok(digest::of(files.iter().flat_map(|(name, content)| [&name[..], &content[..]])))
 }
 
-fn open(archive: &Path) -> io::Result<tar::Archive<GzDecoder<File>>> {
-    Ok(tar::Archive::new(GzDecoder::new(File::open(archive)?)))
+fn unpack<R: Read>(archive: R) -> tar::Archive<GzDecoder<R>> {
+    tar::Archive::new(GzDecoder::new(archive))
 }
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use super::*;
 
     #[test]
@@ -78,8 +153,8 @@ mod tests {
         archive.append_path_with_name(chart.join(FILE), "web/Chart.yaml").unwrap();
         archive.into_inner().unwrap().finish().unwrap();
 
-        assert_eq!([version(&chart), version(&packed)], [Some("1.10".to_owned()), Some("1.10".to_owned())]);
-        assert_eq!(version(&chart.join(FILE)), None);
+        let version = |path: &Path| Contents::read(path).version;
+        assert_eq!([version(&chart), version(&packed), version(&chart.join(FILE))], ["1.10", "1.10", ""]);
     }
 
     #[test]

@@ -1,88 +1,166 @@
-//! Reads the output of `helm template`. Pure.
+//! Reads what helm has rendered. Pure.
+
+use std::collections::{BTreeSet, HashMap};
 
 use memchr::memmem;
-use switchyard_planner::document::{self, Limits, Node, Text};
+use serde_json::Value;
 use switchyard_proto::v1::File;
+
+use crate::{
+    digest::{self, Digest},
+    yaml,
+};
 
 const SOURCE: &str = "---\n# Source: ";
 
+/// A kind that a CRD defines, in one version.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Api {
+    pub(super) group: String,
+    pub(super) version: String,
+    pub(super) kind: String,
+    pub(super) plural: String,
+    pub(super) is_namespaced: bool,
+}
+
+/// Splits the output of `helm template` into the files of the `crds` folders, which come first, and the rest. `known` are the contents
+/// of such files: one that `helm template` has written has comments that look like the beginning of a template.
+pub(super) fn split_crds<'a>(output: &'a str, known: &[String]) -> (Vec<File>, &'a str) {
+    let mut crds = Vec::new();
+    let mut rest = output;
+    while let Some((source, body)) = rest.strip_prefix(SOURCE).and_then(|part| part.split_once('\n'))
+        && is_in_crds(source)
+    {
+        let is_whole = |content: &&String| {
+            let behind = body.strip_prefix(content.as_str()).and_then(|behind| behind.strip_prefix('\n'));
+            behind.is_some_and(|behind| behind.starts_with(SOURCE) || behind.trim().is_empty())
+        };
+        let length = known.iter().filter(is_whole).map(|content| content.len() + 1).max();
+        let length = length.or_else(|| starts(body).next()).unwrap_or(body.len());
+        let content = body[..length].to_owned().into();
+        crds.push(File { name: source.into(), content, keep: true, rendered: true, ..File::default() });
+        rest = &body[length..];
+    }
+    (crds, rest)
+}
+
+/// Returns the positions at which the output of a template begins.
+fn starts(output: &str) -> impl Iterator<Item = usize> {
+    memmem::find_iter(output.as_bytes(), SOURCE).filter(|&at| output[..at].ends_with('\n'))
+}
+
 /// Returns one file for each template, so that problems name it. There is always a file, since none would ask to remove everything.
-pub(crate) fn files(output: &str) -> Vec<File> {
-    let starts = memmem::find_iter(output.as_bytes(), SOURCE).filter(|&at| at > 0 && output[..at].ends_with('\n'));
-    let bounds: Vec<_> = [0].into_iter().chain(starts).chain([output.len()]).collect();
+pub(crate) fn templates(output: &str) -> Vec<File> {
+    let bounds: Vec<_> = [0].into_iter().chain(starts(output)).chain([output.len()]).collect();
     let mut sources: Vec<(&str, String)> = Vec::new();
+    let mut positions = HashMap::new();
     for part in bounds.windows(2).map(|ends| &output[ends[0]..ends[1]]) {
         let source = part.strip_prefix(SOURCE).and_then(|rest| rest.lines().next()).unwrap_or("chart");
-        match sources.iter_mut().find(|(known, _)| *known == source) {
-            Some((_, text)) => text.push_str(part),
-            None => sources.push((source, part.to_owned())),
+        match *positions.entry(source).or_insert(sources.len()) {
+            known if known < sources.len() => sources[known].1.push_str(part),
+            _ => sources.push((source, part.to_owned())),
         }
     }
-    let file = |(source, text): (&str, String)| {
-        let keep = is_in_crds(source);
-        File { name: if keep { source.into() } else { format!("{source} (rendered)") }, content: text.into(), keep }
+    let file = |(source, text): (&str, String)| File {
+        name: format!("{source} (rendered)"),
+        content: text.into(),
+        rendered: true,
+        ..File::default()
     };
     sources.into_iter().map(file).collect()
 }
 
+/// Returns the hooks of a release as `helm template` prints them. Takes the path and the manifest of each.
+pub(super) fn hooks<'a>(hooks: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+    hooks.map(|(path, manifest)| format!("{SOURCE}{path}\n{}\n", manifest.trim_end_matches('\n'))).collect()
+}
+
+/// Returns the digest of the objects in the files. Comments, quotes and the order of the objects do not count.
+pub(crate) fn digest(files: &[File]) -> Digest {
+    let parts = files.iter().flat_map(|file| yaml::parts(str::from_utf8(&file.content).unwrap_or_default()));
+    let has_content =
+        |part: &&str| part.lines().any(|line| !(line.trim().is_empty() || line.starts_with('#') || line == "---"));
+    let objects = parts.filter(has_content).map(|part| yaml::as_json(part).unwrap_or_else(|| part.trim().to_owned()));
+    digest::of(BTreeSet::from_iter(objects))
+}
+
 /// Reports whether a path such as `shop/charts/db/crds/a.yaml` is in the `crds` folder of a chart or subchart.
-fn is_in_crds(source: &str) -> bool {
+pub(super) fn is_in_crds(source: &str) -> bool {
     source.split('/').skip(1).step_by(2).find(|folder| *folder != "charts") == Some("crds")
 }
 
-/// Returns what the CRDs in `crds` folders add to `.Capabilities.APIVersions`: `GROUP/VERSION` and `GROUP/VERSION/KIND`.
-pub(super) fn defined_apis(files: &[File]) -> Vec<String> {
-    let mut apis = Vec::new();
-    for crd in files.iter().filter(|file| file.keep).flat_map(documents) {
-        let text =
-            |node: &Node<'_>, keys: &[&str]| node.get(keys).and_then(Node::as_str).unwrap_or_default().to_owned();
-        for version in crd.get(&["spec", "versions"]).and_then(Node::as_list).unwrap_or_default() {
-            let api = format!("{}/{}", text(&crd, &["spec", "group"]), text(version, &["name"]));
-            apis.extend([format!("{api}/{}", text(&crd, &["spec", "names", "kind"])), api]);
+/// Returns what the CRDs in some files define.
+pub(super) fn defined_apis<'a>(files: impl Iterator<Item = &'a [u8]>) -> BTreeSet<Api> {
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let mut apis = BTreeSet::new();
+    for crd in files.flat_map(yaml::documents).filter(|object| object["kind"] == "CustomResourceDefinition") {
+        let spec = &crd["spec"];
+        for version in spec["versions"].as_array().into_iter().flatten().filter(|version| version["served"] != false) {
+            apis.insert(Api {
+                group: text(&spec["group"]),
+                version: text(&version["name"]),
+                kind: text(&spec["names"]["kind"]),
+                plural: text(&spec["names"]["plural"]),
+                is_namespaced: spec["scope"] == "Namespaced",
+            });
         }
     }
-    apis.sort_unstable();
-    apis.dedup();
     apis
 }
 
-/// Adds the files that `other` has beyond `files`, if they have an object of one of `apis`.
-pub(super) fn add_users_of(apis: &[String], files: &mut Vec<File>, other: Vec<File>) {
-    let is_user = |object: &Node<'_>| {
-        object.get(&["apiVersion"]).and_then(Node::as_str).is_some_and(|version| apis.iter().any(|api| api == version))
-    };
-    for file in other {
-        if files.iter().all(|known| known.name != file.name) && documents(&file).iter().any(is_user) {
-            files.push(file);
-        }
+impl Api {
+    pub(super) fn api_version(&self) -> String {
+        format!("{}/{}", self.group, self.version)
     }
-}
-
-fn documents(file: &File) -> Vec<Node<'_>> {
-    let parts = str::from_utf8(&file.content).unwrap_or_default().split("\n---");
-    parts.filter_map(|part| document::read(Text::new(part), &Limits::default()).0).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn part(source: &str, text: &str) -> String {
+        format!("{SOURCE}{source}\n{text}\n")
+    }
+
+    fn contents(files: &[File]) -> Vec<(&str, &str)> {
+        files.iter().map(|file| (&*file.name, str::from_utf8(&file.content).unwrap())).collect()
+    }
+
     #[test]
     fn documents_are_grouped_by_their_template_and_none_is_lost() {
-        let part = |source: &str, text: &str| format!("{SOURCE}{source}\n{text}\n");
-        let quoted = "a: |\n  ---\n# Source: x";
-        let parts = [("a/templates/crds/x", quoted), ("a/charts/crds/crds/y", "b: 1"), ("a/templates/crds/x", "c: 1")];
+        let quoted = "a: |\n  ---\n  # Source: x";
+        let parts = [("a/templates/crds/x", quoted), ("a/templates/y", "b: 1"), ("a/templates/crds/x", "c: 1")];
         let parts = parts.map(|(source, text)| part(source, text));
 
-        let found = files(&parts.concat());
+        let found = templates(&parts.concat());
 
-        let found: Vec<_> =
-            found.iter().map(|file| (&*file.name, str::from_utf8(&file.content).unwrap(), file.keep)).collect();
         let first = parts[0].clone() + &parts[2];
         assert_eq!(
-            found,
-            [("a/templates/crds/x (rendered)", &*first, false), ("a/charts/crds/crds/y", &*parts[1], true)]
+            contents(&found),
+            [("a/templates/crds/x (rendered)", &*first), ("a/templates/y (rendered)", &*parts[1])]
         );
-        assert_eq!(files("").len(), 1);
+        assert!(found.iter().all(|file| !file.keep));
+        assert_eq!(templates("").len(), 1);
+    }
+
+    #[test]
+    fn file_in_crds_ends_where_its_content_does_whatever_comments_it_has() {
+        let exported = part("a/templates/x", "a: 1") + &part("a/templates/x", "b: 1");
+        let template = part("a/templates/x", "c: 1");
+        let output = part("a/charts/crds/crds/y", "d: 1") + &part("a/crds/x", &exported) + &template;
+
+        let (crds, rest) = split_crds(&output, &[String::new(), exported.clone()]);
+
+        assert_eq!(contents(&crds), [("a/charts/crds/crds/y", "d: 1\n"), ("a/crds/x", &*format!("{exported}\n"))]);
+        assert!(crds.iter().all(|file| file.keep));
+        assert_eq!(rest, template);
+    }
+
+    #[test]
+    fn digest_changes_with_a_value_and_not_with_its_spelling() {
+        let of = |parts: &[&str]| digest(&templates(&parts.iter().map(|text| part("t", text)).collect::<String>()));
+        assert_eq!(of(&["a: b", "c: 1"]), of(&["# note", "c: 1", "a: \"b\" # note"]));
+        assert_ne!(of(&["a: b"]), of(&["a: c"]));
+        assert_ne!(of(&["a: b\na: c"]), of(&["a: b\na: d"]));
     }
 }

@@ -1,14 +1,24 @@
 //! What a cluster has of a release: Helm's record, which is one Secret or ConfigMap for each revision, or objects of a deployment.
 
-use std::{env, time::Duration};
+use std::{env, io::Read as _, time::Duration};
 
-use futures::future::try_join_all;
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use flate2::read::GzDecoder;
+use futures::future::{join_all, try_join_all};
 use http::{Method, Request, header::ACCEPT};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Deserialize;
 use serde_json::Value;
+use switchyard_proto::v1::File;
 
-use crate::connect::Executor;
+use super::output;
+use crate::{input::MAX_BYTES, yaml};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// What a request accepts.
+const WHOLE: &str = "application/json";
+const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
+const METADATA_LIST: &str = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json";
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
@@ -25,8 +35,74 @@ pub(crate) struct Record {
     revisions: Vec<Revision>,
 }
 
+/// One revision of a release, as Helm stores it and as it prints a dry run.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Stored {
+    pub(crate) version: u32,
+    pub(crate) info: Info,
+    pub(crate) chart: StoredChart,
+    config: Value,
+    pub(crate) manifest: String,
+    hooks: Option<Vec<Hook>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Info {
+    pub(crate) notes: String,
+    pub(crate) last_deployed: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct StoredChart {
+    pub(crate) metadata: Metadata,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Metadata {
+    pub(crate) name: String,
+    pub(crate) version: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Hook {
+    path: String,
+    manifest: String,
+}
+
+impl Stored {
+    /// Returns its manifests and its hooks, as `helm template` prints them.
+    pub(crate) fn manifests(&self) -> String {
+        let hooks = output::hooks(self.hooks.iter().flatten().map(|hook| (&*hook.path, &*hook.manifest)));
+        let manifest = self.manifest.trim();
+        if manifest.is_empty() { hooks } else { format!("{manifest}\n{hooks}") }
+    }
+
+    /// Returns the values that its user has given, as JSON; empty if there are none.
+    pub(crate) fn values(&self) -> String {
+        if self.config.as_object().is_some_and(|values| !values.is_empty()) {
+            self.config.to_string()
+        } else {
+            String::new()
+        }
+    }
+
+    /// Reads the value of `release`: gzip in base64, to which a Secret adds its own base64.
+    fn decode(object: &Value) -> Option<Self> {
+        let mut bytes = STANDARD.decode(object["data"]["release"].as_str()?).ok()?;
+        if object["kind"] == "Secret" {
+            bytes = STANDARD.decode(bytes).ok()?;
+        }
+        serde_json::from_reader(std::io::BufReader::new(GzDecoder::new(&*bytes).take(MAX_BYTES as u64))).ok()
+    }
+}
+
 struct Revision {
-    number: u64,
+    number: u32,
     status: String,
     object: String,
 }
@@ -34,17 +110,13 @@ struct Revision {
 impl Record {
     /// Returns `None` if there is no such release, or it was uninstalled. The planner must have accepted both names, since they go
     /// into a URL.
-    pub(crate) async fn read(
-        executor: &Executor,
-        context: &str,
-        namespace: &str,
-        name: &str,
-    ) -> Result<Option<Self>, Error> {
-        let client = executor.cluster(context).await.map_err(Error::Failed)?;
+    pub(crate) async fn read(client: &kube::Client, namespace: &str, name: &str) -> Result<Option<Self>, Error> {
         let in_config_maps = env::var("HELM_DRIVER").is_ok_and(|driver| driver.starts_with("configmap"));
         let collection =
             format!("/api/v1/namespaces/{namespace}/{}", if in_config_maps { "configmaps" } else { "secrets" });
-        let list = send(&client, Method::GET, format!("{collection}?labelSelector=owner%3Dhelm,name%3D{name}")).await?;
+        let list =
+            send(client, Method::GET, METADATA_LIST, format!("{collection}?labelSelector=owner%3Dhelm,name%3D{name}"))
+                .await?;
         let revision = |item: &Value| {
             let metadata = &item["metadata"];
             let labels = &item["metadata"]["labels"];
@@ -55,7 +127,7 @@ impl Record {
         let mut revisions: Vec<_> = items(&list)?.iter().filter_map(revision).collect();
         revisions.sort_by_key(|revision| revision.number);
         let is_there = revisions.last().is_some_and(|revision| revision.status != "uninstalled");
-        Ok(is_there.then_some(Self { client, collection, revisions }))
+        Ok(is_there.then_some(Self { client: client.clone(), collection, revisions }))
     }
 
     /// Returns the status of the release if helm is working on it, or was interrupted.
@@ -66,27 +138,73 @@ impl Record {
             .filter(|status| status.starts_with("pending") || *status == "uninstalling")
     }
 
-    /// Returns the revision from which `helm upgrade` would go on.
-    pub(crate) fn current(&self) -> u64 {
-        let deployed = self.revisions.iter().rfind(|revision| revision.status == "deployed");
-        deployed.or(self.revisions.last()).map_or(0, |revision| revision.number)
+    /// Returns the revision from which `helm upgrade` would go on, and after it those that have failed since.
+    pub(crate) async fn current(&self) -> Result<Vec<Stored>, Error> {
+        let deployed = self.revisions.iter().rposition(|revision| revision.status == "deployed");
+        // If none has succeeded, each may have left objects, and the newest has the values.
+        let mut wanted: Vec<_> = self.revisions[deployed.unwrap_or_default()..].iter().collect();
+        if deployed.is_none() {
+            wanted.reverse();
+        }
+        let read = async |revision: &Revision| {
+            let object =
+                send(&self.client, Method::GET, WHOLE, format!("{}/{}", self.collection, revision.object)).await?;
+            Stored::decode(&object).ok_or_else(|| Error::Failed(format!("{} is damaged", revision.object)))
+        };
+        try_join_all(wanted.into_iter().map(read)).await
+    }
+
+    /// Reports whether its last revision has succeeded.
+    pub(crate) fn is_deployed(&self) -> bool {
+        self.revisions.last().is_some_and(|revision| revision.status == "deployed")
+    }
+
+    pub(crate) fn last_number(&self) -> u32 {
+        self.revisions.last().map_or(0, |revision| revision.number)
     }
 
     /// Deletes the revisions that were read. The newest goes last, so the release stays whole if this fails.
     pub(crate) async fn remove(&self) -> Result<(), Error> {
         for revision in &self.revisions {
-            send(&self.client, Method::DELETE, format!("{}/{}", self.collection, revision.object)).await?;
+            send(&self.client, Method::DELETE, METADATA, format!("{}/{}", self.collection, revision.object)).await?;
         }
         Ok(())
     }
 }
 
 /// Reports whether a namespace has an object of a design, among the kinds that nearly every chart has; `None` if that is not known.
-pub(crate) async fn has_labelled(client: kube::Client, namespace: &str, design: &str) -> Option<bool> {
+pub(crate) async fn has_labelled(client: &kube::Client, namespace: &str, design: &str) -> Option<bool> {
     let query = format!("labelSelector=design.meshery.io/id%3D{design}&resourceVersion=0");
-    let list = |kind| send(&client, Method::GET, format!("/api/v1/namespaces/{namespace}/{kind}?{query}"));
+    let list =
+        |kind| send(client, Method::GET, METADATA_LIST, format!("/api/v1/namespaces/{namespace}/{kind}?{query}"));
     let lists = try_join_all(["configmaps", "secrets", "serviceaccounts", "services"].map(list)).await.ok()?;
     lists.iter().try_fold(false, |has, list| Some(has || !items(list).ok()?.is_empty()))
+}
+
+/// Reports whether a workload in the files exists and has no owner, as after `helm template | kubectl apply`.
+pub(crate) async fn has_unowned_workload(client: &kube::Client, namespace: &str, files: &[File]) -> bool {
+    let path = |object: Value| {
+        let metadata = &object["metadata"];
+        let plural = match object["kind"].as_str()? {
+            _ if metadata["annotations"]["helm.sh/hook"].is_string() => return None,
+            "Deployment" => "deployments",
+            "StatefulSet" => "statefulsets",
+            "DaemonSet" => "daemonsets",
+            _ => return None,
+        };
+        let [namespace, name] = [metadata["namespace"].as_str().unwrap_or(namespace), metadata["name"].as_str()?]
+            .map(|text| utf8_percent_encode(text, NON_ALPHANUMERIC));
+        Some(format!("/apis/apps/v1/namespaces/{namespace}/{plural}/{name}"))
+    };
+    let is_unowned = |object: Value| {
+        let metadata = &object["metadata"];
+        let is_marked = metadata["labels"]["design.meshery.io/id"].is_string()
+            || metadata["annotations"]["meta.helm.sh/release-name"].is_string();
+        !is_marked && metadata["deletionTimestamp"].is_null()
+    };
+    let may_have_one = |file: &&File| memchr::memmem::find(&file.content, b"apps/v1").is_some();
+    let paths = files.iter().filter(may_have_one).flat_map(|file| yaml::documents(&file.content)).filter_map(path);
+    join_all(paths.map(|path| send(client, Method::GET, METADATA, path))).await.into_iter().flatten().any(is_unowned)
 }
 
 fn items(list: &Value) -> Result<&[Value], Error> {
@@ -98,9 +216,7 @@ fn items(list: &Value) -> Result<&[Value], Error> {
 }
 
 /// Deleting what is gone already is no error.
-async fn send(client: &kube::Client, method: Method, path: String) -> Result<Value, Error> {
-    let as_what = if method == Method::GET { "PartialObjectMetadataList" } else { "PartialObjectMetadata" };
-    let accept = format!("application/json;as={as_what};g=meta.k8s.io;v=v1,application/json");
+async fn send(client: &kube::Client, method: Method, accept: &str, path: String) -> Result<Value, Error> {
     let deletes = method == Method::DELETE;
     let request = Request::builder().method(method).uri(path).header(ACCEPT, accept).body(Vec::new());
     match tokio::time::timeout(TIMEOUT, client.request(request.map_err(|error| Error::Failed(error.to_string()))?))

@@ -1,25 +1,38 @@
-//! Passes values to helm. Every user of a machine can read the arguments of a process, so texts go through private files.
+//! Passes values to helm. Every user of a machine can read the arguments of a process, so texts go through pipes.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::{io, path::Path};
+
+use bytes::Bytes;
+use serde_json::Value;
+use switchyard_proto::{presentable, v1::File};
 
 use crate::{
     args,
     digest::{self, Digest},
+    download,
     error::Error,
     input,
+    program::Pipes,
+    sops::Sops,
 };
 
-/// The values of a command, as arguments of helm.
+/// helm's errors may quote a value. A shorter one than this is not masked, since it also occurs in harmless words.
+const SHORTEST_MASKED: usize = 6;
+
+/// The values of a command. They are read once, since a chart is rendered several times and standard input cannot be.
 #[derive(Default)]
-pub(super) struct Values {
-    pub(super) arguments: Vec<String>,
-    /// Texts that helm may quote, and what a message shows instead.
-    pub(super) hidden: Vec<(String, String)>,
-    /// The private files that the arguments name.
-    files: Vec<String>,
+pub(crate) struct Values {
+    files: Vec<Argument>,
+    /// With their keys.
+    settings: Vec<(String, Argument)>,
+}
+
+/// An argument of helm.
+#[derive(Clone)]
+pub(crate) struct Argument {
+    text: String,
+    /// The file whose path follows the text.
+    file: Option<File>,
 }
 
 /// One value of `--set`. The key stays as it was written, for helm to read.
@@ -35,65 +48,166 @@ enum Assignment {
     },
 }
 
-impl Values {
-    /// Copies the values into `folder`. A chart is rendered more than once, and a pipe can be read only once.
-    pub(super) fn write(flags: &args::Chart, folder: &Path) -> Result<Self, Error> {
-        let mut values = Self::default();
-        let mut store = |content: &[u8]| {
-            let path = folder.join(format!("{}.values", values.files.len()));
-            values.files.push(path.display().to_string());
-            fs::write(&path, content).map(|()| path.display().to_string()).map_err(Error::System)
-        };
-        for path in &flags.values {
-            let shown = path.display().to_string();
-            let stored = if shown.contains("://") { shown.clone() } else { store(&input::content(path)?)? };
-            values.arguments.push(format!("--values={stored}"));
-            values.hidden.push((stored, switchyard_proto::presentable(&shown)));
+impl Argument {
+    /// Returns the argument for a file with values.
+    pub(crate) fn values(name: &str, content: Bytes) -> Self {
+        Self { text: "--values=".into(), file: Some(File { name: name.into(), content, ..File::default() }) }
+    }
+
+    /// Reads a file with values, or downloads it.
+    pub(crate) async fn read(path: &Path, tls: &args::Tls, sops: &mut Sops<'_>) -> Result<Self, Error> {
+        let given = path.to_string_lossy();
+        // Only a plugin of helm knows such a scheme.
+        if given.contains("://") && download::url_in(path).is_none() && !path.exists() {
+            return Ok(Self { text: format!("--values={given}"), file: None });
         }
-        let mut settings: Vec<(String, String)> = Vec::new();
+        let File { name, content, .. } = input::file_or_url(path, tls).await?;
+        Ok(Self::values(&presentable(&name), sops.plain(&name, content).await?))
+    }
+
+    /// Returns the argument for one call.
+    pub(super) fn pass(&self, pipes: &mut Pipes) -> io::Result<String> {
+        let path = self.file.as_ref().map(|file| pipes.file(file.content.clone(), &file.name)).transpose()?;
+        Ok(format!("{}{}", self.text, path.unwrap_or_default()))
+    }
+
+    pub(super) fn content(&self) -> &[u8] {
+        self.file.as_ref().map_or(&[], |file| &file.content)
+    }
+}
+
+/// Returns the digest of some arguments, in which a file counts by its content.
+pub(super) fn digest<'a>(arguments: impl Iterator<Item = &'a Argument>) -> Digest {
+    digest::of(arguments.flat_map(|argument| [argument.text.as_bytes(), argument.content()]))
+}
+
+impl Values {
+    /// Takes the flags in the order in which helm applies them.
+    pub(crate) async fn read(flags: &args::Chart, sops: &mut Sops<'_>) -> Result<Self, Error> {
+        let mut values = Self::default();
+        for path in flags.values_files() {
+            values.files.push(Argument::read(&path, &flags.tls, sops).await?);
+        }
+        for line in &flags.set_json {
+            values.add_json_line(line)?;
+        }
         for (flag, lines) in
             [("--set", &flags.set), ("--set-string", &flags.set_string), ("--set-file", &flags.set_file)]
         {
             for assignment in assignments_of(flag, lines)? {
-                let (key, argument) = match assignment {
-                    Assignment::EmptyList { key } => (key.clone(), format!("--set-json={key}=[]")),
+                match assignment {
+                    Assignment::EmptyList { key } => values.add_plain("--set-json", key, "[]"),
                     Assignment::Value { key, text } if flag == "--set" && is_typed(&text) => {
-                        (key.clone(), format!("--set={key}={text}"))
+                        values.add_plain(flag, key, &text)
                     }
-                    Assignment::Value { key, text } => {
-                        let content =
-                            if flag == "--set-file" { input::content(&PathBuf::from(text))? } else { text.into() };
-                        // helm's errors may quote the value. A shorter one is not masked, since it also occurs in harmless words.
-                        let secret = str::from_utf8(&content).ok().map(str::trim).filter(|text| text.len() >= 6);
-                        values.hidden.extend(secret.map(|secret| (secret.to_owned(), "***".into())));
-                        (key.clone(), format!("--set-file={key}={}", store(&content)?))
+                    Assignment::Value { key, text } if flag == "--set-file" => {
+                        let file = input::file_or_url(text.as_ref(), &flags.tls).await?;
+                        values.add_text(key, sops.plain(&file.name, file.content).await?);
                     }
-                };
-                // helm applies all of `--set` before all of `--set-file`, so an earlier value could win. Values that this one
-                // replaces are dropped here.
-                settings.retain(|(earlier, _)| {
-                    earlier.strip_prefix(&key).is_none_or(|rest| !(rest.is_empty() || rest.starts_with(['.', '['])))
-                });
-                settings.push((key, argument));
+                    Assignment::Value { key, text } => values.add_text(key, text.into()),
+                }
             }
         }
-        values.arguments.extend(settings.into_iter().map(|(_, argument)| argument));
+        for line in &flags.set_literal {
+            let (key, text) =
+                line.split_once('=').ok_or_else(|| Error::Usage("--set-literal takes KEY=VALUE".into()))?;
+            values.add_text(escaped(key, &['\\', ',']), text.to_owned().into());
+        }
         Ok(values)
     }
 
-    /// Returns `None` if values come from a URL, whose content only helm sees.
-    pub(super) fn digest(&self) -> Option<Digest> {
-        let mut parts = Vec::new();
-        for argument in &self.arguments {
-            // The folder has another name in each command, so a file counts by its content.
-            match self.files.iter().find_map(|path| Some((argument.strip_suffix(path)?, path))) {
-                Some((flag, path)) => parts.extend([flag.into(), fs::read(path).ok()?]),
-                None if argument.starts_with("--values=") => return None,
-                None => parts.push(argument.clone().into_bytes()),
-            }
-        }
-        Some(digest::of(parts))
+    pub(super) fn files(&self) -> &[Argument] {
+        &self.files
     }
+
+    pub(super) fn settings(&self) -> impl Iterator<Item = &Argument> {
+        self.settings.iter().map(|(_, argument)| argument)
+    }
+
+    /// Reports whether helm reads values that the command has not seen.
+    pub(super) fn are_from_a_plugin(&self) -> bool {
+        self.files.iter().any(|argument| argument.file.is_none())
+    }
+
+    /// Returns a message of helm without the texts of `--set` and its like.
+    pub(super) fn masked(&self, said: &str) -> String {
+        let texts = self.settings().filter_map(|argument| str::from_utf8(argument.content()).ok()).map(str::trim);
+        texts.filter(|text| text.len() >= SHORTEST_MASKED).fold(said.to_owned(), |said, text| said.replace(text, "***"))
+    }
+
+    /// Adds `a=1,b={"c":2}`, or one JSON object.
+    fn add_json_line(&mut self, line: &str) -> Result<(), Error> {
+        let wrong =
+            || Error::Usage("--set-json takes KEY=JSON, with commas between several, or one JSON object".into());
+        if line.trim_start().starts_with('{') {
+            serde_json::from_str::<Value>(line).map_err(|_| wrong())?;
+            self.files.push(Argument::values("--set-json", line.to_owned().into()));
+            return Ok(());
+        }
+        let mut rest = line;
+        while !rest.is_empty() {
+            let (key, after) = key_of(rest).ok_or_else(wrong)?;
+            let (value, after) = json_at_start(after).ok_or_else(wrong)?;
+            self.add_json(key, value);
+            rest = after;
+        }
+        Ok(())
+    }
+
+    /// Takes a value apart, since only its strings can go through pipes.
+    fn add_json(&mut self, key: String, value: Value) {
+        match value {
+            Value::String(text) => self.add_text(key, text.into()),
+            Value::Array(items) => {
+                self.add_plain("--set-json", key.clone(), "[]");
+                for (index, item) in items.into_iter().enumerate() {
+                    self.add_json(format!("{key}[{index}]"), item);
+                }
+            }
+            Value::Object(fields) => {
+                self.add_plain("--set-json", key.clone(), "{}");
+                for (name, field) in fields {
+                    self.add_json(format!("{key}.{}", escaped(&name, &['\\', ',', '.', '[', '='])), field);
+                }
+            }
+            Value::Null | Value::Bool(_) | Value::Number(_) => self.add_plain("--set-json", key, &value.to_string()),
+        }
+    }
+
+    fn add_plain(&mut self, flag: &str, key: String, value: &str) {
+        self.add(Argument { text: format!("{flag}={key}={value}"), file: None }, key);
+    }
+
+    fn add_text(&mut self, key: String, content: Bytes) {
+        let file = File { name: format!("the value of {key}"), content, ..File::default() };
+        self.add(Argument { text: format!("--set-file={key}="), file: Some(file) }, key);
+    }
+
+    /// helm applies all of `--set` before all of `--set-file`, so an earlier value could win. Values that this one replaces are dropped.
+    fn add(&mut self, argument: Argument, key: String) {
+        self.settings.retain(|(earlier, _)| {
+            earlier.strip_prefix(&key).is_none_or(|rest| !(rest.is_empty() || rest.starts_with(['.', '['])))
+        });
+        self.settings.push((key, argument));
+    }
+}
+
+fn escaped(text: &str, special: &[char]) -> String {
+    text.chars().flat_map(|letter| special.contains(&letter).then_some('\\').into_iter().chain([letter])).collect()
+}
+
+/// Returns the JSON value with which a text begins, and what follows its comma. Nothing counts as null.
+fn json_at_start(text: &str) -> Option<(Value, &str)> {
+    // The value ends at the first comma at which it is complete.
+    let mut ends = text.match_indices(',').map(|(at, _)| at).chain([text.len()]);
+    let parse = |json: &str| if json.trim().is_empty() { Some(Value::Null) } else { serde_json::from_str(json).ok() };
+    ends.find_map(|end| Some((parse(&text[..end])?, text.get(end + 1..).unwrap_or_default())))
+}
+
+/// Returns the key with which a text begins as it is written, and what follows its `=`.
+fn key_of(text: &str) -> Option<(String, &str)> {
+    let (_, Some('='), after) = until(text, &['=', ',']) else { return None };
+    Some((text[..text.len() - after.len() - 1].to_owned(), after))
 }
 
 /// Returns the assignments of all uses of a flag.
@@ -119,8 +233,7 @@ fn assignments(line: &str) -> Option<Vec<Assignment>> {
     let mut found = Vec::new();
     let mut rest = line;
     while !rest.is_empty() {
-        let (_, Some('='), after) = until(rest, &['=', ',']) else { return None };
-        let key = rest[..rest.len() - after.len() - 1].to_owned();
+        let (key, after) = key_of(rest)?;
         let Some(list) = after.strip_prefix('{') else {
             let (text, _, after) = until(after, &[',']);
             found.push(Assignment::Value { key, text });
@@ -159,61 +272,78 @@ fn until<'a>(text: &'a str, ends: &[char]) -> (String, Option<char>, &'a str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{render::Screen, sops::WithoutKey};
 
-    #[test]
-    fn no_text_is_an_argument_and_the_last_value_of_a_key_counts() {
-        let folder = tempfile::tempdir().unwrap();
-        let set = [r"a\.b=canary\,x=y,n=old,list={1,b}", "n=3,list={c}"].map(String::from).into();
-        let flags = args::Chart { set, set_string: vec!["s=7".into()], ..args::Chart::default() };
+    async fn read(flags: &args::Chart) -> Result<Values, Error> {
+        Values::read(flags, &mut Sops::new(WithoutKey::Fail, &Screen::new())).await
+    }
 
-        let values = Values::write(&flags, folder.path()).unwrap();
-
-        let read = |argument: &String| match argument.rsplit_once('=') {
-            Some((key, path)) if key.starts_with("--set-file") => {
-                format!("{key} has {}", fs::read_to_string(path).unwrap())
-            }
-            _ => argument.clone(),
+    #[tokio::test]
+    async fn no_text_is_an_argument_and_the_last_value_of_a_key_counts() {
+        let flags = args::Chart {
+            set_json: vec![r#"j={"a.b":["x,y",1.5]},k="#.into()],
+            set: [r"a\.b=canary\,x=y,n=old,list={1,b}", "n=3,list={c}"].map(String::from).into(),
+            set_string: vec!["s=7".into()],
+            set_literal: vec![r"l=a,b=\c".into()],
+            ..args::Chart::default()
         };
+
+        let values = read(&flags).await.unwrap();
+
+        let shown = |argument: &Argument| format!("{} {}", argument.text, String::from_utf8_lossy(argument.content()));
         assert_eq!(
-            values.arguments.iter().map(read).collect::<Vec<_>>(),
+            values.settings().map(shown).collect::<Vec<_>>(),
             [
-                r"--set-file=a\.b has canary,x=y",
-                "--set=n=3",
-                "--set-json=list=[]",
-                "--set-file=list[0] has c",
-                "--set-file=s has 7"
+                "--set-json=j={} ",
+                r"--set-json=j.a\.b=[] ",
+                r"--set-file=j.a\.b[0]= x,y",
+                r"--set-json=j.a\.b[1]=1.5 ",
+                "--set-json=k=null ",
+                r"--set-file=a\.b= canary,x=y",
+                "--set=n=3 ",
+                "--set-json=list=[] ",
+                "--set-file=list[0]= c",
+                "--set-file=s= 7",
+                r"--set-file=l= a,b=\c",
             ]
         );
     }
 
-    #[test]
-    fn digest_has_every_value_and_no_path() {
-        let of = |file: &str, set: &str, set_string: &str| {
+    #[tokio::test]
+    async fn digest_has_every_value_and_no_path() {
+        let of = async |file: &str, set: &str, set_string: &str| {
             let folder = tempfile::tempdir().unwrap();
             let path = folder.path().join("values.yaml");
-            fs::write(&path, file).unwrap();
+            std::fs::write(&path, file).unwrap();
             let flags = args::Chart {
                 values: vec![path],
                 set: vec![set.into()],
                 set_string: vec![set_string.into()],
                 ..args::Chart::default()
             };
-            Values::write(&flags, folder.path()).unwrap().digest().unwrap()
+            let values = read(&flags).await.unwrap();
+            digest(values.files().iter().chain(values.settings()))
         };
-        let first = of("a: 1", "b=1", "c=1");
+        let first = of("a: 1", "b=1", "c=1").await;
 
-        assert_eq!(first, of("a: 1", "b=1", "c=1"));
+        assert_eq!(first, of("a: 1", "b=1", "c=1").await);
         for other in [("a: 2", "b=1", "c=1"), ("a: 1", "b=2", "c=1"), ("a: 1", "b=1", "c=2"), ("a: 1", "b=1", "d=1")] {
-            assert_ne!(first, of(other.0, other.1, other.2), "{other:?}");
+            assert_ne!(first, of(other.0, other.1, other.2).await, "{other:?}");
         }
-        let remote = args::Chart { values: vec!["https://values.example/a.yaml".into()], ..args::Chart::default() };
-        assert_eq!(Values::write(&remote, Path::new("unused")).unwrap().digest(), None);
+        let remote = args::Chart { values: vec!["s3://values/a.yaml".into()], ..args::Chart::default() };
+        assert!(read(&remote).await.unwrap().are_from_a_plugin());
     }
 
-    #[test]
-    fn key_without_a_value_and_list_without_an_end_are_refused() {
+    #[tokio::test]
+    async fn key_without_a_value_and_list_without_an_end_are_refused() {
         for line in ["a", "a=1,b", "a,b=1", "a={x,y"] {
             assert_eq!(assignments(line), None, "{line}");
+        }
+        for line in ["a", "a={", "a=word", "{"] {
+            assert!(
+                read(&args::Chart { set_json: vec![line.into()], ..args::Chart::default() }).await.is_err(),
+                "{line}"
+            );
         }
     }
 }

@@ -14,11 +14,12 @@ use crate::{
     approval::Stdin,
     args::{self, Apply, Approval, Remove},
     connect::{self, Executor},
-    deployment::{Calls, ChartSource, Deployment, Source, fleet::Fleet, patches},
+    deployment::{Calls, ChartSource, Deployment, Source, fleet::Fleet, patches, refuse_releases},
     error::{Error, Exit},
     interrupt::interruptible,
     records,
     render::{self, Screen},
+    sops::{Sops, WithoutKey},
     store::Need,
 };
 
@@ -48,7 +49,8 @@ impl Subcommand {
         let Self { flags, apply, .. } = self;
         let input = &flags.input;
         let is_json = flags.output.is_json();
-        let source = self.source(stop).await?;
+        let mut sops = Sops::new(WithoutKey::Fail, screen);
+        let source = interruptible(stop, self.source(&mut sops)).await?;
         let mode = self.mode()?;
         let report = flags.report.as_deref().map(ReportFile::prepare).transpose()?;
         let planner = interruptible(stop, connect::planner(input)).await?;
@@ -67,8 +69,8 @@ impl Subcommand {
         let starting = Executor::start(&flags.executor, &input.credentials, need, webhooks, screen);
         let executor = interruptible(stop, starting).await?;
         let working = async {
-            let mut deployment = self.deployment(source, fleet, &executor, stop).await?;
-            interruptible(stop, patches::add(&mut deployment.request, input, &planner)).await?;
+            let mut deployment = self.deployment((source, sops), fleet, &executor, stop).await?;
+            interruptible(stop, patches::add(&mut deployment.request, input, &planner, &mut deployment.sops)).await?;
             deployment.request.dry_run = mode.only_shows();
             let staged = if rolls_out {
                 Some(interruptible(stop, Staged::new(&mut deployment, &input.contexts, &executor)).await?)
@@ -137,16 +139,20 @@ impl Subcommand {
         }
     }
 
-    async fn source(&self, stop: &CancellationToken) -> Result<Source, Error> {
+    async fn source(&self, sops: &mut Sops<'_>) -> Result<Source, Error> {
         let Self { flags, apply, .. } = self;
         let input = &flags.input;
-        if let Some(mut chart) = ChartSource::named(input)? {
+        if crate::chart::named(input)?.is_some() {
             if !input.has_name() {
-                return usage("name the deployment with --name; the chart sees it as the name of its release");
+                return usage(
+                    "name the deployment, as an argument or with --name; the chart sees it as the name of its release",
+                );
             }
             if flags.executor.url.is_some() {
                 return usage(NOT_WITH_A_SERVER);
             }
+        }
+        if let Some(mut chart) = ChartSource::named(input, sops).await? {
             chart.helm.clone_from(&flags.executor.helm);
             chart.kubeconfig.clone_from(&flags.executor.kubeconfig);
             chart.from_helm = apply.from_helm;
@@ -160,14 +166,14 @@ impl Subcommand {
             Verb::Undeploy(_) | Verb::Test(_) if input.is_empty() && input.has_name() => Ok(Source::Name),
             Verb::Undeploy(_) if input.is_empty() => usage("name what to undeploy, with --name or -f"),
             Verb::Test(_) if input.is_empty() => usage("name what to test, with --name or -f"),
-            _ => interruptible(stop, Source::files(input)).await,
+            _ => Source::files(input, sops).await,
         }
     }
 
     /// Finds the clusters, and adds the options of the flags.
     async fn deployment<'a>(
         &self,
-        source: Source,
+        (source, sops): (Source, Sops<'a>),
         fleet: Option<Fleet<'a>>,
         executor: &Executor,
         stop: &CancellationToken,
@@ -187,7 +193,11 @@ impl Subcommand {
         request.set_operation(self.operation());
         flags.configure(&mut request, apply, remove);
         if matches!(source, Source::Name) {
-            interruptible(stop, records::resolve(executor, &mut request)).await?;
+            let with_chart = interruptible(stop, records::resolve(executor, &mut request)).await?;
+            // A takeover that has failed leaves objects that both the release and the deployment have.
+            if self.operation() == Operation::Undeploy && !executor.is_server() {
+                interruptible(stop, refuse_releases(executor, &request, &with_chart)).await?;
+            }
         }
         if self.deploys() && apply.history_max.is_none() && knows(executor, "history_max").await {
             request.options.get_or_insert_default().history_max = HISTORY_MAX;
@@ -198,7 +208,7 @@ impl Subcommand {
         {
             request.options.get_or_insert_default().fleet_name = name;
         }
-        Ok(Deployment { source, fleet, request })
+        Ok(Deployment { source, fleet, request, sops })
     }
 }
 

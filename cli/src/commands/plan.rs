@@ -1,6 +1,6 @@
 //! `validate` and `plan`, which contact no cluster.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, path::Path};
 
 use switchyard_proto::{
     hooks,
@@ -8,7 +8,7 @@ use switchyard_proto::{
 };
 
 use crate::{
-    args::{Input, Output, PlanFormat},
+    args::{Input, Offline, Output, PlanFormat},
     connect::{self, Executor},
     deployment::{ChartSource, Deployment, PLACEHOLDER, Source, fleet::Fleet, patches},
     error::{Error, Exit},
@@ -16,10 +16,19 @@ use crate::{
     picture,
     plan::Plan,
     render::{self, Screen, json},
+    sops::{Sops, WithoutKey},
 };
 
-pub(super) async fn validate(input: &Input, output: Output, screen: &Screen) -> Result<Exit, Error> {
-    let (plan, strategy) = planned(input, true, output.is_json(), screen).await?;
+/// What a plan without clusters is for.
+#[derive(Clone, Copy)]
+pub(super) enum Purpose<'a> {
+    Validate,
+    Plan,
+    Render { kubeconfig: Option<&'a Path> },
+}
+
+pub(super) async fn validate(input: &Input, offline: &Offline, output: Output, screen: &Screen) -> Result<Exit, Error> {
+    let (plan, strategy) = planned(input, offline, Purpose::Validate, output.is_json(), screen).await?;
     if let Some(strategy) = strategy {
         check_stages(&strategy, &plan, screen)?;
     }
@@ -57,8 +66,8 @@ fn check_stages(strategy: &v1::Strategy, plan: &Plan, screen: &Screen) -> Result
     Ok(())
 }
 
-pub(super) async fn plan(input: &Input, format: PlanFormat, screen: &Screen) -> Result<Exit, Error> {
-    let (plan, strategy) = planned(input, false, format == PlanFormat::Json, screen).await?;
+pub(super) async fn plan(input: &Input, offline: &Offline, format: PlanFormat, screen: &Screen) -> Result<Exit, Error> {
+    let (plan, strategy) = planned(input, offline, Purpose::Plan, format == PlanFormat::Json, screen).await?;
     if let Some(strategy) = strategy {
         show_stages(strategy, format, screen);
     }
@@ -92,15 +101,24 @@ fn show_stages(mut strategy: v1::Strategy, format: PlanFormat, screen: &Screen) 
 }
 
 /// Returns the plan of the input, and the stages of its fleet.
-async fn planned(
+pub(super) async fn planned(
     input: &Input,
-    check_schemas: bool,
+    offline: &Offline,
+    purpose: Purpose<'_>,
     is_json: bool,
     screen: &Screen,
 ) -> Result<(Plan, Option<v1::Strategy>), Error> {
-    let source = match ChartSource::named(input)? {
+    let (without_key, kubeconfig) = match purpose {
+        Purpose::Validate | Purpose::Plan => (WithoutKey::UsePlaceholders, None),
+        Purpose::Render { kubeconfig } => (WithoutKey::Fail, kubeconfig),
+    };
+    let mut sops = Sops::new(without_key, screen);
+    let source = match ChartSource::named(input, &mut sops).await? {
         Some(chart) => Source::Chart(chart),
-        None => Source::files(input).await?,
+        None if offline.describes_cluster() => {
+            return Err(Error::Usage("--kube-version and --api-versions need --chart".into()));
+        }
+        None => Source::files(input, &mut sops).await?,
     };
     let planner = connect::planner(input).await?;
     let fleet = Fleet::read(input, &planner, is_json, screen).await?;
@@ -113,20 +131,22 @@ async fn planned(
     let namespace = match &input.namespace {
         Some(namespace) => namespace.clone(),
         // The target of a patch may name the namespace that `deploy` takes from the context.
-        None if fleet.is_some() || !input.patches.is_empty() => {
-            namespace_of_context(input, fleet.as_ref()).await.unwrap_or_default()
+        None if fleet.is_some() || !input.patches.is_empty() || matches!(purpose, Purpose::Render { .. }) => {
+            namespace_of_context(input, fleet.as_ref(), kubeconfig).await.unwrap_or_default()
         }
         None => String::new(),
     };
+    let check_schemas = matches!(purpose, Purpose::Validate);
     let mut request = PlanRequest { check_schemas, ..input.request(clusters, namespace) };
-    patches::add(&mut request, input, &planner).await?;
-    let plan = Deployment { source, fleet, request }.plan_without_clusters(&planner, is_json, screen).await?;
+    patches::add(&mut request, input, &planner, &mut sops).await?;
+    let plan =
+        Deployment { source, fleet, request, sops }.plan_without_clusters(&planner, offline, is_json, screen).await?;
     Ok((plan, strategy))
 }
 
 /// Returns the default namespace of a deployment; `None` if the kubeconfig does not tell. No cluster is contacted.
-async fn namespace_of_context(input: &Input, fleet: Option<&Fleet<'_>>) -> Option<String> {
-    let executor = Executor::connecting(None).await.ok()?;
+async fn namespace_of_context(input: &Input, fleet: Option<&Fleet<'_>>, kubeconfig: Option<&Path>) -> Option<String> {
+    let executor = Executor::connecting(kubeconfig).await.ok()?;
     let contexts = match fleet {
         Some(fleet) if input.contexts.is_empty() => fleet.members(executor.all_contexts().await.ok()?).ok()?,
         _ => input.contexts.clone(),

@@ -11,7 +11,7 @@ use crate::{
     connect::Executor,
     error::{Error, Exit},
     interrupt::interruptible,
-    records::{self, refused},
+    records::{self, not_found, refused},
     render::{self, Screen, json},
 };
 
@@ -161,12 +161,4 @@ fn exit(responses: &[GetStatusResponse]) -> Exit {
     } else {
         Exit::Indeterminate
     }
-}
-
-pub(super) fn not_found(DeploymentFilter { name, clusters, namespace, .. }: &DeploymentFilter) -> Error {
-    let clusters = if clusters.is_empty() { "any cluster".to_owned() } else { clusters.join(", ") };
-    let within = if namespace.is_empty() { String::new() } else { format!(" in namespace {namespace}") };
-    Error::NotFound(format!(
-        "there is no deployment {name}{within} on {clusters}; `switchyard list` shows what there is"
-    ))
 }

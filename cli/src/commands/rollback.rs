@@ -4,7 +4,6 @@ use switchyard_proto::v1::{self, DeploymentFilter, GetRunResponse, Verdict};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    records::not_found,
     runs::ReportFile,
     session::{Mode, Session},
 };
@@ -25,7 +24,7 @@ use crate::{
 pub(super) async fn run(flags: &args::Rollback, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
     let mode = Mode::of(&flags.approval, Stdin::Free)?;
     let report = flags.report.as_deref().map(ReportFile::prepare).transpose()?;
-    let need = match (&flags.name, &mode) {
+    let need = match (flags.name.get(), &mode) {
         (None, _) => Need::History,
         (Some(_), Mode::DryRun) => Need::Nothing,
         (Some(_), _) => Need::Record,
@@ -33,7 +32,8 @@ pub(super) async fn run(flags: &args::Rollback, screen: &Screen, stop: &Cancella
     let starting = Executor::start(&flags.executor, &flags.credentials, need, None, screen);
     let executor = interruptible(stop, starting).await?;
     let ended = async {
-        let (origin, to) = match &flags.name {
+        let (origin, to) = match flags.name.get() {
+            Some("") => return Err(Error::Usage("--name is empty".into())),
             Some(name) => interruptible(stop, of_revisions(&executor, flags, name, screen)).await?,
             None => interruptible(stop, of_run(&executor, flags, screen)).await?,
         };
@@ -56,7 +56,7 @@ async fn of_run(
     flags: &args::Rollback,
     screen: &Screen,
 ) -> Result<(Origin<'static>, String), Error> {
-    let GetRunResponse { run, header, .. } = earlier(executor, flags.to.as_deref().unwrap_or_default()).await?;
+    let GetRunResponse { run, header, .. } = earlier(executor, flags.to().unwrap_or_default()).await?;
     let run = run.unwrap_or_default();
     let header = header.unwrap_or_default();
     let caution = |text: &str| screen.note(&render::caution(&format!("run {} {text}", run.run_id)));
@@ -77,8 +77,8 @@ async fn of_revisions(
     screen: &Screen,
 ) -> Result<(Origin<'static>, String), Error> {
     let not_a_number =
-        |to| Error::Usage(format!("--to {to} is not the number of a revision; leave out --name to name a run"));
-    let to = flags.to.as_ref().map(|to| to.parse::<u32>().map_err(|_| not_a_number(to))).transpose()?;
+        |to| Error::Usage(format!("--to {to} is not the number of a revision; leave out the name to name a run"));
+    let to = flags.to().map(|to| to.parse::<u32>().map_err(|_| not_a_number(to))).transpose()?;
     let filter = DeploymentFilter {
         clusters: executor.contexts(&flags.contexts)?,
         name: name.to_owned(),
@@ -90,7 +90,7 @@ async fn of_revisions(
     let mut groups = Vec::<(&v1::Deployment, &v1::Revision, Vec<String>)>::new();
     let mut numbers = Vec::new();
     for cluster in &filter.clusters {
-        let deployment = only_one(&listed, cluster, &filter)?;
+        let deployment = records::only_one(&listed, cluster, &filter)?;
         let revision =
             chosen(deployment, to).map_err(|why| Error::Cluster(format!("on cluster {cluster}, {name} {why}")))?;
         let version =
@@ -108,7 +108,10 @@ async fn of_revisions(
                 revision.number
             )));
         }
-        match groups.iter_mut().find(|(_, known, _)| known.digest == revision.digest) {
+        // Equal objects may come from other values, and each cluster gets its own back.
+        let is_same =
+            |known: &v1::Revision| known.digest == revision.digest && known.source_digest == revision.source_digest;
+        match groups.iter_mut().find(|(_, known, _)| is_same(known)) {
             Some((.., clusters)) => clusters.push(cluster.clone()),
             None => groups.push((deployment, revision, vec![cluster.clone()])),
         }
@@ -127,8 +130,7 @@ async fn of_revisions(
     };
     let mut stored = flags.stored(String::new());
     for (deployment, revision, clusters) in groups {
-        let v1::Deployment { design_id, namespace, .. } = deployment.clone();
-        stored.revisions.push(v1::StoredRevision { design_id, namespace, number: revision.number, clusters });
+        stored.revisions.push(records::stored_revision(deployment, revision.number, clusters));
     }
     // The executor of an earlier release knows only that field.
     if !clusters_differ {
@@ -137,32 +139,6 @@ async fn of_revisions(
     numbers.dedup();
     let to = if let [number] = numbers[..] { format!("{REVISION} {number}") } else { format!("{REVISION}s") };
     Ok((Origin::Stored(stored, header), to))
-}
-
-fn only_one<'a>(
-    listed: &'a [v1::ListDeploymentsResponse],
-    cluster: &str,
-    filter: &DeploymentFilter,
-) -> Result<&'a v1::Deployment, Error> {
-    let there = || listed.iter().filter(|response| response.cluster == cluster);
-    if let Some(failed) = there().find(|response| !response.error.is_empty()) {
-        return Err(Error::Cluster(format!("cluster {cluster} cannot be read: {}", failed.error)));
-    }
-    match &there().filter_map(|response| response.deployment.as_ref()).collect::<Vec<_>>()[..] {
-        [] => Err(not_found(&DeploymentFilter { clusters: vec![cluster.to_owned()], ..filter.clone() })),
-        [one] => Ok(one),
-        several => {
-            let each: Vec<_> = several
-                .iter()
-                .map(|deployment| format!("design {} in namespace {}", deployment.design_id, deployment.namespace))
-                .collect();
-            Err(Error::Usage(format!(
-                "cluster {cluster} has several deployments {}: {}; choose one with --namespace, or give its id to --name",
-                filter.name,
-                each.join(", ")
-            )))
-        }
-    }
 }
 
 /// Returns the revision with this number, or the last good one. The error follows the name of the deployment.

@@ -39,8 +39,11 @@ pub(super) async fn run(command: Rollout, screen: &Screen, stop: &CancellationTo
     let executor = interruptible(stop, executor_for(&command, screen)).await?;
     let ended = async {
         if let Rollout::List { name, active, max, output, .. } = &command {
-            let request =
-                v1::ListRolloutsRequest { name: name.clone().unwrap_or_default(), open: *active, ..Default::default() };
+            let request = v1::ListRolloutsRequest {
+                name: name.get().unwrap_or_default().to_owned(),
+                open: *active,
+                ..Default::default()
+            };
             return interruptible(stop, list(&executor, request, *max, output.is_json(), screen)).await;
         }
         let id = interruptible(stop, rollout::resolve(&executor, name)).await?;

@@ -94,6 +94,14 @@ impl Session<'_> {
                     .into(),
             ));
         }
+        if !plan.sources.is_empty()
+            && self.executor.is_server()
+            && !interruptible(self.stop, self.executor.has_feature("source")).await?
+        {
+            return Err(Error::Usage(
+                "the server of --executor is too old to mask the values that were encrypted; upgrade it, or leave --executor out".into(),
+            ));
+        }
         Ok(plan)
     }
 
@@ -189,7 +197,9 @@ impl Session<'_> {
         let followed = run::show(self.executor, source, (self.screen, self.stop), &mut live).await;
         let events = live.finish();
         let run = Run::read(&plan.steps, &events);
-        if followed.is_ok() {
+        // The summary of a run without any test would say that it has succeeded.
+        let has_tested_nothing = plan.header.operation() == Operation::Test && run.results().next().is_none();
+        if followed.is_ok() && !(has_tested_nothing && run.exit(false) == Exit::Done) {
             render::conclude(self.screen, self.format, &run);
         }
         // The report is written also for a run whose stream was lost, but that loss is the more important error.
@@ -199,7 +209,8 @@ impl Session<'_> {
         };
         followed.map_err(|error| error.after_adoption(has_written))?;
         written?;
-        let exit = origin.after_run(&run, &plan.header, run.exit(self.stop.is_cancelled()), self.screen).await;
+        let exit =
+            origin.after_run(&run, &plan.header, run.exit(self.stop.is_cancelled()), self.format, self.screen).await;
         if withholds_prune && exit == Exit::Done {
             self.screen.say("nothing was pruned, because the preview could not; run the command again");
             return Ok(Exit::Failed);
@@ -209,7 +220,9 @@ impl Session<'_> {
 
     fn source(&self, plan: &Plan, method: Method, expectations: Vec<Expectation>) -> Source {
         let labels = self.labels.iter().cloned().collect();
-        let call = Call { method, parts: plan.parts.clone(), stored: plan.stored.clone(), labels, expectations };
+        let sources = plan.sources.clone();
+        let call =
+            Call { method, parts: plan.parts.clone(), stored: plan.stored.clone(), labels, expectations, sources };
         Source::Start(Box::new(call))
     }
 }

@@ -1,6 +1,6 @@
 //! Dry runs and runs that the command needs for itself, and does not show.
 
-use switchyard_proto::v1::{ExecuteResponse, PlanRequest};
+use switchyard_proto::v1::{ExecuteResponse, PlanRequest, PlanSource};
 use tokio_util::sync::CancellationToken;
 
 use super::problems::show_findings;
@@ -30,9 +30,14 @@ impl Calls<'_> {
         }
     }
 
-    pub(super) async fn events(self, request: &PlanRequest, method: Method) -> Result<Vec<ExecuteResponse>, Error> {
+    pub(super) async fn events(
+        self,
+        request: &PlanRequest,
+        sources: Vec<PlanSource>,
+        method: Method,
+    ) -> Result<Vec<ExecuteResponse>, Error> {
         let parts = self.plan(request).await?.parts;
-        let call = Call { method, parts, stored: None, labels: [].into(), expectations: Vec::new() };
+        let call = Call { method, parts, stored: None, labels: [].into(), expectations: Vec::new(), sources };
         let mut events = Vec::new();
         run::follow(self.executor, Source::Start(Box::new(call)), (self.screen, self.stop), |event| events.push(event))
             .await?;

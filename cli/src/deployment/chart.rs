@@ -1,33 +1,31 @@
 //! Renders a chart for each cluster, and makes one request for all.
 
-use std::{collections::HashSet, path::PathBuf};
+use std::collections::{HashMap, HashSet};
 
-use futures::{StreamExt as _, TryStreamExt as _, future::join_all, stream};
-use switchyard_proto::v1::{self, File, Operation, PlanRequest, RunOptions};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use switchyard_proto::v1::{self, Operation, PlanRequest, PlanSource};
 use tokio::sync::SetOnce;
 
 use super::{
-    ChartSource,
+    ChartSource, Group,
     calls::Calls,
     files::{self, OfClusters},
-    fleet::Values,
-    from_helm::Takeover,
+    from_helm::{self, Takeover},
+    origin::Request,
+    past::{self, Last, Past, Stage},
+    rendering::{Earlier, ForCluster, on_cluster},
 };
 use crate::{
-    chart::{
-        Chart, Release,
-        release::{self, Record},
-    },
+    args::Format,
+    chart::{Chart, Manifests, Release},
     error::{Error, Exit},
     model::{names::target_name, run::Run},
-    plan::{default_namespace, with_files},
+    plan::default_namespace,
     render,
-    run::Method,
 };
 
 /// Number of clusters that are rendered at once. Each takes a process.
 const AT_ONCE: usize = 8;
-const CRD: &str = "CustomResourceDefinition";
 
 /// What follows from a chart for its clusters.
 pub(crate) struct Rendered<'a> {
@@ -37,9 +35,9 @@ pub(crate) struct Rendered<'a> {
 }
 
 struct OnCluster {
-    release: Release,
-    /// The chart's notes. An install always shows them, so they are rendered beside its manifests.
-    notes: Option<String>,
+    context: String,
+    source: PlanSource,
+    earlier: Earlier,
     takeover: Option<Takeover>,
 }
 
@@ -49,191 +47,199 @@ struct Renderer<'a> {
     chart: &'a Chart,
     source: &'a ChartSource,
     request: &'a PlanRequest,
-    /// The objects that the deployment has on these clusters, once the search has ended.
-    existing: &'a SetOnce<Vec<v1::LeftOver>>,
+    /// By cluster, once it is known.
+    pasts: &'a SetOnce<HashMap<String, Past>>,
 }
 
-/// Returns the request that deploys the chart.
+/// Completes the request with the chart.
 pub(super) async fn request<'a>(
     calls: Calls<'a>,
     chart: Chart,
     source: &ChartSource,
-    request: PlanRequest,
-    values: &[Values],
-) -> Result<(PlanRequest, Rendered<'a>), Error> {
-    let search = search_of(&request);
+    mut request: Request<'a>,
+    groups: &[Group],
+) -> Result<(Request<'a>, Rendered<'a>), Error> {
+    let message = &request.message;
+    let search = past::search_of(message);
     // Before any name goes to helm or into a URL, the planner has to accept it.
     let id = calls.plan(&search).await?.header.design.unwrap_or_default().id;
-    let existing = SetOnce::new();
-    let searching = async {
-        let objects = objects(calls, search, &id).await?;
-        calls.executor.connect(&request.clusters);
+    let pasts = SetOnce::new();
+    let reading = async {
+        let found = past::read(calls, search, &id, source.from_helm).await?;
+        calls.executor.connect(&message.clusters);
         // An API server takes long to list CRDs, and has nothing to do while helm renders.
-        if request.operation() == Operation::Deploy && !source.from_helm {
-            let crds = objects.iter().filter(|object| kind_of(object) == CRD);
-            let clusters: Vec<_> = crds.map(|crd| crd.cluster.clone()).collect();
-            calls.executor.list_crds(&id, &clusters);
+        if message.operation() == Operation::Deploy && !source.from_helm && chart.contents().await.may_have_crds() {
+            let installed = found.iter().filter(|(_, past)| past.stage == Stage::Installed);
+            calls.executor.list_crds(&id, &installed.map(|(cluster, _)| cluster.clone()).collect::<Vec<_>>());
         }
-        existing.set(objects).ok();
+        pasts.set(found).ok();
         Ok(())
     };
-    let renderer = Renderer { calls, chart: &chart, source, request: &request, existing: &existing };
+    let renderer = Renderer { calls, chart: &chart, source, request: message, pasts: &pasts };
     let mut renderings = Vec::new();
-    for Values { clusters, files } in values {
-        renderings.extend(clusters.iter().map(|context| renderer.render_for(context, files)));
+    for group in groups {
+        renderings.extend(group.clusters.iter().map(|context| renderer.render_for(context, group)));
     }
     let rendering = stream::iter(renderings).buffered(AT_ONCE).try_collect::<(Vec<_>, Vec<_>)>();
-    let ((), (rendered, clusters)) = tokio::try_join!(searching, rendering)?;
-    Ok((PlanRequest { design: Some(files::design(rendered)), ..request }, Rendered { calls, chart, clusters }))
+    let ((), (rendered, clusters)) = tokio::try_join!(reading, rendering)?;
+    let asks_for_annotations = rendered.iter().flat_map(|own: &OfClusters| &own.files).any(|file| file.helm_release);
+    if asks_for_annotations && !calls.planner.has_feature("rendered").await? {
+        let why =
+            "the chart looks for Helm's annotations on its objects, and the server of --planner is too old to add them";
+        return Err(Error::Usage(format!("{why}; upgrade it, or leave --planner out")));
+    }
+    let rendered_chart = Rendered { calls, chart, clusters };
+    let message = &mut request.message;
+    message.design = Some(files::design(rendered));
+    if source.gives_version {
+        message.options.get_or_insert_default().app_version = rendered_chart.chart.contents().await.version.clone();
+    }
+    if message.operation() == Operation::Deploy {
+        rendered_chart.guard_omitted_values(message.options.get_or_insert_default());
+    }
+    request.sources = rendered_chart.sources();
+    Ok((request, rendered_chart))
 }
 
 impl Renderer<'_> {
-    async fn render_for(&self, context: &str, overrides: &[PathBuf]) -> Result<(OfClusters, OnCluster), Error> {
+    async fn render_for(&self, context: &str, group: &Group) -> Result<(OfClusters, OnCluster), Error> {
         let &Self { calls, chart, source, request, .. } = self;
+        let flags = &source.flags;
         let mut release = Release {
             name: request.name.clone(),
             namespace: default_namespace(request).to_owned(),
             context: Some(context.to_owned()),
             is_upgrade: true,
-            values: None,
-            overrides: overrides.to_vec(),
+            reused: None,
+            overrides: group.overrides.clone(),
         };
-        let (guarded, as_upgrade) = tokio::join!(self.guard(&release, context), self.render_ahead(&release, context));
-        guarded?;
-        release.is_upgrade = self.is_upgrade(context).await;
+        let (client, template) =
+            tokio::try_join!(self.connect(context), async { Ok(self.render_ahead(&release, context).await) })?;
+        let mut past = self.past(context).await.clone();
         let mut takeover = None;
         if source.from_helm {
-            takeover = Takeover::begin(calls, chart, &mut release, source.flags.has_values()).await?;
+            takeover = Takeover::begin(&client, &release, &mut past, flags).await?;
         }
-        let (files, notes) = match as_upgrade {
-            Some(files) if release.is_upgrade => (files, None),
-            _ => tokio::join!(chart.render(&release, calls.screen), self.notes_of_install(&release)),
+        release.is_upgrade = past.stage == Stage::Installed;
+        let reuses = flags.reuse_values || (takeover.is_some() && !flags.has_values() && !flags.reset_values);
+        let earlier = Earlier::of(&past, flags, reuses, !group.overrides.is_empty()).map_err(|why| {
+            Error::Cluster(format!(
+                "--reuse-values cannot get the values of {} on cluster {context}: {why}. Give them with --values",
+                release.name
+            ))
+        })?;
+        release.reused = earlier.argument();
+        let secret_values = secret_values(group, &past, &earlier);
+        calls.screen.hide(&secret_values[group.secret_values.len()..]);
+        let work = ForCluster { calls, chart, request, client: &client, past: &past };
+        let (files, mut record) = work.render(&mut release, template).await?;
+        record.omitted_values = if let Earlier::Omitted(values) = &earlier { values.clone() } else { String::new() };
+        let mut own = PlanSource {
+            clusters: vec![context.to_owned()],
+            chart: Some(record),
+            secret_values,
+            is_install: Some(!release.is_upgrade),
+            replaces: None,
         };
-        let files = files?;
         if let Some(takeover) = &mut takeover {
-            let ours: Vec<_> = self.existing_on(context).await.filter_map(|found| found.object.as_ref()).collect();
-            takeover.find_dropped(calls, on_cluster(request, &files, context), &ours).await?;
+            let new = on_cluster(request, &files, context);
+            let helm_release = files.iter().any(|file| file.helm_release);
+            own.replaces = Some(takeover.as_revision(calls, &new, helm_release).await?);
+            takeover.find_dropped(calls, new, &own, &past.objects).await?;
         }
-        Ok((OfClusters { clusters: vec![context.to_owned()], files }, OnCluster { release, notes, takeover }))
+        let on_cluster = OnCluster { context: context.to_owned(), source: own, earlier, takeover };
+        Ok((OfClusters { clusters: vec![context.to_owned()], files }, on_cluster))
     }
 
-    async fn existing_on(&self, context: &str) -> impl Iterator<Item = &v1::LeftOver> {
-        self.existing.wait().await.iter().filter(move |found| found.cluster == context)
+    async fn past(&self, context: &str) -> &Past {
+        &self.pasts.wait().await[context]
     }
 
-    async fn is_upgrade(&self, context: &str) -> bool {
-        self.existing_on(context).await.any(shows_deployment)
+    /// Returns a client for the cluster, unless a release of Helm is in the way there.
+    async fn connect(&self, context: &str) -> Result<kube::Client, Error> {
+        // If the cluster cannot be used, reading its past gives the better error.
+        self.pasts.wait().await;
+        let client = from_helm::client(self.calls.executor, context).await?;
+        if !self.source.from_helm && self.request.operation() != Operation::Test {
+            from_helm::refuse_release(&client, self.request, context).await?;
+        }
+        Ok(client)
     }
 
-    /// Renders an upgrade during the search, since most runs are upgrades. Stops if the search finds no deployment.
-    async fn render_ahead(&self, release: &Release, context: &str) -> Option<Result<Vec<File>, Error>> {
-        // A takeover renders with the values of the release. And helm and the search must not both ask a person to log in.
-        if self.source.from_helm || self.calls.executor.may_ask_for_login(context) {
+    /// Renders an upgrade while the past is read, since most runs are upgrades. Stops if there is no deployment.
+    async fn render_ahead(&self, release: &Release, context: &str) -> Option<Manifests> {
+        let is_upgrade = async || self.past(context).await.stage == Stage::Installed;
+        // The values of the last deployment are not known yet.
+        if self.source.from_helm || self.source.flags.reuse_values {
             return None;
         }
-        tokio::select! {
-            files = self.chart.render(release, self.calls.screen) => Some(files),
-            false = self.is_upgrade(context) => None,
+        // helm and the command must not both ask a person to log in.
+        if self.calls.executor.may_ask_for_login(context) && !is_upgrade().await {
+            return None;
         }
-    }
-
-    /// Refuses to deploy over a release of Helm. That includes upgrades, since a takeover that has failed leaves both the release and
-    /// objects of the deployment.
-    async fn guard(&self, release: &Release, context: &str) -> Result<(), Error> {
-        self.existing.wait().await;
-        let Self { source, request, .. } = self;
-        if source.from_helm || !request.instance.is_empty() || request.operation() != Operation::Deploy {
-            return Ok(());
-        }
-        refuse_release_of_helm(self.calls, release, context).await
-    }
-
-    async fn notes_of_install(&self, release: &Release) -> Option<String> {
-        let installs = !release.is_upgrade && !self.request.dry_run && self.request.operation() == Operation::Deploy;
-        if installs { self.chart.notes(release).await.ok() } else { None }
+        let template = tokio::select! {
+            // Rendering the revision reports the same error, unless the chart only lacks its own CRDs.
+            template = self.chart.template(release, None) => template.ok(),
+            false = is_upgrade() => None,
+        };
+        if is_upgrade().await { template } else { None }
     }
 }
 
-fn on_cluster(all: &PlanRequest, files: &[File], cluster: &str) -> PlanRequest {
-    switchyard_planner::convert::on_clusters(&with_files(all, files.to_vec()), vec![cluster.to_owned()])
-}
-
-/// Returns the request for a plan without files, beside which every object of the deployment is a left-over.
-fn search_of(request: &PlanRequest) -> PlanRequest {
-    let options = RunOptions {
-        default_namespace: default_namespace(request).into(),
-        prune: v1::Prune::Report.into(),
-        ..RunOptions::default()
-    };
-    PlanRequest {
-        operation: Operation::Deploy.into(),
-        options: Some(options),
-        dry_run: false,
-        only: Vec::new(),
-        except: Vec::new(),
-        with_dependencies: false,
-        with_dependents: false,
-        placements: Vec::new(),
-        fleet: None,
-        patches: Vec::new(),
-        images: Vec::new(),
-        ..with_files(request, Vec::new())
+/// Returns the values to mask: first those that this command has decrypted, then those that it takes from the last deployment.
+fn secret_values(group: &Group, past: &Past, earlier: &Earlier) -> Vec<String> {
+    let mut all = group.secret_values.clone();
+    if let (Last::Known { secret_values, .. }, Earlier::Reused(values) | Earlier::Omitted(values)) =
+        (&past.last, earlier)
+    {
+        let is_kept = |secret: &&String| {
+            let quoted = serde_json::Value::from(secret.as_str()).to_string();
+            values.contains(&quoted[1..quoted.len() - 1]) && !group.secret_values.contains(secret)
+        };
+        all.extend(secret_values.iter().filter(is_kept).cloned());
     }
-}
-
-/// Returns the objects that the deployment with this id has.
-async fn objects(calls: Calls<'_>, mut search: PlanRequest, id: &str) -> Result<Vec<v1::LeftOver>, Error> {
-    let events = calls.events(&search, Method::Compare).await?;
-    let run = Run::read(&[], &events);
-    let mut found: Vec<_> = run.left_overs.iter().copied().cloned().collect();
-    // That search has only looked at the kinds in the Lease, which may be lost or unreadable. Searching all kinds takes longer than
-    // most installs, so it needs a sign that there is something to find.
-    let is_incomplete = run.summary.is_some_and(|summary| !summary.warnings.is_empty());
-    let has_deployment =
-        |context: &str| found.iter().any(|object| object.cluster == context && shows_deployment(object));
-    let namespace = default_namespace(&search);
-    let doubts = search.clusters.iter().filter(|context| !has_deployment(context)).map(async |context| {
-        let is_labelled =
-            async { release::has_labelled(calls.executor.cluster(context).await.ok()?, namespace, id).await };
-        (is_incomplete || is_labelled.await.unwrap_or(true)).then(|| context.clone())
-    });
-    search.clusters = join_all(doubts).await.into_iter().flatten().collect();
-    if !search.clusters.is_empty() {
-        let options = search.options.get_or_insert_default();
-        options.set_prune(v1::Prune::Delete);
-        options.allow_prune_all = true;
-        let events = calls.events(&search, Method::Compare).await?;
-        found.extend(Run::read(&[], &events).left_overs.into_iter().cloned());
-    }
-    Ok(found)
-}
-
-/// Reports whether an object makes the run an upgrade: an undeploy or a failed hook would not have left it behind.
-fn shows_deployment(found: &v1::LeftOver) -> bool {
-    let reason = found.kept.as_ref().map_or("", |kept| &kept.reason);
-    !matches!(kind_of(found), "Namespace" | CRD) && !matches!(reason, "KEEP_ANNOTATION" | "OTHER_INSTANCE" | "COPY")
-}
-
-fn kind_of(found: &v1::LeftOver) -> &str {
-    found.object.as_ref().map_or("", |object| &object.kind)
-}
-
-/// Deploying over a release would replace its values with the defaults, and leave two tools in charge.
-async fn refuse_release_of_helm(calls: Calls<'_>, release: &Release, context: &str) -> Result<(), Error> {
-    let Release { name, namespace, .. } = release;
-    match Record::read(calls.executor, context, namespace, name).await {
-        Ok(Some(_)) => Err(Error::Cluster(format!(
-            "{name} is a Helm release in namespace {namespace} of cluster {context}; `switchyard deploy --from-helm` takes it over"
-        ))),
-        // Credentials that may not list Secrets could not use helm either.
-        Ok(None) | Err(release::Error::Forbidden(_)) => Ok(()),
-        Err(release::Error::Failed(why)) => Err(Error::Cluster(format!(
-            "cannot check whether {name} is a Helm release on cluster {context}: {why}. Run the command again"
-        ))),
-    }
+    all
 }
 
 impl Rendered<'_> {
+    /// Returns the source of each cluster. Equal ones stand once.
+    fn sources(&self) -> Vec<PlanSource> {
+        let mut sources = Vec::<PlanSource>::new();
+        let mut positions = HashMap::new();
+        for OnCluster { context, source, .. } in &self.clusters {
+            let source = PlanSource { clusters: Vec::new(), ..source.clone() };
+            let position = *positions.entry(prost::Message::encode_to_vec(&source)).or_insert(sources.len());
+            if position == sources.len() {
+                sources.push(source);
+            }
+            sources[position].clusters.push(context.clone());
+        }
+        sources
+    }
+
+    /// Warns of a deployment without the values that it had, and keeps it from deleting what these have turned on, such as a claim.
+    fn guard_omitted_values(&self, options: &mut v1::RunOptions) {
+        let prunes = options.prune() == v1::Prune::Delete;
+        let warning = |OnCluster { context, earlier, .. }: &OnCluster| match earlier {
+            Earlier::Omitted(_) => Some(format!("an earlier deployment to cluster {context} had values")),
+            Earlier::MayBeOmitted(why) if prunes => {
+                Some(format!("the values on cluster {context} cannot be read ({why})"))
+            }
+            _ => None,
+        };
+        let Some(cause) = self.clusters.iter().find_map(warning) else { return };
+        self.calls.screen.note(&render::caution(&format!(
+            "{cause}, and this command gives none, so the chart's defaults apply{}; give the values, or keep them with --reuse-values, \
+             or confirm the defaults with --reset-values",
+            if prunes { " and nothing is pruned" } else { "" }
+        )));
+        if prunes {
+            options.set_prune(v1::Prune::Report);
+            options.prune_at_most = 0;
+            options.allow_prune_all = false;
+        }
+    }
+
     pub(super) fn takes_over(&self) -> bool {
         self.clusters.iter().any(|cluster| cluster.takeover.is_some())
     }
@@ -250,36 +256,26 @@ impl Rendered<'_> {
     }
 
     /// Ends a deployment that has succeeded.
-    pub(super) async fn after(&self, run: &Run<'_>) -> Exit {
-        let Calls { screen, stop, is_json, .. } = self.calls;
+    pub(super) async fn after(&self, run: &Run<'_>, format: Format) -> Exit {
+        let screen = self.calls.screen;
         let changed = run.results().filter(|result| result.change() != v1::Change::Unchanged);
         let changed: HashSet<_> = changed.map(target_name).collect();
         let mut exit = Exit::Done;
-        let mut shown = Vec::new();
-        for OnCluster { release, notes, takeover } in &self.clusters {
+        let mut shown = HashSet::new();
+        for OnCluster { context, source, takeover, .. } in &self.clusters {
             if let Some(takeover) = takeover {
-                exit = exit.max(takeover.end(screen).await);
+                exit = exit.max(takeover.end(self.calls).await);
             }
-            let notes = match notes {
-                Some(notes) => Some(Ok(notes.clone())),
-                None if changed.contains(release.context.as_deref().unwrap_or_default()) => {
-                    stop.run_until_cancelled(self.chart.notes(release)).await
-                }
-                None => None,
-            };
-            match notes {
-                Some(Ok(notes)) if !notes.trim().is_empty() && !shown.contains(&notes) => {
-                    let context = render::remark(release.context.as_deref().unwrap_or_default());
-                    let text = format!("\nNotes of the chart for {context}:\n{}", render::quotation(&notes));
-                    if is_json {
-                        screen.note(&text)
-                    } else {
-                        screen.result(&text)
-                    }
-                    shown.push(notes);
-                }
-                Some(Err(error)) => screen.note(&render::caution(&format!("the notes are not shown: {error}"))),
-                Some(Ok(_)) | None => {}
+            let notes = source.chart.as_ref().map_or("", |chart| &chart.notes);
+            let is_news = source.is_install() || changed.contains(context.as_str());
+            if is_news && !notes.trim().is_empty() && shown.insert(notes) {
+                let text = format!(
+                    "\nNotes of the chart for {}:\n{}",
+                    render::remark(context),
+                    render::quotation(&screen.masked(notes))
+                );
+                // Notes often have a password, and the other formats are for programs and pull requests.
+                if format == Format::Text { screen.result(&text) } else { screen.note(&text) }
             }
         }
         exit

@@ -59,8 +59,11 @@ mod tests {
     use super::*;
 
     fn of(cluster: &str, files: &[(&str, &'static str)]) -> OfClusters {
-        let file =
-            |&(name, content): &(&str, &'static str)| File { name: name.into(), content: content.into(), keep: false };
+        let file = |&(name, content): &(&str, &'static str)| File {
+            name: name.into(),
+            content: content.into(),
+            ..File::default()
+        };
         OfClusters { clusters: vec![cluster.into()], files: files.iter().map(file).collect() }
     }
 

@@ -1,4 +1,4 @@
-//! `--from-helm`: takes over a release of Helm on one cluster.
+//! The Helm release that has the name of a deployment: it is refused, or taken over with `--from-helm`.
 
 use std::{
     collections::HashSet,
@@ -7,50 +7,132 @@ use std::{
     path::PathBuf,
 };
 
+use futures::future::try_join_all;
 use switchyard_proto::v1::{
-    self, Change, Expectation, File, ObjectRef, Outcome, PlanRequest, RunOptions, TargetResult,
+    self, Change, Expectation, File, ObjectRef, Operation, Outcome, PlanRequest, PlanSource, RunOptions, TargetResult,
 };
 
-use super::calls::Calls;
+use super::{
+    calls::Calls,
+    past::{Last, Past, Stage},
+    rendering::output_digest,
+};
 use crate::{
-    chart::{Chart, Release, output, release::Record},
+    args,
+    chart::{
+        Release, output,
+        release::{self, Record, Stored},
+    },
+    connect::Executor,
     error::{Error, Exit},
     model::{names::object_label, run::Run},
-    plan::with_files,
-    render::{self, Screen},
+    plan::{default_namespace, with_files},
+    records, render,
     run::Method,
-    store,
+    store, yaml,
 };
+
+/// Who has deployed the revision that a release becomes.
+const HELM: &str = "helm";
 
 pub(super) struct Takeover {
     record: Record,
     release: Release,
     /// As in `release shop on cluster east`.
     label: String,
-    /// The values that the release was installed with, as YAML; `None` if it has none.
-    values: Option<Vec<u8>>,
-    manifest: Vec<File>,
-    /// Deploys the objects that the new version lacks as the release has them, which makes them those of the deployment.
-    dropped: Option<PlanRequest>,
+    /// The revision that Helm has deployed, and then those that have failed since.
+    revisions: Vec<Stored>,
+    /// Whether the deployment has to have the release as a revision before Helm's record goes.
+    keeps_revisions: bool,
+    /// Each deploys objects that the new version lacks as the release has them, which makes them those of the deployment.
+    dropped: Vec<PlanRequest>,
+    /// That of those runs.
+    source: PlanSource,
+}
+
+pub(super) async fn client(executor: &Executor, context: &str) -> Result<kube::Client, Error> {
+    executor.cluster(context).await.map_err(|why| Error::Cluster(format!("cluster {context} cannot be used: {why}")))
+}
+
+/// Does the same as [`refuse_release`] on several clusters.
+pub(crate) async fn refuse_releases(
+    executor: &Executor,
+    request: &PlanRequest,
+    contexts: &[String],
+) -> Result<(), Error> {
+    let check = async |context: &String| refuse_release(&client(executor, context).await?, request, context).await;
+    try_join_all(contexts.iter().map(check)).await.map(drop)
+}
+
+/// Fails if Helm has a release with the deployment's name. Deploying over it would replace its values with the defaults and leave two
+/// tools in charge, and an undeploy would run its delete hooks.
+pub(super) async fn refuse_release(client: &kube::Client, request: &PlanRequest, context: &str) -> Result<(), Error> {
+    let name = &request.name;
+    let namespace = default_namespace(request);
+    if !request.instance.is_empty() {
+        return Ok(());
+    }
+    let advice = match request.operation() {
+        Operation::Undeploy => "`helm uninstall` removes it",
+        _ => "`switchyard deploy --from-helm` takes it over",
+    };
+    match Record::read(client, namespace, name).await {
+        Ok(Some(_)) => Err(Error::Cluster(format!(
+            "{name} is a Helm release in namespace {namespace} of cluster {context}; {advice}"
+        ))),
+        // Credentials that may not list Secrets could not use helm either.
+        Ok(None) | Err(release::Error::Forbidden(_)) => Ok(()),
+        Err(release::Error::Failed(why)) => Err(Error::Cluster(format!(
+            "cannot check whether {name} is a Helm release on cluster {context}: {why}. Run the command again"
+        ))),
+    }
+}
+
+fn chart_of(stored: &Stored) -> v1::RenderedChart {
+    v1::RenderedChart {
+        name: stored.chart.metadata.name.clone(),
+        version: stored.chart.metadata.version.clone(),
+        values: stored.values(),
+        notes: stored.info.notes.clone(),
+        revision: stored.version,
+        output_digest: output_digest(&output::templates(&stored.manifests()), &PlanRequest::default()),
+        ..v1::RenderedChart::default()
+    }
+}
+
+/// Returns the request for the objects of a release as Helm has written them, also one that a patch now drops.
+fn as_written(new: &PlanRequest, files: Vec<File>, options: RunOptions) -> PlanRequest {
+    PlanRequest {
+        options: Some(RunOptions { default_namespace: default_namespace(new).to_owned(), ..options }),
+        fleet: None,
+        patches: Vec::new(),
+        images: Vec::new(),
+        dry_run: false,
+        strict: false,
+        include_dependencies: false,
+        ..with_files(new, files)
+    }
 }
 
 impl Takeover {
-    /// Reads the release, and makes `release` its upgrade. Returns `None` if it has been taken over already.
+    /// Reads the release, and makes it the deployment's past. Returns `None` if it has been taken over already.
     pub(super) async fn begin(
-        calls: Calls<'_>,
-        chart: &Chart,
-        release: &mut Release,
-        has_values: bool,
+        client: &kube::Client,
+        release: &Release,
+        past: &mut Past,
+        flags: &args::Chart,
     ) -> Result<Option<Self>, Error> {
-        let Release { name, namespace, .. } = &*release;
-        let context = release.context.as_deref().unwrap_or_default();
-        let label = format!("Helm release {namespace}/{name} on cluster {context}");
-        let record = Record::read(calls.executor, context, namespace, name);
-        let record = match record.await.map_err(|why| Error::Cluster(format!("the {label} cannot be read: {why}")))? {
+        let Release { name, namespace, .. } = release;
+        let label =
+            format!("Helm release {namespace}/{name} on cluster {}", release.context.as_deref().unwrap_or_default());
+        let unread = |why| Error::Cluster(format!("the {label} cannot be read: {why}"));
+        let names_values = flags.has_values() || flags.reuse_values || flags.reset_values;
+        let record = match Record::read(client, namespace, name).await.map_err(unread)? {
             Some(record) => record,
-            None if release.is_upgrade && has_values => return Ok(None),
-            None if release.is_upgrade => {
-                let advice = "leave out --from-helm, and give its values with --values";
+            None if past.stage == Stage::Installed && names_values => return Ok(None),
+            None if past.stage == Stage::Installed => {
+                let advice =
+                    "leave out --from-helm, and give its values with --values or keep them with --reuse-values";
                 return Err(Error::Cluster(format!("the {label} has been taken over already; {advice}")));
             }
             None => {
@@ -64,106 +146,151 @@ impl Takeover {
                 "the {label} is {status}; wait for helm, or run `helm rollback` if it was interrupted"
             )));
         }
-        let get = |what: &'static [&str]| chart.get(what, release, record.current());
-        let (values, manifest) = tokio::try_join!(get(&["values", "--output=yaml"]), get(&["manifest"]))?;
-        let values = Some(values).filter(|yaml| !matches!(yaml.trim_ascii(), b"" | b"null" | b"{}"));
-        release.is_upgrade = true;
-        release.values = if has_values { None } else { values.clone() };
-        let manifest = output::files(&String::from_utf8_lossy(&manifest));
-        Ok(Some(Self { record, release: release.clone(), label, values, manifest, dropped: None }))
+        let revisions = record.current().await.map_err(unread)?;
+        // A takeover that has failed has used up a number too.
+        let is_in_place = record.is_deployed() && past.next_revision <= record.last_number() + 1;
+        past.stage = Stage::Installed;
+        past.next_revision = past.next_revision.max(record.last_number() + 1);
+        past.last = Last::Known { chart: chart_of(&revisions[0]).into(), secret_values: Vec::new(), is_in_place };
+        let release = release.clone();
+        Ok(Some(Self {
+            record,
+            release,
+            label,
+            revisions,
+            keeps_revisions: false,
+            dropped: Vec::new(),
+            source: PlanSource::default(),
+        }))
+    }
+
+    /// Returns the release as the first revision of the deployment that `new` makes. `helm_release` is as for the files of that.
+    pub(super) async fn as_revision(
+        &mut self,
+        calls: Calls<'_>,
+        new: &PlanRequest,
+        helm_release: bool,
+    ) -> Result<v1::HelmRelease, Error> {
+        let stored = &self.revisions[0];
+        let chart = chart_of(stored);
+        let RunOptions { history_max, step_timeout, require_ready, .. } = new.options.clone().unwrap_or_default();
+        // With room for one revision, that is the new one.
+        self.keeps_revisions = history_max > 1;
+        let options = RunOptions {
+            app_version: chart.version.clone(),
+            history_max,
+            step_timeout,
+            require_ready,
+            ..RunOptions::default()
+        };
+        let files =
+            output::templates(&stored.manifests()).into_iter().map(|file| File { helm_release, ..file }).collect();
+        let plan = calls.plan(&as_written(new, files, options)).await?.parts.to_vec();
+        Ok(v1::HelmRelease { plan, chart: Some(chart), time: stored.info.last_deployed.parse().ok() })
     }
 
     /// Finds the objects that the release has and `new` lacks, and names them. `ours` are the objects that the deployment has already.
     pub(super) async fn find_dropped(
         &mut self,
         calls: Calls<'_>,
-        mut new: PlanRequest,
-        ours: &[&ObjectRef],
+        new: PlanRequest,
+        source: &PlanSource,
+        ours: &[ObjectRef],
     ) -> Result<(), Error> {
-        // A release may consist of hooks alone.
-        if self.manifest.iter().all(|file| file.content.trim_ascii().is_empty()) {
-            return Ok(());
-        }
+        self.source = PlanSource { is_install: None, replaces: None, ..source.clone() };
         let options = RunOptions {
-            default_namespace: self.release.namespace.clone(),
             force_conflicts: new.options.as_ref().is_some_and(|options| options.force_conflicts),
             prune: v1::Prune::Never.into(),
             hooks: v1::Hooks::Never.into(),
             ..RunOptions::default()
         };
-        new.options = Some(options);
-        new.dry_run = true;
-        new.strict = false;
-        new.include_dependencies = false;
-        new.except.clear();
-        new.placements.clear();
         let staying: HashSet<_> = calls.plan(&new).await?.steps.into_iter().map(|step| step.id).collect();
-        // The objects of the release are adopted as Helm has written them, also one that a patch now drops.
-        let unpatched = PlanRequest { fleet: None, patches: Vec::new(), images: Vec::new(), ..new };
-        let mut old = with_files(&unpatched, self.manifest.clone());
-        if calls.plan(&old).await?.steps.iter().all(|step| staying.contains(&step.id)) {
-            return Ok(());
+        let mut adopted = HashSet::new();
+        let mut names = Vec::new();
+        let mut requests = Vec::new();
+        // A revision that has failed may have created objects too.
+        for stored in &self.revisions {
+            let mut old = as_written(&new, output::templates(&stored.manifest), options.clone());
+            if calls.plan(&old).await?.steps.iter().all(|step| staying.contains(&step.id) || adopted.contains(&step.id))
+            {
+                continue;
+            }
+            let tried = calls
+                .events(&PlanRequest { dry_run: true, ..old.clone() }, vec![self.source.clone()], Method::Execute)
+                .await?;
+            let (mut dropped, common) = self.sort(&Run::read(&[], &tried).targets, &staying, ours)?;
+            dropped.retain(|result| adopted.insert(result.step_id.clone()));
+            if !dropped.is_empty() {
+                names.extend(dropped.iter().map(|result| object_label(result.object.as_ref())));
+                // A run prunes only what an earlier one has deployed together with one of its own objects.
+                old.only = dropped.into_iter().chain(common).map(|result| result.step_id.clone()).collect();
+                requests.push(old);
+            }
         }
-        let tried = calls.events(&old, Method::Execute).await?;
+        if !names.is_empty() {
+            calls.screen.note(&render::remark(&format!(
+                "the {} has objects that this version lacks; they become left-overs, which --prune deletes: {}",
+                self.label,
+                names.join(", ")
+            )));
+        }
+        self.dropped = requests;
+        Ok(())
+    }
+
+    /// Takes the dry run of a revision. Returns the objects to adopt, and one that is `staying`.
+    fn sort<'r>(
+        &self,
+        results: &[&'r TargetResult],
+        staying: &HashSet<String>,
+        ours: &[ObjectRef],
+    ) -> Result<(Vec<&'r TargetResult>, Option<&'r TargetResult>), Error> {
         // An earlier attempt may have written a newer version of such an object.
         let is_ours = |object: &ObjectRef| {
             ours.iter()
                 .any(|own| (&own.kind, &own.namespace, &own.name) == (&object.kind, &object.namespace, &object.name))
         };
         let mut dropped = Vec::new();
-        // An object that both versions have.
         let mut common = None;
-        for result in Run::read(&[], &tried).targets {
+        for &result in results {
             if result.object.as_ref().is_some_and(is_ours) || result.change() == Change::Created {
                 continue;
             }
             let has_succeeded = result.outcome() == Outcome::Succeeded;
             let reason = result.error.as_ref().map_or("", |error| &error.reason);
-            let cannot_exist = matches!(reason, "KIND_UNKNOWN" | "NAMESPACE_NOT_FOUND");
+            // Another release may have taken the object since.
+            let is_not_of_release = matches!(reason, "KIND_UNKNOWN" | "NAMESPACE_NOT_FOUND" | "NOT_OURS");
             if staying.contains(&result.step_id) {
                 if has_succeeded {
                     common.get_or_insert(result);
                 }
             } else if has_succeeded {
                 dropped.push(result);
-            } else if !cannot_exist {
+            } else if !is_not_of_release {
                 return Err(Error::Cluster(self.not_adopted(result)));
             }
         }
-        if !dropped.is_empty() {
-            let names: Vec<_> = dropped.iter().map(|result| object_label(result.object.as_ref())).collect();
-            calls.screen.note(&render::remark(&format!(
-                "the {} has objects that this version lacks; they become left-overs, which --prune deletes: {}",
-                self.label,
-                names.join(", ")
-            )));
-            // A run prunes only what an earlier one has deployed together with one of its own objects.
-            old.only = dropped.into_iter().chain(common).map(|result| result.step_id.clone()).collect();
-            old.dry_run = false;
-            self.dropped = Some(old);
-        }
-        Ok(())
+        Ok((dropped, common))
     }
 
     /// Reports whether there was anything to adopt.
     pub(super) async fn adopt_dropped(&self, calls: Calls<'_>) -> Result<bool, Error> {
-        let Some(request) = &self.dropped else { return Ok(false) };
-        let events = calls.events(request, Method::Execute).await?;
-        let run = Run::read(&[], &events);
-        if run.exit(false) == Exit::Done {
-            return Ok(true);
+        for request in &self.dropped {
+            let events = calls.events(request, vec![self.source.clone()], Method::Execute).await?;
+            let run = Run::read(&[], &events);
+            if run.exit(false) != Exit::Done {
+                return Err(Error::Takeover(match run.targets.iter().find(|result| result.error.is_some()) {
+                    Some(result) => self.not_adopted(result),
+                    None => format!("the objects of the {} that this version lacks were not adopted", self.label),
+                }));
+            }
         }
-        Err(Error::Takeover(match run.targets.iter().find(|result| result.error.is_some()) {
-            Some(result) => self.not_adopted(result),
-            None => format!("the objects of the {} that this version lacks were not adopted", self.label),
-        }))
+        Ok(!self.dropped.is_empty())
     }
 
     /// Reports whether the adoption writes an object, which is then no longer as a preview has observed it.
     pub(super) fn writes(&self, Expectation { step_id, cluster, .. }: &Expectation) -> bool {
-        self.dropped
-            .as_ref()
-            .is_some_and(|request| request.clusters.contains(cluster) && request.only.contains(step_id))
+        self.dropped.iter().any(|request| request.clusters.contains(cluster) && request.only.contains(step_id))
     }
 
     fn not_adopted(&self, result: &TargetResult) -> String {
@@ -171,14 +298,25 @@ impl Takeover {
         format!("{} of the {} cannot be adopted: {why}", result.step_id, self.label)
     }
 
-    /// Removes Helm's record. That record may hold the only copy of the values, so they are saved first.
-    pub(super) async fn end(&self, screen: &Screen) -> Exit {
+    /// Removes Helm's record. That record may hold the only copy of the release and its values, so they are saved first.
+    pub(super) async fn end(&self, calls: Calls<'_>) -> Exit {
+        let screen = calls.screen;
         let removed = async {
-            if let Some(values) = &self.values {
-                let path = self.save(values).map_err(|error| format!("its values cannot be saved: {error}"))?;
-                let advice =
-                    if self.release.values.is_some() { "; give them to later deployments with --values" } else { "" };
-                screen.note(&render::remark(&format!("the values of the release are in {}{advice}", path.display())));
+            if self.keeps_revisions && !self.is_stored(calls).await {
+                return Err("it was not stored as a revision, which --history-max 0 would not ask for".to_owned());
+            }
+            // Values that are kept encrypted must not reach a disk in plain text.
+            let is_encrypted = !self.source.secret_values.is_empty();
+            if let Ok(values) = serde_json::from_str(&self.revisions[0].values())
+                && !is_encrypted
+            {
+                let path = self
+                    .save(yaml::write(&values).as_bytes())
+                    .map_err(|error| format!("its values cannot be saved: {error}"))?;
+                screen.note(&render::remark(&format!(
+                    "the values of the release are in {}; give them to later deployments with --values, or use --reuse-values",
+                    path.display()
+                )));
             }
             self.record.remove().await.map_err(|error| error.to_string())
         };
@@ -196,6 +334,19 @@ impl Takeover {
         };
         screen.note(&text);
         exit
+    }
+
+    async fn is_stored(&self, calls: Calls<'_>) -> bool {
+        let filter = v1::DeploymentFilter {
+            clusters: Vec::from_iter(self.release.context.clone()),
+            name: self.release.name.clone(),
+            namespace: self.release.namespace.clone(),
+            ..v1::DeploymentFilter::default()
+        };
+        let listed = records::list(calls.executor, filter).await.unwrap_or_default();
+        let mut revisions =
+            listed.iter().filter_map(|response| response.deployment.as_ref()).flat_map(|found| &found.revisions);
+        revisions.any(|revision| revision.caller == HELM)
     }
 
     /// Writes a new file that only the user may read.

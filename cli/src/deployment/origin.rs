@@ -1,10 +1,13 @@
 //! What the plan of a run comes from, and all that depends on it before and after the run.
 
-use switchyard_proto::v1::{Expectation, Logs, Operation, Outcome, PlanHeader, PlanRequest, RunOptions, StoredPlan};
+use switchyard_proto::v1::{
+    Expectation, Logs, Operation, Outcome, PlanHeader, PlanRequest, PlanSource, RunOptions, StoredPlan,
+};
 
 use super::{chart::Rendered, problems::show_findings};
 use crate::{
     approval,
+    args::Format,
     connect::Planner,
     digest::Digest,
     error::{Error, Exit},
@@ -25,6 +28,9 @@ pub(crate) enum Origin<'a> {
 pub(crate) struct Request<'a> {
     pub(super) planner: &'a Planner,
     pub(super) message: PlanRequest,
+    pub(super) sources: Vec<PlanSource>,
+    /// Whether the user has named the default namespace for a kustomization, which may set another one for all its objects.
+    pub(super) must_use_namespace: bool,
 }
 
 /// The plan that follows a preview.
@@ -63,7 +69,11 @@ impl Origin<'_> {
             Self::Files(request) | Self::Name(request) | Self::Chart(request, _) => {
                 request.message.dry_run = dry_run;
                 let planned = plan::plan(request.planner, request.message.clone()).await;
-                show_findings(planned, &request.message, is_json, screen)
+                let plan = show_findings(planned, &request.message, is_json, screen)?;
+                if request.must_use_namespace {
+                    check_namespace(&plan, plan::default_namespace(&request.message))?;
+                }
+                Ok(Plan { sources: request.sources.clone(), ..plan })
             }
             Self::Stored(stored, header) => Ok(Plan::stored(StoredPlan { dry_run, ..stored.clone() }, header.clone())),
         }
@@ -77,7 +87,9 @@ impl Origin<'_> {
                 let withholds_prune = approval::limit_prune(message.options.get_or_insert_default(), preview);
                 message.dry_run = false;
                 match plan::plan(request.planner, message).await {
-                    Ok(plan) => Ok(Approved { plan, withholds_prune }),
+                    Ok(plan) => {
+                        Ok(Approved { plan: Plan { sources: request.sources.clone(), ..plan }, withholds_prune })
+                    }
                     Err(Refusal::Status(status)) => Err(Error::Refused(status)),
                     Err(Refusal::Problems(problems)) => Err(Error::Problems(problems.len())),
                 }
@@ -121,7 +133,14 @@ impl Origin<'_> {
     }
 
     /// Does what comes after the run, and returns the exit code. `exit` is the one that the events of the run give.
-    pub(crate) async fn after_run(&self, run: &Run<'_>, header: &PlanHeader, exit: Exit, screen: &Screen) -> Exit {
+    pub(crate) async fn after_run(
+        &self,
+        run: &Run<'_>,
+        header: &PlanHeader,
+        exit: Exit,
+        format: Format,
+        screen: &Screen,
+    ) -> Exit {
         match self {
             Self::Stored(..) => {
                 note_left_overs(run, screen);
@@ -130,7 +149,7 @@ impl Origin<'_> {
             _ if exit != Exit::Done => exit,
             _ if header.operation() == Operation::Test => self.tested(run, header, screen),
             Self::Name(_) => removed_by_name(run, screen),
-            Self::Chart(_, rendered) if header.operation() == Operation::Deploy => rendered.after(run).await,
+            Self::Chart(_, rendered) if header.operation() == Operation::Deploy => rendered.after(run, format).await,
             Self::Files(_) | Self::Chart(..) => exit,
         }
     }
@@ -150,6 +169,19 @@ impl Origin<'_> {
         let advice = "check --name and --namespace, or give the manifests with -f";
         screen.say(&format!("no test hook was found on {}; {advice}", untested.join(", ")));
         Exit::Failed
+    }
+}
+
+/// Fails if objects have namespaces and none of them has the one that the user has named, who then expects them elsewhere.
+fn check_namespace(plan: &Plan, named: &str) -> Result<(), Error> {
+    let namespaces = plan.steps.iter().filter_map(|step| Some(step.object.as_ref()?.namespace.as_str()));
+    let namespaces: Vec<_> = namespaces.filter(|namespace| !namespace.is_empty()).collect();
+    match namespaces.first() {
+        Some(other) if !namespaces.contains(&named) => Err(Error::Usage(format!(
+            "--namespace is {named}, but the kustomization puts its objects into {other}; leave out --namespace, or change `namespace` \
+             in the kustomization"
+        ))),
+        _ => Ok(()),
     }
 }
 

@@ -2,12 +2,17 @@
 
 use std::path::Path;
 
-use switchyard_proto::v1::PlanRequest;
+use switchyard_proto::v1::{File, PlanRequest};
 
-use crate::{args, connect::Planner, error::Error, input};
+use crate::{args, connect::Planner, error::Error, input, sops::Sops};
 
 /// Adds them to a request.
-pub(crate) async fn add(request: &mut PlanRequest, flags: &args::Input, planner: &Planner) -> Result<(), Error> {
+pub(crate) async fn add(
+    request: &mut PlanRequest,
+    flags: &args::Input,
+    planner: &Planner,
+    sops: &mut Sops<'_>,
+) -> Result<(), Error> {
     if !flags.has_patches() {
         return Ok(());
     }
@@ -19,7 +24,8 @@ pub(crate) async fn add(request: &mut PlanRequest, flags: &args::Input, planner:
         if path == Path::new("-") {
             return Err(Error::Usage("--patch takes a file, not standard input".into()));
         }
-        request.patches.push(input::one_file(path).await?);
+        let file = input::one_file(path).await?;
+        request.patches.push(File { content: sops.plain(&file.name, file.content).await?, ..file });
     }
     request.images.clone_from(&flags.images);
     Ok(())

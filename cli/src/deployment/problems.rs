@@ -7,6 +7,7 @@ use crate::{
     error::Error,
     plan::{Plan, Refusal},
     render::{self, Screen, json},
+    sops::in_output::ALLOWED,
 };
 
 /// Shows what the planner has found in a request, and returns the plan if there is one.
@@ -16,14 +17,24 @@ pub(super) fn show_findings(
     is_json: bool,
     screen: &Screen,
 ) -> Result<Plan, Error> {
-    let files = &files_of(request);
+    let has_findings = !matches!(&planned, Ok(plan) if plan.header.warnings.is_empty());
+    let files = &if has_findings { files_of(request, screen) } else { Vec::new() };
     let plan = match planned {
         Ok(plan) => plan,
         Err(Refusal::Status(status)) => return Err(Error::Refused(status)),
         Err(Refusal::Problems(problems)) => return Err(show_problems(&problems, files, is_json, screen)),
     };
     for warning in &plan.header.warnings {
-        screen.note_once(render::warning(warning, files));
+        let warning = v1::Warning { message: screen.masked(&warning.message), ..warning.clone() };
+        screen.note_once(render::warning(&warning, files));
+    }
+    if let Some(id) = plan.with_ciphertext.first()
+        && request.operation() == v1::Operation::Deploy
+    {
+        return Err(Error::Usage(format!(
+            "{id} would reach the cluster with a value that SOPS has encrypted; give the encrypted file itself to -f or --values, with \
+             its `sops` section, so that it is decrypted. If the application decrypts it, annotate the object with `{ALLOWED}: \"true\"`"
+        )));
     }
     let mut components = plan.steps.iter().filter_map(|step| step.component.as_ref());
     if request.registry == Some(args::all_direct()) && components.any(|component| component.model != args::DIRECT) {
@@ -34,6 +45,7 @@ pub(super) fn show_findings(
 
 pub(super) fn show_problems(problems: &[v1::Problem], files: &[v1::File], is_json: bool, screen: &Screen) -> Error {
     for problem in problems {
+        let problem = &v1::Problem { message: screen.masked(&problem.message), ..problem.clone() };
         if is_json {
             screen.result(&json::line("problem", problem));
         } else {
@@ -43,7 +55,8 @@ pub(super) fn show_problems(problems: &[v1::Problem], files: &[v1::File], is_jso
     Error::Problems(problems.len())
 }
 
-fn files_of(request: &PlanRequest) -> Vec<v1::File> {
+/// Returns the files whose lines may be shown.
+fn files_of(request: &PlanRequest, screen: &Screen) -> Vec<v1::File> {
     let mut files = match request.design.as_ref().and_then(|design| design.source.as_ref()) {
         Some(v1::design::Source::Files(files)) => files.files.clone(),
         Some(v1::design::Source::FilesByCluster(files)) => {
@@ -55,5 +68,10 @@ fn files_of(request: &PlanRequest) -> Vec<v1::File> {
         files.push(file.clone());
     }
     files.extend_from_slice(&request.patches);
+    if screen.hides_values() {
+        for file in &mut files {
+            file.content = screen.masked(&String::from_utf8_lossy(&file.content)).into();
+        }
+    }
     files
 }

@@ -175,7 +175,8 @@ mod tests {
         let files = vec!["a.yaml".into()];
         let found =
             Problem { code: "X".into(), message: "m".into(), field: field.into(), at, files, ..Problem::default() };
-        let rendered = problem(&found, &[File { name: "a.yaml".into(), content: text.to_owned().into(), keep: false }]);
+        let rendered =
+            problem(&found, &[File { name: "a.yaml".into(), content: text.to_owned().into(), ..Default::default() }]);
         anstream::adapter::strip_str(&rendered).to_string()
     }
 

@@ -7,6 +7,7 @@ use std::{
 };
 
 use indicatif::{ProgressBar, ProgressStyle};
+use switchyard_executor::embedded::Masker;
 use tokio::time::{Instant, sleep_until};
 
 /// Time without a line after which a log gets one. CI systems end a job that is silent, so this stays below a minute.
@@ -25,14 +26,41 @@ struct State {
     /// The first failed write of a result. A run goes on without its output.
     error: Option<io::Error>,
     noted: std::collections::HashSet<String>,
+    hidden: Hidden,
     /// When standard error was last written to. Standard output does not count, since it may go to a file.
     last_note: Option<Instant>,
+}
+
+/// The values that the command has decrypted.
+#[derive(Default)]
+struct Hidden(Vec<String>);
+
+impl std::fmt::Debug for Hidden {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} values", self.0.len())
+    }
 }
 
 impl Screen {
     /// Returns the screen.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Notes values that were encrypted, for [`masked`](Self::masked).
+    pub(crate) fn hide(&self, values: &[String]) {
+        self.state().hidden.0.extend_from_slice(values);
+    }
+
+    pub(crate) fn hides_values(&self) -> bool {
+        !self.state().hidden.0.is_empty()
+    }
+
+    /// Returns a text without the values that were encrypted. The executor masks its own texts; this is for those of other programs
+    /// and for the lines of files.
+    pub(crate) fn masked(&self, text: &str) -> String {
+        let hidden = self.state().hidden.0.clone();
+        if hidden.is_empty() { text.to_owned() } else { Masker::new([], &hidden).without_encrypted(text) }
     }
 
     /// Writes lines to standard output.

@@ -8,6 +8,7 @@
 pub(super) mod adjust;
 pub(super) mod conflict;
 pub(super) mod crd;
+pub(super) mod foreign;
 pub(super) mod hold;
 pub(super) mod other_managers;
 pub(super) mod protected;

@@ -14,6 +14,7 @@ use super::{
     Actions, Attempt, Done, Needs, Observed, Order, Progress, Search,
     apply::{
         conflict::{self, Shared},
+        foreign,
         hold::{self, Left},
     },
     context::Context,
@@ -105,7 +106,7 @@ impl Compare {
         let is_refused = attempt.warnings.iter().any(|warning| warning.starts_with(REFUSED));
         if observed.standing == Standing::Differs {
             self.schemas.note_change((order.step, at));
-            observed.would_fail = conflict(cx, &object.head, &observed.diff);
+            observed.would_fail = observed.would_fail.take().or_else(|| conflict(cx, &object.head, &observed.diff));
         }
         if observed.standing == Standing::Absent || (observed.standing == Standing::Differs && is_refused) {
             let tried = try_object(&self.direct, &self.schemas, (object, at), order).await;
@@ -155,14 +156,14 @@ impl Compare {
 }
 
 /// Reports whether deploying an object in this state would fail, so that nothing would be pruned.
-fn would_fail(cx: &Context, head: &plan::Head, Observed { standing, diff, .. }: &Observed) -> bool {
+fn would_fail(cx: &Context, head: &plan::Head, Observed { standing, diff, would_fail, .. }: &Observed) -> bool {
     match standing {
         // One that could be shared would be as planned.
         Standing::OfAnotherDesign => {
             write::treatment(Owner::Design(""), cx.plan.options.existing, head) != Treatment::TakeOver("")
         }
         Standing::BeingDeleted => true,
-        _ => conflict(cx, head, diff).is_some(),
+        _ => would_fail.is_some() || conflict(cx, head, diff).is_some(),
     }
 }
 
@@ -171,7 +172,7 @@ fn conflict(cx: &Context, head: &plan::Head, diff: &[FieldDiff]) -> Option<Failu
     let options = &cx.plan.options;
     let changed = diff.iter().filter(|field| !field.before.text.is_empty() && !field.after.text.is_empty());
     let mut managers = changed.filter_map(|field| Some(&field.changed_by.as_ref()?.manager));
-    let manager = managers.find(|manager| !is_of_a_design(manager) && !cx.taken().has(manager))?;
+    let manager = managers.find(|manager| !is_of_a_design(manager) && !cx.taken(head).has(manager))?;
     let conflict = write::Conflict { with_others: true, may_force: options.force_conflicts, ..Default::default() };
     let text = format!("it conflicts with the field manager {manager}; {}", classify::RESOLVE_CONFLICT);
     (write::resolve(conflict, options.existing, head) != Resolution::Force)
@@ -201,6 +202,7 @@ pub(super) async fn compare(mut task: Task<'_>) -> Result<Attempt, Verdict> {
     };
     let Some(live) = live else { return Ok(absent(cx, task.object, &format!("{name} does not exist"))) };
     task.signs = (!task.is_of_an_adapter()).then(|| Signs::of(&task.object.manifest, &live, &cx.manager, false));
+    task.tracking = task.tracking.take().or_else(|| seen.and_then(|seen| seen.tracking.clone()));
     let task = &task;
     let metadata = serde_json::from_value::<Metadata>(live["metadata"].clone());
     let metadata = metadata.map_err(|_| classify::unexpected_answer(&task.subject, "it is not an object"))?;
@@ -217,6 +219,15 @@ pub(super) async fn compare(mut task: Task<'_>) -> Result<Attempt, Verdict> {
         && let Ok(Some(left)) = hold::decide(task, &live)
     {
         return Ok(left.into_attempt(task));
+    }
+    match Box::pin(foreign::refuse_of_copy(task)).await.and(Box::pin(foreign::of_release(task, &live)).await) {
+        Ok(Some(left)) => return Ok(left.into_attempt(task)),
+        Err(Verdict::Refused(failure)) if matches!(failure.reason, Reason::NotOurs | Reason::OwnedByDesign) => {
+            let mut attempt = differs(Standing::Differs, failure.message.clone(), Differences::default())?;
+            attempt.observed.iter_mut().for_each(|observed| observed.would_fail = Some(failure.clone()));
+            return Ok(attempt);
+        }
+        Ok(None) | Err(_) => {}
     }
     if let Owner::Design(other) = cx.state.instance.owner_of_planned(&metadata)
         && !task.is_protected()

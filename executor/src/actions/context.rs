@@ -121,9 +121,11 @@ impl Context {
         }
     }
 
-    /// Returns the field managers whose fields the run takes over.
-    pub(super) fn taken(&self) -> Taken<'_> {
-        Taken::by(&self.plan.options)
+    /// Returns the field managers whose fields the run takes over in an object.
+    pub(super) fn taken(&self, object: &plan::Head) -> Taken<'_> {
+        // Helm does not upgrade the `crds` folder, so its users do that with kubectl.
+        let has_kubectl = object.is_definition() && self.plan.sources.replace_a_release();
+        Taken { has_kubectl, ..Taken::by(&self.plan.options) }
     }
 
     /// Reports whether an adapter carries out the step, so that this is a dry run or a comparison of its object. Unlike a PATCH,

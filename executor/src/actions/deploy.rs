@@ -16,7 +16,7 @@ use self::{unit::Unit, writer::Writes};
 use super::{
     Attempt, Done,
     apply::{
-        self, Sent, Stop, conflict,
+        self, Sent, Stop, conflict, foreign,
         hold::{self, Left},
     },
     context::Context,
@@ -56,6 +56,9 @@ impl Deploy {
     /// Makes one attempt at the object. An error means that nothing was written.
     pub(super) async fn object(&self, mut task: Task<'_>, expected: &Expectations) -> Result<Attempt, Verdict> {
         if let Some(left) = hold::look(&mut task).await? {
+            return Ok(leave(&task, *left).await);
+        }
+        if let Some(left) = Box::pin(foreign::look(&task)).await? {
             return Ok(leave(&task, *left).await);
         }
         let as_planned = task.proven().filter(|_| self.is_proof_current(&task));

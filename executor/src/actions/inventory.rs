@@ -3,6 +3,8 @@
 //! Objects that the lists prove to be as planned are not written ([`prove`]), those that an undeploy deletes need no read, and
 //! those that the plan does not have are [`left_overs`]. The requests are in [`list`].
 
+mod generated;
+mod helm;
 mod items;
 pub(super) mod left_overs;
 pub(super) mod list;
@@ -65,6 +67,8 @@ pub(super) struct Inventory {
     by_cluster: Clusters<OnceCell<Lists>>,
     /// Set once the Secrets that no list has shown are read.
     secrets_read: Clusters<OnceCell<()>>,
+    /// The names of the objects that Helm has labelled, by cluster, apiVersion, kind and namespace.
+    of_helm: Mutex<HashMap<(ClusterIx, [String; 3]), helm::Names>>,
     /// Budget that pages count against while they are read.
     pub(super) budget: Budget,
     /// Memory for the objects that are kept.
@@ -97,6 +101,7 @@ impl Inventory {
             past,
             by_cluster: plan.clusters.iter().map(|_| OnceCell::new()).collect(),
             secrets_read: plan.clusters.iter().map(|_| OnceCell::new()).collect(),
+            of_helm: Mutex::default(),
             memory: Mutex::new(budget.share(usize::MAX)),
             budget,
             observes: has_expectations || plan.dry_run,
@@ -169,6 +174,9 @@ impl Inventory {
         while let Some((result, kind)) = results.next().await {
             let result = result.map(|(listed, origins)| lists.add(listed, origins));
             lists.kinds.insert(kind, result);
+        }
+        if cx.state.instance.is_derived {
+            lists.origins.extend(generated::origins(plan, at, &lists.others));
         }
         // The writes give all objects one origin, and a prune has to know the others.
         if lists.origins.len() > 1 && plan.prunes() && !plan.undeploys() && !plan.dry_run {

@@ -21,7 +21,7 @@ use crate::{
         listing::{self, Kind, Unlisted},
         logs,
         object::{self, Found, METADATA_ONLY},
-        readiness,
+        readiness, revisions,
     },
     mask::{OfDesign, Secrets, Unmasked},
     plan::kind::{self, group},
@@ -235,6 +235,7 @@ impl Status<'_> {
             return;
         }
         let design = OfDesign::default();
+        design.add_former_encrypted(revisions::secret_values(self.cluster, deployment, self.deadline).await);
         let query = self.query(&deployment.design, &deployment.namespaces);
         if let Ok(Some(kind)) = query.served(&("v1".into(), "Secret".into())).await {
             let learn = |text: &str| {

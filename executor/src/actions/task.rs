@@ -31,7 +31,7 @@ use crate::{
         target::{ClusterIx, StepIx},
     },
     policy::{
-        fields::{self, Policy, ignore},
+        fields::{self, Policy, ignore, others::Taken},
         ownership::{self, is_of_a_design, tracking::Tracking},
         responses::{
             classify::{self, Subject, Verdict},
@@ -81,6 +81,10 @@ impl<'a> Task<'a> {
 
     pub(super) fn is_of_an_adapter(&self) -> bool {
         self.cx.is_of_an_adapter(self.order)
+    }
+
+    pub(super) fn taken(&self) -> Taken<'a> {
+        self.cx.taken(&self.object.head)
     }
 
     pub(super) fn has_autoscaler(&self) -> bool {
@@ -154,7 +158,7 @@ impl<'a> Task<'a> {
 
     /// Reports whether dropping a field would reset the number of replicas.
     pub(super) fn drops_replicas(&self, declared: &Value, live: &Value) -> bool {
-        let taken = self.cx.taken();
+        let taken = self.taken();
         fields::drops_replicas(declared, live, |manager| is_of_a_design(manager) || taken.has(manager))
     }
 

@@ -17,6 +17,8 @@ use tonic::service::Routes;
 pub use crate::api::config::StartError;
 #[doc(hidden)]
 pub use crate::clients::helm::archive::read_yaml as read_as_helm;
+#[doc(hidden)]
+pub use crate::policy::diff::whole::Masker;
 use crate::{
     api::{
         config::{self, RunLock},
@@ -172,7 +174,7 @@ impl Embedded {
         let rollouts = Rollouts::open(&engine);
         let rollout_service = grpc::Rollouts::server(engine.clone(), rollouts.clone(), limits.clone());
         let ahead = Arc::<Ahead>::default();
-        let deployments = grpc::Deployments::server(engine.clone(), max_bytes);
+        let deployments = grpc::Deployments::server(engine.clone(), max_bytes, max_bytes);
         // `finish` does not wait for streams: its caller may hold one that it no longer reads.
         let routes = Routes::new(grpc::Executor::server(engine.clone(), ahead.clone(), limits, TaskTracker::new()))
             .add_service(deployments)

@@ -3,6 +3,7 @@
 mod deployments;
 mod incoming;
 mod refuse;
+mod revision;
 mod rollouts;
 mod service;
 mod session;

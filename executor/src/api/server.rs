@@ -168,7 +168,8 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
     );
     // The drain waits for streams as it does for runs.
     let tasks = engine.tasks.clone();
-    let server = server.add(grpc::Deployments::server(engine.clone(), serve.max_message_bytes()));
+    let server =
+        server.add(grpc::Deployments::server(engine.clone(), serve.max_message_bytes(), max_plan_bytes.bytes()));
     let server = server.add(grpc::Rollouts::server(engine.clone(), Rollouts::open(&engine), limits.clone()));
     let service = grpc::Executor::server(engine.clone(), Arc::default(), limits, tasks.clone());
     let server = ABOUT_RUNS.into_iter().fold(server, Server::to_the_end);

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use futures::future::OptionFuture;
 use http::header::USER_AGENT;
 use switchyard_proto::v1;
 use switchyard_service::auth::Identity;
@@ -28,7 +29,7 @@ use crate::{
     },
     policy::{
         deployment::{self, Deployment, revisions::Revision},
-        responses::failure::capped,
+        responses::failure::{Failure, capped},
     },
     run::{journal::fit::keep_within, report},
 };
@@ -38,8 +39,21 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum size of the objects in one message, in bytes.
 const MOST_OBJECTS: usize = 3 * 1024 * 1024;
 
-/// A revision, or why the request names none that can be read.
-pub(crate) type Loaded = Result<(String, Content), String>;
+/// A revision as a cluster keeps it.
+pub(crate) struct Loaded {
+    /// What the cluster's record says of `content`.
+    pub(crate) digest: String,
+    /// `None` if the steps were not asked for.
+    pub(crate) content: Option<Content>,
+    pub(crate) source: Option<v1::PlanSource>,
+}
+
+/// What is read of a revision.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Extent {
+    All,
+    Source,
+}
 
 impl Engine {
     pub(crate) async fn deployments(
@@ -109,14 +123,15 @@ impl Engine {
         responses
     }
 
-    /// Reads a revision and its digest from a cluster. It holds secrets, which a dry run would send to the other clusters of the
-    /// request, so the permission to compare is not enough.
+    /// Reads a revision from a cluster. It holds secrets, which a dry run would send to the other clusters of the request, so the
+    /// permission to compare is not enough. The inner error says why the request names no revision that can be read.
     pub(crate) async fn revision(
         &self,
         caller: Option<&Identity>,
         (name, source): (&String, &Source),
         v1::StoredRevision { design_id, namespace, number, .. }: &v1::StoredRevision,
-    ) -> Result<Loaded, Error> {
+        extent: Extent,
+    ) -> Result<Result<Loaded, String>, Error> {
         let needed = permissions::of_plan(v1::Operation::Deploy, false, [(name, source)].into_iter());
         self.callers.require(caller, &needed).await?;
         let unusable = |why: String| Error::Unusable(vec![(name.clone(), why)]);
@@ -131,15 +146,19 @@ impl Engine {
             )));
         };
         let revisions = Revisions { cluster: &cluster, design: design_id, deadline: Instant::now() + TIMEOUT };
-        let unread = |message| unusable(format!("revision {number} cannot be read: {message}"));
-        let content = revisions.read(revision).await.map_err(|failure| unread(failure.message))?;
-        let gone = || {
-            format!(
+        let steps = OptionFuture::from((extent == Extent::All).then(|| revisions.read(revision.place())));
+        let source = OptionFuture::from(revision.source.as_ref().map(|source| revisions.read_source(source)));
+        let (content, source) = tokio::join!(steps, source);
+        let unread = |failure: Failure| unusable(format!("revision {number} cannot be read: {}", failure.message));
+        let content = content.transpose().map_err(unread)?;
+        let source = source.transpose().map_err(unread)?;
+        if matches!(content, Some(None)) || matches!(source, Some(None)) {
+            return Ok(Err(format!(
                 "the Secrets of revision {number} in namespace {} on cluster {name} are gone or damaged",
                 revision.namespace
-            )
-        };
-        Ok(content.map(|content| (revision.digest.clone(), content)).ok_or_else(gone))
+            )));
+        }
+        Ok(Ok(Loaded { digest: revision.digest.clone(), content: content.flatten(), source: source.flatten() }))
     }
 
     /// Connects to a cluster and lists its deployments. The error says why that failed.
@@ -212,6 +231,8 @@ fn message(Recorded { deployment, in_progress, .. }: &Recorded) -> v1::Deploymen
         run_id: revision.run,
         is_rollback: revision.is_rollback,
         unverified: revision.is_unverified,
+        chart: revision.source.as_ref().map(|source| source.chart.clone()).unwrap_or_default(),
+        source_digest: revision.source.map(|source| source.digest).unwrap_or_default(),
         namespace: revision.namespace,
     };
     let default_namespace = deployment.default_namespace().to_owned();
@@ -233,6 +254,7 @@ fn message(Recorded { deployment, in_progress, .. }: &Recorded) -> v1::Deploymen
         partial: deployment.partial,
         revision: deployment.revision,
         revisions: deployment.revisions.into_iter().map(revision).collect(),
+        installing: deployment.is_installing,
         last_good_revision: last_good.map_or(0, |revision| revision.number),
     }
 }

@@ -11,6 +11,7 @@ mod restore;
 pub(crate) mod revision;
 pub(crate) mod revisions;
 pub(crate) mod rollout;
+pub(crate) mod source;
 mod start;
 pub(crate) mod stored;
 mod variants;
@@ -38,6 +39,7 @@ use crate::{
         Adapter, Direct, Expected, Head, Options, Plan, Step, Variants, Work,
         target::{AdapterIx, Adapters, ClusterIx, Clusters, MAX_TARGETS, StepIx, Steps},
     },
+    policy::ownership::helm,
     run::report,
 };
 
@@ -133,6 +135,8 @@ pub(crate) struct Intake {
     access_bytes: usize,
     adapters: Addresses,
     expectations: Vec<v1::Expectation>,
+    sources: Vec<v1::PlanSource>,
+    names_charts: bool,
     keeper: Option<stored::Keeper>,
 }
 
@@ -200,6 +204,8 @@ impl Intake {
             access_bytes: 0,
             adapters: Addresses::default(),
             expectations: Vec::new(),
+            sources: Vec::new(),
+            names_charts: false,
             keeper: None,
         }
     }
@@ -245,6 +251,10 @@ impl Intake {
             Some(Part::Expect(expectation)) => {
                 bounds::check_expectation(&expectation)?;
                 self.expectations.push(expectation);
+            }
+            Some(Part::Source(source)) => {
+                source::check(&source)?;
+                self.sources.push(source);
             }
             Some(Part::Stored(_)) => invalid("stored", "this executor has no store; start it with --store")?,
             Some(Part::Cancel(_)) => return Err(Error::Cancelled),
@@ -342,6 +352,7 @@ impl Intake {
         if step.variant.is_some() && !header.clusters_differ {
             return invalid(format!("{field}.variant"), "needs `clusters_differ` in the header");
         }
+        self.names_charts |= step.chart.is_some();
         let chart = if header.include_dependencies { step.chart.take() } else { None };
         let dry_run = header.dry_run;
         if is_further_variant {
@@ -482,6 +493,13 @@ impl Intake {
         let access = header.clusters.iter().map(|name| self.access.remove(name).unwrap_or(Source::Name)).collect();
         let operation = header.operation();
         let mut options = options(header.options.unwrap_or_default())?;
+        if let Some(keeper) = &mut self.keeper {
+            keeper.sources(&self.sources);
+        }
+        let sources = source::by_cluster(std::mem::take(&mut self.sources), &self.clusters)?;
+        if sources.replace_a_release() || options.existing == v1::Existing::TakeOver {
+            options.take_over_managers.extend(helm::MANAGERS.map(String::from));
+        }
         if header.partial || operation == v1::Operation::Test {
             // The objects of the other components have no step, but they are not left over.
             options.prune = v1::Prune::Never;
@@ -498,6 +516,8 @@ impl Intake {
             clusters: header.clusters.into(),
             clusters_differ: header.clusters_differ,
             versions,
+            sources,
+            names_charts: self.names_charts,
             adapters: std::mem::take(&mut self.adapters.addresses),
             options,
             steps: std::mem::take(&mut self.steps),
@@ -722,6 +742,8 @@ fn options(options: v1::RunOptions) -> Result<Options, Error> {
         on_failure,
         require_ready: options.require_ready,
         recreate_immutable: options.recreate_immutable,
+        adopts_from_helm: existing == v1::Existing::TakeOver
+            || options.take_over_managers.iter().any(|manager| helm::is_manager(manager)),
         take_over_managers: options.take_over_managers,
         roll_back_on_cancel: options.roll_back_on_cancel,
         keep_crds_in_use: options.keep_crds_in_use,

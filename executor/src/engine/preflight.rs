@@ -238,7 +238,7 @@ impl Preflight {
         if plan.mode() == Mode::Execute && !not_allowed.is_empty() {
             return Err(Error::AdaptersNotAllowed(not_allowed));
         }
-        let secrets = Arc::new(OfDesign::new(plan.secrets()));
+        let secrets = Arc::new(OfDesign::new(plan.secrets()).with_encrypted(plan.sources.secret_values()));
         let sites = tokio::select! {
             sites = async { sites(plan, self.clusters(begun, plan, access, &secrets).await?).await } => sites?,
             // A login may take minutes, and no run would follow it.

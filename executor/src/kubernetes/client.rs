@@ -326,6 +326,11 @@ impl Connection {
         self.with_issued(self.secrets.secrets()).render(text)
     }
 
+    /// Returns the secret values of the run's design, to which it adds those that it finds.
+    pub(crate) fn secrets_of_design(&self) -> &OfDesign {
+        &self.secrets.design
+    }
+
     /// Returns a Secret of the design as the run has found it on this cluster, if it may have changed since.
     pub(crate) fn former_secret(&self, namespace: &str, name: &str) -> Option<serde_json::Value> {
         self.secrets.design.former_secret([&self.name, namespace, name])

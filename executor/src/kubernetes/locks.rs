@@ -208,6 +208,11 @@ impl Locking {
                 taking.add(pair, wish);
             }
             let Taking { held, past, records, warnings, errors } = taking;
+            let mut reads = Vec::new();
+            for own in records.iter().flatten() {
+                reads.push(record::mask_former_values(&own.cluster, own.former.as_ref()));
+            }
+            join_all(reads).await;
             (Locks { held: Arc::new(held), past, records, warnings, tasks, has_begun: AtomicBool::new(false) }, errors)
         };
         // A task of its own, so that the Leases are released even if the caller stops waiting.
@@ -254,7 +259,8 @@ impl Locking {
                 let beside = beside(&acquire::home(first.as_ref().ok().and_then(Option::as_ref), run)).await;
                 (first, beside)
             };
-            record::read(cluster, first.iter().chain(&beside).flatten(), run);
+            let (former, _) = record::read(cluster, first.iter().chain(&beside).flatten(), run);
+            Box::pin(record::mask_former_values(cluster, former.as_ref())).await;
             match (first, beside) {
                 (Ok(first), beside) => past_of(first.as_ref(), beside.flatten().as_ref(), &of_plan),
                 (Err(lease::Error::Forbidden), Some(only)) => {

@@ -64,6 +64,8 @@ pub(crate) struct Cluster {
     pub(crate) scope: OnceLock<BTreeSet<String>>,
     /// What the Leases record of the run's deployment, if they do.
     pub(crate) record: OnceLock<Record>,
+    /// The default namespaces of the design's other copies, if the Leases record any.
+    pub(crate) copies: OnceLock<BTreeSet<String>>,
 }
 
 /// The part of a deployment's record that the actions of a run need.
@@ -120,6 +122,7 @@ impl Cluster {
             names: Names::default(),
             scope: OnceLock::new(),
             record: OnceLock::new(),
+            copies: OnceLock::new(),
         }
     }
 }

@@ -177,7 +177,11 @@ impl Values {
                     }
                 }
             }
-            Value::Array(items) => items.iter().for_each(|item| self.sensitive(item)),
+            Value::Array(items) => {
+                let texts = items.windows(2).filter_map(|pair| pair[0].as_str().zip(pair[1].as_str()));
+                texts.filter_map(|(flag, value)| secret_argument(flag, value)).for_each(|value| self.value(value));
+                items.iter().for_each(|item| self.sensitive(item));
+            }
             Value::String(text) => {
                 let urls = text.split_ascii_whitespace().filter(|word| word.contains('@'));
                 let passwords = urls.chain([text.as_str()]).filter_map(|url| password(userinfo(url)?));
@@ -231,6 +235,16 @@ fn last_applied(object: &Value) -> Option<Value> {
 /// `token_lifetime`, does not count, and neither does a value that stands for another one.
 fn secret_setting(line: &str) -> Option<&str> {
     let (key, value) = line.split_once(['=', ':'])?;
+    if_secret(key, value)
+}
+
+/// Returns the second of two arguments such as `--token` and `abc`.
+fn secret_argument<'a>(flag: &str, value: &'a str) -> Option<&'a str> {
+    let takes_value = flag.starts_with('-') && !flag.contains('=') && !value.starts_with('-');
+    if takes_value { if_secret(flag, value) } else { None }
+}
+
+fn if_secret<'a>(key: &str, value: &'a str) -> Option<&'a str> {
     let value = value.trim().trim_end_matches([',', ';']).trim_matches(['"', '\'']);
     let is_literal = value.len() >= 6 && !value.starts_with(['$', '{', '<', '/', '[']) && !value.contains(' ');
     let names_one = |key: String| !key.ends_with("existingsecret") && SENSITIVE.iter().any(|word| key.ends_with(word));

@@ -33,6 +33,11 @@ impl Work {
 }
 
 impl Hook {
+    /// Reports whether its object gets another name in each run.
+    pub(crate) fn has_generated_name(&self) -> bool {
+        str::from_utf8(&self.object.manifest).is_ok_and(|manifest| manifest.contains(hooks::GENERATE_NAME))
+    }
+
     /// Reads a recorded manifest; `None` if it is no hook.
     pub(crate) fn recorded(manifest: Bytes, at: ClusterIx) -> Option<Self> {
         let spec = hooks::Hook::of_manifest(&manifest)?;

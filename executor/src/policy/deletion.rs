@@ -21,7 +21,7 @@ use switchyard_proto::v1::KeepReason;
 use self::keep::Occasion;
 pub(crate) use self::{
     copies::Found,
-    judge::{Content, Judge},
+    judge::{Content, Judge, is_kept_crd},
     pods::Staying,
     state::State,
 };
@@ -30,7 +30,7 @@ use crate::{
     policy::{
         fields,
         ownership::{
-            COMPONENT_ID, Instance, Owner, owner,
+            COMPONENT_ID, Instance, Owner, helm, owner,
             tracking::{self, Tracking, User},
         },
         proof::DEPENDS_ON,
@@ -235,6 +235,10 @@ fn relation(object: Live<'_>, Facts { instance, role, .. }: &Facts<'_>) -> Resul
             Err(shared(other, format!("it belongs to design {other}")))
         }
         (Owner::Design(other), _) => not_ours(KeepReason::NotOurs, format!("it carries the mark of design {other}, not of {}", instance.id)),
+        // A deployment leaves such a Namespace or CRD as it is, so its undeploy has not failed.
+        (Owner::Nobody, _) if object.has_contents() && let Some(release) = helm::Release::of(metadata) => {
+            Err(Kept::new(KeepReason::HelmRelease, format!("it belongs to {release}")))
+        }
         (Owner::Nobody, _) => not_ours(KeepReason::NotOurs, "it carries no design's mark, so it was not deployed by this engine".into()),
         (Owner::Ours, Some(tracking)) if tracking.names(&instance.id, &address) => Ok(Relation::Owner(Some(tracking))),
         (Owner::Ours, Some(_)) => not_ours(
@@ -282,6 +286,18 @@ fn untouchable(object: Live<'_>, relation: &Relation, facts: &Facts<'_>) -> Opti
                 format!("it has `{keep}`; remove that to have it deleted"),
             ));
         }
+    }
+    if let Some(release) = helm::Release::managing(object.metadata)
+        && !release.is(facts.instance)
+        && matches!(relation, Relation::Owner(_))
+        && !object.is_protected()
+        && !object.is_terminating()
+    {
+        let text = format!(
+            "{release} has it too; if that release no longer needs it, delete it by hand, or deploy it with `helm` in \
+             take_over_managers first"
+        );
+        return Some(Kept::new(KeepReason::HelmRelease, text));
     }
     let Role::Dropped { is_current, plan, hold, .. } = facts.role else {
         return facts.need.as_ref().filter(|need| need.stay == Stay::Withheld).map(|need| needed(object, need));

@@ -75,6 +75,9 @@ pub(crate) struct Deployment {
     /// The revision that the last run has failed to go back to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) rollback_target: Option<u32>,
+    /// Whether it began as the install of a chart, and no run has succeeded since.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_installing: bool,
 }
 
 /// How a run has ended on a cluster.
@@ -89,6 +92,8 @@ pub(crate) struct End {
     pub(crate) left: Left,
     /// The plan as a revision; `None` if the cluster does not have it as one.
     pub(crate) revision: Option<Revision>,
+    /// The Helm release that the run takes over, as a revision.
+    pub(crate) replaced: Option<Revision>,
     pub(crate) history_max: usize,
     pub(crate) adapter_calls: Vec<Call>,
 }
@@ -165,7 +170,8 @@ pub(crate) fn add_unrecorded(all: &mut Vec<Deployment>, run: Deployment, undeplo
     };
     // A rollback that was killed has not recorded its target. It is the default one, unless the user names it again.
     known.rollback_target = if run.is_rollback { known.last_good().map(|revision| revision.number) } else { None };
-    let Deployment { labels, caller, run: id, time, state, version, namespaces, .. } = run;
+    let Deployment { labels, caller, run: id, time, state, version, namespaces, is_installing, .. } = run;
+    known.is_installing |= is_installing;
     known.labels = labels;
     known.caller = caller;
     known.run = id;
@@ -201,6 +207,7 @@ impl Deployment {
             plan: plan.id.clone(),
             state: State::Unknown,
             is_rollback: plan.options.is_rollback,
+            is_installing: plan.deploys() && plan.sources.is_install_on(at) == Some(true),
             fleet_name: plan.options.fleet_name.clone(),
             ..Self::default()
         }
@@ -261,6 +268,12 @@ impl Deployment {
             next.namespaces.clear();
         }
         next.namespaces.extend(self.namespaces.iter().cloned());
+        next.is_installing = end.state != State::Deployed && (next.is_installing || self.is_installing);
+        if let Some(replaced) = &end.replaced
+            && next.revisions.iter().all(|known| known.digest != replaced.digest)
+        {
+            revisions::add(&mut next, replaced.clone());
+        }
         next.attempted = match &end.revision {
             Some(revision) => revisions::add(&mut next, Revision { state: end.state, ..revision.clone() }),
             None if next.plan == self.plan => next.revision,
@@ -307,7 +320,11 @@ impl Deployment {
                 next.state = former.state;
                 next.partial = true;
             }
-            State::Undeployed if end.left.of_its_own => next.objects = Objects::pack([]),
+            State::Undeployed if end.left.of_its_own => {
+                next.objects = Objects::pack([]);
+                // They hold the values of Secrets that are gone, and a later deployment with this name must not go back to them.
+                next.revisions.clear();
+            }
             State::Undeployed => return None,
             State::Untouched => return Some(next),
             _ => {}

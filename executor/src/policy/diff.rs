@@ -10,3 +10,4 @@ pub(crate) mod schema;
 mod shown;
 #[cfg(test)]
 mod tests;
+pub(crate) mod whole;

@@ -9,8 +9,8 @@ use switchyard_proto::{
 
 pub(crate) use super::hook_record::{Record, Recorded};
 use super::{
-    deletion::{Live, hook::HELM_RELEASE},
-    ownership::{Instance, Owner, owner, tracking::Tracking},
+    deletion::Live,
+    ownership::{Instance, Owner, helm, owner, tracking::Tracking},
 };
 use crate::plan::{Plan, kind::group, target::ClusterIx};
 
@@ -37,6 +37,7 @@ pub(crate) enum Cause {
     NothingChanges = 5,
     NotDeployed = 6,
     TurnedOff = 7,
+    HookMissing = 8,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,13 +56,22 @@ pub(crate) struct Facts<'a> {
     pub(crate) record: Option<&'a Record>,
     /// Whether objects show that the deployment is there.
     pub(crate) is_there: bool,
+    /// What a chart was rendered as; `None` if the caller has not decided.
+    pub(crate) is_install: Option<bool>,
     /// Digest of the plan's upgrade hooks; `None` if it says nothing.
     pub(crate) digest: Option<&'a str>,
 }
 
 /// Returns the decision. With [`Cause::NothingChanges`], it holds only if no object changes either.
-pub(crate) fn decide(Facts { operation, hooks, is_rollback, record, is_there, digest }: Facts<'_>) -> Decision {
-    let occasion = match (operation, record.map(|record| record.installed), is_there) {
+pub(crate) fn decide(
+    Facts { operation, hooks, is_rollback, record, is_there, is_install, digest }: Facts<'_>,
+) -> Decision {
+    let is_installed = match (record.map(|record| record.installed), is_install) {
+        // Another run may have installed it since the chart was rendered, and install hooks must not run on a working application.
+        (Some(true), _) => Some(true),
+        (recorded, is_install) => is_install.map(|is_install| !is_install).or(recorded),
+    };
+    let occasion = match (operation, is_installed, is_there) {
         (v1::Operation::Undeploy, ..) => Occasion::Delete,
         (v1::Operation::Test, ..) => Occasion::Test,
         (_, Some(false), true) => Occasion::RepeatedInstall,
@@ -114,6 +124,7 @@ impl Decision {
             (_, _, Cause::NotInstalled) => "the deployment has never succeeded there",
             (_, _, Cause::Unfinished) => "the last run did not succeed",
             (_, _, Cause::HookChanged) => "a hook is new or has changed",
+            (_, _, Cause::HookMissing) => "the object of a hook is missing",
             (_, _, Cause::ObjectChanges) => "an object changes",
             (_, _, Cause::NothingChanges) => "nothing changes",
             (_, _, Cause::NotDeployed) => "nothing is deployed there",
@@ -182,7 +193,7 @@ pub(crate) fn shows_deployment(object: Live<'_>, instance: &Instance) -> bool {
             None => is_ordinary && !metadata.annotations.contains_key(super::deletion::hook::RUN),
         },
         Owner::Nobody => {
-            let is_of_helm = metadata.annotations.contains_key(HELM_RELEASE);
+            let is_of_helm = helm::Release::of(metadata).is_some();
             is_ordinary && !object.is_hook() && (is_of_helm || is_workload(group(object.api_version), object.kind))
         }
         Owner::Design(_) => false,
@@ -221,6 +232,7 @@ mod tests {
                     is_rollback: false,
                     record: record.as_ref(),
                     is_there,
+                    is_install: None,
                     digest: Some(&planned.digest),
                 });
                 prop_assert_eq!(decision.installs(), !is_installed);

@@ -3,6 +3,7 @@
 //! Each design has its own field manager. If two designs apply the same object, the API server reports a conflict, at least over
 //! the mark. The check is atomic and needs no extra request.
 
+pub(crate) mod helm;
 pub(crate) mod managers;
 pub(crate) mod tracking;
 
@@ -43,6 +44,8 @@ pub(crate) struct Instance {
     pub(crate) is_derived: bool,
     /// The id that format versions 1 and 2 gave the design, if it was another.
     pub(crate) former_id: Option<String>,
+    /// Name of the Helm release that the deployment may have been before; empty for a further instance.
+    pub(crate) release: String,
 }
 
 impl Instance {
@@ -54,6 +57,7 @@ impl Instance {
             manager: manager(&plan.design.id),
             default_namespace: plan.options.default_namespace.clone(),
             is_derived: from_name == plan.design.id,
+            release: if plan.instance.is_empty() { plan.design.name.clone() } else { String::new() },
             former_id: plan.has_outer_id.then_some(from_name),
         }
     }

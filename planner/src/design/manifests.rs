@@ -12,6 +12,7 @@ use super::{Component, Components, Dependency, Design, Keys, Layout, MOST_ID, Po
 use crate::budget::{Budget, Spent};
 use crate::document::{At, Map, Node, Path, Text, Value};
 use crate::files::Origins;
+use crate::manifest::is_same_object;
 use crate::problem::{Kind, Problem, Problems, quoted};
 
 /// Annotation with the objects that an object depends on, as kpt and Config Sync read it.
@@ -40,9 +41,17 @@ pub(crate) struct Reader<'r, 't> {
     pub(crate) budget: &'r Budget,
 }
 
+/// The objects that do not become components.
+pub(crate) struct LeftOut<'t> {
+    /// Hooks of an event that never comes.
+    pub(crate) hooks: Vec<Component<'t>>,
+    /// Further versions of an object in the `crds` folders of a chart.
+    pub(crate) repeated: Vec<Component<'t>>,
+}
+
 impl<'t> Reader<'_, 't> {
-    /// Returns the objects as a design without id and name, and the hooks that it leaves out.
-    pub(crate) fn read(&mut self, documents: Vec<Node<'t>>) -> Result<(Design<'t>, Vec<Component<'t>>), Spent> {
+    /// Returns the objects as a design without id and name. `name` is the one that the request gives it.
+    pub(crate) fn read(&mut self, documents: Vec<Node<'t>>, name: &str) -> Result<(Design<'t>, LeftOut<'t>), Spent> {
         let mut objects = Vec::new();
         for document in documents {
             match foreign::among_manifests(&document, self.origins.name(document.at)) {
@@ -51,14 +60,25 @@ impl<'t> Reader<'_, 't> {
             }
         }
         objects.iter_mut().for_each(name_if_generated);
-        objects.iter_mut().filter(|object| self.origins.keeps(object.at)).for_each(keep);
+        for object in &mut objects {
+            let handling = self.origins.handling(object.at);
+            if handling.keeps {
+                add_metadata(object, "annotations", "switchyard.dev/keep", "true");
+            }
+            if handling.is_of_helm_release && role(object) == Role::Ordinary {
+                add_metadata(object, "labels", "app.kubernetes.io/managed-by", "Helm");
+                add_metadata(object, "annotations", "meta.helm.sh/release-name", name);
+                add_metadata(object, "annotations", "meta.helm.sh/release-namespace", self.default_namespace);
+            }
+        }
         self.identify(&mut objects);
+        let repeated = self.take_repeated(&mut objects);
         // The value says whether the object is ordinary. Hooks have an order of their own.
         let mut ids = HashMap::new();
         for object in &objects {
             *ids.entry(object.id.text()).or_default() |= role(object) == Role::Ordinary;
         }
-        let left_out = objects.extract_if(.., |object| matches!(role(object), Role::LeftOut(_))).collect();
+        let never_run = objects.extract_if(.., |object| matches!(role(object), Role::LeftOut(_))).collect();
         let mut taken = HashSet::new();
         for object in &mut objects {
             object.depends_on = self.dependencies(object, &ids)?;
@@ -73,7 +93,26 @@ impl<'t> Reader<'_, 't> {
         let context = Context { design: Cow::Borrowed(""), references: Default::default(), source: self.source };
         let components = Components::new(Unread::Manifests(objects.into_iter()), context);
         let none = || Cow::Borrowed("");
-        Ok((Design { id: none(), name: none(), version: none(), components, ignored: None }, left_out))
+        Ok((
+            Design { id: none(), name: none(), version: none(), components, ignored: None },
+            LeftOut { hooks: never_run, repeated },
+        ))
+    }
+
+    /// Takes out the objects in the `crds` folders of a chart that differ from an earlier one with their name, as those of subcharts may.
+    fn take_repeated(&self, objects: &mut Vec<Component<'t>>) -> Vec<Component<'t>> {
+        let mut first = HashMap::new();
+        let mut differing = HashSet::new();
+        for (position, object) in objects.iter().enumerate() {
+            let handling = self.origins.handling(object.at);
+            if handling.keeps && handling.is_rendered && !object.name.is_missing() {
+                let earlier = &objects[*first.entry(object.id.text()).or_insert(position)];
+                if earlier.at != object.at && !is_same_object(&earlier.configuration, &object.configuration) {
+                    differing.insert(object.at.offset());
+                }
+            }
+        }
+        objects.extract_if(.., |object| differing.contains(&object.at.offset())).collect()
     }
 
     /// Adds an object, or the items of a list.
@@ -240,14 +279,14 @@ pub(crate) fn role(object: &Component<'_>) -> Role {
     if object.is_manifest() { Role::of(|key| annotation(object, key)) } else { Role::Ordinary }
 }
 
-/// Marks an object as one that is never deleted, unless it says otherwise. Malformed metadata is left for its own problem.
-fn keep(object: &mut Component<'_>) {
-    const KEEP: &str = "switchyard.dev/keep";
-    let metadata = object.configuration.get("metadata").and_then(Node::as_map);
-    let has_place =
-        metadata.is_some_and(|it| it.get("annotations").is_none_or(|it| it.is_null() || it.as_map().is_some()));
-    if has_place && annotation(object, KEEP).is_none() {
-        object.configuration.map_mut("metadata").map_mut("annotations").set(KEEP, Node::string(At::START, "true"));
+/// Adds a label or an annotation, unless the object has its own. Malformed metadata is left for its own problem.
+fn add_metadata(object: &mut Component<'_>, map: &'static str, key: &'static str, value: &str) {
+    let Some(metadata) = object.configuration.get("metadata").and_then(Node::as_map) else { return };
+    let lacks_key = |entries: &Node<'_>| {
+        entries.is_null() || entries.as_map().is_some_and(|entries| entries.get(key).and_then(Node::as_str).is_none())
+    };
+    if metadata.get(map).is_none_or(lacks_key) {
+        object.configuration.map_mut("metadata").map_mut(map).set(key, Node::string(At::START, value.to_owned()));
     }
 }
 

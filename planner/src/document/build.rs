@@ -33,8 +33,15 @@ pub(super) struct Builder<'t, 'l> {
     pub(super) problems: Vec<Problem>,
     /// Size of their texts in bytes.
     reported_bytes: usize,
-    /// Whether a key may be repeated with the same value.
-    pub(super) allows_repeats: bool,
+    pub(super) repeats: Repeats,
+}
+
+/// Whether a map may have a key twice.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Repeats {
+    Refused,
+    IfEqual,
+    LastCounts,
 }
 
 struct Frame {
@@ -79,7 +86,7 @@ impl<'t, 'l> Builder<'t, 'l> {
             keys: Vec::new(),
             problems: Vec::new(),
             reported_bytes: 0,
-            allows_repeats: false,
+            repeats: Repeats::Refused,
         }
     }
 
@@ -158,6 +165,13 @@ impl<'t, 'l> Builder<'t, 'l> {
         }
         self.places.truncate(frame.first);
         let mut entries: Vec<_> = self.entries.drain(frame.first..).collect();
+        if self.repeats == Repeats::LastCounts && !doubled.is_empty() {
+            let mut slots: Vec<_> = entries.into_iter().map(Some).collect();
+            for (first, second) in doubled {
+                slots[first] = slots[second].take();
+            }
+            return Node::new(frame.at, Value::Map(Map(slots.into_iter().flatten().collect())));
+        }
         // In reverse, so that the remaining indexes stay valid. The first of equal keys is kept, unless it is empty: then readers
         // would report a missing value too.
         for (first, second) in doubled.into_iter().rev() {
@@ -192,8 +206,8 @@ impl<'t, 'l> Builder<'t, 'l> {
             }
             pairs.sort_unstable_by_key(|&(_, second)| second);
         }
-        if pairs.is_empty() {
-            return Vec::new();
+        if pairs.is_empty() || self.repeats == Repeats::LastCounts {
+            return pairs;
         }
         let path = self.path();
         for &(earlier, second) in &pairs {
@@ -201,7 +215,7 @@ impl<'t, 'l> Builder<'t, 'l> {
                 break;
             }
             let Entry { key, node } = &self.entries[first + second];
-            if self.allows_repeats && node.same_as(&self.entries[first + earlier].node) {
+            if self.repeats == Repeats::IfEqual && node.same_as(&self.entries[first + earlier].node) {
                 continue;
             }
             let earlier = self.places[first + earlier];

@@ -19,6 +19,8 @@ pub(crate) struct Stream<'t> {
     pub(crate) doubts: Vec<Doubt>,
     /// Whether this is just what [`read_within`] returns for the whole text.
     pub(crate) is_whole: bool,
+    /// Whether the manifests that are read next are read as Helm reads them.
+    pub(crate) is_rendered: bool,
 }
 
 type Read<'t> = (Option<Node<'t>>, Vec<Problem>, Option<Doubt>);
@@ -61,9 +63,11 @@ impl<'t> Stream<'t> {
                 None => dialect::may_have_attached_comment(part),
             };
             let mut read = read;
-            if is_yaml && differs {
+            let may_repeat_keys = self.is_rendered && !read.1.is_empty();
+            if differs && (is_yaml || may_repeat_keys) {
                 budget.rewind(before);
-                let (node, problems, _) = as_yaml(part, Dialect::Kubectl, limits, budget);
+                let dialect = if self.is_rendered { Dialect::Helm } else { Dialect::Kubectl };
+                let (node, problems, _) = as_yaml(part, dialect, limits, budget);
                 if read.0.is_some() || node.as_ref().is_some_and(is_manifest) {
                     read = (node, problems, read.2);
                 }

@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use granit_parser::{ErrorKind, Event, Marker, Parser, ScalarStyle, Tag};
 
-use super::build::{Builder, Result};
+use super::build::{Builder, Repeats, Result};
 use super::dialect::{self, Flow};
 use super::limits::Limits;
 use super::scalar;
@@ -24,6 +24,8 @@ pub(super) enum Dialect {
     /// `yes`, `no`, `on` and `off` are booleans, and a key may be repeated with the same value, as Helm charts often do. `<<`
     /// overwrites the keys before it and may be repeated, a comment needs no space before it, and the last line has a line break.
     Kubectl,
+    /// The same, and a key may be repeated with any value. The last one counts.
+    Helm,
 }
 
 /// Reads a text with a single YAML document. Empty documents are skipped.
@@ -48,12 +50,16 @@ pub(super) fn read_as<'t>(
         aliased_values: 0,
         document: None,
     };
-    reader.builder.allows_repeats = dialect == Dialect::Kubectl;
+    reader.builder.repeats = match dialect {
+        Dialect::Design => Repeats::Refused,
+        Dialect::Kubectl => Repeats::IfEqual,
+        Dialect::Helm => Repeats::LastCounts,
+    };
     let end = match dialect {
-        Dialect::Kubectl if let Some(copy) = dialect::without_attached_comments(text.as_str()) => {
+        Dialect::Kubectl | Dialect::Helm if let Some(copy) = dialect::without_attached_comments(text.as_str()) => {
             reader.run(&copy, |text| Cow::Owned(text.into_owned()))
         }
-        Dialect::Kubectl | Dialect::Design => reader.run(text.as_str(), |text| text),
+        Dialect::Kubectl | Dialect::Helm | Dialect::Design => reader.run(text.as_str(), |text| text),
     };
     let mut problems = reader.builder.problems;
     match end {
@@ -135,7 +141,7 @@ impl<'t> Reader<'t, '_> {
                     if key && style == ScalarStyle::Plain && tag.is_none() && text == MERGE {
                         // A quoted `<<` is an ordinary key. Maps that contain both are not distinguished.
                         let merges = &mut self.open.last_mut().expect("a key is inside a map").merges;
-                        if *merges > 0 && self.dialect == Dialect::Kubectl {
+                        if *merges > 0 && self.dialect != Dialect::Design {
                             text = format!("{FURTHER_MERGE}{merges}").into();
                         }
                         *merges += 1;
@@ -226,7 +232,7 @@ impl<'t> Reader<'t, '_> {
         if !plain {
             return Ok(Value::String(text));
         }
-        if let (Some(value), Dialect::Kubectl, None) = (scalar::word(&text), self.dialect, core) {
+        if let (Some(value), Dialect::Kubectl | Dialect::Helm, None) = (scalar::word(&text), self.dialect, core) {
             return Ok(Value::Bool(value));
         }
         let infinite = "infinity and NaN cannot be sent to Kubernetes; put the value in quotes if it is meant as text";
@@ -346,9 +352,7 @@ impl<'t> Reader<'t, '_> {
                 for entry in entries {
                     match *held.entry(entry.key.clone()).or_insert(map.len()) {
                         index if index == map.len() => map.push((place, entry)),
-                        index if self.dialect == Dialect::Kubectl && map[index].0 < place => {
-                            map[index] = (place, entry)
-                        }
+                        index if self.dialect != Dialect::Design && map[index].0 < place => map[index] = (place, entry),
                         _ => {}
                     }
                 }

@@ -81,6 +81,7 @@ impl<'t> Read<'t> {
             if origins.files().len() > 1 && is_description(text, file, limits, budget)? {
                 continue;
             }
+            stream.is_rendered = file.handling.is_rendered;
             stream.read(text, file.range.clone(), foreign::is_manifest, limits, budget)?;
             filled.extend(Some(file).filter(|_| found != (stream.documents.len(), stream.problems.count())));
         }
@@ -142,14 +143,14 @@ impl<'t> Read<'t> {
 }
 
 /// Reads manifests as a design. Input without objects is refused, because its plan would prune everything; only a request
-/// without any file asks for that.
+/// without any file asks for that, and a chart whose values turn everything off.
 pub(super) fn of_manifests<'t>(
     documents: Vec<Node<'t>>,
     mut reader: manifests::Reader<'_, 't>,
     wishes: &Wishes,
     warnings: &mut Warnings,
 ) -> Result<Option<Design<'t>>, Spent> {
-    let (design, hooks) = reader.read(documents)?;
+    let (design, manifests::LeftOut { hooks, repeated }) = reader.read(documents, &wishes.name)?;
     let deploys = wishes.operation == Operation::Deploy && !wishes.tests;
     let has_objects = design.components.manifests().iter().any(|object| match manifests::role(object) {
         Role::Hook(hook) if deploys => hook.events[0].phase() <= Phase::Post,
@@ -160,13 +161,24 @@ pub(super) fn of_manifests<'t>(
         reader.problems.push(Problem::new(Kind::NotADesign, "", At::START, message));
         return Ok(None);
     }
-    if !has_objects && !wishes.is_name_alone && reader.problems.is_empty() {
+    let is_rendered = reader.origins.files().iter().any(|file| file.handling.is_rendered);
+    if !has_objects && !wishes.is_name_alone && !is_rendered && reader.problems.is_empty() {
         let found = match hooks.is_empty() && design.components.left() == 0 {
             true => "the input has no objects, only comments, empty documents or empty lists",
             false => "the input has no objects apart from hooks that a deployment does not run",
         };
         let message = format!("{found}; check the files, or the command that wrote them");
         reader.problems.push(Problem::new(Kind::NotADesign, "", At::START, message));
+    }
+    for object in repeated {
+        warnings.add(|| -> Warning {
+            let message = format!(
+                "{} {} is left out: an earlier file in a `crds` folder has another version of it, and the first one counts",
+                shortened(&object.kind),
+                quoted(&object.name),
+            );
+            object.warning(&["metadata", "name"][..], Code::ComponentsIgnored, message)
+        });
     }
     for hook in hooks {
         warnings.add(|| -> Warning {

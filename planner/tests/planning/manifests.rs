@@ -14,6 +14,7 @@ fn of_files<C: AsRef<[u8]>>(files: &[(&str, C)]) -> PlanRequest {
         name: (*name).into(),
         content: content.as_ref().to_vec().into(),
         keep: false,
+        ..Default::default()
     });
     let source = Some(v1::design::Source::Files(v1::Files { files: files.collect() }));
     PlanRequest { design: Some(v1::Design { source }), ..named("") }

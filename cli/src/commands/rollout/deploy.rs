@@ -61,7 +61,7 @@ impl Staged {
         let mut clusters: Vec<_> = strategy.stages.iter().flat_map(|stage| stage.clusters.clone()).collect();
         let unplanned = match deployment.source {
             Source::Chart(_) => unreachable_among(&clusters, executor).await,
-            Source::Files(_) | Source::Name => Vec::new(),
+            Source::Files { .. } | Source::Name => Vec::new(),
         };
         clusters.retain(|name| unplanned.iter().all(|cluster| cluster.name != *name));
         if clusters.is_empty() {
@@ -145,7 +145,10 @@ impl Staged {
             origin.record_diff();
         }
         let plan = session.plan(&mut origin, mode.only_shows()).await?;
-        parts.extend(plan.parts.iter().cloned().map(Part::Encoded));
+        // The sources have to come after the header, which is the first part, and before the trailer.
+        let mut encoded = plan.parts.iter().cloned().map(Part::Encoded);
+        parts.extend(encoded.next());
+        parts.extend(plan.sources.iter().cloned().map(Part::Source).chain(encoded));
         let requests = stream::iter(parts).map(|part| v1::StartRolloutRequest { part: Some(part) }).boxed();
         match executor.rollouts.clone().start_rollout(requests).await {
             Ok(response) => Ok(response.into_inner()),

@@ -104,7 +104,7 @@ async fn other_design(task: &Task<'_>, conflict: &Conflict<'_>, failure: &Failur
 
 /// Reports whether a conflict is only with managers whose fields the run takes over.
 async fn takes_over_all(task: &Task<'_>, conflict: &Failure) -> Result<bool, Verdict> {
-    let taken = task.cx.taken();
+    let taken = task.taken();
     let takes_objects = task.options().existing == Existing::TakeOver;
     let is_taken = |manager: &str| taken.has(manager) || (takes_objects && is_of_a_design(manager));
     if !conflict.causes.iter().all(|it| is_a_mark(&it.field) || manager_in(&it.message).is_some_and(is_taken)) {

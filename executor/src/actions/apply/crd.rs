@@ -28,8 +28,10 @@ const NAMED: usize = 5;
 /// warning.
 pub(in crate::actions) async fn before_apply(task: &Task<'_>) -> Result<Option<String>, Box<Attempt>> {
     let keeps = task.options().keep_crds_in_use;
-    // A CRD that no list has shown may exist all the same. A warning is not worth reading each new one, but keeping it is.
-    if task.policy.is_create_only || task.listed().await.map_or(!keeps, |seen| seen.is_proven) {
+    // A CRD that no list has shown may exist all the same. Changing it takes the fields of another manager, so in other runs a
+    // warning is not worth reading each new one.
+    let may_adopt = task.options().force_conflicts || !task.options().take_over_managers.is_empty();
+    if task.policy.is_create_only || task.listed().await.map_or(!keeps && !may_adopt, |seen| seen.is_proven) {
         return Ok(None);
     }
     let live = match task.read().await {

@@ -22,7 +22,7 @@ pub(in crate::actions) async fn undeclared(
     let declared = serde_json::from_slice(task.declared()).unwrap_or_default();
     let mut ignored = adjust::ignored(task, &declared, object).await?;
     ignored.extend(task.has_autoscaler().then(fields::replicas));
-    Ok(task.cx.taken().undeclared(object, &task.cx.manager, &ignore::paths(&declared, object, &ignored)))
+    Ok(task.taken().undeclared(object, &task.cx.manager, &ignore::paths(&declared, object, &ignored)))
 }
 
 /// Returns the warnings about fields. The keys of list items are values of the object, and may be secret.

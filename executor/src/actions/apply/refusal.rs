@@ -60,7 +60,7 @@ pub(super) async fn to_clear(task: &Task<'_>, invalid: &Failure) -> Option<Value
         return None;
     }
     let live = task.read().await.ok()??;
-    let is_obstructed = task.cx.taken().is_in(&live) || stale_strategy(task, &live).is_some();
+    let is_obstructed = task.taken().is_in(&live) || stale_strategy(task, &live).is_some();
     if is_obstructed { if_valid_as_new(task, live).await } else { None }
 }
 

@@ -171,7 +171,7 @@ async fn read_and_send(task: &Task<'_>, patch: &Patch<'_>) -> Outcome<Applied> {
 /// those of them that the design does not have.
 pub(super) async fn take_over(task: &Task<'_>, patch: &Patch<'_>, mut live: Value) -> Outcome<Applied> {
     for _ in 0..TRIES {
-        let owners = task.cx.taken().owners(&live, &task.cx.manager, refusal::stale_strategy(task, &live).as_ref());
+        let owners = task.taken().owners(&live, &task.cx.manager, refusal::stale_strategy(task, &live).as_ref());
         let version = live["metadata"]["resourceVersion"].as_str().unwrap_or_default();
         if apply::set_owners(task.cluster, patch, &owners, version, task.order.answer_deadline).await {
             return read_and_send(task, patch).await;

@@ -14,7 +14,7 @@ use crate::{
         apply::{
             Sent, Stop, Writer, apply,
             conflict::{self, ADOPTED, Shared},
-            failed,
+            failed, foreign,
             hold::{self, Left},
         },
         diff,
@@ -86,6 +86,9 @@ fn by_field(task: &Task<'_>, live: Value) -> Rehearsed {
 /// Finds out what deploying the object would do.
 pub(super) async fn deploy(mut task: Task<'_>, schemas: &Schemas) -> Result<Attempt, Verdict> {
     if let Some(left) = hold::look(&mut task).await?.map(|left| *left).or_else(|| task.proven().map(Left::listed)) {
+        return Ok(left.into_attempt(&task));
+    }
+    if let Some(left) = Box::pin(foreign::look(&task)).await? {
         return Ok(left.into_attempt(&task));
     }
     task.read_former_secrets().await;

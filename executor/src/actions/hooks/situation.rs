@@ -15,8 +15,8 @@ use crate::{
     },
     plan::{self, Work, target::StepIx},
     policy::{
-        deletion::{self, Live},
-        hooks::{self, Cause, Decision, Facts, Record},
+        deletion::{self, Live, hook::Kind},
+        hooks::{self, Cause, Decision, Facts, Occasion, Record},
         responses::classify::Verdict,
     },
 };
@@ -45,12 +45,16 @@ impl HookRunner<'_> {
             is_rollback: plan.options.is_rollback,
             record: record.as_ref(),
             is_there,
+            is_install: plan.sources.is_install_on(at),
             // Whoever may only look at objects is told about those.
             digest: (!(plan.compares && matches!(stored, Stored::Forbidden))).then_some(&digest),
         });
         let has_hook = || plan.hooks_on(at).any(|(_, hook)| decision.event(&hook.events).is_some());
         if decision.cause == Cause::NothingChanges && has_hook() && self.changes(order).await {
             return Ok(Decision { cause: Cause::ObjectChanges, ..decision });
+        }
+        if decision.cause == Cause::NothingChanges && self.lacks_lasting_object(decision).await {
+            return Ok(Decision { cause: Cause::HookMissing, ..decision });
         }
         Ok(decision)
     }
@@ -91,6 +95,35 @@ impl HookRunner<'_> {
             Ok(Found::NotThere) | Err(Verdict::Refused(_)) => Ok(false),
             Err(verdict) => Err(verdict),
         }
+    }
+
+    /// Reports whether an object is gone that a hook has created at the install and left for the application, such as a Secret.
+    async fn lacks_lasting_object(self, decision: Decision) -> bool {
+        let install = Decision { occasion: Occasion::Install, ..decision };
+        let hooks: Vec<_> = self.plan.hooks_on(self.at).map(|(_, hook)| hook).collect();
+        let is_deleted = |head: &plan::Head| {
+            let mut deleting = hooks.iter().filter(|hook| hook.spec.deletes_on_success).map(|hook| &hook.object.head);
+            deleting.any(|other| other.kind == head.kind && other.metadata.name == head.metadata.name)
+        };
+        let mut reads = Vec::new();
+        for hook in &hooks {
+            let head = &hook.object.head;
+            let has_run = install.event(&hook.spec.events).is_some();
+            let lasts = Kind::of(&head.api_version, &head.kind) != Kind::Task && !is_deleted(head);
+            if has_run && lasts && decision.event(&hook.events).is_some() && !hook.has_generated_name() {
+                reads.push(self.is_absent(&hook.object).boxed());
+            }
+        }
+        stream::iter(reads).buffer_unordered(AT_ONCE).any(std::future::ready).await
+    }
+
+    /// An object that cannot be read counts as present.
+    async fn is_absent(self, object: &plan::Direct) -> bool {
+        let cx = &self.direct.cx;
+        let cluster = cx.cluster(self.at);
+        let Ok(place) = cluster.locate(&cx.subject(object, cluster), self.deadline()).await else { return false };
+        let read = object::read::<Bare>(cluster, &place.subject, &place.resource, METADATA_ONLY, self.deadline());
+        matches!(read.await, Ok(Found::NotThere))
     }
 
     /// Reports whether the run changes an object, or may. Only those that the lists do not prove to be as planned cost a request.

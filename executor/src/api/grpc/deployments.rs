@@ -13,7 +13,7 @@ use tonic::{Request, Response, Status, codec::CompressionEncoding};
 use tracing::{Instrument as _, Span};
 
 use super::{
-    refuse,
+    refuse, revision,
     service::{Answers, caller},
 };
 use crate::engine::{Engine, permits::ClusterPermit};
@@ -29,6 +29,8 @@ const ALL_AT_ONCE: usize = 256;
 pub(crate) struct Deployments {
     engine: Arc<Engine>,
     places: Arc<Semaphore>,
+    /// Bytes that the plan of a revision may hold.
+    max_plan_bytes: usize,
 }
 
 /// Returns the messages about one cluster.
@@ -36,8 +38,12 @@ type Read<T> =
     for<'a> fn(&'a Engine, Option<&'a Identity>, &'a ClusterPermit, &'a v1::DeploymentFilter) -> BoxFuture<'a, Vec<T>>;
 
 impl Deployments {
-    pub(crate) fn server(engine: Arc<Engine>, max_message_bytes: usize) -> DeploymentServiceServer<Self> {
-        DeploymentServiceServer::new(Self { engine, places: Arc::new(Semaphore::new(ALL_AT_ONCE)) })
+    pub(crate) fn server(
+        engine: Arc<Engine>,
+        max_message_bytes: usize,
+        max_plan_bytes: usize,
+    ) -> DeploymentServiceServer<Self> {
+        DeploymentServiceServer::new(Self { engine, places: Arc::new(Semaphore::new(ALL_AT_ONCE)), max_plan_bytes })
             .accept_compressed(CompressionEncoding::Gzip)
             .max_decoding_message_size(max_message_bytes)
     }
@@ -55,7 +61,7 @@ impl Deployments {
         let of_cluster = move |cluster: ClusterPermit| {
             let call = call.clone();
             let reading = async move {
-                let (Self { engine, places }, caller, filter) = &*call;
+                let (Self { engine, places, .. }, caller, filter) = &*call;
                 let _place = places.acquire().await;
                 read(engine, caller.as_deref(), &cluster, filter).await
             };
@@ -91,6 +97,18 @@ fn check(
 impl DeploymentService for Deployments {
     type ListDeploymentsStream = Answers<v1::ListDeploymentsResponse>;
     type GetStatusStream = Answers<v1::GetStatusResponse>;
+    type GetRevisionStream = Answers<v1::GetRevisionResponse>;
+
+    async fn get_revision(
+        &self,
+        request: Request<v1::GetRevisionRequest>,
+    ) -> Result<Response<Self::GetRevisionStream>, Status> {
+        let caller = caller(&self.engine, &request)?;
+        let _place = self.places.acquire().await;
+        let share = self.engine.budget.share(self.max_plan_bytes);
+        let answers = revision::get(&self.engine, caller.as_deref(), request.into_inner(), share).await?;
+        Ok(Response::new(answers))
+    }
 
     async fn list_deployments(
         &self,

@@ -24,6 +24,7 @@ use crate::{
     api::grpc::refuse,
     engine::{
         Engine,
+        deployments::{Extent, Loaded},
         intake::{self, Accepted, Intake, Outlook, revisions::Revisions},
     },
     in_use::InUse,
@@ -179,7 +180,8 @@ impl Incoming {
     ) -> Result<Accepted, Status> {
         let refuse = |error: intake::Error| refuse::intake(&error);
         let (cluster, source) = intake.source_of_revision(stored, revision).map_err(refuse)?;
-        let (digest, content) = self.read_revision(caller, (cluster, &source), revision).await?;
+        let loaded = self.read_revision(caller, (cluster, &source), revision).await?;
+        let (digest, content) = take_source(&mut intake, revision, loaded).map_err(refuse)?;
         intake.take_revision(stored, &digest, &content).map_err(refuse)
     }
 
@@ -200,21 +202,19 @@ impl Incoming {
         }
         let mut reads = stream::iter(reads).buffered(REVISIONS_AT_ONCE).zip(stream::iter(&stored.revisions));
         while let Some((read, revision)) = reads.next().await {
-            let (digest, content) = read?;
+            let (digest, content) = take_source(&mut intake, revision, read?).map_err(refuse)?;
             intake.add_revision(&mut revisions, revision, &digest, &content).map_err(refuse)?;
         }
         intake.take_revisions(stored, revisions).map_err(refuse)
     }
 
-    /// Returns the digest that a cluster records of a revision, and its content.
     async fn read_revision(
         &self,
         caller: Option<&Identity>,
         cluster: (&String, &Source),
         revision: &v1::StoredRevision,
-    ) -> Result<(String, Content), Status> {
-        let loaded = self.engine.revision(caller, cluster, revision).await?;
-        loaded.map_err(|what| refuse::intake(&intake::Error::Invalid { field: intake::revision::FIELD.into(), what }))
+    ) -> Result<Loaded, Status> {
+        self.engine.revision(caller, cluster, revision, Extent::All).await?.map_err(refuse::revision)
     }
 
     fn enter(&self, caller: Option<&Identity>) -> Result<Receiving<'_>, Status> {
@@ -256,4 +256,16 @@ impl Incoming {
             return Err(refuse::intake(&intake::Error::Incomplete(late)));
         }
     }
+}
+
+/// Gives the clusters that go back to a revision its source too. Returns the digest and the content of its steps.
+fn take_source(
+    intake: &mut Intake,
+    revision: &v1::StoredRevision,
+    Loaded { digest, content, source }: Loaded,
+) -> Result<(String, Content), intake::Error> {
+    if let Some(source) = source {
+        intake.take(Some(Part::Source(v1::PlanSource { clusters: revision.clusters.clone(), ..source })))?;
+    }
+    Ok((digest, content.unwrap_or_default()))
 }

@@ -107,3 +107,8 @@ pub(crate) fn unknown_run(run_id: &str) -> Status {
     let text = "run not found; it may have ended too long ago to be still kept";
     refusal(Reason::RunUnknown, text).metadata("run_id", run_id).into_status()
 }
+
+/// Refuses a request for a revision that a cluster does not have.
+pub(super) fn revision(what: String) -> Status {
+    intake(&intake::Error::Invalid { field: intake::revision::FIELD.into(), what })
+}

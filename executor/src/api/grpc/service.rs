@@ -37,7 +37,7 @@ const ANSWERS: usize = 256 / BATCH;
 const RECHECK: Duration = Duration::from_millis(250);
 
 /// Features of the contract, beyond its first version, that this executor supports.
-const FEATURES: [&str; 26] = [
+const FEATURES: [&str; 28] = [
     "encoded",
     "start",
     "existing",
@@ -64,6 +64,8 @@ const FEATURES: [&str; 26] = [
     "logs",
     "variants",
     "fleet_name",
+    "source",
+    "get_revision",
 ];
 
 /// Further features, with a store.

@@ -118,7 +118,7 @@ impl Intake {
     }
 
     /// Returns the plan of a revision, for the clusters that the request names. Its memory is reserved.
-    pub(super) fn open(
+    pub(crate) fn open(
         &mut self,
         v1::StoredRevision { design_id, clusters, number, .. }: &v1::StoredRevision,
         digest: &str,

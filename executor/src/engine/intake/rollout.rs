@@ -33,6 +33,8 @@ pub(crate) struct Template {
     pub(crate) header: v1::PlanHeader,
     #[prost(bytes = "bytes", tag = "2")]
     pub(crate) steps: Bytes,
+    #[prost(message, optional, tag = "3")]
+    pub(crate) source: Option<v1::PlanSource>,
 }
 
 pub(crate) struct Variant {
@@ -90,6 +92,7 @@ impl Request {
             Some(Part::Step(step)) => self.of_plan(OfPlan::Step(step))?,
             Some(Part::Trailer(trailer)) => self.of_plan(OfPlan::Trailer(trailer))?,
             Some(Part::Encoded(encoded)) => self.of_plan(OfPlan::Encoded(encoded))?,
+            Some(Part::Source(source)) => self.of_plan(OfPlan::Source(source))?,
             Some(Part::Paused(is_paused)) => self.is_paused = is_paused,
             Some(Part::Join(_)) if self.join.is_some() => return invalid("join", "join was sent twice"),
             Some(Part::Join(join)) if join.source_digest.len() > MAX_SOURCE_DIGEST => {
@@ -146,7 +149,8 @@ impl Request {
         let whole = accepted.parts.as_ref().and_then(Whole::read).expect("the intake has decoded and kept the parts");
         let mut positions = HashMap::new();
         for (at, name) in plan.clusters.iter_enumerated() {
-            let position = *positions.entry(plan.content_on(at)).or_insert(self.variants.len());
+            let position =
+                *positions.entry((plan.content_on(at), plan.sources.position(at))).or_insert(self.variants.len());
             if position == self.variants.len() {
                 let variant = variant(&accepted, &whole, at)?;
                 self.share.take(2 * variant.template.encoded_len() + plan.steps.len())?;
@@ -230,7 +234,8 @@ fn variant(Accepted { plan, header, .. }: &Accepted, whole: &Whole, at: ClusterI
     };
     let has_tests = plan.options.hooks != v1::Hooks::Never
         && plan.hooks_on(at).any(|(_, hook)| hook.spec.events.contains(&hooks::Event::Test));
-    let template = Template { header, steps: stored::Steps { steps }.encode_to_vec().into() };
+    let source = plan.sources.on(at).cloned();
+    let template = Template { header, steps: stored::Steps { steps }.encode_to_vec().into(), source };
     Ok(Variant { template, deployment: Deployment::of(plan, at), has_tests })
 }
 

@@ -49,6 +49,8 @@ pub(super) struct Head {
     /// Whether the steps name no cluster and are for those of the header, so that the runs of a rollout can share them.
     #[prost(bool, tag = "4")]
     shares_steps: bool,
+    #[prost(message, repeated, tag = "5")]
+    sources: Vec<v1::PlanSource>,
 }
 
 #[derive(Message)]
@@ -64,6 +66,21 @@ pub(super) struct Steps {
 struct Secrets {
     #[prost(message, repeated, tag = "1")]
     kubeconfigs: Vec<v1::ClusterAccess>,
+}
+
+impl Parts {
+    /// Takes a plan that is not run, and so is not checked.
+    pub(crate) fn of_encoded(parts: &[v1::EncodedPart]) -> Self {
+        let mut keeper = Keeper::default();
+        for part in parts {
+            match part.kind() {
+                v1::PlanPartKind::Header => _ = keeper.header(part.bytes.clone()),
+                v1::PlanPartKind::Step => _ = keeper.step(&v1::PlanStep::default(), Some(&part.bytes)),
+                v1::PlanPartKind::Trailer | v1::PlanPartKind::Unspecified => {}
+            }
+        }
+        keeper.finish()
+    }
 }
 
 /// The parts that have arrived so far. Each method returns the bytes of memory that it adds.
@@ -106,6 +123,10 @@ impl Keeper {
         access.encoded_len()
     }
 
+    pub(super) fn sources(&mut self, sources: &[v1::PlanSource]) {
+        self.head.sources = sources.to_vec();
+    }
+
     pub(super) fn finish(mut self) -> Parts {
         self.steps.shrink_to_fit();
         Parts {
@@ -145,12 +166,17 @@ impl Intake {
     pub(super) fn take_again(
         &mut self,
         stored: &v1::StoredPlan,
-        head: Head,
+        mut head: Head,
         header: v1::PlanHeader,
         steps: &[Bytes],
     ) -> Result<Accepted, Error> {
         if self.header.is_some() {
             return invalid("stored", "a stored plan was sent after a header; a stream carries one plan");
+        }
+        // The clusters are no longer as they were when the chart was rendered.
+        for source in &mut head.sources {
+            source.is_install = None;
+            source.replaces = None;
         }
         self.take_with_new_id(head, again(header, stored)?, steps)
     }
@@ -175,6 +201,9 @@ impl Intake {
             if !self.access.contains_key(&access.name) {
                 self.take(Some(Part::Cluster(access)))?;
             }
+        }
+        for source in head.sources {
+            self.take(Some(Part::Source(source)))?;
         }
         for step in steps {
             self.take(encoded(v1::PlanPartKind::Step, step.to_vec()))?;
@@ -259,6 +288,7 @@ pub(crate) fn of_rollout(
     share: Share,
     mut header: v1::PlanHeader,
     shared: Bytes,
+    source: Option<v1::PlanSource>,
     access: Option<v1::ClusterAccess>,
 ) -> Result<Accepted, Error> {
     let steps = split(&shared, Some(&header.clusters))?;
@@ -270,7 +300,8 @@ pub(crate) fn of_rollout(
     if let Some(keeper) = &mut intake.keeper {
         keeper.head.shares_steps = true;
     }
-    let mut accepted = intake.take_with_new_id(Head::default(), header, &steps)?;
+    let mut accepted =
+        intake.take_with_new_id(Head { sources: Vec::from_iter(source), ..Head::default() }, header, &steps)?;
     if let Some(parts) = &mut accepted.parts {
         parts.steps = shared.clone();
     }

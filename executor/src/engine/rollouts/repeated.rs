@@ -73,5 +73,5 @@ fn without_output(template: &Template) -> Template {
         options.report_diff = false;
         options.set_logs(v1::Logs::Unspecified);
     }
-    Template { header, steps: template.steps.clone() }
+    Template { header, steps: template.steps.clone(), source: None }
 }

@@ -184,7 +184,7 @@ impl<'a> Work<'a> {
     /// Returns the cluster's plan, with the options for this purpose.
     pub(super) async fn plan(&self, purpose: Purpose) -> Result<Accepted, Error> {
         let part = setup::plan_part(self.target.variant);
-        let Template { header, steps } = self.template.get_or_try_init(|| self.rollout.part(&part)).await?;
+        let Template { header, steps, source } = self.template.get_or_try_init(|| self.rollout.part(&part)).await?;
         let access = if self.target.has_access {
             Some(self.rollout.part(&setup::access_part(self.task.cluster as usize)).await?)
         } else {
@@ -193,7 +193,8 @@ impl<'a> Work<'a> {
         // Without steps, a test runs the hooks that the deployment has recorded.
         let steps = if purpose == Purpose::Test { Bytes::new() } else { steps.clone() };
         let header = self.header(header, purpose);
-        let accepted = intake::stored::of_rollout(self.engine.budget.share(usize::MAX), header, steps, access);
+        let accepted =
+            intake::stored::of_rollout(self.engine.budget.share(usize::MAX), header, steps, source.clone(), access);
         let mut accepted = accepted.map_err(|error| match error {
             intake::Error::NoRoom(_) => Error::Store(store::Error::Unavailable(error.to_string())),
             _ => Error::Rollout(error.to_string()),

@@ -70,7 +70,7 @@ impl<'a> Watched<'a> {
         };
         let formers = inherited::formers_in(&checkpoints);
         // The status of an object may quote a password that this version has replaced.
-        let secrets = Arc::new(OfDesign::new(plan.secrets()));
+        let secrets = Arc::new(OfDesign::new(plan.secrets()).with_encrypted(plan.sources.secret_values()));
         for (step, former) in &formers {
             if plan.steps.get(*step).is_some_and(Step::is_secret) {
                 secrets.add_former(&work.target.name, &serde_json::from_slice(former).unwrap_or_default());

@@ -2,7 +2,11 @@
 
 use std::sync::{Arc, OnceLock};
 
-use switchyard_proto::v1::Verdict;
+use switchyard_proto::v1::{DeploymentState, Verdict};
+use tokio::{
+    sync::OnceCell,
+    time::{Duration, Instant},
+};
 
 use super::acquire::Acquired;
 use crate::{
@@ -11,6 +15,7 @@ use crate::{
         objects::{
             Cluster, Record,
             lease::{self, Claim, Leave, Taken},
+            revisions::{self, Revisions},
         },
     },
     policy::deployment::{self, Deployment},
@@ -20,6 +25,8 @@ pub(crate) struct OnCluster {
     pub(crate) cluster: Arc<Cluster>,
     /// What was recorded of the run's deployment.
     pub(crate) former: Option<Deployment>,
+    /// The same without the revisions whose Secrets are gone, once they were looked for; `None` inside if none is.
+    without_lost: OnceCell<Option<Deployment>>,
     /// The other copies of the design.
     pub(crate) others: Vec<Deployment>,
     /// Namespaces of the run's Leases, the lock namespace first.
@@ -50,6 +57,8 @@ pub(super) fn read<'a>(
         if others.is_empty() { others = more } else { deployment::merge(&mut others, more) }
     }
     let former = deployment::position(&others, run).map(|ix| others.remove(ix));
+    let copies = others.iter().filter(|other| !other.is_removed && other.state != DeploymentState::Undeployed);
+    cluster.copies.get_or_init(|| copies.flat_map(|copy| copy.default_namespaces.clone()).collect());
     if let Some(Deployment { namespaces, acknowledged, fleet_name, .. }) = &former {
         let has_copies = others.iter().any(|other| !other.is_removed);
         cluster.record.get_or_init(|| Record {
@@ -60,6 +69,16 @@ pub(super) fn read<'a>(
         });
     }
     (former, others)
+}
+
+/// Has the run mask the values that were encrypted for earlier revisions. Its objects and their logs may still have them.
+pub(super) async fn mask_former_values(cluster: &Cluster, former: Option<&Deployment>) {
+    const TIMEOUT: Duration = Duration::from_secs(10);
+    let Some(former) = former else { return };
+    let values = revisions::secret_values(cluster, former, Instant::now() + TIMEOUT).await;
+    if !values.is_empty() {
+        cluster.secrets_of_design().add_former_encrypted(values);
+    }
 }
 
 impl OnCluster {
@@ -80,12 +99,27 @@ impl OnCluster {
         Some(Self {
             cluster: lock.cluster.clone(),
             former,
+            without_lost: OnceCell::new(),
             others,
             namespaces: leases.clone().map(|it| it.claim.namespace.clone()).collect(),
             after: OnceLock::new(),
             claim: lock.claim.clone(),
             late: leases.into_iter().find(|it| is_late(it)).map(|it| it.claim.clone()),
         })
+    }
+
+    /// Looks for the Secrets of the recorded revisions, and returns the record without those that are gone. Otherwise an unchanged
+    /// plan would count as stored for ever.
+    pub(crate) async fn checked_former(&self, deadline: Instant) -> Option<&Deployment> {
+        let former = self.former.as_ref()?;
+        let revisions = Revisions { cluster: &self.cluster, design: &former.design, deadline };
+        self.without_lost.get_or_init(|| revisions.without_lost(former)).await;
+        self.known_former()
+    }
+
+    /// Returns the record as [`checked_former`](Self::checked_former) has left it.
+    pub(crate) fn known_former(&self) -> Option<&Deployment> {
+        self.without_lost.get().and_then(Option::as_ref).or(self.former.as_ref())
     }
 
     /// Returns the deployments that a Lease of the run is to record; `None` until the run has ended.

@@ -303,6 +303,27 @@ fn contents_of(group: aggregated::Group) -> Result<Vec<Kind>, String> {
     Ok(found)
 }
 
+/// Returns the metadata of the objects in a namespace that have a label with this value.
+pub(crate) async fn labelled(
+    cluster: &Cluster,
+    kind: &Kind,
+    namespace: &str,
+    label: (&str, &str),
+    deadline: Instant,
+) -> Result<Vec<crate::wire::Metadata>, Unlisted> {
+    let ask = Ask { accept: METADATA_LIST, label: Some(label), whole: true };
+    let mut found = Vec::new();
+    let take = |piece: Piece<'_>| {
+        let Piece::Page(reply) = piece else { return Ok(None) };
+        let page: List<crate::wire::Bare> = page(kind, reply)?;
+        let next = page.next();
+        found.extend(page.items.into_iter().map(|item| item.metadata));
+        Ok(next)
+    };
+    pages(cluster, kind, namespace, ask, deadline, take).await?;
+    Ok(found)
+}
+
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;

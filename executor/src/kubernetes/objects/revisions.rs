@@ -1,30 +1,37 @@
 //! The Secrets that hold a design's revisions. They are named after the digest of their content, so they never change.
 
+use std::{collections::BTreeSet, io::Read as _};
+
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use http::{Request, StatusCode, header};
 use kube::client::Body;
+use prost::Message as _;
 use serde_json::{Value, json};
+use switchyard_proto::v1;
 use tokio::time::Instant;
 
 use super::{
     Cluster,
     lease::{self, MANAGED_BY},
-    listing::{self, Ask, Kind, METADATA_LIST, Piece, Unlisted},
+    listing::{self, Kind, Unlisted},
     object::{self, Found, METADATA_ONLY},
 };
 use crate::{
     kubernetes::client::discovery::Resource,
     policy::{
         deletion::hook::REVISION_OF,
-        deployment::{Deployment, revisions::Revision},
+        deployment::{
+            Deployment,
+            revisions::{Place, Revision, Source},
+        },
         responses::{
             classify::{self, Effect, Subject, Verdict},
             failure::{Failure, Reason},
         },
     },
-    wire::{Bare, List, Metadata},
+    wire::{Bare, Metadata},
 };
 
 /// Annotation with the namespace of the deployment's objects, which tells the copies of a design apart.
@@ -34,8 +41,13 @@ const PART: usize = 900 * 1024;
 /// Maximum number of Secrets of one revision.
 pub(crate) const MOST_PARTS: u32 = 16;
 
-/// A revision as it is stored. Both parts may hold secret values.
+/// Bytes that a source may have once it is decompressed. A few bytes can stand for gigabytes.
+const LARGEST_SOURCE: u64 = 64 << 20;
+
+/// A revision or its source as it is stored. Both parts may hold secret values.
+#[derive(Default)]
 pub(crate) struct Content {
+    /// Empty in a source.
     pub(crate) header: Bytes,
     /// Compressed.
     pub(crate) steps: Bytes,
@@ -60,7 +72,7 @@ fn secrets() -> Resource {
 }
 
 impl Revisions<'_> {
-    fn names(&self, digest: &str, parts: u32) -> Vec<String> {
+    fn names(&self, Place { digest, parts, .. }: Place<'_>) -> Vec<String> {
         let start = lease::name_of(self.design);
         (1..=parts.min(MOST_PARTS)).map(|part| format!("{start}-{digest:.16}-{part}")).collect()
     }
@@ -70,15 +82,9 @@ impl Revisions<'_> {
     }
 
     /// Creates the Secrets that do not exist. `home` is the namespace of the deployment's objects.
-    pub(crate) async fn write(
-        &self,
-        Revision { namespace, digest, .. }: &Revision,
-        content: &Content,
-        home: &str,
-    ) -> Result<(), Failure> {
-        for (ix, (name, steps)) in
-            self.names(digest, content.parts()).iter().zip(content.steps.chunks(PART)).enumerate()
-        {
+    pub(crate) async fn write(&self, place: Place<'_>, content: &Content, home: &str) -> Result<(), Failure> {
+        let namespace = place.namespace;
+        for (ix, (name, steps)) in self.names(place).iter().zip(content.steps.chunks(PART)).enumerate() {
             let mut secret = json!({
                 "apiVersion": "v1",
                 "kind": "Secret",
@@ -101,11 +107,11 @@ impl Revisions<'_> {
     }
 
     /// Returns `None` if one of its Secrets is gone or damaged.
-    pub(crate) async fn read(&self, revision: &Revision) -> Result<Option<Content>, Failure> {
+    pub(crate) async fn read(&self, place: Place<'_>) -> Result<Option<Content>, Failure> {
         let mut header = None;
         let mut steps = Vec::new();
-        for name in self.names(&revision.digest, revision.parts) {
-            let subject = self.subject(&revision.namespace, &name);
+        for name in self.names(place) {
+            let subject = self.subject(place.namespace, &name);
             let read =
                 object::read::<Value>(self.cluster, &subject, &secrets(), "application/json", self.deadline).await;
             let Found::There(secret) = read.map_err(failure)? else { return Ok(None) };
@@ -114,11 +120,45 @@ impl Revisions<'_> {
             steps.extend(part);
             header = header.or_else(|| data("header"));
         }
-        Ok(header.map(|header| Content { header: header.into(), steps: steps.into() }))
+        Ok(Some(Content { header: header.unwrap_or_default().into(), steps: steps.into() }))
     }
 
-    pub(crate) async fn delete(&self, revision: &Revision) -> Result<(), Failure> {
-        self.delete_named(&revision.namespace, self.names(&revision.digest, revision.parts)).await
+    /// Returns `None` if one of its Secrets is gone, or is not the one that the record names.
+    pub(crate) async fn read_source(&self, source: &Source) -> Result<Option<v1::PlanSource>, Failure> {
+        let decode = |content: Content| {
+            let mut encoded = Vec::new();
+            zstd::Decoder::new(&*content.steps).ok()?.take(LARGEST_SOURCE).read_to_end(&mut encoded).ok()?;
+            if Source::digest_of(&encoded) == source.digest { v1::PlanSource::decode(&*encoded).ok() } else { None }
+        };
+        Ok(self.read(source.place()).await?.and_then(decode))
+    }
+
+    /// Returns the record without what the cluster has lost of its revisions; `None` if nothing is known to be lost. The older
+    /// revisions are looked for only if something of the applied or the newest one is.
+    pub(crate) async fn without_lost(&self, record: &Deployment) -> Option<Deployment> {
+        let in_use = record.applied().into_iter().chain(record.revisions.last());
+        if self.lost(in_use).await.is_empty() {
+            return None;
+        }
+        let lost = self.lost(record.revisions.iter()).await;
+        Some(record.without_lost(|place| lost.iter().any(|known| known.is_same(place))))
+    }
+
+    async fn lost<'r>(&self, revisions: impl Iterator<Item = &'r Revision>) -> Vec<Place<'r>> {
+        let mut reads = Vec::new();
+        for place in BTreeSet::from_iter(revisions.flat_map(Revision::places)) {
+            reads.push(async move {
+                let name = self.names(place).pop()?;
+                let subject = self.subject(place.namespace, &name);
+                let read = object::read::<Bare>(self.cluster, &subject, &secrets(), METADATA_ONLY, self.deadline).await;
+                matches!(read, Ok(Found::NotThere)).then_some(place)
+            });
+        }
+        join_all(reads).await.into_iter().flatten().collect()
+    }
+
+    pub(crate) async fn delete(&self, place: Place<'_>) -> Result<(), Failure> {
+        self.delete_named(place.namespace, self.names(place)).await
     }
 
     /// Deletes all revisions of the design in a namespace, also those that no record names since a run or a Lease was lost.
@@ -132,14 +172,14 @@ impl Revisions<'_> {
         &self,
         namespace: &str,
         of: &Deployment,
-        named: &[&Revision],
+        named: &[Place<'_>],
     ) -> Result<(), Failure> {
         let mut secrets = match self.list(namespace).await {
             // The same credentials cannot have stored one there either.
             Err(Unlisted::Forbidden(_)) => return Ok(()),
             listed => listed.map_err(unlisted)?,
         };
-        let named: Vec<_> = named.iter().flat_map(|revision| self.names(&revision.digest, revision.parts)).collect();
+        let named: Vec<_> = named.iter().flat_map(|place| self.names(*place)).collect();
         let is_its_own = |secret: &Metadata| match secret.annotations.get(HOME) {
             Some(home) => *home == of.namespace,
             // An earlier release has stored it, and one from before that run may be that of another copy.
@@ -151,16 +191,8 @@ impl Revisions<'_> {
 
     async fn list(&self, namespace: &str) -> Result<Vec<Metadata>, Unlisted> {
         let kind = Kind { api_version: "v1".into(), kind: "Secret".into(), resource: secrets() };
-        let ask = Ask { accept: METADATA_LIST, label: Some((REVISION_OF, self.design)), whole: true };
-        let mut found = Vec::new();
-        let take = |piece: Piece<'_>| {
-            let Piece::Page(reply) = piece else { return Ok(None) };
-            let page: List<Bare> = listing::page(&kind, reply)?;
-            let next = page.next();
-            found.extend(page.items.into_iter().map(|item| item.metadata));
-            Ok(next)
-        };
-        listing::pages(self.cluster, &kind, namespace, ask, self.deadline, take).await?;
+        let mut found =
+            listing::labelled(self.cluster, &kind, namespace, (REVISION_OF, self.design), self.deadline).await?;
         found.retain(|secret| secret.name.starts_with(&lease::name_of(self.design)));
         Ok(found)
     }
@@ -196,6 +228,18 @@ impl Revisions<'_> {
         let secrets = self.cluster.secrets_around(body.to_string().as_bytes());
         Err(failure(classify::answered(subject, &reply.answer(), &secrets)))
     }
+}
+
+/// Returns the values that were encrypted for any revision of a deployment, as far as they can be read.
+pub(crate) async fn secret_values(cluster: &Cluster, deployment: &Deployment, deadline: Instant) -> Vec<String> {
+    let revisions = Revisions { cluster, design: &deployment.design, deadline };
+    let mut reads = Vec::new();
+    for source in deployment.revisions.iter().filter_map(|revision| revision.source.as_ref()) {
+        if source.has_secret_values {
+            reads.push(revisions.read_source(source));
+        }
+    }
+    join_all(reads).await.into_iter().flatten().flatten().flat_map(|source| source.secret_values).collect()
 }
 
 fn unlisted(why: Unlisted) -> Failure {

@@ -10,7 +10,7 @@ use switchyard_proto::{
 use super::{Live, Permit, keep::Occasion};
 use crate::{
     plan::kind::{group, runs_to_an_end},
-    policy::ownership::{COMPONENT_ID, Instance, Owner, owner},
+    policy::ownership::{COMPONENT_ID, Instance, Owner, helm, owner},
 };
 
 /// Annotation with the run, the event and the step that a hook's object was written for.
@@ -21,8 +21,6 @@ pub(crate) const RECORD_OF: &str = "switchyard.dev/hooks-of";
 pub(crate) const REVISION_OF: &str = "switchyard.dev/revision-of";
 /// Label of the Lease that a design has in the namespace of its objects.
 pub(crate) const BESIDE_OBJECTS: &str = "switchyard.dev/beside-objects";
-/// Annotation of the ordinary objects of a Helm release.
-pub(crate) const HELM_RELEASE: &str = "meta.helm.sh/release-name";
 
 /// What is known of a hook.
 #[derive(Clone, Copy, Debug)]
@@ -180,7 +178,9 @@ impl Live<'_> {
             Owner::Ours if self.annotation(RUN) == Some(run) => Whose::ThisRun,
             Owner::Ours | Owner::Nobody if self.is_hook() => Whose::Hook,
             Owner::Ours => Whose::Ordinary,
-            Owner::Nobody if self.annotation(HELM_RELEASE).is_some() => Whose::Ordinary,
+            Owner::Nobody if helm::Release::of(self.metadata).is_some_and(|release| release.is(instance)) => {
+                Whose::Ordinary
+            }
             Owner::Nobody | Owner::Design(_) => Whose::Others,
         }
     }

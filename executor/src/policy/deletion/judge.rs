@@ -218,6 +218,9 @@ impl Judge<'_> {
             Decision::Keep(Kept { reason: KeepReason::KeepAnnotation, .. }) => {
                 self.stays(object, Stay::Kept, "which has a keep annotation")
             }
+            Decision::Keep(Kept { reason: KeepReason::HelmRelease, .. }) => {
+                self.stays(object, Stay::Kept, "which a Helm release has too")
+            }
             Decision::Keep(Kept { reason: KeepReason::Paused, .. }) => self.paused(object),
             Decision::Keep(Kept { reason: KeepReason::StillNeeded, failure: None, .. }) if !is_withheld() => {
                 self.stays(object, Stay::Kept, "which is kept");
@@ -268,6 +271,11 @@ impl Judge<'_> {
         self.state.note_needed(self.at, &keys, &need);
         self.state.lock()[self.at].need(keys, &need);
     }
+}
+
+/// Reports whether a planned object is a CRD that no run deletes, as are those in the `crds` folder of a chart.
+pub(crate) fn is_kept_crd(object: &plan::Direct) -> bool {
+    object.head.is_definition() && declared_keep(object, Occasion { undeploys: true, is_dropped: false }).is_some()
 }
 
 fn declared_keep(object: &plan::Direct, occasion: Occasion) -> Option<String> {

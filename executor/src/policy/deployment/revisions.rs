@@ -1,6 +1,7 @@
 //! The list of a deployment's revisions: when a plan becomes one, which ones expire, and which one a rollback goes to.
 
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 use switchyard_proto::v1::DeploymentState as State;
 
 use super::{Deployment, state_by_name};
@@ -29,6 +30,46 @@ pub(crate) struct Revision {
     /// Whether a rollout has deployed it, and its soak or its tests have not passed on this cluster.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_unverified: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) source: Option<Source>,
+}
+
+/// What the plan of a revision was made from. It has Secrets of its own, since other values may give the same objects.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Source {
+    pub(crate) digest: String,
+    pub(crate) namespace: String,
+    pub(crate) parts: u32,
+    /// Name and version of the chart; empty if there is none.
+    pub(crate) chart: String,
+    pub(crate) has_secret_values: bool,
+}
+
+/// The Secrets that hold the steps of a revision, or its source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Place<'a> {
+    pub(crate) namespace: &'a str,
+    pub(crate) digest: &'a str,
+    pub(crate) parts: u32,
+}
+
+impl Source {
+    /// Takes the encoded source. The digest is short, since a Lease has one for each revision.
+    pub(crate) fn digest_of(encoded: &[u8]) -> String {
+        hex::encode(&Sha256::digest(encoded)[..16])
+    }
+
+    pub(crate) fn place(&self) -> Place<'_> {
+        Place { namespace: &self.namespace, digest: &self.digest, parts: self.parts }
+    }
+}
+
+impl Place<'_> {
+    /// The number of Secrets does not count, since another release may compress differently.
+    pub(crate) fn is_same(self, other: Place<'_>) -> bool {
+        (self.digest, self.namespace) == (other.digest, other.namespace)
+    }
 }
 
 impl Revision {
@@ -36,8 +77,13 @@ impl Revision {
         self.state == State::Deployed && !self.is_unverified
     }
 
-    pub(crate) fn shares_secrets_with(&self, other: &Self) -> bool {
-        (&self.digest, &self.namespace) == (&other.digest, &other.namespace)
+    /// Returns the place of its steps.
+    pub(crate) fn place(&self) -> Place<'_> {
+        Place { namespace: &self.namespace, digest: &self.digest, parts: self.parts }
+    }
+
+    pub(crate) fn places(&self) -> impl Iterator<Item = Place<'_>> {
+        [self.place()].into_iter().chain(self.source.as_ref().map(Source::place))
     }
 }
 
@@ -57,6 +103,21 @@ impl Deployment {
 
     pub(crate) fn applied(&self) -> Option<&Revision> {
         self.revisions.iter().find(|it| it.number == self.revision)
+    }
+
+    /// Returns the record without the revisions and sources whose Secrets are gone, as after the deletion of their namespace.
+    pub(crate) fn without_lost(&self, is_lost: impl Fn(Place<'_>) -> bool) -> Self {
+        let mut next = self.clone();
+        next.revisions.retain(|revision| !is_lost(revision.place()));
+        for revision in &mut next.revisions {
+            revision.source.take_if(|source| is_lost(source.place()));
+        }
+        if next.applied().is_none() {
+            next.revision = 0;
+            next.attempted = 0;
+        }
+        next.rollback_target.take_if(|target| next.revisions.iter().all(|revision| revision.number != *target));
+        next
     }
 
     /// Notes that what this run has deployed has passed its soak and its tests. Reports whether that has changed the record.
@@ -84,7 +145,7 @@ impl Deployment {
     }
 }
 
-/// Notes a run of a revision, and returns its number.
+/// Notes a run of a revision, and returns its number. A new one gets at least the number that it comes with.
 pub(super) fn add(deployment: &mut Deployment, mut revision: Revision) -> u32 {
     revision.is_unverified &= revision.state == State::Deployed;
     let repeated = deployment.repeated(&revision.digest).map(|it| it.number);
@@ -97,9 +158,12 @@ pub(super) fn add(deployment: &mut Deployment, mut revision: Revision) -> u32 {
         } else if revision.is_good() {
             known.is_unverified = false;
         }
+        if revision.source.is_some() {
+            known.source = revision.source;
+        }
         return known.number;
     }
-    let number = all.last().map_or(0, |it| it.number).saturating_add(1);
+    let number = all.last().map_or(0, |it| it.number).saturating_add(1).max(revision.number);
     all.push(Revision { number, ..revision });
     number
 }

@@ -67,7 +67,7 @@ impl Masking<'_> {
         (shown, says_more.then_some(lines))
     }
 
-    fn value(self, value: &Value) -> Value {
+    pub(super) fn value(self, value: &Value) -> Value {
         match value {
             Value::Object(map) => {
                 let entry = |(key, value): (&String, &Value)| {
@@ -84,14 +84,15 @@ impl Masking<'_> {
         }
     }
 
-    /// Masks a text and keeps its line breaks. An image and the name of an object stay: everybody who may list pods sees them.
+    /// Masks a text and keeps its line breaks. An image and the name of an object stay unless they were encrypted:
+    /// everybody who may list pods sees them.
     pub(super) fn text(self, text: &str) -> String {
         let names_one =
             matches!(self.key, "name" | "namespace" | "image") || self.key.ends_with("Name") && self.key != "userName";
         let is_name =
             text.len() <= 512 && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_./:@".contains(&byte));
         match text.len() {
-            _ if names_one && is_name && !self.is_data && !text.contains("://") => text.to_owned(),
+            _ if names_one && is_name && !self.is_data && !text.contains("://") => self.secrets.mask_encrypted(text),
             // Values this short are masked only in quotes.
             1..4 if self.secrets.mask(&Value::from(text).to_string()).contains(MASK) => {
                 text.split('\n').map(|line| if line.is_empty() { "" } else { MASK }).collect::<Vec<_>>().join("\n")

@@ -3,7 +3,7 @@
 //! The design's manager can take them over, as kubectl does when it changes to server-side apply (client-go's `csaupgrade`). The
 //! next apply then removes those that the design does not have.
 
-use std::collections::BTreeMap;
+use std::{borrow::Cow, collections::BTreeMap};
 
 use serde_json::Value;
 
@@ -31,6 +31,8 @@ const NAMED: usize = 10;
 pub(crate) struct Taken<'a> {
     pub(crate) named: &'a [String],
     pub(crate) forces: bool,
+    /// Whether all managers of kubectl are among them.
+    pub(crate) has_kubectl: bool,
 }
 
 /// A field that another manager owns and the design does not have.
@@ -50,11 +52,12 @@ pub(crate) enum Fate {
 
 impl<'a> Taken<'a> {
     pub(crate) fn by(options: &'a Options) -> Self {
-        Self { named: &options.take_over_managers, forces: options.force_conflicts }
+        Self { named: &options.take_over_managers, forces: options.force_conflicts, has_kubectl: false }
     }
 
     pub(crate) fn has(self, manager: &str) -> bool {
         (self.forces && manager == CLIENT_SIDE)
+            || (self.has_kubectl && manager.starts_with("kubectl") && !BESIDE.contains(&manager))
             || (self.named.iter().any(|it| it == manager) && !is_of_a_design(manager))
     }
 
@@ -79,7 +82,7 @@ impl<'a> Taken<'a> {
         let mut fields = Fields::new();
         let more = more.and_then(Value::as_object);
         for more in entries(object).filter(|entry| is_merged(*entry)).filter_map(Entry::fields).chain(more) {
-            set::unite(&mut fields, more);
+            set::unite(&mut fields, &as_stored(more, object));
         }
         let mut owners = Entries::of(object, |entry| !is_merged(entry));
         if let Some(more) = more {
@@ -98,7 +101,7 @@ impl<'a> Taken<'a> {
         for entry in entries(object).filter(|entry| entry.is_of_object() && !is_of_a_design(entry.manager)) {
             let (name, Some(theirs)) = (entry.manager, entry.fields()) else { continue };
             let mut walk = Walk { ignored, path: Vec::new(), found: Vec::new(), shares: false };
-            walk.below(theirs, ours, object);
+            walk.below(&as_stored(theirs, object), ours, object);
             // Whoever shares a field with the design has written the same manifest, as a backup tool does.
             let has_deployed = walk.shares
                 || matches!(name, "helm" | BEFORE_FIRST_APPLY)
@@ -114,6 +117,19 @@ impl<'a> Taken<'a> {
         }
         (go, stay)
     }
+}
+
+/// Returns the fields of a manager under the names that the object has for them. Who applies the `stringData` of a Secret owns that,
+/// and nobody owns the keys of `data` that the API server makes of it.
+fn as_stored<'a>(fields: &'a Fields, object: &Value) -> Cow<'a, Fields> {
+    let Some(keys) = fields.get("f:stringData") else { return Cow::Borrowed(fields) };
+    if object["kind"] != "Secret" {
+        return Cow::Borrowed(fields);
+    }
+    let mut stored = fields.clone();
+    stored.remove("f:stringData");
+    set::unite(&mut stored, &Fields::from_iter([("f:data".to_owned(), keys.clone())]));
+    Cow::Owned(stored)
 }
 
 /// Collects the fields of another manager that are not ours. A list item counts as one field.

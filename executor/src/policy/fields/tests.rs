@@ -103,7 +103,7 @@ fn what_a_former_tool_alone_owns_is_named_without_its_defaults() {
     let of_operator = json!({"f:spec": {"f:b": {}, "f:c": {}}});
     let object =
         owned(object, &[(OURS, json!({"f:spec": {"f:a": {}}})), ("helm", of_helm), ("operator", of_operator.clone())]);
-    let (go, stay) = Taken { named: &[], forces: true }.undeclared(&object, OURS, &[]);
+    let (go, stay) = Taken { named: &[], forces: true, has_kubectl: false }.undeclared(&object, OURS, &[]);
     let warnings = others::warnings(&stay, Fate::Stay);
     assert!(go.is_empty() && warnings.len() == 1, "{warnings:?}");
     assert!(
@@ -111,7 +111,7 @@ fn what_a_former_tool_alone_owns_is_named_without_its_defaults() {
         "{warnings:?}"
     );
 
-    let taken = Taken { named: &["helm".into()], forces: false };
+    let taken = Taken { named: &["helm".into()], forces: false, has_kubectl: false };
     let warnings = others::warnings(&taken.undeclared(&object, OURS, &[]).0, Fate::Removed);
     assert!(warnings[0].ends_with("removed: spec.env[name=OLD]"), "{warnings:?}");
     let owners = taken.owners(&object, OURS, None);

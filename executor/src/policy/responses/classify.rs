@@ -201,8 +201,10 @@ pub(crate) fn owned_by_design(subject: &Subject<'_>, design: &str, differs: &[&s
         [] => String::new(),
         fields => format!(" and differs from the manifest in {}", fields.join(", ")),
     };
+    // The CRDs of a chart outlive its undeploy.
+    let undeploy = if subject.kind == "CustomResourceDefinition" { "" } else { " undeploy that design," };
     let text = format!(
-        "{} belongs to {design}{difference}; remove the component from one of the two designs, undeploy that design, \
+        "{} belongs to {design}{difference}; remove the component from one of the two designs,{undeploy} \
          or set `existing` to EXISTING_TAKE_OVER",
         name(subject)
     );

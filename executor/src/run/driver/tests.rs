@@ -117,8 +117,11 @@ fn plan(text: &str) -> Arc<Plan> {
         adapters: Vec::new().into(),
         instance: String::new(),
         has_outer_id: false,
+        sources: Default::default(),
+        names_charts: false,
         options: Options {
             allow_prune_all: false,
+            adopts_from_helm: false,
             report_diff: false,
             history_max: 0,
             fleet_name: String::new(),

@@ -14,7 +14,7 @@ fn with_override(request: PlanRequest, cluster: &str, data: &serde_json::Value) 
         "clusters": [{"name": cluster, "labels": {"differs": "yes"}}, {"name": "*"}],
         "overrides": [{"select": "differs", "patches": [{"target": "ConfigMap/one", "merge": {"data": data}}]}],
     });
-    let file = v1::File { name: "fleet.json".into(), content: fleet.to_string().into(), keep: false };
+    let file = v1::File { name: "fleet.json".into(), content: fleet.to_string().into(), ..Default::default() };
     let fleet = Some(v1::FleetInput { source: Some(Source::File(file)), values_applied: false });
     PlanRequest { fleet, one_plan: true, ..request }
 }

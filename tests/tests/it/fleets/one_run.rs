@@ -224,7 +224,7 @@ async fn files_that_cannot_share_a_plan_are_refused() {
 async fn placed_component_leaves_the_plan_of_a_fleet_whole() {
     let patch = "{target: ConfigMap/one, merge: {data: {mode: us}}}";
     let content = format!("{TWO}overrides: [{{select: region=us, patches: [{patch}]}}]").into();
-    let file = v1::File { name: "fleet.yaml".into(), content, keep: false };
+    let file = v1::File { name: "fleet.yaml".into(), content, ..Default::default() };
     let request = PlanRequest {
         name: "placed".into(),
         fleet: Some(v1::FleetInput { source: Some(v1::fleet_input::Source::File(file)), values_applied: false }),

@@ -39,7 +39,7 @@ async fn objects(manifests: &str, changes: PlanRequest) -> Vec<Value> {
 }
 
 fn file(content: &Value) -> v1::File {
-    v1::File { name: "changes.json".into(), content: content.to_string().into(), keep: false }
+    v1::File { name: "changes.json".into(), content: content.to_string().into(), ..Default::default() }
 }
 
 /// Returns some of five names, in a random order.

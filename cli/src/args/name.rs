@@ -1,0 +1,33 @@
+//! The name of a deployment, as an argument or as a flag.
+
+#[derive(Debug, Default, clap::Args)]
+#[group(id = "deployment-name")]
+pub(crate) struct Name {
+    /// Name of the deployment, like that of a Helm release; without files, also the id of a design
+    #[arg(value_name = "NAME", value_parser = positional)]
+    deployment: Option<String>,
+    /// The same as NAME
+    #[arg(long, conflicts_with = "deployment", help_heading = "Target")]
+    name: Option<String>,
+}
+
+impl Name {
+    pub(crate) fn get(&self) -> Option<&str> {
+        self.deployment.as_deref().or(self.name.as_deref())
+    }
+}
+
+/// Refuses what was most likely meant for the flag before it. With `-f *.yaml`, the second file would otherwise name a deployment of
+/// the first.
+fn positional(text: &str) -> Result<String, &'static str> {
+    let is_file = [".yaml", ".yml", ".json", ".tgz"].iter().any(|extension| text.ends_with(extension));
+    if is_file || text.contains('/') {
+        Err("that is a path; put -f before each file or folder, and --chart before a chart")
+    } else if matches!(text, "true" | "false") {
+        Err("flags such as --wait take no value; for a deployment with this name, use --name")
+    } else if text.is_empty() {
+        Err("it is empty")
+    } else {
+        Ok(text.to_owned())
+    }
+}

@@ -1,0 +1,212 @@
+//! Gets a chart onto this machine, once for all clusters. No password becomes an argument of helm.
+
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+};
+
+use serde_json::json;
+use switchyard_proto::{presentable, without_userinfo};
+use tempfile::TempDir;
+use tokio::process::Command;
+
+use super::{dependencies, helm::Helm};
+use crate::{
+    args,
+    download::{self, Login},
+    error::Error,
+    input,
+    program::Pipes,
+};
+
+const PASSWORD: &str = "SWITCHYARD_REPO_PASSWORD";
+/// The name that the repository of `--repo` has for helm.
+const REPOSITORY: &str = "repo";
+
+/// A folder or an archive.
+pub(super) struct Fetched {
+    pub(super) path: PathBuf,
+    /// Holds what was downloaded.
+    _folder: Option<TempDir>,
+}
+
+struct Download<'a> {
+    helm: &'a Helm,
+    flags: &'a args::Chart,
+    /// As the user has given it.
+    reference: String,
+    /// Follows "helm cannot".
+    purpose: String,
+    login: Option<Login>,
+    into: &'a Path,
+}
+
+pub(super) async fn fetch(helm: &Helm, reference: &Path, flags: &args::Chart) -> Result<Fetched, Error> {
+    let shown = presentable(&reference.to_string_lossy());
+    if flags.repo.is_none() && reference.exists() {
+        verify(helm, reference, flags, &shown).await?;
+        if !flags.dependency_update || !dependencies::are_missing(reference) {
+            return Ok(Fetched { path: reference.to_owned(), _folder: None });
+        }
+        let folder = private_folder()?;
+        let path = dependencies::update(helm, reference, flags, folder.path()).await?;
+        return Ok(Fetched { path, _folder: Some(folder) });
+    }
+    if flags.repo.is_none() && (reference.is_absolute() || shown.starts_with('.') || !shown.contains('/')) {
+        let forms = "name a folder, an archive, a URL, oci://REGISTRY/NAME or REPOSITORY/NAME";
+        return Err(Error::Usage(format!("the chart {shown} does not exist; {forms}")));
+    }
+    let reference = reference.to_string_lossy().into_owned();
+    let login = login(flags).await?.or_else(|| Login::in_url(flags.repo.as_ref().unwrap_or(&reference)));
+    let folder = private_folder()?;
+    let purpose = format!("download the chart {shown}");
+    let download = Download { helm, flags, reference, purpose, login, into: folder.path() };
+    download.run().await?;
+    Ok(Fetched { path: archive_in(folder.path()), _folder: Some(folder) })
+}
+
+/// Returns the login of the flags.
+async fn login(flags: &args::Chart) -> Result<Option<Login>, Error> {
+    let Some(user) = flags.username.clone() else { return Ok(None) };
+    let missing = || {
+        Error::Usage(format!(
+            "--username needs a password; give it with --password-file, --password-stdin or {PASSWORD}"
+        ))
+    };
+    let password = match flags.password_file() {
+        Some(path) => String::from_utf8_lossy(&input::one_file(&path).await?.content).into_owned(),
+        None => env::var(PASSWORD).map_err(|_| missing())?,
+    };
+    Ok(Some(Login { user, password: password.trim_end_matches(['\r', '\n']).to_owned() }))
+}
+
+/// Checks an archive against the `.prov` file beside it, if the flags ask for that.
+async fn verify(helm: &Helm, archive: &Path, flags: &args::Chart, shown: &str) -> Result<(), Error> {
+    if flags.verify {
+        let mut command = helm.command();
+        command.arg("verify").args(path_flag("--keyring", &flags.keyring)).arg("--").arg(archive);
+        helm.run(&mut command, Pipes::default(), &format!("verify the chart {shown}")).await?;
+    }
+    Ok(())
+}
+
+impl Download<'_> {
+    async fn run(&self) -> Result<(), Error> {
+        let Self { flags, reference, login, .. } = self;
+        let mut pull = self.helm.command();
+        pull.arg("pull");
+        // It holds the password, and goes as soon as the chart is there.
+        let settings = private_folder()?;
+        let name = match (&flags.repo, login) {
+            (Some(url), _) if login.is_some() || url.contains('?') => {
+                self.add_repository(url, settings.path(), &mut pull).await?;
+                format!("{REPOSITORY}/{reference}")
+            }
+            (Some(url), _) => {
+                pull.arg(format!("--repo={url}"));
+                reference.clone()
+            }
+            (None, Some(login)) if reference.starts_with("oci://") => {
+                let name = without_userinfo(reference);
+                let registry = name["oci://".len()..].split('/').next().unwrap_or_default();
+                let logins = json!({"auths": {registry: {"auth": login.encoded()}}});
+                pull.env("HELM_REGISTRY_CONFIG", write(settings.path(), "registries.json", &logins)?);
+                name
+            }
+            (None, _)
+                if download::url_in(reference.as_ref()).is_some() && (login.is_some() || reference.contains('?')) =>
+            {
+                return self.without_helm().await;
+            }
+            (None, Some(_)) => {
+                let advice = "name the repository with --repo, or give helm the login with `helm repo add`";
+                return Err(Error::Usage(format!("a login cannot be used with {}; {advice}", presentable(reference))));
+            }
+            (None, None) => reference.clone(),
+        };
+        self.pull(pull, &name).await
+    }
+
+    /// Makes a repository known to `pull` alone, and downloads its index.
+    async fn add_repository(&self, url: &str, settings: &Path, pull: &mut Command) -> Result<(), Error> {
+        let args::Tls { ca_file, cert_file, key_file, insecure_skip_tls_verify } = &self.flags.tls;
+        let repository = json!({
+            "name": REPOSITORY,
+            "url": without_userinfo(url),
+            "username": self.login.as_ref().map(|login| &login.user),
+            "password": self.login.as_ref().map(|login| &login.password),
+            "caFile": ca_file.as_deref().map(Path::to_string_lossy),
+            "certFile": cert_file.as_deref().map(Path::to_string_lossy),
+            "keyFile": key_file.as_deref().map(Path::to_string_lossy),
+            "insecure_skip_tls_verify": insecure_skip_tls_verify,
+            "pass_credentials_all": self.flags.pass_credentials,
+        });
+        let file = write(settings, "repositories.yaml", &json!({"repositories": [repository]}))?;
+        let mut update = self.helm.command();
+        for command in [&mut update, pull] {
+            command.env("HELM_REPOSITORY_CONFIG", &file).env("HELM_REPOSITORY_CACHE", settings);
+        }
+        let said = self.helm.run(update.args(["repo", "update"]), Pipes::default(), &self.purpose).await;
+        // helm prints the cause on standard output, and some versions succeed all the same.
+        if said.is_err() || !settings.join(format!("{REPOSITORY}-index.yaml")).exists() {
+            let index = format!("{}/index.yaml", url.split('?').next().unwrap_or_default().trim_end_matches('/'));
+            download::get(&index, self.login.as_ref(), &self.flags.tls).await?;
+        }
+        said.map(drop)
+    }
+
+    async fn pull(&self, mut pull: Command, name: &str) -> Result<(), Error> {
+        let args::Chart { version, devel, verify, keyring, plain_http, tls, .. } = self.flags;
+        pull.arg("--destination").arg(self.into).args(version.iter().map(|version| format!("--version={version}")));
+        for (flag, is_given) in [
+            ("--devel", devel),
+            ("--verify", verify),
+            ("--plain-http", plain_http),
+            ("--insecure-skip-tls-verify", &tls.insecure_skip_tls_verify),
+        ] {
+            pull.args(is_given.then_some(flag));
+        }
+        let files = [
+            ("--keyring", keyring),
+            ("--ca-file", &tls.ca_file),
+            ("--cert-file", &tls.cert_file),
+            ("--key-file", &tls.key_file),
+        ];
+        pull.args(files.into_iter().filter_map(|(flag, path)| path_flag(flag, path)));
+        self.helm.run(pull.args(["--", name]), Pipes::default(), &self.purpose).await.map(drop)
+    }
+
+    /// Downloads an archive whose URL is secret.
+    async fn without_helm(&self) -> Result<(), Error> {
+        let (place, query) = self.reference.split_at(self.reference.find('?').unwrap_or(self.reference.len()));
+        // A signature names the file that it is for.
+        let name = Path::new(place).file_name().unwrap_or("chart.tgz".as_ref()).to_string_lossy();
+        for suffix in if self.flags.verify { &["", ".prov"][..] } else { &[""] } {
+            let content =
+                download::get(&format!("{place}{suffix}{query}"), self.login.as_ref(), &self.flags.tls).await?;
+            fs::write(self.into.join(format!("{name}{suffix}")), content).map_err(Error::System)?;
+        }
+        verify(self.helm, &self.into.join(&*name), self.flags, &presentable(&self.reference)).await
+    }
+}
+
+fn path_flag(flag: &str, path: &Option<PathBuf>) -> Option<String> {
+    path.as_ref().map(|path| format!("{flag}={}", path.display()))
+}
+
+fn write(folder: &Path, name: &str, content: &serde_json::Value) -> Result<PathBuf, Error> {
+    let path = folder.join(name);
+    fs::write(&path, content.to_string()).map(|()| path).map_err(Error::System)
+}
+
+/// Returns the archive that helm has written into an empty folder, or else that folder.
+pub(super) fn archive_in(folder: &Path) -> PathBuf {
+    let mut files = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    files.find(|path| path.extension().is_none_or(|extension| extension != "prov")).unwrap_or_else(|| folder.to_owned())
+}
+
+/// Returns a folder that only the user may enter.
+pub(super) fn private_folder() -> Result<TempDir, Error> {
+    let only_the_user = std::os::unix::fs::PermissionsExt::from_mode(0o700);
+    tempfile::Builder::new().prefix("switchyard-chart-").permissions(only_the_user).tempdir().map_err(Error::System)
+}

@@ -1,0 +1,92 @@
+//! Calls the user's helm.
+
+use std::path::{Path, PathBuf};
+
+use switchyard_executor::embedded;
+use tokio::{process::Command, sync::OnceCell};
+
+use crate::{
+    connect::IN_CLUSTER,
+    download,
+    error::Error,
+    program::{self, Failure, Pipes},
+};
+
+/// Variables with which helm would use another cluster or identity than the run, or print values.
+const OVERRIDES: [&str; 9] = [
+    "HELM_DEBUG",
+    "HELM_KUBEAPISERVER",
+    "HELM_KUBEASGROUPS",
+    "HELM_KUBEASUSER",
+    "HELM_KUBECAFILE",
+    "HELM_KUBECONTEXT",
+    "HELM_KUBEINSECURE_SKIP_TLS_VERIFY",
+    "HELM_KUBETLS_SERVER_NAME",
+    "HELM_KUBETOKEN",
+];
+const INSTALL: &str = "install Helm 3.16 or later as https://helm.sh/docs/intro/install describes";
+
+pub(crate) struct Helm {
+    program: PathBuf,
+    kubeconfig: Option<PathBuf>,
+    is_three: OnceCell<bool>,
+}
+
+impl Helm {
+    /// `program` is the value of `--helm`.
+    pub(crate) fn new(program: Option<&Path>, kubeconfig: Option<PathBuf>) -> Self {
+        Self { program: program.unwrap_or(Path::new("helm")).to_owned(), kubeconfig, is_three: OnceCell::new() }
+    }
+
+    pub(super) fn command(&self) -> Command {
+        let mut helm = Command::new(&self.program);
+        for variable in OVERRIDES {
+            helm.env_remove(variable);
+        }
+        helm
+    }
+
+    /// Returns a command that uses a context of the kubeconfig, if it uses a cluster.
+    pub(super) fn command_for(&self, context: Option<&str>) -> Command {
+        let mut helm = self.command();
+        helm.envs(self.kubeconfig.iter().map(|paths| ("KUBECONFIG", paths)));
+        // Without a kubeconfig, helm finds the cluster of its pod as well.
+        let has_contexts = self.kubeconfig.iter().flat_map(std::env::split_paths).any(|path| path.exists());
+        if let Some(context) = context
+            && (has_contexts || context != IN_CLUSTER)
+        {
+            helm.env("HELM_KUBECONTEXT", context);
+        }
+        helm
+    }
+
+    /// Fails if helm is too old.
+    pub(super) async fn is_three(&self) -> Result<bool, Error> {
+        let ask = async || {
+            let version =
+                self.run(self.command().args(["version", "--short"]), Pipes::default(), "tell its version").await?;
+            embedded::is_helm_three(&String::from_utf8_lossy(&version))
+                .ok_or_else(|| Error::Usage(format!("{} is too old; {INSTALL}", self.program.display())))
+        };
+        self.is_three.get_or_try_init(ask).await.copied()
+    }
+
+    /// Returns the standard output. `purpose` follows "helm cannot" in an error.
+    pub(super) async fn run(&self, helm: &mut Command, pipes: Pipes, purpose: &str) -> Result<Vec<u8>, Error> {
+        program::output(helm, pipes).await.map_err(|failure| match failure {
+            Failure::Missing => Error::Usage(format!(
+                "charts are rendered with helm, and {} was not found; {INSTALL}",
+                if self.program == Path::new("helm") { "it".into() } else { self.program.to_string_lossy() }
+            )),
+            Failure::Said(said) => {
+                // The warnings before an error quote whole maps of values.
+                let error = said.match_indices("Error: ").find(|(at, _)| *at == 0 || said[..*at].ends_with('\n'));
+                let error = error.map_or(&*said, |(at, mark)| &said[at + mark.len()..]);
+                let error = error.split("\n\nUse --debug flag").next().unwrap_or_default();
+                // Nothing is installed or upgraded, since these are dry runs.
+                let error = error.trim_start_matches("INSTALLATION FAILED: ").trim_start_matches("UPGRADE FAILED: ");
+                Error::Program { what: format!("helm cannot {purpose}"), said: download::without_credentials(error) }
+            }
+        })
+    }
+}

@@ -1,0 +1,87 @@
+//! `get`: prints what a revision holds.
+
+use serde_json::{Value, json};
+use switchyard_proto::v1::{self, DeploymentFilter};
+use tokio_util::sync::CancellationToken;
+use tonic::Code;
+
+use crate::{
+    args::{Content, Get},
+    connect::Executor,
+    error::{Error, Exit},
+    interrupt::interruptible,
+    records,
+    render::{Screen, objects},
+};
+
+pub(super) async fn run(flags: &Get, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
+    let server = flags.url.as_deref().map(|url| (url, &flags.credentials));
+    let starting = Executor::for_revisions(server, flags.kubeconfig.as_deref(), flags.lock_namespace.as_deref());
+    let executor = interruptible(stop, starting).await?;
+    let ended = interruptible(stop, print(&executor, flags, screen)).await;
+    executor.finish(ended).await
+}
+
+async fn print(executor: &Executor, flags: &Get, screen: &Screen) -> Result<Exit, Error> {
+    let name = flags.name.get().unwrap_or_default();
+    if name.is_empty() {
+        return Err(Error::Usage("--name is empty".into()));
+    }
+    let filter = DeploymentFilter {
+        clusters: executor.contexts(flags.context.as_slice())?,
+        name: name.to_owned(),
+        instance: Some(flags.instance.clone().unwrap_or_default()),
+        namespace: flags.namespace.clone().unwrap_or_default(),
+        ..DeploymentFilter::default()
+    };
+    let listed = records::list(executor, filter.clone()).await?;
+    let cluster = &filter.clusters[0];
+    let deployment = records::only_one(&listed, cluster, &filter)?;
+    let number = chosen(deployment, flags.revision)
+        .map_err(|why| Error::NotFound(format!("on cluster {cluster}, {name} {why}")))?;
+    let request = v1::GetRevisionRequest {
+        revision: Some(records::stored_revision(deployment, number, filter.clusters.clone())),
+        show_secrets: flags.output.show_secrets,
+        without_objects: flags.what != Content::Manifests,
+    };
+    let (source, manifests) = records::revision(executor, request).await.map_err(|status| match status.code() {
+        Code::Unimplemented => {
+            Error::Usage("this executor cannot read revisions; upgrade it, or leave out --executor".into())
+        }
+        _ => Error::Refused(status),
+    })?;
+    let is_json = flags.output.is_json();
+    let parse = |json: &str| serde_json::from_str::<Value>(json).unwrap_or_else(|_| json!({}));
+    match (flags.what, source.chart) {
+        (Content::Manifests, _) => {
+            manifests.iter().for_each(|manifest| screen.result(&objects::object(&parse(manifest), is_json)))
+        }
+        (Content::Values, Some(chart)) => screen.result(&objects::values(&parse(&chart.values), is_json)),
+        (Content::Notes, Some(chart)) if chart.notes.trim().is_empty() && !is_json => {
+            screen.say("the chart has no notes")
+        }
+        (Content::Notes, Some(chart)) => screen.result(&objects::notes(&chart.notes, is_json)),
+        (Content::Values | Content::Notes, None) => {
+            return Err(Error::NotFound(format!(
+                "revision {number} of {name} has no values and no notes: it is not that of a chart, or an earlier release of Switchyard \
+                 has stored it"
+            )));
+        }
+    }
+    Ok(Exit::Done)
+}
+
+/// Returns the number of the revision that is asked for, or of the current one. The error follows the name of the deployment.
+fn chosen(deployment: &v1::Deployment, asked: Option<u32>) -> Result<u32, String> {
+    let number = asked.unwrap_or(deployment.revision);
+    let kept: Vec<_> = deployment.revisions.iter().map(|revision| revision.number).collect();
+    let listed = kept.iter().map(u32::to_string).collect::<Vec<_>>().join(", ");
+    match asked {
+        _ if kept.contains(&number) => Ok(number),
+        _ if kept.is_empty() => Err("has no revisions".into()),
+        Some(_) => Err(format!("has no revision {number}; give --revision one of {listed}")),
+        None => Err(format!(
+            "is not as any of its revisions, since its last run was partial, unfinished or reverted; give --revision one of {listed}"
+        )),
+    }
+}

@@ -1,0 +1,97 @@
+//! `render`: prints the objects of a plan.
+
+use std::collections::HashSet;
+
+use prost::Message as _;
+use serde_json::Value;
+use switchyard_executor::embedded::Masker;
+use switchyard_proto::v1::{PlanPartKind, PlanStep, plan_step::Route};
+use tokio_util::sync::CancellationToken;
+
+use super::plan::{Purpose, planned};
+use crate::{
+    args::{ObjectOutput, Render},
+    connect::{self, Executor},
+    deployment::{Calls, ChartSource, Deployment, Source, fleet::Fleet, patches},
+    error::{Error, Exit},
+    interrupt::interruptible,
+    plan::Plan,
+    render::{Screen, objects},
+    sops::{Sops, WithoutKey},
+};
+
+pub(super) async fn run(flags: &Render, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
+    let Render { input, without_cluster, output, .. } = flags;
+    let is_offline = flags.offline || without_cluster.describes_cluster();
+    let plan = if is_offline || crate::chart::named(input)?.is_none() {
+        let purpose = Purpose::Render { kubeconfig: flags.kubeconfig.as_deref() };
+        interruptible(stop, planned(input, without_cluster, purpose, output.is_json(), screen)).await?.0
+    } else {
+        let starting = Executor::for_revisions(None, flags.kubeconfig.as_deref(), flags.lock_namespace.as_deref());
+        let executor = interruptible(stop, starting).await?;
+        let ended = interruptible(stop, of_chart(flags, &executor, screen, stop)).await;
+        executor.finish(ended).await?
+    };
+    print(&plan, *output, screen);
+    Ok(Exit::Done)
+}
+
+/// Plans a chart as `deploy` does.
+async fn of_chart(
+    flags: &Render,
+    executor: &Executor,
+    screen: &Screen,
+    stop: &CancellationToken,
+) -> Result<Plan, Error> {
+    let input = &flags.input;
+    let is_json = flags.output.is_json();
+    let offline = "--offline renders it without a cluster";
+    if !input.has_name() {
+        return Err(Error::Usage(format!("name the deployment, which the chart sees as its release; {offline}")));
+    }
+    let mut sops = Sops::new(WithoutKey::Fail, screen);
+    let source = match ChartSource::named(input, &mut sops).await? {
+        Some(mut chart) => {
+            chart.helm.clone_from(&flags.without_cluster.helm);
+            chart.kubeconfig.clone_from(&flags.kubeconfig);
+            Source::Chart(chart)
+        }
+        None => Source::files(input, &mut sops).await?,
+    };
+    let planner = connect::planner(input).await?;
+    let fleet = Fleet::read(input, &planner, is_json, screen).await?;
+    let named = match &fleet {
+        Some(fleet) if input.contexts.is_empty() => fleet.contexts(executor).await?,
+        _ => input.contexts.clone(),
+    };
+    let destination = executor.destination(&named, input.namespace.as_ref());
+    let (clusters, namespace) = destination.map_err(|error| Error::Usage(format!("{error}; {offline}")))?;
+    let mut request = input.request(clusters, namespace);
+    patches::add(&mut request, input, &planner, &mut sops).await?;
+    let calls = Calls { planner: &planner, executor, is_json, screen, stop };
+    Deployment { source, fleet, request, sops }.origin(calls).await?.plan(false, is_json, screen).await
+}
+
+fn print(plan: &Plan, output: ObjectOutput, screen: &Screen) {
+    let mut hooks = HashSet::new();
+    let mut all = Vec::new();
+    for part in plan.parts.iter().filter(|part| part.kind() == PlanPartKind::Step) {
+        let step = PlanStep::decode(&*part.bytes).unwrap_or_default();
+        let (clusters, manifest) = match step.route {
+            Some(Route::Direct(route)) => (route.clusters, route.manifest),
+            Some(Route::Adapter(route)) => (route.clusters, route.declaration),
+            None => continue,
+        };
+        // A hook may have a step before the other objects and one after them.
+        if step.hook_events.is_empty() || hooks.insert((clusters.clone(), manifest.clone())) {
+            all.push((clusters, serde_json::from_str::<Value>(&manifest).unwrap_or_default()));
+        }
+    }
+    let encrypted: Vec<_> = plan.sources.iter().flat_map(|source| source.secret_values.clone()).collect();
+    let masker = (!output.show_secrets).then(|| Masker::new(all.iter().map(|(_, object)| object), &encrypted));
+    for (clusters, object) in &all {
+        let masked = masker.as_ref().map(|masker| masker.object(object));
+        let are_all = clusters.len() == plan.header.clusters.len();
+        screen.result(&objects::for_clusters(masked.as_ref().unwrap_or(object), clusters, are_all, output.is_json()));
+    }
+}

@@ -1,0 +1,231 @@
+//! What a cluster has of the earlier deployments of a chart. Its record says that; only without one do its objects.
+
+use std::collections::HashMap;
+
+use futures::{StreamExt as _, future::join_all, stream};
+use switchyard_proto::v1::{self, DeploymentState as State, Operation, PlanRequest, RunOptions};
+use tonic::Code;
+
+use super::calls::Calls;
+use crate::{
+    chart::release,
+    error::Error,
+    model::run::Run,
+    plan::{default_namespace, with_files},
+    records,
+    run::Method,
+};
+
+/// Number of clusters whose revisions are read at once.
+const AT_ONCE: usize = 32;
+
+#[derive(Clone, Default)]
+pub(super) struct Past {
+    pub(super) stage: Stage,
+    pub(super) last: Last,
+    /// The number that a changed chart gets.
+    pub(super) next_revision: u32,
+    /// The objects that the deployment has, if they were searched for.
+    pub(super) objects: Vec<v1::ObjectRef>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// There is no record of a working deployment, and none of its objects. Another tool may have deployed the chart.
+    #[default]
+    Nothing,
+    /// No run has succeeded so far.
+    Installing,
+    Installed,
+}
+
+/// The revision whose values count.
+#[derive(Clone, Default)]
+pub(super) enum Last {
+    #[default]
+    None,
+    /// An earlier release has stored it, without its chart.
+    WithoutChart,
+    /// With the reason.
+    Unreadable(String),
+    Known {
+        chart: Box<v1::RenderedChart>,
+        secret_values: Vec<String>,
+        /// Whether no run has failed after it.
+        is_in_place: bool,
+    },
+}
+
+/// Returns the request for a plan without files, beside which every object of the deployment is a left-over.
+pub(super) fn search_of(request: &PlanRequest) -> PlanRequest {
+    let options = RunOptions {
+        default_namespace: default_namespace(request).into(),
+        prune: v1::Prune::Report.into(),
+        ..RunOptions::default()
+    };
+    PlanRequest {
+        operation: Operation::Deploy.into(),
+        options: Some(options),
+        dry_run: false,
+        only: Vec::new(),
+        except: Vec::new(),
+        with_dependencies: false,
+        with_dependents: false,
+        placements: Vec::new(),
+        fleet: None,
+        patches: Vec::new(),
+        images: Vec::new(),
+        ..with_files(request, Vec::new())
+    }
+}
+
+/// Returns the past of the design with this `id` on each cluster of a search. With `needs_objects`, these are searched for in any case.
+pub(super) async fn read(
+    calls: Calls<'_>,
+    mut search: PlanRequest,
+    id: &str,
+    needs_objects: bool,
+) -> Result<HashMap<String, Past>, Error> {
+    let filter = v1::DeploymentFilter {
+        clusters: search.clusters.clone(),
+        name: id.to_owned(),
+        namespace: default_namespace(&search).to_owned(),
+        ..v1::DeploymentFilter::default()
+    };
+    let listed = records::list(calls.executor, filter).await?;
+    let mut deployments = HashMap::new();
+    for response in &listed {
+        // Copies in other namespaces may have had this default namespace too.
+        match &response.deployment {
+            Some(found) if found.default_namespace == default_namespace(&search) => {
+                _ = deployments.insert(&response.cluster, found)
+            }
+            Some(found) => _ = deployments.entry(&response.cluster).or_insert(found),
+            None => {}
+        }
+    }
+    let reads = search.clusters.iter().map(async |cluster| {
+        let recorded = match deployments.get(cluster) {
+            Some(deployment) if deployment.state() != State::Undeployed => recorded(calls, cluster, deployment).await,
+            _ => Recorded::default(),
+        };
+        (cluster.clone(), recorded)
+    });
+    let mut all: HashMap<_, _> = stream::iter(reads).buffer_unordered(AT_ONCE).collect().await;
+    search.clusters.retain(|cluster| needs_objects || all[cluster].past.stage == Stage::Nothing);
+    if !search.clusters.is_empty() {
+        for found in objects(calls, search, id).await? {
+            let Some(Recorded { past, has_lost_namespace }) = all.get_mut(&found.cluster) else { continue };
+            if past.stage == Stage::Nothing && shows_deployment(&found, *has_lost_namespace) {
+                past.stage = Stage::Installed;
+            }
+            past.objects.extend(found.object);
+        }
+    }
+    // Credentials that may not list Leases have no record. After any other failure there may be one, with values.
+    if let Some(failed) =
+        listed.iter().find(|response| !response.error.is_empty() && !response.error.contains("may not list"))
+    {
+        return Err(Error::Cluster(format!(
+            "the deployments of cluster {} cannot be read: {}",
+            failed.cluster, failed.error
+        )));
+    }
+    Ok(all.into_iter().map(|(cluster, recorded)| (cluster, recorded.past)).collect())
+}
+
+/// What the record alone says. If it does not tell the stage, that is [`Stage::Nothing`].
+#[derive(Default)]
+struct Recorded {
+    past: Past,
+    /// Whether the revisions are gone, as they are with their namespace.
+    has_lost_namespace: bool,
+}
+
+async fn recorded(calls: Calls<'_>, cluster: &str, deployment: &v1::Deployment) -> Recorded {
+    let next_revision = deployment.revisions.last().map_or(0, |revision| revision.number) + 1;
+    let stage = if deployment.installing { Stage::Installing } else { Stage::Nothing };
+    let mut past = Past { stage, next_revision, ..Past::default() };
+    let Some(revision) = with_values(deployment) else { return Recorded { past, has_lost_namespace: false } };
+    if revision.chart.is_empty() {
+        if revision.state() != State::Deployed && deployment.revisions[0].number == 1 {
+            past.stage = Stage::Installing;
+        }
+        return Recorded { past: Past { last: Last::WithoutChart, ..past }, has_lost_namespace: false };
+    }
+    let request = v1::GetRevisionRequest {
+        revision: Some(records::stored_revision(deployment, revision.number, vec![cluster.to_owned()])),
+        show_secrets: true,
+        without_objects: true,
+    };
+    past.last = match records::revision(calls.executor, request).await {
+        Ok((source, _)) => {
+            let has_failed = matches!(deployment.state(), State::PartlyChanged | State::Unknown);
+            // After a partial run, no revision is the current one.
+            let is_in_place = revision.state() == State::Deployed
+                && !has_failed
+                && [0, revision.number].contains(&deployment.revision);
+            Last::Known {
+                chart: source.chart.unwrap_or_default().into(),
+                secret_values: source.secret_values,
+                is_in_place,
+            }
+        }
+        Err(gone) if gone.code() == Code::InvalidArgument => {
+            return Recorded {
+                past: Past { last: Last::Unreadable(gone.message().to_owned()), ..past },
+                has_lost_namespace: true,
+            };
+        }
+        Err(status) => Last::Unreadable(status.message().to_owned()),
+    };
+    if !deployment.installing {
+        past.stage = Stage::Installed;
+    }
+    Recorded { past, has_lost_namespace: false }
+}
+
+/// Returns the revision whose values count, as with Helm: the current one if it has succeeded, else the last that has, else the last.
+fn with_values(deployment: &v1::Deployment) -> Option<&v1::Revision> {
+    let succeeded = || deployment.revisions.iter().rev().filter(|revision| revision.state() == State::Deployed);
+    let current = succeeded().find(|revision| revision.number == deployment.revision);
+    current.or(succeeded().next()).or(deployment.revisions.last())
+}
+
+/// Returns the objects that the deployment with this id has.
+async fn objects(calls: Calls<'_>, mut search: PlanRequest, id: &str) -> Result<Vec<v1::LeftOver>, Error> {
+    let events = calls.events(&search, Vec::new(), Method::Compare).await?;
+    let run = Run::read(&[], &events);
+    let mut found: Vec<_> = run.left_overs.iter().copied().cloned().collect();
+    // That search has only looked at the kinds in the Lease, which may be lost or unreadable. Searching all kinds takes longer than
+    // most installs, so it needs a sign that there is something to find.
+    let is_incomplete = run.summary.is_some_and(|summary| !summary.warnings.is_empty());
+    let has_deployment =
+        |context: &str| found.iter().any(|object| object.cluster == context && shows_deployment(object, false));
+    let namespace = default_namespace(&search);
+    let doubts = search.clusters.iter().filter(|context| !has_deployment(context)).map(async |context| {
+        let is_labelled =
+            async { release::has_labelled(&calls.executor.cluster(context).await.ok()?, namespace, id).await };
+        (is_incomplete || is_labelled.await.unwrap_or(true)).then(|| context.clone())
+    });
+    search.clusters = join_all(doubts).await.into_iter().flatten().collect();
+    if !search.clusters.is_empty() {
+        let options = search.options.get_or_insert_default();
+        options.set_prune(v1::Prune::Delete);
+        options.allow_prune_all = true;
+        let events = calls.events(&search, Vec::new(), Method::Compare).await?;
+        found.extend(Run::read(&[], &events).left_overs.into_iter().cloned());
+    }
+    Ok(found)
+}
+
+/// Reports whether an object makes the run an upgrade: an undeploy, a failed hook or the deletion of the namespace would not have left
+/// it behind.
+fn shows_deployment(found: &v1::LeftOver, has_lost_namespace: bool) -> bool {
+    let reason = found.kept.as_ref().map_or("", |kept| &kept.reason);
+    let Some(object) = &found.object else { return false };
+    let outlives = matches!(object.kind.as_str(), "Namespace" | "CustomResourceDefinition")
+        || matches!(reason, "KEEP_ANNOTATION" | "OTHER_INSTANCE" | "COPY" | "HELM_RELEASE")
+        || (has_lost_namespace && object.namespace.is_empty());
+    !outlives
+}

@@ -1,0 +1,191 @@
+//! Renders a chart for one cluster, with the values and the revision that follow from its past there.
+
+use prost::Message as _;
+use switchyard_proto::v1::{self, File, Operation, PlanRequest};
+
+use super::{
+    calls::Calls,
+    past::{Last, Past, Stage},
+};
+use crate::{
+    args,
+    chart::{Chart, Manifests, Release, Rendering, WithCrds, output, release, values::Argument},
+    digest::{self, Digest},
+    error::{Error, Exit},
+    model::{changes::Changes, run::Run},
+    plan::with_files,
+    run::Method,
+};
+
+/// The work for one cluster.
+pub(super) struct ForCluster<'a> {
+    pub(super) calls: Calls<'a>,
+    pub(super) chart: &'a Chart,
+    pub(super) request: &'a PlanRequest,
+    pub(super) client: &'a kube::Client,
+    pub(super) past: &'a Past,
+}
+
+/// What becomes of the values of the last deployment.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Earlier {
+    /// There are none, or the user has said what counts in their place.
+    Replaced,
+    Reused(String),
+    /// The user has given none, perhaps by mistake.
+    Omitted(String),
+    /// The same, and it is not known whether there were any, for this reason.
+    MayBeOmitted(String),
+}
+
+impl Earlier {
+    /// `reuses` says whether they are asked for. The error says why they cannot be had.
+    pub(super) fn of(past: &Past, flags: &args::Chart, reuses: bool, has_overrides: bool) -> Result<Self, String> {
+        let gives_none = !flags.has_values() && !has_overrides && !flags.reset_values;
+        match &past.last {
+            Last::Known { chart, .. } => {
+                let values = if chart.omitted_values.is_empty() { &chart.values } else { &chart.omitted_values };
+                Ok(match values.clone() {
+                    values if values.is_empty() => Self::Replaced,
+                    values if reuses => Self::Reused(values),
+                    values if gives_none => Self::Omitted(values),
+                    _ => Self::Replaced,
+                })
+            }
+            _ if past.stage == Stage::Nothing => Ok(Self::Replaced),
+            Last::Unreadable(why) if reuses => Err(why.clone()),
+            Last::Unreadable(why) if gives_none => Ok(Self::MayBeOmitted(why.clone())),
+            Last::None | Last::WithoutChart if reuses => {
+                Err("no revision has them, since an earlier release of Switchyard or --history-max 0 has deployed it"
+                    .into())
+            }
+            _ => Ok(Self::Replaced),
+        }
+    }
+
+    pub(super) fn argument(&self) -> Option<Argument> {
+        let Self::Reused(values) = self else { return None };
+        Some(Argument::values("the values of the last deployment", values.clone().into()))
+    }
+}
+
+/// Returns the digest of what a chart deploys. Patches count, so that a Job that is named after the revision gets another name with them.
+pub(super) fn output_digest(templates: &[File], request: &PlanRequest) -> Vec<u8> {
+    let patches = request.patches.iter().map(|patch| patch.content.to_vec());
+    let images = request.images.iter().map(v1::Image::encode_to_vec);
+    digest::of([output::digest(templates).to_vec()].into_iter().chain(patches).chain(images)).to_vec()
+}
+
+pub(super) fn on_cluster(all: &PlanRequest, files: &[File], cluster: &str) -> PlanRequest {
+    switchyard_planner::convert::on_clusters(&with_files(all, files.to_vec()), vec![cluster.to_owned()])
+}
+
+impl ForCluster<'_> {
+    /// Returns the files, and what a revision keeps of them. `template` is the release as revision 1, if that is at hand.
+    pub(super) async fn render(
+        &self,
+        release: &mut Release,
+        template: Option<Manifests>,
+    ) -> Result<(Vec<File>, v1::RenderedChart), Error> {
+        // Most runs change nothing, and then one call of helm is enough.
+        if let (Some(last), Some(template)) = (self.in_place(), &template)
+            && last.input_digest == self.input_digest(release).await
+            && last.output_digest == output_digest(&template.templates, self.request)
+        {
+            return Ok((template.clone().into_files(), last.clone()));
+        }
+        let (crds, mut revision, mut rendering) =
+            self.with_crds(release, template.map(|template| template.crds)).await?;
+        if self.past.stage == Stage::Nothing
+            && release::has_unowned_workload(self.client, &release.namespace, &rendering.templates).await
+        {
+            release.is_upgrade = true;
+            (_, revision, rendering) = self.with_crds(release, Some(crds.clone())).await?;
+        }
+        let Rendering { templates, values, notes } = rendering;
+        let contents = self.chart.contents().await;
+        let record = v1::RenderedChart {
+            name: contents.name.clone(),
+            version: contents.version.clone(),
+            values,
+            notes,
+            revision,
+            omitted_values: String::new(),
+            input_digest: self.input_digest(release).await.to_vec(),
+            output_digest: output_digest(&templates, self.request),
+        };
+        Ok((Manifests { crds, templates }.into_files(), record))
+    }
+
+    /// Returns the last revision, unless a run has failed since. Its Jobs then have to run again, under new names.
+    fn in_place(&self) -> Option<&v1::RenderedChart> {
+        if let Last::Known { chart, is_in_place: true, .. } = &self.past.last { Some(chart) } else { None }
+    }
+
+    async fn input_digest(&self, release: &Release) -> Digest {
+        let contents = self.chart.contents().await;
+        digest::of([contents.name.as_bytes(), contents.version.as_bytes(), &self.chart.digest_of_values(release)])
+    }
+
+    /// Returns the files of the `crds` folders, which may be `known`, and the number and the rendering of the revision.
+    async fn with_crds(
+        &self,
+        release: &Release,
+        known: Option<Vec<File>>,
+    ) -> Result<(Vec<File>, u32, Rendering), Error> {
+        let Self { chart, client, .. } = self;
+        let mut cluster = chart.with_crds(client, known.as_deref()).await?;
+        let crds = match known {
+            Some(crds) => crds,
+            None if !chart.has_crds().await => Vec::new(),
+            None => {
+                let (template, rendered) =
+                    tokio::join!(chart.template(release, cluster.as_ref()), self.revision(release, cluster.as_ref()));
+                let crds = template?.crds;
+                // The values may have turned off a subchart whose CRDs the templates have seen.
+                if cluster.as_ref().is_none_or(|cluster| cluster.has_only(&crds)) {
+                    return rendered.map(|(revision, rendering)| (crds, revision, rendering));
+                }
+                cluster = chart.with_crds(client, Some(&crds)).await?;
+                crds
+            }
+        };
+        let (revision, rendering) = self.revision(release, cluster.as_ref()).await?;
+        Ok((crds, revision, rendering))
+    }
+
+    /// Renders the next revision if anything changes, and else the current one.
+    async fn revision(&self, release: &Release, cluster: Option<&WithCrds>) -> Result<(u32, Rendering), Error> {
+        let Self { chart, past, request, .. } = self;
+        let render = async |revision| Ok((revision, chart.render(release, revision, cluster).await?));
+        if !release.is_upgrade {
+            return render(1).await;
+        }
+        let next = past.next_revision.max(1);
+        // Earlier releases of Switchyard have rendered every revision as the first.
+        let current = if let Last::Known { chart, .. } = &past.last { chart.revision.max(1) } else { 1 };
+        if request.operation() != Operation::Deploy {
+            return render(current).await;
+        }
+        let may_be_unchanged = self.in_place().is_some() || matches!(past.last, Last::WithoutChart);
+        if may_be_unchanged && chart.may_use_revision(release).await {
+            let as_current: Result<_, Error> = render(current).await;
+            if let Ok((_, rendering)) = &as_current
+                && self.is_unchanged(release, &rendering.templates).await?
+            {
+                return as_current;
+            }
+        }
+        render(next).await
+    }
+
+    async fn is_unchanged(&self, release: &Release, templates: &[File]) -> Result<bool, Error> {
+        if let Some(last) = self.in_place() {
+            return Ok(last.output_digest == output_digest(templates, self.request));
+        }
+        let mut request = on_cluster(self.request, templates, release.context.as_deref().unwrap_or_default());
+        request.options.get_or_insert_default().set_prune(v1::Prune::Never);
+        let events = self.calls.events(&request, Vec::new(), Method::Compare).await?;
+        Ok(Changes::of(&Run::read(&[], &events)).exit() == Exit::Done)
+    }
+}

@@ -1,0 +1,34 @@
+//! Objects, values and notes as a whole, for `render` and `get`.
+
+use serde_json::{Value, json};
+
+use super::{json, text::escape};
+use crate::yaml;
+
+/// Returns one object or the values of a chart. In YAML, each object starts a document.
+pub(crate) fn object(value: &Value, is_json: bool) -> String {
+    if is_json { json::safe(&value.to_string()) } else { format!("---\n{}", yaml::write(value)) }
+}
+
+pub(crate) fn values(values: &Value, is_json: bool) -> String {
+    if is_json { json::safe(&values.to_string()) } else { yaml::write(values) }
+}
+
+pub(crate) fn notes(notes: &str, is_json: bool) -> String {
+    if is_json {
+        return json::safe(&Value::from(notes).to_string());
+    }
+    let line = |line: &str| line.split('\t').map(escape).collect::<Vec<_>>().join("\t");
+    notes.lines().map(line).collect::<Vec<_>>().join("\n")
+}
+
+/// Returns an object that some clusters get. YAML names them in a comment, unless they are all.
+pub(crate) fn for_clusters(object: &Value, clusters: &[String], are_all: bool, is_json: bool) -> String {
+    if is_json {
+        json::safe(&json!({"clusters": clusters, "object": object}).to_string())
+    } else if are_all {
+        self::object(object, false)
+    } else {
+        format!("---\n# Clusters: {}\n{}", escape(&clusters.join(", ")), yaml::write(object))
+    }
+}

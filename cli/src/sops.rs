@@ -1,0 +1,101 @@
+//! Decrypts the files that SOPS has encrypted, with the user's `sops`.
+
+mod format;
+pub(crate) mod in_output;
+
+use std::collections::{BTreeSet, HashMap};
+
+use bytes::Bytes;
+use serde_json::Value;
+use tokio::process::Command;
+
+use self::format::Format;
+use crate::{
+    error::Error,
+    program::{self, Failure, Pipes},
+    render::{self, Screen},
+};
+
+/// The beginning of every value that SOPS has encrypted.
+const CIPHERTEXT: &str = "ENC[AES256_GCM,data:";
+
+/// What is done about a file that cannot be decrypted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WithoutKey {
+    Fail,
+    /// For a command that only checks the input.
+    UsePlaceholders,
+}
+
+/// Decrypts files one after the other, since `sops` may ask for a passphrase, and collects their secret values.
+pub(crate) struct Sops<'a> {
+    without_key: WithoutKey,
+    screen: &'a Screen,
+    /// Each file is decrypted once.
+    by_content: HashMap<Bytes, Decrypted>,
+    /// Those of the files since the last call of [`Sops::take_secret_values`].
+    secret_values: BTreeSet<String>,
+}
+
+/// An encrypted file in plain text.
+#[derive(Clone)]
+struct Decrypted {
+    content: Bytes,
+    /// Each encrypted value as it stands in the file, and what it stands for.
+    values: Vec<(String, Value)>,
+    /// The texts to mask.
+    secret_values: Vec<String>,
+}
+
+impl<'a> Sops<'a> {
+    pub(crate) fn new(without_key: WithoutKey, screen: &'a Screen) -> Self {
+        Self { without_key, screen, by_content: HashMap::new(), secret_values: BTreeSet::new() }
+    }
+
+    /// Returns the content of a file, decrypted if it is encrypted.
+    pub(crate) async fn plain(&mut self, name: &str, content: Bytes) -> Result<Bytes, Error> {
+        Ok(self.decrypt(name, &content).await?.map_or(content, |decrypted| decrypted.content))
+    }
+
+    pub(crate) fn take_secret_values(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.secret_values).into_iter().collect()
+    }
+
+    /// Returns `None` if the file is not encrypted.
+    async fn decrypt(&mut self, name: &str, content: &Bytes) -> Result<Option<Decrypted>, Error> {
+        let Some(format) = Format::of(name, content) else { return Ok(None) };
+        if !self.by_content.contains_key(content) {
+            let decrypted = match run(name, format, content.clone()).await {
+                Ok(plain) => format.compare(content, plain),
+                Err(error) if self.without_key == WithoutKey::UsePlaceholders => {
+                    let text =
+                        format!("{error}; its encrypted values are replaced by placeholders, and are not checked");
+                    self.screen.note(&render::caution(&text));
+                    Decrypted {
+                        secret_values: Vec::new(),
+                        ..format.compare(content, format.with_placeholders(content))
+                    }
+                }
+                Err(error) => return Err(error),
+            };
+            self.screen.hide(&decrypted.secret_values);
+            self.by_content.insert(content.clone(), decrypted);
+        }
+        let decrypted = self.by_content[content].clone();
+        self.secret_values.extend(decrypted.secret_values.iter().cloned());
+        Ok(Some(decrypted))
+    }
+}
+
+async fn run(name: &str, format: Format, content: Bytes) -> Result<Bytes, Error> {
+    let mut pipes = Pipes::default();
+    let path = pipes.file(content, name).map_err(Error::System)?;
+    let mut sops = Command::new("sops");
+    sops.args(["--decrypt", "--input-type", format.name(), "--output-type", format.name(), &path]);
+    program::output(&mut sops, pipes).await.map(Bytes::from).map_err(|failure| match failure {
+        Failure::Missing => Error::Usage(format!(
+            "{name} is encrypted with SOPS, and sops is not on PATH; install it as https://getsops.io/docs/ describes"
+        )),
+        Failure::Said(said) => Error::Program { what: format!("sops cannot decrypt {name}"), said },
+    })
+}

@@ -1,0 +1,171 @@
+//! Recognizes a file that SOPS has encrypted, and finds out which of its values were. Pure.
+
+use bytes::Bytes;
+use memchr::memmem;
+use serde_json::{Value, json};
+
+use super::{CIPHERTEXT, Decrypted, in_output::carries_ciphertext};
+use crate::yaml;
+
+/// The fields that name an object. They are shown wherever the object is, so masking them elsewhere would hide nothing.
+const IDENTITY: [&str; 4] = ["/apiVersion", "/kind", "/metadata/name", "/metadata/namespace"];
+
+/// The formats of SOPS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Format {
+    Yaml,
+    Json,
+    Dotenv,
+    Ini,
+    /// Any other file, which is one value.
+    Binary,
+}
+
+impl Format {
+    /// Returns `None` if the file is not encrypted, or is an object that a controller decrypts.
+    pub(super) fn of(name: &str, content: &[u8]) -> Option<Self> {
+        memmem::find(content, CIPHERTEXT.as_bytes())?;
+        let text = str::from_utf8(content).ok()?;
+        if text.lines().any(|line| line.starts_with("sops_mac=ENC[")) {
+            return Some(Self::Dotenv);
+        }
+        if text.lines().any(|line| line.trim_end() == "[sops]") {
+            return Some(Self::Ini);
+        }
+        let is_encrypted = |document: &Value| document["sops"]["mac"].is_string() && !carries_ciphertext(document);
+        let document = yaml::documents(content).into_iter().find(is_encrypted)?;
+        if !text.trim_start().starts_with('{') {
+            return Some(Self::Yaml);
+        }
+        let is_one_value = document["data"].is_string() && document.as_object().is_some_and(|fields| fields.len() == 2);
+        Some(if is_one_value && !name.ends_with(".json") { Self::Binary } else { Self::Json })
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Yaml => "yaml",
+            Self::Json => "json",
+            Self::Dotenv => "dotenv",
+            Self::Ini => "ini",
+            Self::Binary => "binary",
+        }
+    }
+
+    /// Pairs the values of a file with those of its plain text.
+    pub(super) fn compare(self, encrypted: &[u8], plain: Bytes) -> Decrypted {
+        let [before, after] = match self {
+            Self::Yaml | Self::Json => [encrypted, &plain].map(yaml::documents),
+            Self::Dotenv | Self::Ini => [encrypted, &plain].map(settings),
+            Self::Binary => [yaml::documents(encrypted), vec![json!({"data": String::from_utf8_lossy(&plain)})]],
+        };
+        let mut values = Vec::new();
+        let mut secret_values = Vec::new();
+        for (before, after) in before.iter().zip(&after) {
+            let first = values.len();
+            pair(before, after, &mut values);
+            let is_identity = |ciphertext: &str| {
+                let mut fields = IDENTITY.iter().filter_map(|field| before.pointer(field));
+                after["kind"].is_string() && fields.any(|field| field == ciphertext)
+            };
+            let secret = values[first..].iter().filter(|(ciphertext, _)| !is_identity(ciphertext));
+            secret_values.extend(secret.filter_map(|(_, value)| match value {
+                Value::String(text) => Some(text.clone()),
+                Value::Number(number) => Some(number.to_string()),
+                _ => None,
+            }));
+        }
+        Decrypted { content: plain, values, secret_values }
+    }
+
+    /// Returns a file of the same shape, in which each encrypted value is replaced by a harmless one of its type.
+    pub(super) fn with_placeholders(self, encrypted: &[u8]) -> Bytes {
+        let mut count = 0;
+        let text = match self {
+            Self::Yaml | Self::Json => {
+                let mut text = String::new();
+                for mut document in yaml::documents(encrypted) {
+                    let has_secret_kind = document["kind"].as_str().is_some_and(is_ciphertext);
+                    document.as_object_mut().and_then(|fields| fields.shift_remove("sops"));
+                    replace_all(&mut document, &mut count);
+                    if has_secret_kind {
+                        document["apiVersion"] = "encrypted.invalid/v1".into();
+                        document["kind"] = "Encrypted".into();
+                    }
+                    text.push_str(&format!("---\n{}", yaml::write(&document)));
+                }
+                text
+            }
+            Self::Dotenv | Self::Ini => {
+                let replace = |line: &str| match line.split_once(CIPHERTEXT) {
+                    Some((start, _)) => format!("{start}{}\n", placeholder(&mut count)),
+                    None => format!("{line}\n"),
+                };
+                own_lines(&String::from_utf8_lossy(encrypted)).map(replace).collect()
+            }
+            Self::Binary => placeholder(&mut count),
+        };
+        text.into()
+    }
+}
+
+fn is_ciphertext(text: &str) -> bool {
+    text.starts_with(CIPHERTEXT)
+}
+
+/// SOPS stores a comment in a list as an item.
+pub(super) fn is_comment(item: &Value) -> bool {
+    item.as_str().is_some_and(|text| is_ciphertext(text) && text.ends_with("type:comment]"))
+}
+
+fn pair(encrypted: &Value, plain: &Value, pairs: &mut Vec<(String, Value)>) {
+    match (encrypted, plain) {
+        (Value::String(text), _) if is_ciphertext(text) => pairs.push((text.clone(), plain.clone())),
+        (Value::Object(encrypted), Value::Object(plain)) => {
+            for (key, plain) in plain {
+                pair(encrypted.get(key).unwrap_or(&Value::Null), plain, pairs);
+            }
+        }
+        (Value::Array(encrypted), Value::Array(plain)) => {
+            for (encrypted, plain) in encrypted.iter().filter(|item| !is_comment(item)).zip(plain) {
+                pair(encrypted, plain, pairs);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Returns the lines of a dotenv or INI file without those that SOPS has added.
+fn own_lines(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().take_while(|line| line.trim_end() != "[sops]").filter(|line| !line.starts_with("sops_"))
+}
+
+/// Returns the values of a dotenv or INI file, in their order.
+fn settings(content: &[u8]) -> Vec<Value> {
+    let text = String::from_utf8_lossy(content);
+    let lines = own_lines(&text).filter(|line| !line.trim_start().starts_with(['#', ';']));
+    lines.filter_map(|line| Some(line.split_once('=')?.1.trim().into())).collect()
+}
+
+fn replace_all(value: &mut Value, count: &mut u32) {
+    match value {
+        Value::String(text) if is_ciphertext(text) => {
+            *value = match text.rsplit_once(",type:").map(|(_, kind)| kind) {
+                Some("int]" | "float]") => 1.into(),
+                Some("bool]") => true.into(),
+                _ => placeholder(count).into(),
+            }
+        }
+        Value::Object(fields) => fields.values_mut().for_each(|value| replace_all(value, count)),
+        Value::Array(items) => {
+            items.retain(|item| !is_comment(item));
+            items.iter_mut().for_each(|item| replace_all(item, count));
+        }
+        _ => {}
+    }
+}
+
+/// Returns a text that is valid as base64 and as a name, and differs from the earlier ones.
+fn placeholder(count: &mut u32) -> String {
+    *count += 1;
+    format!("encrypted{count:07}")
+}

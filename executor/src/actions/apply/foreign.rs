@@ -1,0 +1,107 @@
+//! Finds the objects that are somebody else's although an apply would not conflict: those of a Helm release, and those of another copy
+//! of the design, which has the same field manager.
+
+use serde_json::Value;
+use switchyard_proto::v1::Existing;
+
+use super::{adjust, hold::Left};
+use crate::{
+    actions::{inventory::deadline_of, task::Task},
+    kubernetes::objects::apply::Marks,
+    policy::{
+        deletion::is_kept_crd,
+        ownership::{Owner, helm::Release},
+        responses::{
+            classify::{self, Verdict},
+            failure::{Failure, Reason, capped},
+        },
+        write,
+    },
+    wire::Metadata,
+};
+
+/// Number of differing fields that a message names.
+const NAMED: usize = 5;
+
+/// Returns the object if it is a Helm release's and stays as it is.
+///
+/// # Errors
+///
+/// Refuses an object that the run may not write.
+pub(in crate::actions) async fn look(task: &Task<'_>) -> Result<Option<Box<Left>>, Verdict> {
+    if task.seen.is_some() || task.tracking.is_some() {
+        return refuse_of_copy(task).await.map(|()| None);
+    }
+    if !is_guarded(task)
+        || !task
+            .inventory
+            .may_be_of_helm(task.cx, task.at, (&task.subject, &task.resource), deadline_of(task.order))
+            .await
+    {
+        return Ok(None);
+    }
+    match task.read().await {
+        Ok(Some(live)) => of_release(task, &live).await,
+        Err(again @ Verdict::Again { .. }) => Err(again),
+        // The apply reports a refusal itself, and no run deletes an object that Helm has too.
+        Ok(None) | Err(_) => Ok(None),
+    }
+}
+
+/// A design with an id of its own is deployed without a list, and the charts of a registry may have objects of their design.
+fn is_guarded(task: &Task<'_>) -> bool {
+    let is_direct = !task.is_of_an_adapter() && !task.is_protected() && !task.cx.plan.names_charts;
+    is_direct && task.cx.state.instance.is_derived && !task.options().adopts_from_helm
+}
+
+/// Does the same as [`look`] for an object that was read.
+pub(in crate::actions) async fn of_release(task: &Task<'_>, live: &Value) -> Result<Option<Box<Left>>, Verdict> {
+    let metadata = Metadata::of(live);
+    let instance = &task.cx.state.instance;
+    let Some(release) = Release::of(&metadata) else { return Ok(None) };
+    // Whoever renders a chart has checked that a release of the same name is gone, or takes it over.
+    let is_own = release.is(instance) && task.cx.plan.sources.chart_on(task.at).is_some();
+    if is_own || !is_guarded(task) || instance.owner_of_planned(&metadata) != Owner::Nobody {
+        return Ok(None);
+    }
+    // Helm too leaves an existing CRD alone that a chart has in its `crds` folder.
+    let is_left = is_kept_crd(task.object)
+        || (write::may_share(task.options().existing, &task.object.head) && differing(task).await?.is_empty());
+    if is_left {
+        let warning = capped(&format!("it belongs to {release}, and was left as it is"));
+        return Ok(Some(Left::read(task, live, vec![warning]).into()));
+    }
+    let text = format!(
+        "{} belongs to {release}; remove it from that release or from this deployment, or set `existing` to EXISTING_TAKE_OVER",
+        classify::name(&task.subject)
+    );
+    Err(Verdict::Refused(Failure::new(Reason::NotOurs, capped(&text))))
+}
+
+/// Refuses to change an object that so far only other copies use, such as a ClusterRoleBinding whose subjects are in their namespace.
+pub(in crate::actions) async fn refuse_of_copy(task: &Task<'_>) -> Result<(), Verdict> {
+    let (Some(tracking), Some(copies)) = (&task.tracking, task.cluster.copies.get()) else { return Ok(()) };
+    let is_only_of_copies = tracking.default_namespaces.is_subset(copies)
+        && !tracking.default_namespaces.contains(&task.options().default_namespace);
+    if !is_only_of_copies || task.proven().is_some() || task.options().existing == Existing::TakeOver {
+        return Ok(());
+    }
+    let fields = differing(task).await?;
+    if fields.is_empty() {
+        return Ok(());
+    }
+    let text = format!(
+        "{} belongs to the deployment of the same name in namespace {}, and differs in {}; give one of the two another name, or set \
+         `existing` to EXISTING_TAKE_OVER",
+        classify::name(&task.subject),
+        tracking.namespaces(),
+        fields.join(", ")
+    );
+    Err(Verdict::Refused(Failure::new(Reason::OwnedByDesign, capped(&text))))
+}
+
+/// Returns the first fields that an apply would change, apart from the design's marks.
+async fn differing(task: &Task<'_>) -> Result<Vec<String>, Verdict> {
+    let tried = Box::pin(adjust::dry_run(task, &task.patch(true).await, Marks::Aside, None)).await.result?;
+    Ok(tried.diff.into_iter().take(NAMED).map(|field| field.path).collect())
+}

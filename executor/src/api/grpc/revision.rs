@@ -1,0 +1,104 @@
+//! GetRevision: what a revision holds, with its secret values masked unless the caller asks for them.
+
+use std::collections::HashSet;
+
+use futures::{StreamExt as _, stream};
+use serde_json::Value;
+use switchyard_proto::v1::{self, GetRevisionRequest, GetRevisionResponse, plan_step::Route};
+use switchyard_service::{auth::Identity, budget::Share, status::internal};
+use tonic::Status;
+
+use super::{refuse, service::Answers};
+use crate::{
+    engine::{
+        Engine,
+        deployments::{Extent, Loaded},
+        intake::Intake,
+    },
+    policy::diff::whole::Masker,
+};
+
+/// The revision's memory is taken from `share`.
+pub(super) async fn get(
+    engine: &Engine,
+    caller: Option<&Identity>,
+    GetRevisionRequest { revision, show_secrets, without_objects }: GetRevisionRequest,
+    share: Share,
+) -> Result<Answers<GetRevisionResponse>, Status> {
+    let revision = revision.unwrap_or_default();
+    let mut intake = Intake::new(share);
+    let Ok((cluster, access)) = intake.source_of_revision(&v1::StoredPlan::default(), &revision) else {
+        return Err(refuse::request(
+            "revision",
+            "set design_id, namespace, number and clusters, as ListDeployments returns them",
+        ));
+    };
+    if revision.clusters.len() > 1 {
+        return Err(refuse::request("revision.clusters", "name one cluster"));
+    }
+    // Only the objects show which of the values and the notes are secret.
+    let extent = if show_secrets && without_objects { Extent::Source } else { Extent::All };
+    let loaded = engine.revision(caller, (cluster, &access), &revision, extent).await?;
+    let Loaded { digest, content, source } = loaded.map_err(refuse::revision)?;
+    let opening = tokio::task::spawn_blocking(move || {
+        let mut source = source.unwrap_or_default();
+        let mut manifests = match content {
+            Some(content) => manifests(intake.open(&revision, &digest, &content)?.1),
+            None => Vec::new(),
+        };
+        if !show_secrets {
+            mask(&mut source, &mut manifests);
+        }
+        if without_objects {
+            manifests.clear();
+        }
+        Ok((source, manifests, intake))
+    });
+    let opened = opening.await.map_err(|_| internal().into_status())?;
+    let (source, manifests, intake) = opened.map_err(|error| refuse::intake(&error))?;
+    let first = GetRevisionResponse { source: Some(source), manifest: String::new() };
+    let objects = manifests.into_iter().map(|manifest| GetRevisionResponse { source: None, manifest });
+    Ok(Box::pin(stream::iter([first].into_iter().chain(objects)).map(move |response| {
+        // The memory stays reserved until the last object is sent.
+        let _reserved = &intake;
+        Ok(response)
+    })))
+}
+
+/// Returns each object once. A hook may have a step before the other objects and one after them.
+fn manifests(steps: Vec<v1::PlanStep>) -> Vec<String> {
+    let mut hooks = HashSet::new();
+    let mut manifests = Vec::new();
+    for step in steps {
+        let manifest = match step.route {
+            Some(Route::Direct(route)) => route.manifest,
+            Some(Route::Adapter(route)) => route.declaration,
+            None => continue,
+        };
+        if step.hook_events.is_empty() || hooks.insert(manifest.clone()) {
+            manifests.push(manifest);
+        }
+    }
+    manifests
+}
+
+fn mask(source: &mut v1::PlanSource, manifests: &mut [String]) {
+    let parse = |text: &String| serde_json::from_str::<Value>(text).unwrap_or_default();
+    let objects: Vec<_> = manifests.iter().map(parse).collect();
+    let masker = Masker::new(&objects, &std::mem::take(&mut source.secret_values));
+    if let Some(chart) = &mut source.chart {
+        let values = parse(&chart.values);
+        chart.notes = masker.notes(&chart.notes, &values, &objects);
+        if !values.is_null() {
+            chart.values = masker.values(&values, &objects).to_string();
+        }
+        // The objects of these values are not at hand, so it is not known which of them are secret.
+        chart.omitted_values.clear();
+        // A password could be guessed with these.
+        chart.input_digest.clear();
+        chart.output_digest.clear();
+    }
+    for (manifest, object) in manifests.iter_mut().zip(&objects) {
+        *manifest = masker.object(object).to_string();
+    }
+}

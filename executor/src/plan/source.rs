@@ -1,0 +1,49 @@
+//! What the plan of each cluster was made from.
+
+use std::collections::HashMap;
+
+use switchyard_proto::v1;
+
+use super::target::ClusterIx;
+
+/// The sources of a plan. They name no clusters.
+#[derive(Debug, Default)]
+pub(crate) struct Sources {
+    all: Vec<v1::PlanSource>,
+    positions: HashMap<ClusterIx, usize>,
+}
+
+impl Sources {
+    /// Reports whether none of the clusters had a source before.
+    pub(crate) fn add(&mut self, source: v1::PlanSource, clusters: &[ClusterIx]) -> bool {
+        let position = self.all.len();
+        self.all.push(v1::PlanSource { clusters: Vec::new(), ..source });
+        clusters.iter().all(|&at| self.positions.insert(at, position).is_none())
+    }
+
+    /// Returns a number that is equal for the clusters that share a source.
+    pub(crate) fn position(&self, at: ClusterIx) -> Option<usize> {
+        self.positions.get(&at).copied()
+    }
+
+    pub(crate) fn on(&self, at: ClusterIx) -> Option<&v1::PlanSource> {
+        self.position(at).map(|position| &self.all[position])
+    }
+
+    pub(crate) fn chart_on(&self, at: ClusterIx) -> Option<&v1::RenderedChart> {
+        self.on(at)?.chart.as_ref()
+    }
+
+    /// Returns `None` unless the caller has decided between install and upgrade.
+    pub(crate) fn is_install_on(&self, at: ClusterIx) -> Option<bool> {
+        self.on(at)?.is_install
+    }
+
+    pub(crate) fn replace_a_release(&self) -> bool {
+        self.all.iter().any(|source| source.replaces.is_some())
+    }
+
+    pub(crate) fn secret_values(&self) -> impl Iterator<Item = &str> {
+        self.all.iter().flat_map(|source| &source.secret_values).map(String::as_str)
+    }
+}
