@@ -26,7 +26,7 @@ use tower::{BoxError, Service, ServiceExt as _, util::BoxCloneSyncService};
 use crate::{
     args,
     error::{Error, reason},
-    input::MAX_BYTES,
+    limits::MAX_BYTES,
     render::{self, Screen},
     store::{self, Need},
     token::TokenFile,

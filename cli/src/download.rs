@@ -21,7 +21,7 @@ use switchyard_service::{
 };
 use tokio::time::timeout;
 
-use crate::{args::Tls, error::Error, input::MAX_BYTES};
+use crate::{args::Tls, error::Error, limits::MAX_BYTES};
 
 const MOST_REDIRECTS: usize = 10;
 /// Time for which a server may be silent.

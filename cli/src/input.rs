@@ -10,12 +10,10 @@ use std::{
 use switchyard_proto::{presentable, v1::File};
 use walkdir::{DirEntry, WalkDir};
 
-use crate::{args::Tls, download, error::Error};
+use crate::{args::Tls, download, error::Error, limits::MAX_BYTES};
 
 /// Extensions of the files that are read in a folder, as by kubectl.
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
-/// Size of all input together. Without it, a wrong pipe or device would fill the memory.
-pub(crate) const MAX_BYTES: usize = 256 * 1024 * 1024;
 
 /// Returns the files in the order of the arguments, those of a folder by name, and each file once.
 pub(crate) fn read(paths: &[PathBuf]) -> Result<Vec<File>, Error> {

@@ -13,6 +13,7 @@ mod history;
 mod input;
 mod interrupt;
 mod kustomize;
+mod limits;
 mod model;
 mod plan;
 mod program;

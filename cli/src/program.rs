@@ -15,7 +15,7 @@ use tokio::{
     process::Command,
 };
 
-use crate::input::MAX_BYTES;
+use crate::limits::MAX_BYTES;
 
 pub(crate) enum Failure {
     Missing,

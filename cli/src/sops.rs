@@ -87,6 +87,15 @@ impl<'a> Sops<'a> {
     }
 }
 
+fn is_ciphertext(text: &str) -> bool {
+    text.starts_with(CIPHERTEXT)
+}
+
+/// SOPS stores a comment in a list as an item.
+fn is_comment(item: &Value) -> bool {
+    item.as_str().is_some_and(|text| is_ciphertext(text) && text.ends_with("type:comment]"))
+}
+
 async fn run(name: &str, format: Format, content: Bytes) -> Result<Bytes, Error> {
     let mut pipes = Pipes::default();
     let path = pipes.file(content, name).map_err(Error::System)?;

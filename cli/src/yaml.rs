@@ -3,7 +3,7 @@
 use serde_json::Value;
 use switchyard_planner::document::{self, Limits, Text};
 
-use crate::input::MAX_BYTES;
+use crate::limits::MAX_BYTES;
 
 /// Splits a text before each line that starts a document.
 pub(crate) fn parts(text: &str) -> impl Iterator<Item = &str> {

@@ -12,6 +12,7 @@ pub(crate) mod kinds;
 mod legacy;
 pub(crate) mod manifests;
 mod reference;
+pub(crate) mod same;
 mod typos;
 
 use std::borrow::Cow;

@@ -9,7 +9,6 @@ mod exported;
 mod marks;
 mod name;
 pub(crate) mod repair;
-mod same;
 pub(crate) mod schema;
 mod values;
 mod versions;
@@ -18,7 +17,6 @@ pub(crate) use clean::clean_manifest;
 pub use clean::{Cleaned, Suspicion, clean};
 pub use marks::Marks;
 pub use name::{Chosen, Rule, choose, is_label};
-pub(crate) use same::is_same_object;
 pub use versions::instead_of;
 pub(crate) use versions::is_custom;
 

@@ -7,7 +7,7 @@ use std::{
     thread,
 };
 
-use crate::sandbox::{Node, Postgres, Prometheus, report};
+use crate::sandbox::{Node, Postgres, Prometheus, report, sops};
 
 /// Something that has to be on the machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,11 +30,13 @@ pub enum Prerequisite {
     Root,
     /// containerd, a kubelet and the other programs of a real node.
     Containerd,
+    /// sops and age, from conda-forge.
+    Sops,
 }
 
 impl Prerequisite {
     /// All of them.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Postgres,
         Self::Prometheus,
         Self::Chromium,
@@ -44,6 +46,7 @@ impl Prerequisite {
         Self::Ipv6,
         Self::Root,
         Self::Containerd,
+        Self::Sops,
     ];
 
     /// Reports whether this machine has it.
@@ -69,12 +72,16 @@ impl Prerequisite {
             // The root of a container without privileges may not create a mount namespace.
             Self::Root => rustix::process::geteuid().is_root() && succeeds("unshare", &["--mount", "true"]),
             Self::Containerd => Node::has_programs(),
+            Self::Sops => sops::programs().is_ok(),
         }
     }
 
     /// Says which tests need it, and how to get it.
     pub fn advice(self) -> String {
         let (tests, what, command) = match self {
+            Self::Sops => {
+                return "the tests of encrypted files install sops and age with micromamba: put it on PATH".into();
+            }
             Self::Postgres => ("the tests of the run store on PostgreSQL", "PostgreSQL", "apt-get install postgresql"),
             Self::Prometheus => ("the tests of checks in rollouts", "Prometheus", "apt-get install prometheus"),
             Self::Chromium => ("the tests of the HTML report in a browser", "Chromium", "apt-get install chromium"),

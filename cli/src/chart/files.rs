@@ -17,7 +17,7 @@ use walkdir::WalkDir;
 use super::output::is_in_crds;
 use crate::{
     digest::{self, Digest},
-    input::MAX_BYTES,
+    limits::MAX_BYTES,
 };
 
 const FILE: &str = "Chart.yaml";

@@ -12,7 +12,7 @@ use serde_json::Value;
 use switchyard_proto::v1::File;
 
 use super::output;
-use crate::{input::MAX_BYTES, yaml};
+use crate::{limits::MAX_BYTES, yaml};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// What a request accepts.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use memchr::memmem;
 use serde_json::{Value, json};
 
-use super::{CIPHERTEXT, Decrypted, in_output::carries_ciphertext};
+use super::{CIPHERTEXT, Decrypted, in_output::carries_ciphertext, is_ciphertext, is_comment};
 use crate::yaml;
 
 /// The fields that name an object. They are shown wherever the object is, so masking them elsewhere would hide nothing.
@@ -106,15 +106,6 @@ impl Format {
         };
         text.into()
     }
-}
-
-fn is_ciphertext(text: &str) -> bool {
-    text.starts_with(CIPHERTEXT)
-}
-
-/// SOPS stores a comment in a list as an item.
-pub(super) fn is_comment(item: &Value) -> bool {
-    item.as_str().is_some_and(|text| is_ciphertext(text) && text.ends_with("type:comment]"))
 }
 
 fn pair(encrypted: &Value, plain: &Value, pairs: &mut Vec<(String, Value)>) {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use memchr::memmem;
 use serde_json::Value;
 
-use super::{CIPHERTEXT, Sops};
+use super::{CIPHERTEXT, Sops, is_comment};
 use crate::{error::Error, yaml};
 
 /// Annotation of an object that is meant to carry ciphertext, since the application decrypts it.
@@ -101,7 +101,7 @@ impl Plain {
             }
             Value::Object(fields) => fields.values_mut().for_each(|value| self.replace(value)),
             Value::Array(items) => {
-                items.retain(|item| !super::format::is_comment(item));
+                items.retain(|item| !is_comment(item));
                 items.iter_mut().for_each(|item| self.replace(item));
             }
             _ => {}

@@ -344,6 +344,12 @@ fn what_only_locates_a_secret_is_not_masked() {
 }
 
 #[test]
+fn argument_after_a_flag_for_a_secret_is_masked() {
+    let manifest = json!({"args": ["--token", "hunter2!", "--token-file", "token.txt", "--password", "--verbose"]});
+    assert_eq!(mask(&manifest, "hunter2! token.txt --verbose"), "[redacted] token.txt --verbose");
+}
+
+#[test]
 fn user_name_in_a_secret_is_no_secret_in_other_objects() {
     let secret = json!({"kind": "Secret", "stringData": {"DB_USER": "postgres", "other": "wordpress"}});
     let design = OfDesign::new(vec![Bytes::from(secret.to_string())]);

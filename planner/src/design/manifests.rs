@@ -8,11 +8,11 @@ use switchyard_proto::hooks::{self, Role};
 use super::fields::{Context, Field, Location};
 use super::identity::{self, Identity};
 use super::kinds;
+use super::same::is_same_object;
 use super::{Component, Components, Dependency, Design, Keys, Layout, MOST_ID, Position, Renamed, Unread, foreign};
 use crate::budget::{Budget, Spent};
 use crate::document::{At, Map, Node, Path, Text, Value};
 use crate::files::Origins;
-use crate::manifest::is_same_object;
 use crate::problem::{Kind, Problem, Problems, quoted};
 
 /// Annotation with the objects that an object depends on, as kpt and Config Sync read it.

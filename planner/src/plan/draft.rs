@@ -10,7 +10,7 @@ use super::{BadAddress, Code, SetAside, Warning, Warnings, is_map_or_nothing};
 use switchyard_proto::hooks::SYNC_WAVE;
 
 use crate::budget::{Budget, Spent};
-use crate::design::{Component, Components, Harm, Location, Position, Renamed, Typo, manifests};
+use crate::design::{Component, Components, Harm, Location, Position, Renamed, Typo, manifests, same::is_same_object};
 use crate::document::{At, Map, Node, Path, Value};
 use crate::fleet::Variant;
 use crate::fleet::change::{Changes, Fate};
@@ -379,7 +379,7 @@ impl Draft<'_, '_> {
                     && self.component.rest.same_except(&other.rest, &OWN)))
             && texts(&self.component) == texts(other)
             && names.eq(others)
-            && manifest::is_same_object(configuration, &other.configuration)
+            && is_same_object(configuration, &other.configuration)
     }
 
     fn copy_of(&self, first: &Component<'_>) -> Warning {

@@ -13,7 +13,6 @@ fn of_files<C: AsRef<[u8]>>(files: &[(&str, C)]) -> PlanRequest {
     let files = files.iter().map(|(name, content)| v1::File {
         name: (*name).into(),
         content: content.as_ref().to_vec().into(),
-        keep: false,
         ..Default::default()
     });
     let source = Some(v1::design::Source::Files(v1::Files { files: files.collect() }));
@@ -107,6 +106,35 @@ async fn every_way_to_write_the_same_objects_gives_the_same_plan() {
     .enumerate()
     {
         assert_eq!(server.planned(request).await, (header.clone(), steps.clone()), "{index}");
+    }
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn rendered_files_are_read_as_helm_reads_them() {
+    let mut server = Server::start(&[]).await;
+    let repeated_key = object("v1", "ConfigMap", "a", "labels: {app: first, app: last}");
+    let versions = ["first", "last"].map(|label| object("v1", "ConfigMap", "a", &format!("labels: {{app: {label}}}")));
+    for (texts, keep, wanted) in [
+        (vec![repeated_key], false, vec!["last"]),
+        (versions.to_vec(), true, vec!["first"]),
+        (vec!["# nothing\n".to_owned()], false, vec![]),
+    ] {
+        let mut request = of_files(&["a.yaml", "b.yaml"].into_iter().zip(texts).collect::<Vec<_>>());
+        assert_eq!(problems(&mut server, request.clone()).await.len(), 1);
+        let Some(v1::design::Source::Files(given)) = &mut request.design.as_mut().unwrap().source else { panic!() };
+        for file in &mut given.files {
+            file.rendered = true;
+            file.keep = keep;
+        }
+
+        let (header, steps) = server.planned(request).await;
+
+        assert_eq!(
+            steps.iter().map(|step| manifest(step)["metadata"]["labels"]["app"].take()).collect::<Vec<_>>(),
+            wanted
+        );
+        assert_eq!(header.warnings.len(), usize::from(keep));
     }
     server.stop().await;
 }

@@ -16,6 +16,8 @@ type Package = (&'static str, &'static str);
 
 const POSTGRES: Package = ("postgresql=18.6", "hcb5e64f_3");
 const PROMETHEUS: Package = ("prometheus=2.34.0", "ha8f183a_0");
+const SOPS: Package = ("go-sops=3.13.1", "hfc2019e_1");
+const AGE: Package = ("age=1.3.1", "hfc2019e_1");
 const NODE: Package = ("kubernetes-node=1.34.3", "h6950dcc_0");
 pub(crate) const NODE_PROGRAMS: [&str; 2] = ["kubelet", "kube-proxy"];
 
@@ -61,6 +63,12 @@ pub(crate) fn postgres() -> anyhow::Result<PathBuf> {
 /// Installs Prometheus unless it is cached, and returns its path.
 pub(crate) fn prometheus() -> anyhow::Result<PathBuf> {
     Ok(environment(PROMETHEUS, &["prometheus"], false)?.join("prometheus"))
+}
+
+/// Installs `sops` and `age-keygen` unless they are cached, and returns their paths.
+pub(crate) fn sops() -> anyhow::Result<[PathBuf; 2]> {
+    let program = |package, name| anyhow::Ok(environment(package, &[name], false)?.join(name));
+    Ok([program(SOPS, "sops")?, program(AGE, "age-keygen")?])
 }
 
 /// Installs the programs of a node unless they are cached, and returns their folder.

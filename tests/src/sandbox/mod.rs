@@ -27,6 +27,7 @@ mod postgres;
 mod process;
 pub(crate) mod progress;
 mod prometheus;
+pub mod sops;
 pub mod suite;
 pub(crate) mod tools;
 mod trace;

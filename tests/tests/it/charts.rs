@@ -1,7 +1,12 @@
 //! Helm charts and kustomize folders as the input of the command.
 
+mod case;
+mod flags;
 mod input;
 mod judge;
+mod others;
+mod record;
+mod sops;
 
 use serde_json::{Value, json};
 
@@ -19,6 +24,13 @@ impl User {
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::remove_file(&path).ok();
         std::os::unix::fs::symlink(Toolbox::get(&[tool]).await.unwrap().path(tool).unwrap(), path).unwrap();
+    }
+
+    /// Writes a shell script that the user may run.
+    pub(crate) fn script(&self, name: &str, lines: &str) {
+        self.write(name, &format!("#!/bin/sh\n{lines}\n"));
+        let executable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
+        std::fs::set_permissions(self.folder.path().join(name), executable).unwrap();
     }
 
     /// Writes the chart in the folder `chart`, or changes files of it.

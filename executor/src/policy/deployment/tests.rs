@@ -117,9 +117,32 @@ fn undeploy_removes_the_record_only_if_nothing_of_it_stays() {
     let copies = Left { of_copies: true, ..Left::default() };
     assert_eq!(undeploy("a", false, Left::default()), None);
     assert_eq!(undeploy("a", false, copies), None);
-    assert_eq!(undeploy("a", false, own), Some((State::Undeployed, 0, 1)));
+    assert_eq!(undeploy("a", false, own), Some((State::Undeployed, 0, 0)));
     assert_eq!(undeploy("a", true, Left::default()), Some((State::Deployed, 0, 1)));
     assert_eq!(undeploy("other", false, copies), Some((State::Deployed, 1, 1)));
+}
+
+#[test]
+fn revisions_whose_secrets_are_gone_are_forgotten_and_stored_again() {
+    let former = history(&[("a", State::Deployed), ("b", State::Deployed)]);
+
+    let without_first = former.without_lost(|place| place.digest == "a");
+    let without_current = former.without_lost(|place| place.digest == "b");
+
+    assert_eq!((without_first.revision, without_first.last_good()), (2, None));
+    assert_eq!((without_current.revision, without_current.repeated("b")), (0, None));
+    assert_eq!(former.without_lost(|_| false), former);
+}
+
+#[test]
+fn install_lasts_until_a_run_succeeds() {
+    let install = Deployment { is_installing: true, ..run("a", "a", "a") };
+    let failed = install.after(None, &End { state: State::PartlyChanged, ..End::default() }).unwrap();
+    let again = deploy(Some(&failed), "b", State::PartlyChanged, 10);
+    let succeeded = deploy(Some(&again), "b", State::Deployed, 10);
+    let upgrade = deploy(Some(&succeeded), "c", State::PartlyChanged, 10);
+
+    assert_eq!([failed, again, succeeded, upgrade].map(|record| record.is_installing), [true, true, false, false]);
 }
 
 #[test]

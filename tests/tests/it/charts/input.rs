@@ -3,10 +3,11 @@
 use serde_json::{Value, json};
 use switchyard_tests::{
     chart::{Chart, Host, Registry, definition},
-    fault::{Canned, Fault, Gate, Proxy, Rule, Seen},
+    fault::{Canned, Fault, Gate, Rule, Seen},
     sandbox::{ControlPlane, Tool},
 };
 
+use super::case::{Case, WEB};
 use crate::{
     command::{User, config_map},
     deletion::{Api, object, path, with},
@@ -27,41 +28,6 @@ data:
   release: "{{ .Release.Name }} {{ .Release.IsInstall }} {{ .Release.IsUpgrade }}"
   cluster: "{{ .Capabilities.KubeVersion.Version }} {{ .Capabilities.APIVersions.Has "policy/v1beta1" }}"
 "#;
-const WEB: &str = "apiVersion: apps/v1
-kind: Deployment
-metadata: {name: web}
-spec:
-  replicas: 0
-  selector: {matchLabels: {app: web}}
-  template:
-    metadata: {labels: {app: web}}
-    spec: {containers: [{name: web, image: {{ .Values.image | default \"default\" }} }]}
-";
-
-/// A user with helm, whose deployment and namespace have the name `id`.
-struct Case {
-    user: User,
-    api: Api,
-    id: String,
-}
-
-impl Case {
-    async fn new(test: &str, helm: Tool) -> Self {
-        let cluster = World::shared().await.cluster();
-        let (user, id) = User::of(cluster, test).await;
-        user.install(helm, "helm").await;
-        user.install(Tool::Kubectl, "kubectl").await;
-        Self { user, api: Api::of(cluster).await, id }
-    }
-
-    async fn run(&self, arguments: &str) -> crate::command::Ran {
-        self.user.run(&format!("switchyard {arguments} --name {}", self.id)).await
-    }
-
-    async fn get(&self, kind: &str, name: &str) -> Option<Value> {
-        self.api.get(&with(&object(kind, name, &self.id), "metadata namespace", &*self.id)).await
-    }
-}
 
 async fn chart_sees_its_cluster(helm: Tool) {
     let case = Case::new("chart", helm).await;
@@ -136,15 +102,12 @@ async fn chart_sees_the_apis_of_its_cluster_when_helm_is_exchanged() {
 }
 
 #[tokio::test]
-async fn chart_that_cannot_be_rendered_without_its_cluster_gets_a_warning_about_its_crds() {
+async fn chart_that_cannot_be_rendered_without_its_cluster_is_previewed_with_its_crds() {
     let case = Case::new("chart-needs-cluster", Tool::Helm).await;
     let needs = r#"{{ if not (lookup "v1" "Namespace" "" "default") }}{{ fail "no cluster" }}{{ end }}"#;
     let crd = definition(&format!("{}.example", case.id)).to_string();
     case.user.chart(&[("crds/widgets.yaml", &crd), ("templates/needs.yaml", needs)]);
-    case.run("deploy --dry-run --chart chart")
-        .await
-        .ends(0, &["1 to create"])
-        .notes(&["come with the next deployment"]);
+    case.run("deploy --dry-run --chart chart").await.ends(0, &["1 to create"]);
 }
 
 #[tokio::test]
@@ -170,9 +133,10 @@ async fn upgrade_is_told_from_an_install_without_the_lease() {
 async fn values_are_those_that_helm_would_have_and_no_argument_of_it() {
     let case = Case::new("chart-values", Tool::Helm).await;
     case.user.chart(&[("templates/seen.yaml", SEEN), ("values.yaml", "gone: 1\nstays: 1\nlist: [x, y, z]")]);
+    case.user.write("b.yaml", "items: [{a: 0}]\nfirst: 1");
     case.user.write("a.yaml", "file: canary-file\nitems: [{a: 1}, {b: 2}]\nlater: 1");
     case.user.write("logging", "#!/bin/sh\necho \"$@\" >> arguments\nexec helm \"$@\"\n");
-    let flags = r"--values a.yaml --values - --set 'a\.b.c=canary\,set,n=1000000,z=007,gone=null,on=TRUE,e=' --set 'items[1].c=canary=x,list={1,canary}' --set-string s=5 --set-file f=a.yaml";
+    let flags = r#"--set-json 'j={"a.b":["canary",1.5,null]}' --set-literal 'l=canary,\x' --values b.yaml,a.yaml --values - --set 'a\.b.c=canary\,set,n=1000000,z=007,gone=null,on=TRUE,e=' --set 'items[1].c=canary=x,list={1,canary}' --set-string s=5 --set-file f=a.yaml"#;
     let theirs = case.user.run(&format!("echo 'later: 2' | helm template chart {flags}")).await;
     let theirs: String =
         serde_json::from_str(theirs.ends(0, &[]).out.lines().find_map(|it| it.strip_prefix("  values: ")).unwrap())
@@ -241,7 +205,8 @@ async fn wrong_input_says_what_to_type() {
         ("switchyard deploy -y --name a --chart chart --from-helm --placement a=b", "cannot be used with"),
         ("switchyard deploy -y --name a --chart ./nothing", "does not exist"),
         ("switchyard deploy -y --name a --chart chart --set a", "KEY=VALUE"),
-        ("switchyard deploy -y --name a --chart chart --prune --allow-prune-all", "1 problem"),
+        ("switchyard deploy -y --name a --chart chart --set-json a=word", "KEY=JSON"),
+        ("switchyard deploy -y --name a --chart chart --reuse-values --reset-values", "cannot be used with"),
         ("switchyard deploy -y --name a --chart chart --executor localhost:1 --context a", "leave out --executor"),
         ("chmod +x old; switchyard deploy -y --name a --chart chart --helm ./old", "./old is too old"),
         ("switchyard validate -f kustomization.yaml", "-k FOLDER"),
@@ -262,6 +227,17 @@ async fn kustomize_folder_is_built() {
     case.run("diff -f overlay").await.ends(0, &["nothing to change"]);
     case.user.write("overlay/kustomization.yaml", "resources: [gone.yaml]\n");
     case.run("deploy -y --prune -k overlay").await.ends(2, &[]).notes(&["cannot build overlay", "gone.yaml"]);
+}
+
+#[tokio::test]
+async fn kustomization_prunes_its_generated_objects_and_refuses_a_namespace_that_it_overrides() {
+    let case = Case::new("kustomize-generated", Tool::Helm).await;
+    for (value, result) in [(1, "1 created"), (2, "1 deleted")] {
+        let generator = format!("configMapGenerator: [{{name: settings, literals: [A={value}]}}]");
+        case.user.write("kustomization.yaml", &format!("namespace: {}\n{generator}\n", case.id));
+        case.run("deploy -y --prune -k .").await.ends(0, &[result]);
+    }
+    case.run("deploy -y -k . -n elsewhere").await.ends(2, &[]).notes(&["elsewhere", &case.id]);
 }
 
 async fn release_is_taken_over(helm: Tool) {
@@ -308,16 +284,6 @@ async fn release_is_taken_over(helm: Tool) {
     case.run(&format!("deploy -y --chart chart --prune --values {saved}")).await.ends(0, &["2 unchanged", "1 deleted"]);
 }
 
-impl Case {
-    /// Sends the user's requests through a proxy.
-    async fn proxy(&self) -> Proxy {
-        let proxy = Proxy::before(World::shared().await.cluster()).await.unwrap();
-        let namespace = format!("  context:\n    namespace: {}\n", self.id);
-        self.user.write(".kube/config", &proxy.kubeconfig().to_string().replace("  context:\n", &namespace));
-        proxy
-    }
-}
-
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn takeover_adopts_an_object_that_a_patch_drops() {
@@ -362,12 +328,11 @@ async fn crds_that_are_listed_while_helm_renders_are_not_listed_again() {
     let line = format!("chmod +x waiting; switchyard deploy -y --chart chart --helm ./waiting --name {}", case.id);
     let is_list = |seen: &Seen| seen.path.ends_with("/customresourcedefinitions");
     let (ran, ()) = tokio::join!(case.user.run(&line), async {
-        // The first list is that of the search for an earlier deployment.
-        proxy.wait_for(2, is_list).await.unwrap();
+        proxy.wait_for(1, is_list).await.unwrap();
         case.user.write("go", "");
     });
     ran.ends(0, &["2 unchanged"]);
-    assert_eq!(proxy.count(is_list), 2);
+    assert_eq!(proxy.count(is_list), 1);
     assert_eq!(proxy.count(|seen| seen.is_write() && !seen.is_about_a_lock()), 0);
 
     crd["spec"]["names"]["shortNames"] = json!([case.id]);

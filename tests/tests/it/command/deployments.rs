@@ -92,7 +92,7 @@ async fn list_has_a_row_for_each_copy_and_for_a_cluster_that_is_down() {
     let left = user.found("listed").await;
     assert_eq!(left.iter().map(|it| &it["namespace"]).collect::<Vec<_>>(), ["listed-prod"]);
     let first = control_plane.first();
-    assert_eq!(records(first, "listed").await, ["Lease kube-system", "Lease listed-prod", "Secret kube-system"]);
+    assert_eq!(records(first, "listed").await, ["Lease kube-system", "Lease listed-prod", "Secret listed-prod"]);
     user.run(&format!("switchyard undeploy {}", flags("prod"))).await.ends(0, &["2 deleted"]);
     assert_eq!(records(first, "listed").await, [""; 0]);
 }

@@ -87,7 +87,7 @@ async fn large_revision_is_split_and_one_that_lacks_a_part_is_refused() {
 
     let api = Api::of(cluster).await;
     let id = derived::id(&ns, "");
-    let path = "/api/v1/namespaces/kube-system/secrets";
+    let path = format!("/api/v1/namespaces/{ns}/secrets");
     let all =
         api.send("GET", &format!("{path}?labelSelector=switchyard.dev/revision-of={id}"), &Value::Null).await.unwrap();
     let mut names = all["items"].as_array().unwrap().iter().map(|it| it["metadata"]["name"].as_str().unwrap());

@@ -30,17 +30,21 @@ async fn developer_and_administrator_find_and_exclude_each_other() {
         assert_eq!((&second.found(&ns).await[0]["version"], &*mode(cluster, &ns).await), (&version.into(), version));
     }
     assert_eq!(admin.found(&ns).await[0]["caller"], "developer");
-    let each =
-        ["Lease kube-system".to_owned(), format!("Lease {ns}"), "Secret kube-system".into(), format!("Secret {ns}")];
+    let each = ["Lease kube-system".to_owned(), format!("Lease {ns}"), format!("Secret {ns}"), format!("Secret {ns}")];
     assert_eq!(records(cluster, &ns).await, each);
-    developer
-        .run(&format!("switchyard rollback --name {ns} --to 1 -y"))
-        .await
-        .ends(3, &[])
-        .notes(&["revision 1 cannot be read", "kube-system"]);
+    let preview = async |revision: u32| developer.run(&format!("switchyard rollback {ns} {revision} --dry-run")).await;
+    preview(1).await.ends(0, &[r#""b" → "a""#]);
+
+    // A revision with objects of another namespace is not for the users of this one.
+    let elsewhere = config_map(&ns, "a").replace("metadata:", "metadata:\n  namespace: default");
+    admin.write("a.yaml", &(config_map("one", "c") + &elsewhere));
+    admin.run(&deploy).await.ends(0, &[]);
+    admin.write("a.yaml", &(config_map("one", "d") + NEVER_READY));
+    admin.run(&format!("{deploy} --prune")).await.ends(0, &["1 deleted"]);
+    preview(3).await.ends(3, &[]).notes(&["revision 3 cannot be read", "kube-system"]);
 
     let undeploy = format!("switchyard undeploy --name {ns} -y");
-    developer.run(&undeploy).await.ends(0, &["2 deleted"]);
+    developer.run(&undeploy).await.ends(0, &["2 deleted", "kubectl get secrets -n kube-system"]);
     assert_eq!((admin.found(&ns).await, developer.found(&ns).await), (vec![], vec![]));
     admin.run(&undeploy).await.ends(0, &[]);
     assert_eq!(records(cluster, &ns).await, [""; 0]);

@@ -60,7 +60,7 @@ fn placed(namespace: &str, kind: &str, name: &str) -> Value {
 
 /// Returns the steps of each revision of a deployment on a cluster, decompressed.
 async fn revisions(api: &Api, design_id: &str) -> Vec<String> {
-    let secrets = api.send("GET", "/api/v1/namespaces/kube-system/secrets", &Value::Null).await.unwrap();
+    let secrets = api.send("GET", "/api/v1/secrets", &Value::Null).await.unwrap();
     let is_own = |secret: &&Value| secret["metadata"]["labels"].to_string().contains(design_id);
     let steps = |secret: &Value| {
         let data: ByteString = serde_json::from_value(secret["data"]["steps"].clone()).unwrap();

@@ -1,0 +1,77 @@
+//! A user with helm on the shared cluster.
+
+use serde_json::Value;
+use switchyard_tests::{fault::Proxy, sandbox::Tool};
+
+use crate::{
+    command::{Ran, User},
+    deletion::{Api, object, with},
+    world::World,
+};
+
+pub(super) const WEB: &str = "apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec:
+  replicas: 0
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec: {containers: [{name: web, image: {{ .Values.image | default \"default\" }} }]}
+";
+
+/// A user with helm, whose deployment and namespace have the name `id`.
+pub(super) struct Case {
+    pub(super) user: User,
+    pub(super) api: Api,
+    pub(super) id: String,
+}
+
+impl Case {
+    pub(super) async fn new(test: &str, helm: Tool) -> Self {
+        let cluster = World::shared().await.cluster();
+        let (user, id) = User::of(cluster, test).await;
+        user.install(helm, "helm").await;
+        user.install(Tool::Kubectl, "kubectl").await;
+        Self { user, api: Api::of(cluster).await, id }
+    }
+
+    pub(super) async fn run(&self, arguments: &str) -> Ran {
+        self.user.run(&format!("switchyard {arguments} --name {}", self.id)).await
+    }
+
+    /// Runs a line of the shell that prepares the test. `$ID` is the name of the deployment.
+    pub(super) async fn given(&self, line: &str) {
+        self.user.run(&format!("ID={}; {line}", self.id)).await.ends(0, &[]);
+    }
+
+    pub(super) async fn get(&self, kind: &str, name: &str) -> Option<Value> {
+        self.api.get(&with(&object(kind, name, &self.id), "metadata namespace", &*self.id)).await
+    }
+
+    /// Returns the key `mode` of a ConfigMap; `None` if there is no such ConfigMap.
+    pub(super) async fn mode(&self, name: &str) -> Option<String> {
+        Some(self.get("ConfigMap", name).await?["data"]["mode"].as_str().unwrap().to_owned())
+    }
+
+    /// Sends the user's requests through a proxy.
+    pub(super) async fn proxy(&self) -> Proxy {
+        let proxy = Proxy::before(World::shared().await.cluster()).await.unwrap();
+        let namespace = format!("  context:\n    namespace: {}\n", self.id);
+        self.user.write(".kube/config", &proxy.kubeconfig().to_string().replace("  context:\n", &namespace));
+        proxy
+    }
+}
+
+/// Returns a template that renders a text only under a condition.
+pub(super) fn when(condition: &str, text: &str) -> String {
+    format!("{{{{ if {condition} }}}}\n{text}\n{{{{ end }}}}\n")
+}
+
+/// Returns a ConfigMap that is a hook.
+pub(super) fn hook(name: &str, events: &str) -> String {
+    format!(
+        "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}, annotations: {{helm.sh/hook: '{events}'}} }}\n\
+         data: {{mode: hook}}\n"
+    )
+}

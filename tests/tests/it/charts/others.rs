@@ -1,0 +1,135 @@
+//! Charts beside the releases of Helm, and beside other copies of themselves.
+
+use serde_json::json;
+use switchyard_tests::{chart::definition, sandbox::Tool};
+
+use super::case::{Case, hook, when};
+use crate::{command::config_map, deletion::with};
+
+const DEPLOY: &str = "deploy -y --chart chart";
+
+#[tokio::test]
+async fn object_of_another_release_is_refused_unless_it_is_taken_over() {
+    let case = Case::new("other-release", Tool::Helm).await;
+    case.user.chart(&[
+        ("templates/data.yaml", &config_map("data", "a")),
+        ("templates/wipe.yaml", &hook("wipe", "pre-delete")),
+    ]);
+    case.given("helm install other chart").await;
+    let theirs = case.get("ConfigMap", "data").await;
+    let owner = format!("belongs to the Helm release {}/other", case.id);
+
+    for arguments in [DEPLOY, "deploy --dry-run --chart chart", "diff --chart chart"] {
+        case.run(arguments).await.ends(4, &[&owner, "--take-ownership"]);
+    }
+    case.user.run("switchyard undeploy other --chart chart -y").await.ends(3, &[]).notes(&["helm uninstall"]);
+    assert_eq!((case.get("ConfigMap", "data").await, case.mode("wipe").await), (theirs, None));
+
+    case.run(&format!("{DEPLOY} --take-ownership")).await.ends(0, &["1 configured"]);
+    case.run("undeploy -y").await.ends(0, &["1 deleted"]);
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn object_that_another_release_has_taken_since_is_not_deleted() {
+    let case = Case::new("later-release", Tool::Helm).await;
+    case.user.chart(&[("templates/data.yaml", &config_map("data", "a"))]);
+    case.run(DEPLOY).await.ends(0, &["1 created"]);
+    case.given("helm install other chart --take-ownership").await;
+
+    case.run("undeploy -y").await.ends(0, &["1 kept", "/other has it too"]);
+
+    assert!(case.mode("data").await.is_some());
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn crd_of_another_release_is_left_as_it_is() {
+    let case = Case::new("other-crd", Tool::Helm).await;
+    let older = definition(&format!("{}.example", case.id));
+    let newer = with(&older, "spec names shortNames", json!([case.id]));
+    case.user.chart(&[("templates/one.yaml", &newer.to_string())]);
+    case.given("helm install crds chart").await;
+    case.user.chart(&[("templates/one.yaml", &config_map("one", "a")), ("crds/widgets.yaml", &older.to_string())]);
+    case.given("helm install $ID chart --skip-crds").await;
+
+    case.run(&format!("{DEPLOY} --from-helm")).await.ends(0, &["/crds, and was left as it is"]);
+    case.run("undeploy -y").await.ends(0, &["1 deleted"]);
+
+    assert_eq!(case.api.get(&older).await.unwrap()["spec"]["names"]["shortNames"], json!([case.id]));
+    case.api.delete(&older).await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn copy_in_another_namespace_does_not_overwrite_a_binding() {
+    let case = Case::new("second-copy", Tool::Helm).await;
+    let binding = json!({
+        "apiVersion": "rbac.authorization.k8s.io/v1",
+        "kind": "ClusterRoleBinding",
+        "metadata": {"name": case.id},
+        "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "view"},
+        "subjects": [{"kind": "ServiceAccount", "name": "app", "namespace": "{{ .Release.Namespace }}"}],
+    });
+    case.user
+        .chart(&[("templates/one.yaml", &config_map("one", "a")), ("templates/binding.yaml", &binding.to_string())]);
+    case.run(DEPLOY).await.ends(0, &["2 created"]);
+
+    let second = case.run(&format!("{DEPLOY} -n {}-2 --create-namespace", case.id)).await;
+
+    second.ends(4, &[&format!("the same name in namespace {}", case.id), "subjects"]);
+    case.run("diff --chart chart").await.ends(0, &["nothing to change"]);
+}
+
+async fn takeover_keeps_the_release_as_a_revision(helm: Tool) {
+    let case = Case::new("takeover-revision", helm).await;
+    let login = "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\n\
+                 stringData: {pin: not-a-real-one {{ if eq .Values.mode \"a\" }}, old: revoked{{ end }} }\n";
+    case.user.chart(&[
+        ("templates/one.yaml", &config_map("one", "{{ .Values.mode }}")),
+        ("templates/login.yaml", login),
+        ("templates/extra.yaml", &when(".Values.extra", &config_map("extra", "1"))),
+        ("templates/wrong.yaml", &when(".Values.extra", &hook("Not_A_Name", "post-upgrade"))),
+    ]);
+    case.given("helm install $ID chart --set mode=a && ! helm upgrade $ID chart --set mode=a,extra=true").await;
+    assert!(case.mode("extra").await.is_some());
+
+    case.run(&format!("{DEPLOY} --from-helm --set mode=b --prune")).await.ends(0, &["1 deleted"]).notes(&["/extra"]);
+
+    assert!(case.get("Secret", "login").await.unwrap()["data"]["old"].is_null());
+    case.run("history").await.ends(0, &["\n1 1.0.0 deployed", " helm default of rollback", "\n3 1.0.0 deployed"]);
+    case.run("rollback -y").await.ends(0, &["2 configured"]);
+    assert_eq!(case.mode("one").await.unwrap(), "a");
+    case.run("get values").await.ends(0, &["mode: a"]);
+}
+
+#[tokio::test]
+async fn takeover_keeps_the_release_of_helm_4_as_a_revision() {
+    takeover_keeps_the_release_as_a_revision(Tool::Helm).await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn takeover_keeps_the_release_of_helm_3_as_a_revision() {
+    takeover_keeps_the_release_as_a_revision(Tool::Helm3).await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn crds_that_kubectl_has_upgraded_are_upgraded_after_a_takeover() {
+    let case = Case::new("takeover-crds", Tool::Helm).await;
+    let crd = definition(&format!("{}.example", case.id));
+    let write = |version: u32| {
+        let crd = with(&crd, "spec names shortNames", json!([format!("{}-{version}", case.id)]));
+        case.user.chart(&[("crds/widgets.yaml", &crd.to_string()), ("templates/one.yaml", &config_map("one", "a"))]);
+    };
+    write(1);
+    case.given("helm install $ID chart").await;
+    write(2);
+    case.given("kubectl apply --server-side --force-conflicts -f chart/crds").await;
+    case.run(&format!("{DEPLOY} --from-helm")).await.ends(0, &[]);
+
+    write(3);
+    case.run(DEPLOY).await.ends(0, &["configured CustomResourceDefinition"]);
+    case.api.delete(&crd).await;
+}

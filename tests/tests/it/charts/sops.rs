@@ -1,0 +1,158 @@
+//! Files that SOPS has encrypted.
+
+use switchyard_tests::{
+    prerequisites::Prerequisite,
+    sandbox::{Sandbox, Tool, sops},
+};
+
+use super::case::Case;
+use crate::{
+    command::config_map,
+    world::{LIMIT, eventually},
+};
+
+/// Never becomes ready.
+const WITH_ARGUMENT: &str = "apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec:
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec: {nodeSelector: {has: nothing}, containers: [{name: web, image: web, args: ['{{ .Values.word }}']}]}
+";
+const SECRET: &str = "apiVersion: v1\nkind: Secret\nmetadata:\n  name: login\nstringData:\n  pin: canary-pin\n";
+
+/// Returns a user with sops and a key, whose temporary folder is within the home folder.
+async fn with_key(test: &str) -> Option<Case> {
+    if !Prerequisite::Sops.is_met() {
+        Prerequisite::Sops.skip();
+        return None;
+    }
+    let mut case = Case::new(test, Tool::Helm).await;
+    let [sops, keygen] = sops::programs().unwrap().map(std::path::Path::display);
+    case.given(&format!("mkdir tmp && ln -s {sops} {keygen} bin && age-keygen -o key")).await;
+    let home = case.user.folder.path().display().to_string();
+    case.user.set("SOPS_AGE_KEY_FILE", &format!("{home}/key"));
+    case.user.set("TMPDIR", &format!("{home}/tmp"));
+    Some(case)
+}
+
+async fn encrypt(case: &Case, file: &str, text: &str, flags: &str) {
+    case.user.write(file, text);
+    case.given(&format!("sops --encrypt --in-place --age $(age-keygen -y key) {flags} {file}")).await;
+}
+
+#[track_caller]
+fn assert_masked(text: &str) {
+    assert!(!text.contains("canary") && !text.contains("Y2FuYXJ5"), "{text}");
+}
+
+/// Asserts that no file of the user has a decrypted value.
+async fn assert_no_file_has_it(case: &Case) {
+    assert_eq!(case.user.run("grep -rl canary .").await.ends(1, &[]).out, "");
+}
+
+#[tokio::test]
+async fn decrypted_value_is_deployed_and_in_no_output_argument_or_file() {
+    let Some(mut case) = with_key("sops-chart").await else { return };
+    let collector = Sandbox::shared().await.unwrap().collector();
+    case.user.set("OTEL_EXPORTER_OTLP_ENDPOINT", &collector.otlp_url());
+    case.user.script("logging", "echo \"$@\" >> arguments\nenv >> arguments\nexec helm \"$@\"");
+    case.user.chart(&[
+        ("templates/one.yaml", &config_map("one", "{{ .Values.word }} {{ b64enc .Values.word }}")),
+        ("templates/web.yaml", WITH_ARGUMENT),
+        ("templates/NOTES.txt", "Say {{ .Values.word }}"),
+    ]);
+    let chart = "--chart chart --helm ./logging --values values.yaml";
+    encrypt(&case, "values.yaml", "word: canary-first", "").await;
+    assert_masked(&case.run(&format!("deploy -y {chart}")).await.ends(0, &["Say [redacted]"]).out);
+    assert!(case.mode("one").await.unwrap().starts_with("canary-first "));
+
+    // The first value is now only in the cluster.
+    encrypt(&case, "values.yaml", "word: canary-second", "").await;
+    for (arguments, code, wanted) in [
+        (format!("diff {chart} --report diff.html"), 1, "a secret value differs"),
+        (format!("render {chart}"), 0, "[redacted]"),
+        (format!("deploy -y {chart} --show-diff -o markdown"), 0, "2 configured"),
+        ("deploy -y --chart chart --reuse-values --set other=1".into(), 0, "2 unchanged"),
+        ("get manifests".into(), 0, "[redacted]"),
+        ("get values".into(), 0, "other: 1"),
+        ("get notes".into(), 0, "Say [redacted]"),
+        ("rollback -y --show-diff".into(), 0, "a secret value differs"),
+    ] {
+        let ran = case.run(&arguments).await;
+        assert_masked(&(ran.ends(code, &[wanted]).out.clone() + &ran.err));
+    }
+
+    // The API server quotes what it refuses.
+    case.user.chart(&[("templates/one.yaml", &(config_map("one", "a") + "  '{{ .Values.word }} !': a\n"))]);
+    let refused = case.run(&format!("deploy -y {chart} -o json --report run.html")).await;
+    assert_masked(&refused.ends(4, &["[redacted] !"]).out);
+    let events = refused.json();
+    let trace = events.iter().find_map(|event| event["runStarted"]["traceId"].as_str()).unwrap();
+    collector.wait_for(trace, LIMIT, |trace| trace.named("step one").next().is_some()).await.unwrap();
+    assert_masked(&collector.trace_text(trace).await.unwrap());
+    case.user.chart(&[("templates/one.yaml", "{{ fail .Values.word }}")]);
+    assert_masked(&case.run(&format!("deploy -y {chart}")).await.ends(2, &[]).notes(&["[redacted]"]).err);
+    assert_no_file_has_it(&case).await;
+}
+
+#[tokio::test]
+async fn signals_leave_no_decrypted_value_behind_and_a_hangup_rolls_back() {
+    let Some(case) = with_key("sops-signals").await else { return };
+    case.user.chart(&[("templates/web.yaml", WITH_ARGUMENT)]);
+    encrypt(&case, "values.yaml", "word: canary-first", "").await;
+    let deploy = format!("switchyard deploy {} -y --chart chart --values values.yaml", case.id);
+
+    case.user.script("waiting", "touch began\nexec tail --pid $PPID -f /dev/null");
+    let mut rendering = case.user.start(&format!("{deploy} --helm ./waiting")).await;
+    eventually("helm to begin", async || case.user.folder.path().join("began").exists()).await;
+    rendering.kill().await;
+    assert_no_file_has_it(&case).await;
+
+    // The tests themselves may run under nohup.
+    let mut waiting = case.user.start(&format!("env --default-signal=HUP {deploy} --atomic --timeout 1h")).await;
+    waiting.until(&format!("Deployment {}/web on ", case.id)).await;
+    case.given(&format!("kill -HUP {}", waiting.pid())).await;
+    assert_masked(&waiting.end().await.ends(130, &["rolled back"]).out);
+    assert!(case.get("Deployment", "web").await.is_none());
+    assert_no_file_has_it(&case).await;
+}
+
+#[tokio::test]
+async fn manifests_and_the_files_of_a_kustomization_are_decrypted() {
+    let Some(case) = with_key("sops-kustomize").await else { return };
+    case.given("mkdir app").await;
+    encrypt(&case, "app/login.yaml", SECRET, "--encrypted-regex '^stringData$'").await;
+    encrypt(&case, "app/one.env", "mode=canary-env\n", "").await;
+    let generator = "configMapGenerator: [{name: one, envs: [one.env], options: {disableNameSuffixHash: true}}]";
+    case.user.write("app/kustomization.yaml", &format!("resources: [login.yaml]\n{generator}\n"));
+
+    case.run("deploy -y -f app/login.yaml").await.ends(0, &["1 created"]);
+    case.run("deploy -y -k app").await.ends(0, &["1 created, 1 unchanged"]);
+
+    assert_eq!(case.get("Secret", "login").await.unwrap()["data"]["pin"], "Y2FuYXJ5LXBpbg==");
+    assert_eq!(case.get("ConfigMap", "one").await.unwrap()["data"], serde_json::json!({"mode": "canary-env"}));
+    assert_masked(&case.run("render -k app").await.ends(0, &["mode: \"[redacted]\""]).out);
+}
+
+#[tokio::test]
+async fn ciphertext_is_never_deployed_and_validate_needs_no_key() {
+    let Some(case) = with_key("sops-no-key").await else { return };
+    encrypt(&case, "login.yaml", SECRET, "").await;
+    case.given("kubectl create secret generic login --from-file login.yaml --dry-run=client -o yaml > wrapped.yaml")
+        .await;
+    case.run("deploy -y -f wrapped.yaml").await.ends(2, &[]).notes(&["switchyard.dev/allow-ciphertext"]);
+
+    for (loss, cause) in [("rm key", "sops cannot decrypt login.yaml"), ("rm bin/sops", "sops is not on PATH")] {
+        case.given(loss).await;
+        case.run("deploy -y -f login.yaml").await.ends(2, &[]).notes(&[cause]);
+        case.run("validate -f login.yaml").await.ends(0, &["valid"]).notes(&[cause, "placeholders"]);
+    }
+    assert!(case.get("Secret", "login").await.is_none());
+
+    case.given("kubectl annotate --local -f wrapped.yaml switchyard.dev/allow-ciphertext=true -o yaml > meant.yaml")
+        .await;
+    case.run("deploy -y -f meant.yaml").await.ends(0, &["1 created"]);
+}
