@@ -13,6 +13,7 @@ mod past;
 pub(crate) mod patches;
 mod problems;
 mod rendering;
+mod request;
 
 use std::path::PathBuf;
 
@@ -23,7 +24,8 @@ pub(crate) use self::{calls::Calls, from_helm::refuse_releases};
 use self::{
     files::OfClusters,
     fleet::{Fleet, Values},
-    origin::{Origin, Request},
+    origin::Origin,
+    request::Request,
 };
 use crate::{
     args,

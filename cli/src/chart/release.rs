@@ -192,8 +192,8 @@ pub(crate) async fn has_unowned_workload(client: &kube::Client, namespace: &str,
             "DaemonSet" => "daemonsets",
             _ => return None,
         };
-        let [namespace, name] = [metadata["namespace"].as_str().unwrap_or(namespace), metadata["name"].as_str()?]
-            .map(|text| utf8_percent_encode(text, NON_ALPHANUMERIC));
+        let namespace = utf8_percent_encode(metadata["namespace"].as_str().unwrap_or(namespace), NON_ALPHANUMERIC);
+        let name = utf8_percent_encode(metadata["name"].as_str()?, NON_ALPHANUMERIC);
         Some(format!("/apis/apps/v1/namespaces/{namespace}/{plural}/{name}"))
     };
     let is_unowned = |object: Value| {

@@ -11,9 +11,9 @@ use super::{
     calls::Calls,
     files::{self, OfClusters},
     from_helm::{self, Takeover},
-    origin::Request,
     past::{self, Last, Past, Stage},
     rendering::{Earlier, ForCluster, on_cluster},
+    request::Request,
 };
 use crate::{
     args::Format,

@@ -1,14 +1,11 @@
 //! What the plan of a run comes from, and all that depends on it before and after the run.
 
-use switchyard_proto::v1::{
-    Expectation, Logs, Operation, Outcome, PlanHeader, PlanRequest, PlanSource, RunOptions, StoredPlan,
-};
+use switchyard_proto::v1::{Expectation, Logs, Operation, Outcome, PlanHeader, RunOptions, StoredPlan};
 
-use super::{chart::Rendered, problems::show_findings};
+use super::{chart::Rendered, problems::show_findings, request::Request};
 use crate::{
     approval,
     args::Format,
-    connect::Planner,
     digest::Digest,
     error::{Error, Exit},
     model::{names::target_name, run::Run},
@@ -23,14 +20,6 @@ pub(crate) enum Origin<'a> {
     Chart(Request<'a>, Box<Rendered<'a>>),
     /// An earlier run or revisions, and the header of its plan.
     Stored(StoredPlan, PlanHeader),
-}
-
-pub(crate) struct Request<'a> {
-    pub(super) planner: &'a Planner,
-    pub(super) message: PlanRequest,
-    pub(super) sources: Vec<PlanSource>,
-    /// Whether the user has named the default namespace for a kustomization, which may set another one for all its objects.
-    pub(super) must_use_namespace: bool,
 }
 
 /// The plan that follows a preview.

@@ -28,7 +28,7 @@ pub(crate) fn config_map(name: &str, value: &str) -> String {
 }
 
 /// A Deployment whose pods find no node, so that it never becomes ready.
-const NEVER_READY: &str = "---
+pub(crate) const NEVER_READY: &str = "---
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: web}

@@ -163,7 +163,7 @@ pub(super) fn add(deployment: &mut Deployment, mut revision: Revision) -> u32 {
         }
         return known.number;
     }
-    let number = all.last().map_or(0, |it| it.number).saturating_add(1).max(revision.number);
+    let number = all.last().map_or(0, |last| last.number).saturating_add(1).max(revision.number);
     all.push(Revision { number, ..revision });
     number
 }

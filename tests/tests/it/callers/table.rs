@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use prost::Message;
 use prost_reflect::DescriptorPool;
 use switchyard_proto::v1::{
-    AbortRolloutRequest, CancelRunRequest, DeploymentFilter, ExecuteRequest, GetRunRequest, ListDeploymentsRequest,
-    ListRunsRequest, StartRolloutRequest, StoredPlan, StoredRevision, Verdict, WatchRunRequest, execute_request::Part,
+    AbortRolloutRequest, CancelRunRequest, DeploymentFilter, ExecuteRequest, GetRevisionRequest, GetRunRequest,
+    ListDeploymentsRequest, ListRunsRequest, StartRolloutRequest, StoredPlan, StoredRevision, Verdict, WatchRunRequest,
+    execute_request::Part,
 };
 use switchyard_tests::{
     client,
@@ -95,6 +96,13 @@ const ROWS: &[Row] = &[
     Row {
         methods: &["switchyard.v1.ExecutorService/Execute"],
         ask: Ask::Revision,
+        east: &[(TEAM_EAST, NoRevision), (NEIGHBOUR, NoRevision)],
+        west: &[(TEAM_WEST, NoRevision)],
+        others: Denied,
+    },
+    Row {
+        methods: &["switchyard.v1.DeploymentService/GetRevision"],
+        ask: Ask::Content,
         east: &[(TEAM_EAST, NoRevision), (NEIGHBOUR, NoRevision)],
         west: &[(TEAM_WEST, NoRevision)],
         others: Denied,
@@ -227,6 +235,7 @@ enum Ask {
     Undeploy,
     DryRun,
     Revision,
+    Content,
     Rollout,
     Deployments,
     Watch,
@@ -244,7 +253,14 @@ impl Ask {
             draft.seal().into_parts().map(|part| ExecuteRequest { part: Some(part) }.encode_to_vec()).collect()
         };
         let run_id = run_id.to_owned();
+        let revision = Some(StoredRevision {
+            design_id: "none".into(),
+            namespace: "default".into(),
+            number: 1,
+            clusters: vec![cluster.into()],
+        });
         vec![match self {
+            Self::Content => GetRevisionRequest { revision, ..Default::default() }.encode_to_vec(),
             Self::Deploy => return execute(stage.draft(&[cluster])),
             Self::Undeploy => return execute(stage.draft(&[cluster]).undeploy()),
             Self::DryRun => return execute(stage.draft(&[cluster]).dry_run()),
@@ -256,9 +272,6 @@ impl Ask {
                     .collect();
             }
             Self::Revision => {
-                let design_id = "none".to_owned();
-                let namespace = "default".to_owned();
-                let revision = Some(StoredRevision { design_id, namespace, number: 1, clusters: vec![cluster.into()] });
                 let stored = StoredPlan { revision, dry_run: true, ..Default::default() };
                 ExecuteRequest { part: Some(Part::Stored(stored)) }.encode_to_vec()
             }

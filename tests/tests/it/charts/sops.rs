@@ -7,21 +7,15 @@ use switchyard_tests::{
 
 use super::case::Case;
 use crate::{
-    command::config_map,
+    command::{NEVER_READY, config_map},
     world::{LIMIT, eventually},
 };
 
-/// Never becomes ready.
-const WITH_ARGUMENT: &str = "apiVersion: apps/v1
-kind: Deployment
-metadata: {name: web}
-spec:
-  selector: {matchLabels: {app: web}}
-  template:
-    metadata: {labels: {app: web}}
-    spec: {nodeSelector: {has: nothing}, containers: [{name: web, image: web, args: ['{{ .Values.word }}']}]}
-";
 const SECRET: &str = "apiVersion: v1\nkind: Secret\nmetadata:\n  name: login\nstringData:\n  pin: canary-pin\n";
+
+fn with_argument() -> String {
+    NEVER_READY.replace("image: nginx", "image: nginx, args: ['{{ .Values.word }}']")
+}
 
 /// Returns a user with sops and a key, whose temporary folder is within the home folder.
 async fn with_key(test: &str) -> Option<Case> {
@@ -61,7 +55,7 @@ async fn decrypted_value_is_deployed_and_in_no_output_argument_or_file() {
     case.user.script("logging", "echo \"$@\" >> arguments\nenv >> arguments\nexec helm \"$@\"");
     case.user.chart(&[
         ("templates/one.yaml", &config_map("one", "{{ .Values.word }} {{ b64enc .Values.word }}")),
-        ("templates/web.yaml", WITH_ARGUMENT),
+        ("templates/web.yaml", &with_argument()),
         ("templates/NOTES.txt", "Say {{ .Values.word }}"),
     ]);
     let chart = "--chart chart --helm ./logging --values values.yaml";
@@ -101,7 +95,7 @@ async fn decrypted_value_is_deployed_and_in_no_output_argument_or_file() {
 #[tokio::test]
 async fn signals_leave_no_decrypted_value_behind_and_a_hangup_rolls_back() {
     let Some(case) = with_key("sops-signals").await else { return };
-    case.user.chart(&[("templates/web.yaml", WITH_ARGUMENT)]);
+    case.user.chart(&[("templates/web.yaml", &with_argument())]);
     encrypt(&case, "values.yaml", "word: canary-first", "").await;
     let deploy = format!("switchyard deploy {} -y --chart chart --values values.yaml", case.id);
 

@@ -61,7 +61,7 @@ fn placed(namespace: &str, kind: &str, name: &str) -> Value {
 /// Returns the steps of each revision of a deployment on a cluster, decompressed.
 async fn revisions(api: &Api, design_id: &str) -> Vec<String> {
     let secrets = api.send("GET", "/api/v1/secrets", &Value::Null).await.unwrap();
-    let is_own = |secret: &&Value| secret["metadata"]["labels"].to_string().contains(design_id);
+    let is_own = |secret: &&Value| secret["metadata"]["labels"]["switchyard.dev/revision-of"] == design_id;
     let steps = |secret: &Value| {
         let data: ByteString = serde_json::from_value(secret["data"]["steps"].clone()).unwrap();
         String::from_utf8_lossy(&zstd::decode_all(&*data.0).unwrap()).into_owned()
@@ -97,7 +97,8 @@ async fn run_of_one_cluster_alone_changes_nothing_and_no_cluster_holds_the_secre
         assert_eq!(revisions.len(), 1);
         assert_eq!(encoded.each_ref().map(|secret| revisions[0].contains(secret)), wanted);
     }
-    let of_west = apis[1].send("GET", &format!("/api/v1/namespaces/{name}/secrets"), &Value::Null).await.unwrap();
+    let without_revisions = format!("/api/v1/namespaces/{name}/secrets?labelSelector=!switchyard.dev/revision-of");
+    let of_west = apis[1].send("GET", &without_revisions, &Value::Null).await.unwrap();
     assert_eq!(of_west["items"].as_array().unwrap().len(), 1, "west has no record of hooks: {of_west}");
 
     // What one cluster no longer has is pruned there, although the other still has it.

@@ -76,7 +76,7 @@ async fn hooks_run_only_where_there_is_a_reason() {
     // A hook that the files no longer have is no left-over, and the record goes with the last one.
     case.run("deploy --prune", &[&config]).await.ends(0, &[": 1 unchanged"]);
     assert!(case.api.has(&marker).await);
-    assert_eq!(case.names("/api/v1/namespaces/NS/secrets").await, [""; 0]);
+    assert_eq!(case.names("/api/v1/namespaces/NS/secrets?labelSelector=switchyard.dev/hooks-of").await, [""; 0]);
 }
 
 #[tokio::test]

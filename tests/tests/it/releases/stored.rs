@@ -240,7 +240,9 @@ async fn labels_and_annotations_since_format_3_are_still_written() {
                             assert_eq!((&now["operation"], &now["verdict"]), (&then["operation"], &then["verdict"]));
                         }
                         "switchyard.dev/deployments" => {
-                            let [then, now] = [value, found].map(|record| text(record).parse::<Value>().unwrap());
+                            // Every release finds a revision in the namespace that the record names.
+                            let then: Value = text(value).replace("kube-system", &name).parse().unwrap();
+                            let now: Value = text(found).parse().unwrap();
                             assert!(recorded::has(&now, &then, VARYING_IN_A_RECORD), "{release}: {now}\nwas {then}");
                         }
                         _ => assert_eq!(found, value, "{release}: {key} of the {}", then["kind"]),

@@ -1,0 +1,13 @@
+//! The request for the planner, with what goes to the executor beside its plan.
+
+use switchyard_proto::v1::{PlanRequest, PlanSource};
+
+use crate::connect::Planner;
+
+pub(crate) struct Request<'a> {
+    pub(super) planner: &'a Planner,
+    pub(super) message: PlanRequest,
+    pub(super) sources: Vec<PlanSource>,
+    /// Whether the user has named the default namespace for a kustomization, which may set another one for all its objects.
+    pub(super) must_use_namespace: bool,
+}
