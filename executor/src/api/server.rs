@@ -42,6 +42,7 @@ const ABOUT_RUNS: [&str; 9] = [
 /// Paths of the methods that check what their caller may do. With authentication, any other is denied.
 const WITH_RULE: &[&str] = &[
     EXECUTE,
+    "/switchyard.v1.DeploymentService/GetRevision",
     "/switchyard.v1.DeploymentService/GetStatus",
     "/switchyard.v1.DeploymentService/ListDeployments",
     "/switchyard.v1.ExecutorService/Compare",
