@@ -4,7 +4,7 @@ use serde_json::json;
 use switchyard_tests::fault::{Canned, Fault, Proxy, Rule};
 
 use super::{Case, workload};
-use crate::deletion::with;
+use crate::{deletion::with, world::eventually};
 
 #[tokio::test]
 async fn workload_that_has_ceased_to_be_ready_prevents_post_hooks_and_the_prune() {
@@ -18,6 +18,7 @@ async fn workload_that_has_ceased_to_be_ready_prevents_post_hooks_and_the_prune(
 
     let mut going = case.start("deploy --wait --prune", &[&web, &gate, &hook]).await;
     going.until("/web  main").await;
+    eventually("the second Deployment", async || case.api.has(&gate).await).await;
     case.api.delete(&web).await;
     case.api.patch(&gate, &json!({"spec": {"paused": false}})).await.unwrap();
 
