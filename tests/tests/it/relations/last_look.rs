@@ -37,6 +37,7 @@ async fn workload_that_is_scaled_up_gets_time_to_be_ready_again() {
 
     let mut going = case.start("deploy --atomic", &[&web, &gate]).await;
     going.until("/web  main").await;
+    eventually("the second Deployment", async || case.api.has(&gate).await).await;
     case.api.patch(&web, &json!({"spec": {"replicas": 2, "minReadySeconds": 590}})).await.unwrap();
     case.api.patch(&gate, &json!({"spec": {"paused": false}})).await.unwrap();
     going.until("/web on main: waiting for the object to be ready").await;
