@@ -84,7 +84,7 @@ pub(crate) fn deletions(preview: &Run<'_>) -> BTreeSet<[String; 3]> {
 /// Keeps the run from pruning more than the preview has shown. Returns whether that withholds a prune which the preview
 /// could not carry out.
 pub(crate) fn limit_prune(options: &mut RunOptions, preview: &Run<'_>) -> bool {
-    if options.prune() != Prune::Delete {
+    if options.prune() != Prune::Delete || options.keep_objects {
         return false;
     }
     let removed = preview

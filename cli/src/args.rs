@@ -1,6 +1,7 @@
 //! The command line, and the request that it stands for.
 
 mod chart;
+mod current;
 mod deployments;
 mod examples;
 mod name;
@@ -22,6 +23,7 @@ use switchyard_service::config::duration;
 
 pub(crate) use self::{
     chart::{Chart, Offline, Tls},
+    current::{Drift, check_flags_without_files},
     deployments::{Clusters, List, Named},
     name::Name,
     objects::{Content, Get, ObjectOutput, Render},
@@ -66,15 +68,17 @@ pub(crate) enum Command {
     /// Print the objects that would be sent to each cluster
     #[command(after_help = examples::RENDER)]
     Render(Render),
-    /// Show how the clusters differ from the files; exits with 1 if they do, and with 4 if an object would be refused
+    /// Show how the clusters differ from the files, or else from their current revision; exits with 1 if they do, and with 4 if an object would be refused
     #[command(after_help = examples::DIFF)]
     Diff {
         #[command(flatten)]
         run: Run,
         #[command(flatten)]
         apply: Apply,
+        #[command(flatten)]
+        drift: Drift,
     },
-    /// Show what would change, ask, and deploy
+    /// Show what would change, ask, and deploy; the name alone deploys the current revision again
     #[command(after_help = examples::DEPLOY)]
     Deploy {
         #[command(flatten)]
@@ -389,6 +393,9 @@ pub(crate) struct Remove {
     /// Uninstall the Helm charts that were installed for the components
     #[arg(long, help_heading = "Deletion")]
     remove_dependencies: bool,
+    /// Delete no object and run no hook, but give the objects up, as for another tool; the revisions are removed
+    #[arg(long, conflicts_with_all = ["delete_foreign", "remove_dependencies", "hooks"], help_heading = "Deletion")]
+    pub(crate) keep_objects: bool,
 }
 
 #[derive(Debug, clap::Args)]
@@ -739,6 +746,7 @@ impl Rollback {
             keep_crds_in_use: Some(true),
             hooks: self.hooks.option().unwrap_or(v1::Hooks::OnChange).into(),
             is_rollback: Some(true),
+            is_repair: false,
             report_diff: Some(false),
             revision: None,
             revisions: Vec::new(),
@@ -773,6 +781,11 @@ impl Command {
 impl Input {
     pub(crate) fn has_name(&self) -> bool {
         self.name.get().is_some()
+    }
+
+    /// Reports whether a deployment is named, and nothing to be read or rendered.
+    pub(crate) fn is_only_a_name(&self) -> bool {
+        self.is_empty() && self.has_name()
     }
 
     /// Reports whether nothing is named to be read or rendered.
@@ -889,6 +902,8 @@ impl Run {
             keep_crds_in_use: apply.keep_crds_in_use || apply.from_helm,
             hooks: self.hooks.option().unwrap_or_default().into(),
             is_rollback: false,
+            is_repair: false,
+            keep_objects: remove.keep_objects,
             report_diff: false,
             logs: v1::Logs::Unspecified.into(),
             history_max: apply.history_max.unwrap_or_default(),

@@ -1,11 +1,13 @@
 //! The subcommands.
 
 mod deploy;
+mod drift;
 mod get;
 mod plan;
 mod records;
 mod registry;
 mod render;
+mod repair;
 mod rollback;
 mod rollout;
 mod runs;
@@ -34,7 +36,13 @@ pub(crate) async fn run(command: Command, screen: &Screen, stop: &CancellationTo
         }
         Command::Render(flags) => Box::pin(render::run(&flags, screen, stop)).await,
         Command::Get(flags) => get::run(&flags, screen, stop).await,
-        Command::Diff { run, apply } => deploy(Verb::Diff, run, apply, Remove::default()).await,
+        Command::Diff { run, apply, drift } if drift.all || run.input.is_only_a_name() => {
+            Box::pin(drift::run(&run, &apply, &drift, screen, stop)).await
+        }
+        Command::Deploy { run, apply, approval, .. } if run.input.is_only_a_name() => {
+            Box::pin(repair::run(&run, &apply, &approval, screen, stop)).await
+        }
+        Command::Diff { run, apply, .. } => deploy(Verb::Diff, run, apply, Remove::default()).await,
         Command::Deploy { run, apply, approval, webhooks } => {
             deploy(Verb::Deploy(approval, webhooks), run, apply, Remove::default()).await
         }

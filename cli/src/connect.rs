@@ -269,6 +269,13 @@ impl Executor {
         }
     }
 
+    /// Has an executor in this process connect to each cluster once, for many runs that write nothing.
+    pub(crate) fn keep_connections(&self) {
+        if let Some(embedded) = &self.embedded {
+            embedded.keep_connections();
+        }
+    }
+
     /// Reports whether using a context may ask a person to log in.
     pub(crate) fn may_ask_for_login(&self, context: &str) -> bool {
         self.embedded.as_ref().is_some_and(|embedded| embedded.has_plugin(context))

@@ -19,6 +19,7 @@ mod plan;
 mod program;
 mod reconnect;
 mod records;
+mod revisions;
 mod rollout;
 mod run;
 mod sops;
@@ -53,7 +54,10 @@ pub fn main() -> ExitCode {
             let stop = CancellationToken::new();
             let interrupts = interrupt::listen(&stop, &screen).map_err(Error::System)?;
             let work = async {
-                let ended = commands::run(command, &screen, &stop).await;
+                let ended = match args::check_flags_without_files(&command, &matches) {
+                    Ok(()) => commands::run(command, &screen, &stop).await,
+                    Err(why) => Err(Error::Usage(why)),
+                };
                 telemetry::describe_command(&span_name(&matches), span_error(&ended).as_deref());
                 ended
             };

@@ -2,6 +2,7 @@
 
 pub(crate) mod changes;
 pub(crate) mod checks;
+pub(crate) mod drift;
 pub(crate) mod fields;
 pub(crate) mod lines;
 pub(crate) mod names;

@@ -5,6 +5,7 @@
 
 mod changes;
 mod deployments;
+mod drift;
 mod findings;
 pub(crate) mod json;
 mod live;
@@ -26,6 +27,7 @@ pub use self::{
 pub(crate) use self::{
     changes::{DryRuns, changes_of, question},
     deployments::{deployments, history, status},
+    drift::DriftReport,
     findings::{caution, error, problem, quotation, remark, valid, valid_on_clusters, warning},
     live_rollout::{Attendance, UNATTENDED},
     models::models,

@@ -111,6 +111,9 @@ pub(crate) struct Options {
     pub(crate) hooks: v1::Hooks,
     pub(crate) logs: v1::Logs,
     pub(crate) is_rollback: bool,
+    pub(crate) is_repair: bool,
+    /// Only in an undeploy.
+    pub(crate) keep_objects: bool,
     pub(crate) history_max: usize,
     pub(crate) fleet_name: String,
 }

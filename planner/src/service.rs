@@ -82,6 +82,8 @@ impl Planner {
                 "patches",
                 "rendered",
                 "fleet_name",
+                "repair",
+                "keep_objects",
             ]
             .map(String::from)
             .into(),

@@ -1,9 +1,14 @@
 //! What the annotations of Helm and Argo CD say about an object: whether it is a hook, and when and how it runs. The planner orders
 //! hooks by this, and the executor runs them by it.
 
+use std::collections::HashSet;
+
 use serde_json::Value;
 
-use crate::derived;
+use crate::{
+    derived,
+    v1::{PlanStep, plan_step::Route},
+};
 
 /// Annotation with the events of a Helm hook.
 pub const HELM: &str = "helm.sh/hook";
@@ -239,6 +244,25 @@ pub fn of_step(id: &str, manifest: &[u8]) -> Option<(Vec<Event>, Hook)> {
 pub fn event_names(id: &str, manifest: &str) -> Vec<String> {
     let events = of_step(id, manifest.as_bytes()).into_iter().flat_map(|(events, _)| events);
     events.map(|event| event.name().to_owned()).collect()
+}
+
+/// Returns the clusters and the manifest or declaration of each object of a plan. A hook is there once, although it may have a step
+/// before the other objects and one after them.
+#[doc(hidden)]
+pub fn each_object_once(steps: impl IntoIterator<Item = PlanStep>) -> Vec<(Vec<String>, String)> {
+    let mut hooks = HashSet::new();
+    let mut objects = Vec::new();
+    for step in steps {
+        let object = match step.route {
+            Some(Route::Direct(route)) => (route.clusters, route.manifest),
+            Some(Route::Adapter(route)) => (route.clusters, route.declaration),
+            None => continue,
+        };
+        if step.hook_events.is_empty() || hooks.insert(object.clone()) {
+            objects.push(object);
+        }
+    }
+    objects
 }
 
 #[cfg(test)]

@@ -30,18 +30,22 @@ Examples:
 pub(super) const DIFF: &str = "\
 Examples:
   switchyard diff shop -f manifests/
-  switchyard diff shop -k overlays/prod --prune -o markdown > diff.md";
+  switchyard diff shop -k overlays/prod --prune -o markdown > diff.md
+  switchyard diff shop
+  switchyard diff --all --all-contexts";
 
 pub(super) const DEPLOY: &str = "\
 Examples:
   switchyard deploy shop -f manifests/ -n shop --create-namespace
   switchyard deploy db --chart ./postgresql --values prod.yaml --wait
-  switchyard deploy shop -k prod --context east,west --atomic --yes";
+  switchyard deploy shop -k prod --context east,west --atomic --yes
+  switchyard deploy shop --force-conflicts";
 
 pub(super) const UNDEPLOY: &str = "\
 Examples:
   switchyard undeploy shop -n shop --dry-run
-  switchyard undeploy -f shop.yaml --yes";
+  switchyard undeploy -f shop.yaml --yes
+  switchyard undeploy shop -n shop --keep-objects";
 
 pub(super) const TEST: &str = "\
 Examples:

@@ -1,5 +1,7 @@
 //! The name of a deployment, as an argument or as a flag.
 
+use crate::error::Error;
+
 #[derive(Debug, Default, clap::Args)]
 #[group(id = "deployment-name")]
 pub(crate) struct Name {
@@ -14,6 +16,11 @@ pub(crate) struct Name {
 impl Name {
     pub(crate) fn get(&self) -> Option<&str> {
         self.deployment.as_deref().or(self.name.as_deref())
+    }
+
+    /// Returns the name for a filter, in which an empty one would match every deployment.
+    pub(crate) fn not_empty(&self) -> Result<&str, Error> {
+        self.get().filter(|name| !name.is_empty()).ok_or_else(|| Error::Usage("--name is empty".into()))
     }
 }
 

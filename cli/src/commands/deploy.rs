@@ -54,6 +54,9 @@ impl Subcommand {
         let mode = self.mode()?;
         let report = flags.report.as_deref().map(ReportFile::prepare).transpose()?;
         let planner = interruptible(stop, connect::planner(input)).await?;
+        if self.remove.keep_objects && !interruptible(stop, planner.has_feature("keep_objects")).await? {
+            return usage("the server of --planner would ignore --keep-objects; upgrade it, or leave --planner out");
+        }
         let fleet = interruptible(stop, Fleet::read(input, &planner, is_json, screen)).await?;
         let rolls_out = self.deploys() && fleet.as_ref().is_some_and(Fleet::has_stages);
         if rolls_out && apply.from_helm {
@@ -163,7 +166,7 @@ impl Subcommand {
             return usage("--from-helm needs the chart of the release; name it with --chart");
         }
         match self.verb {
-            Verb::Undeploy(_) | Verb::Test(_) if input.is_empty() && input.has_name() => Ok(Source::Name),
+            Verb::Undeploy(_) | Verb::Test(_) if input.is_only_a_name() => Ok(Source::Name),
             Verb::Undeploy(_) if input.is_empty() => usage("name what to undeploy, with --name or -f"),
             Verb::Test(_) if input.is_empty() => usage("name what to test, with --name or -f"),
             _ => Source::files(input, sops).await,

@@ -23,10 +23,7 @@ pub(super) async fn run(flags: &Get, screen: &Screen, stop: &CancellationToken) 
 }
 
 async fn print(executor: &Executor, flags: &Get, screen: &Screen) -> Result<Exit, Error> {
-    let name = flags.name.get().unwrap_or_default();
-    if name.is_empty() {
-        return Err(Error::Usage("--name is empty".into()));
-    }
+    let name = flags.name.not_empty()?;
     let filter = DeploymentFilter {
         clusters: executor.contexts(flags.context.as_slice())?,
         name: name.to_owned(),

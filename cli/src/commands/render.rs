@@ -1,11 +1,12 @@
 //! `render`: prints the objects of a plan.
 
-use std::collections::HashSet;
-
 use prost::Message as _;
 use serde_json::Value;
 use switchyard_executor::embedded::Masker;
-use switchyard_proto::v1::{PlanPartKind, PlanStep, plan_step::Route};
+use switchyard_proto::{
+    hooks,
+    v1::{PlanPartKind, PlanStep},
+};
 use tokio_util::sync::CancellationToken;
 
 use super::plan::{Purpose, planned};
@@ -73,19 +74,10 @@ async fn of_chart(
 }
 
 fn print(plan: &Plan, output: ObjectOutput, screen: &Screen) {
-    let mut hooks = HashSet::new();
+    let steps = plan.parts.iter().filter(|part| part.kind() == PlanPartKind::Step);
     let mut all = Vec::new();
-    for part in plan.parts.iter().filter(|part| part.kind() == PlanPartKind::Step) {
-        let step = PlanStep::decode(&*part.bytes).unwrap_or_default();
-        let (clusters, manifest) = match step.route {
-            Some(Route::Direct(route)) => (route.clusters, route.manifest),
-            Some(Route::Adapter(route)) => (route.clusters, route.declaration),
-            None => continue,
-        };
-        // A hook may have a step before the other objects and one after them.
-        if step.hook_events.is_empty() || hooks.insert((clusters.clone(), manifest.clone())) {
-            all.push((clusters, serde_json::from_str::<Value>(&manifest).unwrap_or_default()));
-        }
+    for (clusters, manifest) in hooks::each_object_once(steps.filter_map(|part| PlanStep::decode(&*part.bytes).ok())) {
+        all.push((clusters, serde_json::from_str::<Value>(&manifest).unwrap_or_default()));
     }
     let encrypted: Vec<_> = plan.sources.iter().flat_map(|source| source.secret_values.clone()).collect();
     let masker = (!output.show_secrets).then(|| Masker::new(all.iter().map(|(_, object)| object), &encrypted));

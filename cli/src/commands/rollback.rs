@@ -18,6 +18,7 @@ use crate::{
     model::names::{REVISION, ROLLBACK_TO},
     records,
     render::{self, Screen},
+    revisions::{self, Chosen},
     store::Need,
 };
 
@@ -33,8 +34,7 @@ pub(super) async fn run(flags: &args::Rollback, screen: &Screen, stop: &Cancella
     let executor = interruptible(stop, starting).await?;
     let ended = async {
         let (origin, to) = match flags.name.get() {
-            Some("") => return Err(Error::Usage("--name is empty".into())),
-            Some(name) => interruptible(stop, of_revisions(&executor, flags, name, screen)).await?,
+            Some(_) => interruptible(stop, of_revisions(&executor, flags, flags.name.not_empty()?, screen)).await?,
             None => interruptible(stop, of_run(&executor, flags, screen)).await?,
         };
         let mut labels = flags.labels.clone();
@@ -87,8 +87,7 @@ async fn of_revisions(
         ..DeploymentFilter::default()
     };
     let listed = records::list(executor, filter.clone()).await?;
-    let mut groups = Vec::<(&v1::Deployment, &v1::Revision, Vec<String>)>::new();
-    let mut numbers = Vec::new();
+    let mut all = Vec::new();
     for cluster in &filter.clusters {
         let deployment = records::only_one(&listed, cluster, &filter)?;
         let revision =
@@ -108,34 +107,10 @@ async fn of_revisions(
                 revision.number
             )));
         }
-        // Equal objects may come from other values, and each cluster gets its own back.
-        let is_same =
-            |known: &v1::Revision| known.digest == revision.digest && known.source_digest == revision.source_digest;
-        match groups.iter_mut().find(|(_, known, _)| is_same(known)) {
-            Some((.., clusters)) => clusters.push(cluster.clone()),
-            None => groups.push((deployment, revision, vec![cluster.clone()])),
-        }
-        numbers.push(revision.number);
+        all.push(Chosen { cluster, deployment, revision });
     }
-    let (deployment, revision, _) = groups[0];
-    let clusters_differ = groups.len() > 1;
-    let version = if clusters_differ { String::new() } else { revision.version.clone() };
-    let header = v1::PlanHeader {
-        operation: v1::Operation::Deploy.into(),
-        design: Some(v1::DesignRef { id: deployment.design_id.clone(), name: deployment.name.clone(), version }),
-        clusters: filter.clusters.clone(),
-        clusters_differ,
-        instance: deployment.instance.clone(),
-        ..Default::default()
-    };
-    let mut stored = flags.stored(String::new());
-    for (deployment, revision, clusters) in groups {
-        stored.revisions.push(records::stored_revision(deployment, revision.number, clusters));
-    }
-    // The executor of an earlier release knows only that field.
-    if !clusters_differ {
-        stored.revision = stored.revisions.pop();
-    }
+    let (stored, header) = revisions::plan(&all, flags.stored(String::new()));
+    let mut numbers: Vec<_> = all.iter().map(|chosen| chosen.revision.number).collect();
     numbers.dedup();
     let to = if let [number] = numbers[..] { format!("{REVISION} {number}") } else { format!("{REVISION}s") };
     Ok((Origin::Stored(stored, header), to))

@@ -255,6 +255,18 @@ impl Rendered<'_> {
         Ok(has_written)
     }
 
+    /// Ends a deployment that has not succeeded.
+    pub(super) async fn after_failure(&self, run: &Run<'_>) {
+        for left in run.summary.iter().flat_map(|summary| &summary.clusters) {
+            let own = self.clusters.iter().find(|cluster| cluster.context == left.cluster);
+            if let Some(takeover) = own.and_then(|own| own.takeover.as_ref())
+                && matches!(left.state(), v1::DeploymentState::Untouched | v1::DeploymentState::RolledBack)
+            {
+                takeover.disown_dropped(self.calls).await;
+            }
+        }
+    }
+
     /// Ends a deployment that has succeeded.
     pub(super) async fn after(&self, run: &Run<'_>, format: Format) -> Exit {
         let screen = self.calls.screen;

@@ -11,6 +11,7 @@ use futures::future::try_join_all;
 use switchyard_proto::v1::{
     self, Change, Expectation, File, ObjectRef, Operation, Outcome, PlanRequest, PlanSource, RunOptions, TargetResult,
 };
+use tokio_util::sync::CancellationToken;
 
 use super::{
     calls::Calls,
@@ -69,11 +70,13 @@ pub(crate) async fn refuse_releases(
 pub(super) async fn refuse_release(client: &kube::Client, request: &PlanRequest, context: &str) -> Result<(), Error> {
     let name = &request.name;
     let namespace = default_namespace(request);
-    if !request.instance.is_empty() {
+    if !request.instance.is_empty() || request.options.as_ref().is_some_and(|options| options.keep_objects) {
         return Ok(());
     }
     let advice = match request.operation() {
-        Operation::Undeploy => "`helm uninstall` removes it",
+        Operation::Undeploy => {
+            "`helm uninstall` removes it, and `switchyard undeploy --keep-objects` leaves it to Helm alone"
+        }
         _ => "`switchyard deploy --from-helm` takes it over",
     };
     match Record::read(client, namespace, name).await {
@@ -286,6 +289,28 @@ impl Takeover {
             }
         }
         Ok(!self.dropped.is_empty())
+    }
+
+    /// Takes the adoption back, after a run that has left the cluster as Helm had it.
+    pub(super) async fn disown_dropped(&self, calls: Calls<'_>) {
+        // The run may have been rolled back because of an interrupt.
+        let calls = Calls { stop: &CancellationToken::new(), ..calls };
+        for adoption in &self.dropped {
+            let mut request = PlanRequest { operation: Operation::Undeploy.into(), ..adoption.clone() };
+            request.options.get_or_insert_default().keep_objects = true;
+            let disowning = async {
+                // An older planner would drop the option, and its plan would delete the objects.
+                calls.planner.has_feature("keep_objects").await.ok().filter(|has| *has)?;
+                calls.events(&request, Vec::new(), Method::Execute).await.ok()
+            };
+            if disowning.await.is_none_or(|events| Run::read(&[], &events).exit(false) != Exit::Done) {
+                return calls.screen.note(&render::caution(&format!(
+                    "objects of the {} keep the deployment's label; repeat the takeover, or remove the label with `switchyard undeploy \
+                     --keep-objects`",
+                    self.label
+                )));
+            }
+        }
     }
 
     /// Reports whether the adoption writes an object, which is then no longer as a preview has observed it.

@@ -135,6 +135,10 @@ impl Origin<'_> {
                 note_left_overs(run, screen);
                 exit
             }
+            Self::Chart(_, rendered) if exit != Exit::Done => {
+                rendered.after_failure(run).await;
+                exit
+            }
             _ if exit != Exit::Done => exit,
             _ if header.operation() == Operation::Test => self.tested(run, header, screen),
             Self::Name(_) => removed_by_name(run, screen),

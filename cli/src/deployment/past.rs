@@ -123,9 +123,7 @@ pub(super) async fn read(
         }
     }
     // Credentials that may not list Leases have no record. After any other failure there may be one, with values.
-    if let Some(failed) =
-        listed.iter().find(|response| !response.error.is_empty() && !response.error.contains("may not list"))
-    {
+    if let Some(failed) = listed.iter().find(|response| !response.error.is_empty() && !response.forbidden) {
         return Err(Error::Cluster(format!(
             "the deployments of cluster {} cannot be read: {}",
             failed.cluster, failed.error

@@ -11,7 +11,7 @@ use super::{
     fields::{self, Split},
     names::{object_label, target_name},
     run::Run,
-    states::hook_event,
+    states::{hook_event, is_disowned},
 };
 use crate::error::Exit;
 
@@ -25,6 +25,8 @@ pub(crate) enum Action {
     Run,
     LeftOver,
     Keep,
+    /// It stays, and leaves the deployment.
+    Disown,
     Unknown,
     Fail,
     Recreate,
@@ -41,6 +43,7 @@ impl Action {
             Self::Run => "to run",
             Self::LeftOver => "left over (--prune deletes them)",
             Self::Keep => "kept",
+            Self::Disown => "to disown",
             Self::Unknown => "unknown",
             Self::Fail => "would fail",
             Self::Recreate => "to RECREATE",
@@ -107,6 +110,7 @@ impl Changes {
         }
         for left in &run.left_overs {
             let action = match left.outcome() {
+                _ if left.kept.as_ref().is_some_and(is_disowned) => Action::Disown,
                 Outcome::Unspecified if left.kept.is_none() => Action::LeftOver,
                 Outcome::Unspecified | Outcome::Cancelled => Action::Keep,
                 outcome => action(outcome, left.change(), left.kept.as_ref()),
@@ -195,6 +199,7 @@ impl Changes {
 
 fn action(outcome: Outcome, change: Change, kept: Option<&KeptObject>) -> Action {
     match (outcome, change) {
+        (Outcome::Succeeded, _) if kept.is_some_and(is_disowned) => Action::Disown,
         (Outcome::Succeeded, _) if kept.is_some() => Action::Keep,
         (Outcome::Succeeded, Change::Created) => Action::Create,
         (Outcome::Succeeded, Change::Removed) => Action::Delete,
@@ -246,7 +251,7 @@ fn finding(result: &TargetResult, message: &str) -> (Action, String) {
 
 fn entry(action: Action, label: &str, note: &str, cluster: &str) -> Entry {
     let label = label.to_owned();
-    let note = without_cluster(note, cluster);
+    let note = if action == Action::Disown { String::new() } else { without_cluster(note, cluster) };
     let clusters = vec![cluster.to_owned()];
     Entry { action, label, fields: Vec::new(), fields_left_out: 0, note, clusters }
 }

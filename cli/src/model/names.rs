@@ -53,6 +53,15 @@ impl Label {
         Self::new(kind, "", if name.is_empty() { id } else { name })
     }
 
+    /// Reads the id of a manifest's step, such as `Deployment.apps/shop/web`. No result names an object that does not exist.
+    fn of_manifest_id(id: &str, name: &str) -> Option<Self> {
+        let (kind_and_group, path) = id.split_once('/')?;
+        let (kind, group) = kind_and_group.split_once('.').unwrap_or((kind_and_group, ""));
+        let namespace = path.split_once('/').map_or("", |(namespace, _)| namespace);
+        (switchyard_proto::derived::manifest_id(group, kind, namespace, name) == id)
+            .then(|| Self::new(kind, namespace, name))
+    }
+
     /// Returns `namespace/name`, or the name alone.
     pub(crate) fn path(&self) -> String {
         if self.namespace.is_empty() { self.name.clone() } else { format!("{}/{}", self.namespace, self.name) }
@@ -77,7 +86,8 @@ impl Labels {
             | Event::StepResult(StepResult { step_id, component: Some(v1::Component { name, .. }), .. })
                 if !self.names.contains_key(step_id) =>
             {
-                self.names.insert(step_id.clone(), name.clone());
+                let label = Label::of_manifest_id(step_id, name).map_or_else(|| name.clone(), |label| label.text());
+                self.names.insert(step_id.clone(), label);
             }
             Event::RecordedHook(TargetResult { step_id, object: Some(object), .. }) if !object.name.is_empty() => {
                 self.names.entry(step_id.clone()).or_insert_with(|| object_label(Some(object)));

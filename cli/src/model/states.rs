@@ -6,7 +6,8 @@ use std::{
 };
 
 use switchyard_proto::v1::{
-    DeploymentState, Outcome, Readiness, RolloutClusterState, RunInfo, RunSummary, Standing, TargetResult, Verdict,
+    DeploymentState, KeptObject, Outcome, Readiness, RolloutClusterState, RunInfo, RunSummary, Standing, TargetResult,
+    Verdict,
 };
 use switchyard_service::rollout::{PURPOSE_LABEL, purpose_name};
 
@@ -86,6 +87,11 @@ impl PartialOrd for State {
 /// Returns the event at which a hook ran; `None` for other steps.
 pub(crate) fn hook_event(result: &TargetResult) -> Option<&str> {
     result.hook.as_ref().map(|hook| hook.event.as_str()).filter(|event| !event.is_empty())
+}
+
+/// Reports whether an object stays because an undeploy was asked to keep all.
+pub(crate) fn is_disowned(kept: &KeptObject) -> bool {
+    kept.reason == "DISOWNED"
 }
 
 /// Reports whether the result is that of a hook whose event has not come.

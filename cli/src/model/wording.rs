@@ -26,7 +26,7 @@ const PHRASES: [(&str, &str); 19] = [
 ];
 
 /// Options whose flags have the same words.
-const OPTIONS: [&str; 18] = [
+const OPTIONS: [&str; 19] = [
     "allow_prune_all",
     "app_version",
     "delete_foreign",
@@ -34,6 +34,7 @@ const OPTIONS: [&str; 18] = [
     "history_max",
     "include_dependencies",
     "keep_crds_in_use",
+    "keep_objects",
     "max_in_flight",
     "on_disconnect",
     "on_failure",
@@ -176,7 +177,8 @@ mod tests {
         let options = pool.get_message_by_name("switchyard.v1.RunOptions").unwrap();
         // The command sets these by itself, and no message names them.
         for option in options.fields().filter(|field| {
-            field.name().contains('_') && !["is_rollback", "report_diff", "fleet_name"].contains(&field.name())
+            field.name().contains('_')
+                && !["is_rollback", "is_repair", "report_diff", "fleet_name"].contains(&field.name())
         }) {
             let flag = with_flags(option.name());
             assert!(flag.strip_prefix("--").is_some_and(|flag| flags.contains(&flag)), "{flag}");

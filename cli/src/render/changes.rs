@@ -103,6 +103,7 @@ pub(super) fn look(action: Action) -> (Style, &'static str) {
         Action::Run => (WARY, "> run"),
         Action::LeftOver => (PLAIN, "  left over"),
         Action::Keep => (PLAIN, "  keep"),
+        Action::Disown => (WARY, "~ disown"),
         Action::Unknown => (WARY, "? unknown"),
         Action::Fail => (BAD, "! would fail"),
         Action::Recreate => (ALARM, "± RECREATE"),

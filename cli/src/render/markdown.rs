@@ -69,7 +69,12 @@ pub(crate) fn markdown(run: &Run<'_>) -> String {
 
 /// Returns the text of a rollout, and that of its diffs, as a page.
 pub(super) fn of_rollout(subject: &str, status: &str, diffs: &str) -> String {
-    let mut page = Page(format!("### Rollout of {}\n", code(subject)));
+    of_texts(&format!("Rollout of {}", code(subject)), status, diffs)
+}
+
+/// Returns a page with a status and diffs that are text already. `title` is Markdown.
+pub(super) fn of_texts(title: &str, status: &str, diffs: &str) -> String {
+    let mut page = Page(format!("### {title}\n"));
     for (language, text, most) in [("text", status, MOST / 4), ("diff", diffs, MOST)] {
         page.block(language, &text.trim_end().lines().map(plain).collect::<Vec<_>>(), most);
     }

@@ -4,7 +4,7 @@ use anstyle::Style;
 use switchyard_proto::v1::{Change, KeptObject, Outcome, TargetResult};
 
 use super::text::{ALARM, BAD, FAINT, GOOD, WARY, words};
-use crate::model::states::hook_event;
+use crate::model::states::{hook_event, is_disowned};
 
 /// Returns what happened to an object or a hook.
 pub(super) fn word_of(result: &TargetResult) -> (Style, String) {
@@ -17,6 +17,7 @@ pub(super) fn word_of(result: &TargetResult) -> (Style, String) {
 /// Returns what happened to an object, in a word or two. A left-over that was only reported has no outcome.
 pub(super) fn word(outcome: Outcome, change: Change, kept: Option<&KeptObject>) -> (Style, String) {
     match (outcome, change) {
+        _ if kept.is_some_and(is_disowned) => (WARY, "disowned".into()),
         (Outcome::Succeeded | Outcome::Unspecified | Outcome::Cancelled, _) if kept.is_some() => (WARY, "kept".into()),
         (Outcome::Unspecified, _) => (WARY, "left over".into()),
         (Outcome::Succeeded, Change::Removed) => (ALARM, "deleted".into()),

@@ -16,7 +16,7 @@ use crate::model::{
     changes::without_cluster,
     names::{LOG, LOG_WITHHELD, object_label, target_name},
     run::Run,
-    states::{Tone, clusters_by_state, ending_of, ending_of_rollback, hook_event},
+    states::{Tone, clusters_by_state, ending_of, ending_of_rollback, hook_event, is_disowned},
 };
 
 /// Number of names in a line.
@@ -128,6 +128,7 @@ fn failures(run: &Run<'_>) -> Vec<String> {
             .into_iter()
             .flat_map(|error| &error.causes)
             .filter(|cause| [LOG, LOG_WITHHELD].contains(&cause.reason.as_str()));
+        let kept = kept.filter(|kept| !is_disowned(kept));
         let error = error.map(|error| (&error.reason, &error.message));
         if let Some((reason, message)) = error.or(kept.map(|kept| (&kept.reason, &kept.message))) {
             let (style, word) = word(outcome, Change::Unspecified, kept);

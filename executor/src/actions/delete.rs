@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex, OnceLock},
 };
 
-use switchyard_proto::v1::Evidence;
+use switchyard_proto::v1::{Evidence, KeepReason};
 
 use super::{
     Attempt, Done,
@@ -83,6 +83,8 @@ pub(super) fn into_attempt(
     if let Some(kept) = &kept {
         match kept.as_failure(&classify::name(&task.subject)) {
             Some(failure) => result = Err(Verdict::Refused(failure)),
+            // The caller has asked for that.
+            None if kept.reason == KeepReason::Disowned => {}
             // For clients that do not know `kept`.
             None => warnings.push(kept.about("it")),
         }

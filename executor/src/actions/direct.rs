@@ -3,13 +3,14 @@
 
 use std::sync::Arc;
 
+use switchyard_proto::v1;
 use switchyard_service::budget::Budget;
 use tokio::sync::mpsc;
 use tokio::{sync::OnceCell, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Attempt, Order, Update,
+    Attempt, Done, Observed, Order, Update,
     apply::{crd, protected},
     context::Context,
     expected::{Changed, Expectations},
@@ -31,7 +32,7 @@ use crate::{
         objects::readiness,
     },
     plan::{
-        self, Expected,
+        self, Expected, Work,
         target::{ClusterIx, Clusters, StepIx},
     },
     policy::{
@@ -139,6 +140,9 @@ impl Direct {
         act: impl AsyncFnOnce(Task<'_>) -> Result<Attempt, Verdict>,
     ) -> Attempt {
         let cx = &self.cx;
+        if cx.plan.options.is_repair && object.expires() && matches!(cx.work(order), Work::Direct(_)) {
+            return as_deployed(&cx.plan);
+        }
         let cluster = self.cx.cluster(at);
         let mut subject = cx.subject(object, cluster);
         let other_version = OnceCell::new();
@@ -260,4 +264,14 @@ impl Direct {
         };
         Err(cx.refine(unknown, &subject, object, order))
     }
+}
+
+/// Returns the result of a Job that a repair must not start again.
+fn as_deployed(plan: &plan::Plan) -> Attempt {
+    let attempt = Attempt::done(Done::new(v1::Change::Unchanged, None), 0);
+    if !plan.compares {
+        return attempt;
+    }
+    let observed = Observed { standing: v1::Standing::AsAsked, ..Observed::default() };
+    Attempt { observed: Some(Box::new(observed)), ..attempt }
 }

@@ -29,6 +29,8 @@ pub(super) struct OnCluster {
     pub(super) has_steps: bool,
     /// The namespace that the plan has for the record.
     pub(super) home: OnceLock<Option<String>>,
+    /// The record that the run's success would leave.
+    pub(super) planned: OnceLock<Record>,
     /// The record as the run has found it.
     pub(super) stored: OnceCell<Stored>,
     pub(super) decision: OnceCell<Decision>,

@@ -68,6 +68,10 @@ impl<'a> HookRunner<'a> {
         &self.plan.clusters[self.at]
     }
 
+    fn planned(self) -> &'a Record {
+        self.state.planned.get_or_init(|| Record::of(self.plan, self.at))
+    }
+
     /// Reports whether the cluster may have a record. Most designs have no hooks, and the Lease spares them the request.
     fn may_have_record(self) -> bool {
         let by_lease = match self.direct.inventory.past(self.at) {
@@ -105,7 +109,7 @@ impl<'a> HookRunner<'a> {
         let Ok(stored) = self.stored().await else { return };
         let is_recorded = self.plan.records_hooks(self.at) || (self.plan.deploys() && stored.record().is_some());
         if !self.plan.dry_run && is_recorded && (decision.runs() || decision.installs()) {
-            let record = || Record::unfinished(stored.record(), &Record::of(self.plan, self.at), decision);
+            let record = || Record::unfinished(stored.record(), self.planned(), decision);
             self.state.announced.get_or_try_init(async || self.write(&record()).await).await.ok();
         }
     }
@@ -201,7 +205,7 @@ impl<'a> HookRunner<'a> {
 
     async fn record_end(self, decision: Decision, state: DeploymentState) -> Result<(), Verdict> {
         let before = self.stored().await?.record();
-        match Record::after(before, &Record::of(self.plan, self.at), decision, state) {
+        match Record::after(before, self.planned(), decision, state) {
             Some(record) if before == Some(&record) && !self.state.announced.initialized() => Ok(()),
             Some(record) => self.write(&record).await,
             None => self.remove().await,

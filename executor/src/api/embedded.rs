@@ -200,6 +200,12 @@ impl Embedded {
         self.ahead.list_definitions(design_id, contexts);
     }
 
+    /// Has all later runs share one connection to each context. None of them may write.
+    #[doc(hidden)]
+    pub fn keep_connections(&self) {
+        self.engine.kept_connections.begin();
+    }
+
     /// Reports whether a context gets its credentials from an exec plugin, which may ask a person to log in.
     #[doc(hidden)]
     pub fn has_plugin(&self, context: &str) -> bool {

@@ -19,7 +19,7 @@ use crate::{
     actions::status::Status,
     clients::user_agent,
     kubernetes::{
-        client::{Connection, access::Source},
+        client::{self, Connection, access::Source},
         objects::{
             Cluster,
             lease::list::{self, Recorded, Records},
@@ -64,8 +64,9 @@ impl Engine {
     ) -> Vec<v1::ListDeploymentsResponse> {
         let cluster = permit.context();
         let response = v1::ListDeploymentsResponse { cluster: cluster.into(), ..Default::default() };
-        match self.records(caller, (cluster, &Source::Name), &filter.namespace).await {
-            Err(error) => vec![v1::ListDeploymentsResponse { error, ..response }],
+        match self.records(caller, (cluster, &Source::Name), None, &filter.namespace).await {
+            Err(Unlisted::Forbidden(error)) => vec![v1::ListDeploymentsResponse { error, forbidden: true, ..response }],
+            Err(Unlisted::Failed(error)) => vec![v1::ListDeploymentsResponse { error, ..response }],
             Ok((_, records)) => {
                 let warning = limited(&records, filter)
                     .map(|warning| v1::ListDeploymentsResponse { warning, ..response.clone() });
@@ -87,9 +88,9 @@ impl Engine {
     ) -> Vec<v1::GetStatusResponse> {
         let name = permit.context();
         let response = v1::GetStatusResponse { cluster: name.into(), ..Default::default() };
-        let (cluster, mut records) = match self.records(caller, (name, &Source::Name), &filter.namespace).await {
+        let (cluster, mut records) = match self.records(caller, (name, &Source::Name), None, &filter.namespace).await {
             Ok(found) => found,
-            Err(error) => return vec![v1::GetStatusResponse { error, ..response }],
+            Err(why) => return vec![v1::GetStatusResponse { error: why.into(), ..response }],
         };
         let fallback = BTreeSet::from([self.namespace_to_search(&cluster, &filter.namespace)]);
         let status =
@@ -135,7 +136,8 @@ impl Engine {
         let needed = permissions::of_plan(v1::Operation::Deploy, false, [(name, source)].into_iter());
         self.callers.require(caller, &needed).await?;
         let unusable = |why: String| Error::Unusable(vec![(name.clone(), why)]);
-        let (cluster, records) = self.records(caller, (name, source), namespace).await.map_err(unusable)?;
+        let listed = self.records(caller, (name, source), Some(design_id), namespace).await;
+        let (cluster, records) = listed.map_err(|why| unusable(why.into()))?;
         let mut all = records.all.iter().map(|recorded| &recorded.deployment);
         let deployment = all.find(|deployment| deployment.design == *design_id && deployment.namespace == *namespace);
         let Some(revision) =
@@ -161,24 +163,30 @@ impl Engine {
         Ok(Ok(Loaded { digest: revision.digest.clone(), content: content.flatten(), source: source.flatten() }))
     }
 
-    /// Connects to a cluster and lists its deployments. The error says why that failed.
+    /// Connects to a cluster and lists its deployments, or only those of one `design`.
     async fn records(
         &self,
         caller: Option<&Identity>,
         (name, source): (&str, &Source),
+        design: Option<&str>,
         namespace: &str,
-    ) -> Result<(Arc<Cluster>, Records), String> {
+    ) -> Result<(Arc<Cluster>, Records), Unlisted> {
+        let failed = |error: client::Error| Unlisted::Failed(capped(&error.to_string()));
         let (mut cluster_config, known) =
-            preflight::cluster_config(self, (name, source), caller).await.map_err(|error| error.to_string())?;
+            preflight::cluster_config(self, (name, source), caller).await.map_err(failed)?;
         cluster_config.config.headers.extend(user_agent::program().parse().ok().map(|agent| (USER_AGENT, agent)));
-        let mut connection = Connection::unproven(name, cluster_config, known).map_err(|error| error.to_string())?;
+        let connection = match self.kept_connections.of(name, source) {
+            Some(kept) => kept.share(cluster_config, known, Instant::now() + CHECK_TIMEOUT).await,
+            None => Connection::unproven(name, cluster_config, known),
+        };
+        let mut connection = connection.map_err(failed)?;
         let list = async |connection: &Connection| {
             let cluster = Arc::new(Cluster::new(connection.for_reads(), self.rules.clone()));
             let own = self.namespace_to_search(&cluster, namespace);
             let mut namespaces: Vec<_> =
                 self.locking.iter().map(|locking| locking.namespace.as_str()).chain([own.as_str()]).collect();
             namespaces.dedup();
-            match list::all(&cluster, &namespaces, Instant::now() + CHECK_TIMEOUT).await {
+            match list::all(&cluster, design, &namespaces, Instant::now() + CHECK_TIMEOUT).await {
                 Ok(records) => Ok((cluster, records)),
                 Err(Unlisted::Forbidden(_)) => Err(Unlisted::Forbidden(format!(
                     "the credentials may not list leases.coordination.k8s.io in namespace {}; grant that, or name the deployment's namespace",
@@ -192,10 +200,10 @@ impl Engine {
             // Checking the connection costs requests, so it is only done after a failure. The check either explains the failure or
             // repairs the connection, for example by falling back to HTTP/1.1.
             Err(Unlisted::Failed(_)) if began.elapsed() < CHECK_TIMEOUT => {
-                connection.check(Instant::now() + CHECK_TIMEOUT).await.map_err(|error| capped(&error.to_string()))?;
-                list(&connection).await.map_err(String::from)
+                connection.check(Instant::now() + CHECK_TIMEOUT).await.map_err(failed)?;
+                list(&connection).await
             }
-            listed => listed.map_err(String::from),
+            listed => listed,
         }
     }
 

@@ -493,6 +493,17 @@ impl Intake {
         let access = header.clusters.iter().map(|name| self.access.remove(name).unwrap_or(Source::Name)).collect();
         let operation = header.operation();
         let mut options = options(header.options.unwrap_or_default())?;
+        options.is_repair &= operation == v1::Operation::Deploy;
+        options.keep_objects &= operation == v1::Operation::Undeploy;
+        if options.keep_objects {
+            if !self.adapters.addresses.is_empty() || options.remove_dependencies {
+                let what = "adapters and helm would delete all the same; leave out `remove_dependencies` and the components \
+                            of adapters";
+                return invalid("header.options.keep_objects", what);
+            }
+            // Delete hooks would remove the data of objects that stay.
+            options.hooks = v1::Hooks::Never;
+        }
         if let Some(keeper) = &mut self.keeper {
             keeper.sources(&self.sources);
         }
@@ -750,6 +761,8 @@ fn options(options: v1::RunOptions) -> Result<Options, Error> {
         hooks: known(options.hooks, "header.options.hooks")?,
         logs: known(options.logs, "header.options.logs")?,
         is_rollback: options.is_rollback,
+        is_repair: options.is_repair,
+        keep_objects: options.keep_objects,
         prune,
         allow_prune_all: options.allow_prune_all,
         prune_at_most: (options.prune_at_most > 0).then_some(options.prune_at_most as usize),

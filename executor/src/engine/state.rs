@@ -14,7 +14,7 @@ use crate::{
     },
     in_use::InUse,
     kubernetes::{
-        client::{access::Access, discovery::Known},
+        client::{access::Access, discovery::Known, kept::KeptConnections},
         locks::Locking,
         objects::{contents::DefaultObjects, lease::LeftBehind},
     },
@@ -65,6 +65,7 @@ pub(crate) struct Engine {
     pub(super) history: Option<Arc<History>>,
     /// Kinds of the clusters, as discovered by earlier runs.
     pub(super) known: Known,
+    pub(crate) kept_connections: KeptConnections,
     pub(super) default_objects: Arc<DefaultObjects>,
     pub(super) rules: Arc<Rules>,
     pub(super) adapters: Arc<Adapters>,
@@ -93,6 +94,7 @@ impl Engine {
             history: config.history.map(Arc::new),
             callers: config.callers,
             known: Known::default(),
+            kept_connections: KeptConnections::default(),
             default_objects: Arc::new(config.default_objects),
             rules: Arc::new(config.rules),
             adapters: Arc::new(config.adapters),

@@ -9,6 +9,7 @@ mod breaker;
 pub(crate) mod discovery;
 pub(crate) mod fence;
 mod identity;
+pub(crate) mod kept;
 mod obstacle;
 pub(crate) mod plugin;
 mod schemas;
@@ -82,7 +83,7 @@ pub(crate) struct Connection {
     /// Secrets to redact in texts from this cluster.
     secrets: OfCluster,
     discovery: Arc<Discovery>,
-    schemas: Schemas,
+    schemas: Arc<Schemas>,
     /// Resource version at the time of the first connection, if the credentials may read it. Higher versions were written
     /// later.
     baseline: Option<u64>,
@@ -198,7 +199,7 @@ impl Connection {
             secrets: OfCluster { credentials: cluster_config.credentials.clone(), design: Arc::default() },
             cluster_config: Arc::new(cluster_config),
             discovery,
-            schemas: Schemas::default(),
+            schemas: Arc::default(),
             baseline: None,
             fence: OnceLock::new(),
             claim: OnceLock::new(),
@@ -282,7 +283,7 @@ impl Connection {
             plugin: self.plugin.clone(),
             secrets: OfCluster { credentials: self.cluster_config.credentials.clone(), design: Arc::default() },
             discovery: self.discovery.clone(),
-            schemas: Schemas::default(),
+            schemas: Arc::default(),
             baseline: self.baseline,
             fence: OnceLock::new(),
             claim: OnceLock::new(),

@@ -76,6 +76,8 @@ pub(crate) struct Record {
     /// Whether the design has copies in other namespaces.
     pub(crate) has_copies: bool,
     pub(crate) fleet_name: String,
+    /// Whether only some of its components were deployed or undeployed since all were.
+    pub(crate) partial: bool,
 }
 
 /// Whether the API server stores the result of a request. `No` is a dry run.

@@ -65,6 +65,13 @@ impl Head {
     }
 }
 
+impl Direct {
+    /// Reports whether it is a Job that is deleted when it has ended.
+    pub(crate) fn expires(&self) -> bool {
+        self.head.runs_to_an_end() && String::from_utf8_lossy(&self.manifest).contains("\"ttlSecondsAfterFinished\"")
+    }
+}
+
 impl Plan {
     pub(crate) fn hooks_on(&self, at: ClusterIx) -> impl Iterator<Item = (StepIx, &Hook)> {
         self.steps.iter_enumerated().filter_map(move |(ix, step)| Some((ix, step.work_on(at)?.hook()?)))

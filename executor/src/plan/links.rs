@@ -102,7 +102,7 @@ impl Providers {
     }
 
     fn link_by_name(&self, object: &mut Direct, namespace: &str) {
-        if self.by_name.is_empty() {
+        if self.by_name.is_empty() && self.kinds.is_empty() {
             return;
         }
         let Some(manifest) = object.with_relations() else { return };

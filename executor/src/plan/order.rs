@@ -39,6 +39,7 @@ pub(crate) struct Node {
 impl Plan {
     /// Returns the nodes of the run. `own` matters only to an undeploy.
     pub(crate) fn nodes(&self, own: &OwnRights) -> Vec<Node> {
+        let crds = self.crds_of_chart();
         let node = |(ix, step): (StepIx, &Step)| {
             // Nothing is created, so nothing has to come first.
             if self.compares {
@@ -50,10 +51,15 @@ impl Plan {
             let (mut runs_after, after_write): (Vec<_>, _) = step.runs_after.iter().copied().partition(waits_for_end);
             runs_after.retain(|&earlier| !self.gives_rights(earlier, own));
             let withholds = !self.undeploys() && step.is_manifest() && step.objects().any(|object| object.has_pods);
+            let mut uses = Vec::new();
+            if withholds {
+                uses = self.used_earlier(ix, false);
+                uses.extend(crds.iter().filter(|crd| **crd < ix && !step.depends_on.contains(crd)));
+            }
             Node {
                 targets: self.targets(step),
                 depends_on: step.depends_on.clone(),
-                uses: if withholds { self.used_earlier(ix, false) } else { Vec::new() },
+                uses,
                 runs_after,
                 after_write,
                 is_ordered_by_cluster: self.clusters_differ,
@@ -66,6 +72,15 @@ impl Plan {
             self.separate_waves(&mut nodes);
         }
         nodes
+    }
+
+    /// Returns the steps of a chart's CRDs. If one of them fails, the new version of an operator must not start on the old one.
+    fn crds_of_chart(&self) -> Vec<StepIx> {
+        if self.clusters.keys().all(|at| self.sources.chart_on(at).is_none()) {
+            return Vec::new();
+        }
+        let is_crd = |step: &Step| !step.is_hook() && step.objects().any(|object| object.head.is_definition());
+        self.steps.keys().filter(|ix| is_crd(&self.steps[*ix])).collect()
     }
 
     /// Makes the order between Argo CD's waves as strict as a declared one. It is not planned as such, because an object that

@@ -55,6 +55,8 @@ struct Facts<'a> {
     /// Other default namespaces with which this same deployment was made.
     same: &'a BTreeSet<String>,
     occasion: Occasion,
+    /// Whether the run gives its objects up, instead of deleting them.
+    keeps_objects: bool,
     role: Role<'a>,
     /// Namespace of another deployment of the design that may use the object without having recorded that.
     unrecorded_user: Option<&'a str>,
@@ -158,6 +160,8 @@ pub(crate) enum Exit {
     PassTo(User),
     /// All of the design's fields are removed.
     RemoveFields,
+    /// Its values stay, and the design's marks and field manager are removed.
+    Disown,
 }
 
 /// Why an object is not deleted.
@@ -186,6 +190,14 @@ fn decide(object: Live<'_>, facts: &Facts<'_>) -> Decision {
     };
     if let Some(kept) = untouchable(object, &relation, facts) {
         return Decision::Keep(kept);
+    }
+    if facts.keeps_objects {
+        return match exit(object, relation, facts) {
+            None | Some((Exit::RemoveFields, _)) => {
+                Decision::Leave(Exit::Disown, Kept::new(KeepReason::Disowned, "it stays, and leaves the deployment"))
+            }
+            Some((exit, kept)) => Decision::Leave(exit, kept),
+        };
     }
     let Metadata { uid, resource_version, .. } = object.metadata;
     if object.is_terminating() && matches!(relation, Relation::Owner(_)) {
@@ -278,7 +290,11 @@ fn untouchable(object: Live<'_>, relation: &Relation, facts: &Facts<'_>) -> Opti
         let text = "it has `switchyard.dev/apply: paused`; remove that to have it deleted";
         return Some(Kept::new(KeepReason::Paused, text));
     }
-    if matches!(relation, Relation::Owner(_)) && !object.is_protected() && !object.is_terminating() {
+    let may_be_deleted = matches!(relation, Relation::Owner(_))
+        && !object.is_protected()
+        && !object.is_terminating()
+        && !facts.keeps_objects;
+    if may_be_deleted {
         let declared = if let Role::Planned { keep, .. } = &facts.role { keep.clone() } else { None };
         if let Some(keep) = declared.or_else(|| object.keep(facts.occasion)) {
             return Some(Kept::new(
@@ -289,9 +305,7 @@ fn untouchable(object: Live<'_>, relation: &Relation, facts: &Facts<'_>) -> Opti
     }
     if let Some(release) = helm::Release::managing(object.metadata)
         && !release.is(facts.instance)
-        && matches!(relation, Relation::Owner(_))
-        && !object.is_protected()
-        && !object.is_terminating()
+        && may_be_deleted
     {
         let text = format!(
             "{release} has it too; if that release no longer needs it, delete it by hand, or deploy it with `helm` in \
@@ -453,7 +467,7 @@ impl Kept {
 
     /// Reports whether the object is no longer, or never was, the instance's to remove.
     pub(crate) fn is_of_others(&self) -> bool {
-        self.shared_with.is_some() || self.reason == KeepReason::Protected
+        self.shared_with.is_some() || matches!(self.reason, KeepReason::Protected | KeepReason::Disowned)
     }
 }
 

@@ -12,6 +12,9 @@ pub(crate) struct Record {
     pub(crate) unfinished: bool,
     /// Digest of the upgrade hooks of the last run that has succeeded.
     pub(crate) digest: String,
+    /// Digest of its other objects; empty if it has no hook that depends on their change, or an earlier release has written this.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) objects: String,
     /// Its hooks for runs that have no manifests: those for rollback, deletion and tests.
     pub(crate) hooks: Vec<Recorded>,
 }

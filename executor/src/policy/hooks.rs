@@ -1,5 +1,7 @@
 //! Decides for one cluster which event a run is, whether its hooks run, and what is recorded for the next run. Pure.
 
+use std::collections::BTreeSet;
+
 use sha2::{Digest as _, Sha256};
 use switchyard_proto::{
     hooks::{Event, Phase},
@@ -38,6 +40,8 @@ pub(crate) enum Cause {
     NotDeployed = 6,
     TurnedOff = 7,
     HookMissing = 8,
+    /// Objects change, but only back to what the last run has deployed.
+    Repair = 9,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,7 +98,7 @@ pub(crate) fn decide(
 
 impl Decision {
     pub(crate) fn runs(self) -> bool {
-        !matches!(self.cause, Cause::NothingChanges | Cause::NotDeployed | Cause::TurnedOff)
+        !matches!(self.cause, Cause::NothingChanges | Cause::Repair | Cause::NotDeployed | Cause::TurnedOff)
     }
 
     pub(crate) fn installs(self) -> bool {
@@ -127,6 +131,7 @@ impl Decision {
             (_, _, Cause::HookMissing) => "the object of a hook is missing",
             (_, _, Cause::ObjectChanges) => "an object changes",
             (_, _, Cause::NothingChanges) => "nothing changes",
+            (_, _, Cause::Repair) => "objects only go back to what was last deployed",
             (_, _, Cause::NotDeployed) => "nothing is deployed there",
             (_, _, Cause::TurnedOff) => "hooks are turned off",
         }
@@ -139,7 +144,10 @@ impl Record {
         let mut digest = Sha256::new();
         let mut hooks = Vec::new();
         let upgrade = Decision { occasion: Occasion::Upgrade, cause: Cause::Asked };
+        let rollback = Decision { occasion: Occasion::Rollback, ..upgrade };
+        let mut runs_on_change = false;
         for (step, hook) in plan.hooks_on(at) {
+            runs_on_change |= upgrade.event(&hook.events).or(rollback.event(&hook.events)).is_some();
             if upgrade.event(&hook.events).is_some() {
                 digest.update(&hook.object.manifest);
             }
@@ -152,7 +160,13 @@ impl Record {
                 hooks.push(Recorded { id: plan.steps[step].id.clone(), manifest });
             }
         }
-        Self { installed: true, unfinished: false, digest: hex::encode(digest.finalize()), hooks }
+        let objects = if runs_on_change { digest_of_objects(plan, at) } else { String::new() };
+        Self { installed: true, unfinished: false, digest: hex::encode(digest.finalize()), objects, hooks }
+    }
+
+    /// Reports whether a run with the record `planned` has the very objects that this one has deployed.
+    pub(crate) fn is_repeated_by(&self, planned: &Self) -> bool {
+        !self.objects.is_empty() && self.objects == planned.objects
     }
 
     /// Returns the record of a run that has not succeeded so far. `planned` is what its success would record. The hooks stay those of
@@ -175,6 +189,12 @@ impl Record {
             _ => Some(Self::unfinished(before, planned, decision)),
         }
     }
+}
+
+/// The order of the steps does not count, since it depends on the other clusters of a run.
+fn digest_of_objects(plan: &Plan, at: ClusterIx) -> String {
+    let each: BTreeSet<_> = plan.objects_on(at).map(|object| Sha256::digest(&object.manifest)).collect();
+    hex::encode(each.iter().fold(Sha256::new(), Sha256::chain_update).finalize())
 }
 
 /// Reports whether an object of the plan shows that the deployment is there, whichever tool has made it. What outlives an undeploy

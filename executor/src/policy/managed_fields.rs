@@ -57,10 +57,12 @@ pub(crate) fn replaced(object: &Value, entries: Value) -> Value {
 
 /// Returns the operation of a JSON patch that sets the managed fields.
 pub(crate) fn patch(entries: &Value) -> Value {
-    // An API server ignores an empty list.
-    let none = json!([{}]);
-    let entries = if entries.as_array().is_some_and(Vec::is_empty) { &none } else { entries };
-    json!({"op": "replace", "path": format!("/metadata/{KEY}"), "value": entries})
+    json!({"op": "replace", "path": format!("/metadata/{KEY}"), "value": to_send(entries)})
+}
+
+/// Returns managed fields as a request has to have them. An API server ignores an empty list.
+pub(crate) fn to_send(entries: &Value) -> Value {
+    if entries.as_array().is_some_and(Vec::is_empty) { json!([{}]) } else { entries.clone() }
 }
 
 /// Removes the field at a path from all entries of an object.

@@ -17,6 +17,7 @@ use tower::{BoxError, ServiceExt, util::BoxCloneSyncService};
 pub type Connector = BoxCloneSyncService<Uri, MaybeHttpsStream<TokioIo<TcpStream>>, BoxError>;
 
 /// A proxy. Not `Debug`, because its URL may have a password.
+#[derive(Clone)]
 pub struct Proxy {
     url: Uri,
     /// The URL with a port and without credentials.

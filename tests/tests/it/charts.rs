@@ -1,12 +1,15 @@
 //! Helm charts and kustomize folders as the input of the command.
 
 mod case;
+mod drift;
 mod flags;
 mod input;
 mod judge;
+mod lives;
 mod others;
 mod record;
 mod sops;
+mod way_back;
 
 use serde_json::{Value, json};
 

@@ -54,6 +54,6 @@ fn tone(action: Action) -> Tone {
         Action::Unknown => Tone::Warn,
         Action::Change | Action::Run => Tone::Info,
         Action::Create => Tone::Good,
-        Action::Unchanged | Action::LeftOver | Action::Keep => Tone::Idle,
+        Action::Unchanged | Action::LeftOver | Action::Keep | Action::Disown => Tone::Idle,
     }
 }

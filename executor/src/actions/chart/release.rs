@@ -119,7 +119,7 @@ impl Charts {
         let installs = change == Change::Created;
         // With server-side apply helm 4.3.1 also changes existing definitions that are in the chart's crds, or fails on
         // them. Without it they stay as they are, whoever installed them (case 341).
-        let action = Action::Put { server_side: !(installs && chart.about.has_definitions) };
+        let server_side = !(installs && chart.about.has_definitions);
         let with_values = task.values.map(|_| format!(",{}=registry", values::LABEL)).unwrap_or_default();
         arguments.push(format!("--labels={}{with_values}", key.identity().mark()));
         if installs && namespace::is_to_be_created(cluster, &key.namespace, task.bounds.deadline).await {
@@ -129,7 +129,20 @@ impl Charts {
         let manner = self.manner;
         arguments.extend(manner.flags.iter().map(|&flag| flag.to_owned()));
         let of = format!("{release}-{}", chart.about.version);
-        let error = match self.helm(task, release, &key.namespace, (command, action), arguments).await {
+        let mut result =
+            self.helm(task, release, &key.namespace, (command, Action::Put { server_side }), arguments.clone()).await;
+        // Helm 3 installs a chart that repeats a variable or has an unknown field, and server-side apply cannot.
+        if server_side
+            && matches!(&result, Err(helm::Error::Refused(why)) if why.contains("failed to create typed patch object"))
+        {
+            if put == Put::Install {
+                arguments.push("--replace".into());
+            }
+            result = self
+                .helm(task, release, &key.namespace, (command, Action::Put { server_side: false }), arguments)
+                .await;
+        }
+        let error = match result {
             Ok(_) => {
                 let was = manner.was;
                 let mut note = match put {

@@ -23,9 +23,12 @@ use crate::{
         apply::{self, Applied, Outcome, Patch},
         remove::{self, Removal, Removed},
     },
-    policy::responses::{
-        classify::{self, Verdict},
-        failure::{Failure, Reason},
+    policy::{
+        fields::filled,
+        responses::{
+            classify::{self, Verdict},
+            failure::{Failure, Reason},
+        },
     },
     wire::Metadata,
 };
@@ -116,6 +119,24 @@ impl Writer for Writes {
 
 /// Applies the object, adjusted to the live one where that is necessary.
 pub(super) async fn send(task: &Task<'_>, patch: &Patch<'_>) -> Outcome<Applied> {
+    with_empty_maps(task, patch, send_once(task, patch).await).await
+}
+
+/// Applies the object again if the `outcome` of the first apply lacks an empty map of the manifest.
+async fn with_empty_maps(task: &Task<'_>, patch: &Patch<'_>, mut outcome: Outcome<Applied>) -> Outcome<Applied> {
+    if let Ok(Applied { change: Change::Configured, body, .. }) = &outcome.result
+        && patch.manifest.windows(2).any(|pair| pair == b"{}")
+        && let Ok(declared) = serde_json::from_slice(&patch.manifest)
+        && serde_json::from_slice(body).is_ok_and(|applied| filled::lacks_empty_map(&declared, &applied))
+        // The first apply has succeeded. If this one fails, the next deployment adds the map.
+        && let Ok(again) = Box::pin(read_and_send(task, patch)).await.result
+    {
+        outcome.result = Ok(Applied { change: Change::Configured, ..again });
+    }
+    outcome
+}
+
+async fn send_once(task: &Task<'_>, patch: &Patch<'_>) -> Outcome<Applied> {
     if adjust::needs_read(task) {
         return Box::pin(read_and_send(task, patch)).await;
     }
@@ -174,7 +195,7 @@ pub(super) async fn take_over(task: &Task<'_>, patch: &Patch<'_>, mut live: Valu
         let owners = task.taken().owners(&live, &task.cx.manager, refusal::stale_strategy(task, &live).as_ref());
         let version = live["metadata"]["resourceVersion"].as_str().unwrap_or_default();
         if apply::set_owners(task.cluster, patch, &owners, version, task.order.answer_deadline).await {
-            return read_and_send(task, patch).await;
+            return with_empty_maps(task, patch, read_and_send(task, patch).await).await;
         }
         match task.read().await {
             Ok(Some(now)) if now["metadata"]["uid"] == live["metadata"]["uid"] => live = now,

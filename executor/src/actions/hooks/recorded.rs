@@ -133,7 +133,7 @@ impl HookRunner<'_> {
 
     async fn load(self, event: Event, stop: &CancellationToken) -> Result<Vec<(String, Hook)>, Verdict> {
         if self.plan.deploys() && matches!(event, Event::PreDelete | Event::PostDelete) {
-            return Ok(self.of_event(&Record::of(self.plan, self.at), event));
+            return Ok(self.of_event(self.planned(), event));
         }
         let began = Instant::now();
         let stored = loop {

@@ -16,7 +16,7 @@ use crate::{
     plan::{self, Work, target::StepIx},
     policy::{
         deletion::{self, Live, hook::Kind},
-        hooks::{self, Cause, Decision, Facts, Occasion, Record},
+        hooks::{self, Cause, Decision, Facts, Occasion},
         responses::classify::Verdict,
     },
 };
@@ -38,8 +38,7 @@ impl HookRunner<'_> {
             record.as_ref().is_some_and(|it| it.installed) && direct.inventory.past(at) != Some(&Past::Nothing);
         let is_there = is_certain || plan.tests() || self.is_there().await?;
         record.iter_mut().for_each(|record| record.installed &= is_there);
-        let digest = Record::of(plan, at).digest;
-        let decision = hooks::decide(Facts {
+        let mut decision = hooks::decide(Facts {
             operation: plan.operation,
             hooks: plan.options.hooks,
             is_rollback: plan.options.is_rollback,
@@ -47,14 +46,23 @@ impl HookRunner<'_> {
             is_there,
             is_install: plan.sources.is_install_on(at),
             // Whoever may only look at objects is told about those.
-            digest: (!(plan.compares && matches!(stored, Stored::Forbidden))).then_some(&digest),
+            digest: (!(plan.compares && matches!(stored, Stored::Forbidden))).then_some(&self.planned().digest),
         });
         let has_hook = || plan.hooks_on(at).any(|(_, hook)| decision.event(&hook.events).is_some());
-        if decision.cause == Cause::NothingChanges && has_hook() && self.changes(order).await {
-            return Ok(Decision { cause: Cause::ObjectChanges, ..decision });
+        if decision.cause != Cause::NothingChanges || !has_hook() {
+            return Ok(decision);
         }
-        if decision.cause == Cause::NothingChanges && self.lacks_lasting_object(decision).await {
-            return Ok(Decision { cause: Cause::HookMissing, ..decision });
+        if self.changes_objects(order).await {
+            // A partial run changes objects, and leaves the record of the hooks as it is.
+            let follows_partial_run = direct.cx.cluster(at).record.get().is_some_and(|deployment| deployment.partial);
+            let is_repair = !follows_partial_run && record.is_some_and(|record| record.is_repeated_by(self.planned()));
+            decision.cause = if is_repair { Cause::Repair } else { Cause::ObjectChanges };
+        }
+        if !decision.runs() && self.deletes_left_overs().await {
+            decision.cause = Cause::ObjectChanges;
+        }
+        if !decision.runs() && self.lacks_lasting_object(decision).await {
+            decision.cause = Cause::HookMissing;
         }
         Ok(decision)
     }
@@ -127,7 +135,7 @@ impl HookRunner<'_> {
     }
 
     /// Reports whether the run changes an object, or may. Only those that the lists do not prove to be as planned cost a request.
-    async fn changes(self, order: &Order) -> bool {
+    async fn changes_objects(self, order: &Order) -> bool {
         let Self { plan, direct, at, .. } = self;
         let comparisons = plan.steps.iter_enumerated().filter_map(|(step, planned)| match planned.work_on(at)? {
             Work::Direct(object) => {
@@ -137,9 +145,11 @@ impl HookRunner<'_> {
             _ => None,
         });
         let comparisons: Vec<_> = comparisons.collect();
-        if stream::iter(comparisons).buffer_unordered(AT_ONCE).any(std::future::ready).await {
-            return true;
-        }
+        stream::iter(comparisons).buffer_unordered(AT_ONCE).any(std::future::ready).await
+    }
+
+    async fn deletes_left_overs(self) -> bool {
+        let Self { plan, direct, at, .. } = self;
         let is_deleted = |live: Live<'_>| {
             let decision = direct.cx.judge(at, None).decide(live, None);
             matches!(decision, deletion::Decision::Delete(_) | deletion::Decision::ListContents)

@@ -1,10 +1,11 @@
 //! GetRevision: what a revision holds, with its secret values masked unless the caller asks for them.
 
-use std::collections::HashSet;
-
 use futures::{StreamExt as _, stream};
 use serde_json::Value;
-use switchyard_proto::v1::{self, GetRevisionRequest, GetRevisionResponse, plan_step::Route};
+use switchyard_proto::{
+    hooks,
+    v1::{self, GetRevisionRequest, GetRevisionResponse},
+};
 use switchyard_service::{auth::Identity, budget::Share, status::internal};
 use tonic::Status;
 
@@ -42,10 +43,11 @@ pub(super) async fn get(
     let Loaded { digest, content, source } = loaded.map_err(refuse::revision)?;
     let opening = tokio::task::spawn_blocking(move || {
         let mut source = source.unwrap_or_default();
-        let mut manifests = match content {
-            Some(content) => manifests(intake.open(&revision, &digest, &content)?.1),
+        let steps = match content {
+            Some(content) => intake.open(&revision, &digest, &content)?.1,
             None => Vec::new(),
         };
+        let mut manifests: Vec<_> = hooks::each_object_once(steps).into_iter().map(|(_, manifest)| manifest).collect();
         if !show_secrets {
             mask(&mut source, &mut manifests);
         }
@@ -63,23 +65,6 @@ pub(super) async fn get(
         let _reserved = &intake;
         Ok(response)
     })))
-}
-
-/// Returns each object once. A hook may have a step before the other objects and one after them.
-fn manifests(steps: Vec<v1::PlanStep>) -> Vec<String> {
-    let mut hooks = HashSet::new();
-    let mut manifests = Vec::new();
-    for step in steps {
-        let manifest = match step.route {
-            Some(Route::Direct(route)) => route.manifest,
-            Some(Route::Adapter(route)) => route.declaration,
-            None => continue,
-        };
-        if step.hook_events.is_empty() || hooks.insert(manifest.clone()) {
-            manifests.push(manifest);
-        }
-    }
-    manifests
 }
 
 fn mask(source: &mut v1::PlanSource, manifests: &mut [String]) {

@@ -37,7 +37,7 @@ const ANSWERS: usize = 256 / BATCH;
 const RECHECK: Duration = Duration::from_millis(250);
 
 /// Features of the contract, beyond its first version, that this executor supports.
-const FEATURES: [&str; 28] = [
+const FEATURES: [&str; 30] = [
     "encoded",
     "start",
     "existing",
@@ -66,6 +66,8 @@ const FEATURES: [&str; 28] = [
     "fleet_name",
     "source",
     "get_revision",
+    "repair",
+    "keep_objects",
 ];
 
 /// Further features, with a store.

@@ -241,6 +241,15 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
     options.recreate_immutable = stored.recreate_immutable.unwrap_or(options.recreate_immutable);
     options.keep_crds_in_use = stored.keep_crds_in_use.unwrap_or(options.keep_crds_in_use);
     options.is_rollback = stored.is_rollback.unwrap_or(options.is_rollback);
+    options.is_repair = stored.is_repair;
+    if stored.is_repair {
+        // What the first run has taken over, somebody else may have taken since.
+        if options.existing() == v1::Existing::TakeOver {
+            options.set_existing(v1::Existing::Refuse);
+        }
+        options.take_over_managers.clear();
+        options.write_always = false;
+    }
     options.report_diff = stored.report_diff.unwrap_or(options.report_diff);
     options.history_max = stored.history_max.unwrap_or(options.history_max);
     options.step_timeout = stored.step_timeout.or(options.step_timeout);

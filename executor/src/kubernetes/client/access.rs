@@ -75,6 +75,7 @@ pub(crate) struct Access {
 }
 
 /// The address of one cluster, and the credentials for it.
+#[derive(Clone)]
 pub(crate) struct ClusterConfig {
     pub(crate) config: Config,
     /// Exec plugin that issues the credentials, if they are not in the configuration.

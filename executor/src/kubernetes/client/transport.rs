@@ -42,8 +42,11 @@ pub(crate) struct Client {
     service: Layered,
     /// The same connections without impersonating the caller.
     as_executor: Layered,
+    connections: Connections,
     version: Version,
 }
+
+type Connections = Spread<HyperClient<Dial, Body>>;
 
 type Layered = BoxCloneSyncService<Request<Body>, Response<Incoming>, BoxError>;
 
@@ -67,6 +70,11 @@ impl Client {
         self.version
     }
 
+    /// Returns a client with other headers on the same connections.
+    pub(super) fn with_config(&self, cluster_config: &ClusterConfig) -> Result<Self, kube::Error> {
+        on_connections(self.connections.clone(), self.version, cluster_config)
+    }
+
     /// Returns kube's own client over the same connection, for features that this one lacks.
     pub(crate) fn kube(&self) -> kube::Client {
         kube::Client::new(self.service.clone(), "default")
@@ -75,7 +83,7 @@ impl Client {
 
 /// Creates a client for the cluster in `config`. It connects on the first request.
 pub(crate) fn client(
-    ClusterConfig { config, plugin, reach, proxy, caller, .. }: &ClusterConfig,
+    cluster_config @ ClusterConfig { config, reach, proxy, .. }: &ClusterConfig,
     version: Version,
     breaker: Arc<Breaker>,
 ) -> Result<Client, kube::Error> {
@@ -96,14 +104,21 @@ pub(crate) fn client(
     // With HTTP/1.1, hyper's client opens a connection for each request in flight.
     let most = if version == Version::Http2 { STREAMS } else { usize::MAX };
     let dial = Dial { https, reach: *reach, breaker };
-    let connections = Spread::new(most, move || hyper.build::<_, Body>(dial.clone()));
+    on_connections(Spread::new(most, move || hyper.build(dial.clone())), version, cluster_config)
+}
+
+fn on_connections(
+    connections: Connections,
+    version: Version,
+    ClusterConfig { config, plugin, caller, .. }: &ClusterConfig,
+) -> Result<Client, kube::Error> {
     let (bearer, other) = token::credentials(config)?;
     let authenticated = ServiceBuilder::new()
         .map_request(move |request: Request<Body>| bearer.add_to(request))
         .option_layer(other)
         .option_layer(plugin.clone().map(|plugin| layer_fn(move |inner| WithToken { inner, plugin: plugin.clone() })))
         .map_err(BoxError::from)
-        .service(connections);
+        .service(connections.clone());
     let layered = |config: &kube::Config| {
         let layers = ServiceBuilder::new().layer(config.base_uri_layer()).layer(config.extra_headers_layer()?);
         Ok::<Layered, kube::Error>(BoxCloneSyncService::new(layers.service(authenticated.clone())))
@@ -117,7 +132,7 @@ pub(crate) fn client(
         }
         None => as_executor.clone(),
     };
-    Ok(Client { service, as_executor, version })
+    Ok(Client { service, as_executor, connections, version })
 }
 
 /// Executor that runs all futures of a client's connections in one task. For an HTTP/2 connection hyper spawns one future that

@@ -59,13 +59,14 @@ pub(super) fn read<'a>(
     let former = deployment::position(&others, run).map(|ix| others.remove(ix));
     let copies = others.iter().filter(|other| !other.is_removed && other.state != DeploymentState::Undeployed);
     cluster.copies.get_or_init(|| copies.flat_map(|copy| copy.default_namespaces.clone()).collect());
-    if let Some(Deployment { namespaces, acknowledged, fleet_name, .. }) = &former {
+    if let Some(Deployment { namespaces, acknowledged, fleet_name, partial, .. }) = &former {
         let has_copies = others.iter().any(|other| !other.is_removed);
         cluster.record.get_or_init(|| Record {
             namespaces: namespaces.clone(),
             acknowledged: acknowledged.clone(),
             has_copies,
             fleet_name: fleet_name.clone(),
+            partial: *partial,
         });
     }
     (former, others)

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::{
     Cluster,
-    listing::{self, Ask, Kind, METADATA_LIST, Piece, Unlisted},
+    listing::{self, Ask, Kind, METADATA_LIST, Piece, Selector, Unlisted},
 };
 use crate::{kubernetes::client::discovery::Resource, wire::List};
 
@@ -47,10 +47,10 @@ pub(crate) async fn objects<T>(
 ) -> Result<Listed<T>, Unlisted> {
     let Wanted { label, api_version, kind, resource, namespaces, metadata_only } = wanted;
     let kind = Kind { api_version: (*api_version).into(), kind: (*kind).into(), resource: resource.clone() };
-    let label = Some(*label);
+    let selector = Selector::Label(*label);
     let accept = if *metadata_only { METADATA_LIST } else { "application/json" };
     let mut list = async |namespace: &str| {
-        let ask = Ask { accept, label, whole: true };
+        let ask = Ask { accept, selector, whole: true };
         let mut kept = Vec::new();
         let take = |piece: Piece<'_>| {
             let Piece::Page(reply) = piece else {

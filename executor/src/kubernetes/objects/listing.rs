@@ -61,10 +61,19 @@ pub(super) struct Items<T> {
 #[derive(Clone, Copy)]
 pub(super) struct Ask<'a> {
     pub(super) accept: &'static str,
-    /// Label and value that the objects must have, if set.
-    pub(super) label: Option<(&'a str, &'a str)>,
+    pub(super) selector: Selector<'a>,
     /// Whether the caller needs all pages. Each is then requested while the one before is still arriving.
     pub(super) whole: bool,
+}
+
+/// Which objects are listed.
+#[derive(Clone, Copy)]
+pub(super) enum Selector<'a> {
+    All,
+    /// Those with this label and value.
+    Label((&'a str, &'a str)),
+    /// Those with this name, in any namespace.
+    Name(&'a str),
 }
 
 /// Part of a list that is read page by page.
@@ -106,7 +115,7 @@ pub(super) async fn list<T>(
     enough: impl Fn(&[T]) -> bool,
 ) -> Result<Items<T>, Unlisted> {
     let mut listed = Items { items: Vec::new(), more: false };
-    let ask = Ask { accept: METADATA_LIST, label: None, whole: false };
+    let ask = Ask { accept: METADATA_LIST, selector: Selector::All, whole: false };
     pages(cluster, kind, namespace, ask, deadline, |piece| {
         let Piece::Page(reply) = piece else {
             listed.items.clear();
@@ -142,7 +151,7 @@ pub(crate) async fn each(
     deadline: Instant,
     mut visit: impl FnMut(&serde_json::Value),
 ) -> Result<(), Unlisted> {
-    let ask = Ask { accept: "application/json", label: None, whole: true };
+    let ask = Ask { accept: "application/json", selector: Selector::All, whole: true };
     pages(cluster, kind, namespace, ask, deadline, |piece| {
         let Piece::Page(reply) = piece else { return Ok(None) };
         let page: List<&RawValue> = page(kind, reply)?;
@@ -181,7 +190,7 @@ pub(super) async fn pages(
     // Returns the answer, and the continue token of the page after it as soon as the beginning has arrived.
     let request = |token: &str| {
         let (tell, next) = oneshot::channel();
-        let request = Request::get(page_path(&path, ask.label, token)).header(header::ACCEPT, ask.accept);
+        let request = Request::get(page_path(&path, ask.selector, token)).header(header::ACCEPT, ask.accept);
         let reply = async {
             let request = request.body(Body::empty()).map_err(|error| Unlisted::Failed(error.to_string()))?;
             // Telling fails only if nobody asks for the next page yet.
@@ -239,17 +248,16 @@ fn next_of(beginning: &[u8]) -> Option<String> {
     serde_json::from_slice::<List<IgnoredAny>>(&list).ok()?.next()
 }
 
-fn page_path(path: &str, label: Option<(&str, &str)>, token: &str) -> String {
+fn page_path(path: &str, selector: Selector<'_>, token: &str) -> String {
+    let encoded = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
     let mut path = format!("{path}?limit={PAGE}");
-    if let Some((label, value)) = label {
-        path.push_str("&labelSelector=");
-        path.extend(utf8_percent_encode(label, NON_ALPHANUMERIC));
-        path.push_str("%3D");
-        path.extend(utf8_percent_encode(value, NON_ALPHANUMERIC));
+    match selector {
+        Selector::All => {}
+        Selector::Label((key, value)) => path += &format!("&labelSelector={}%3D{}", encoded(key), encoded(value)),
+        Selector::Name(name) => path += &format!("&fieldSelector=metadata.name%3D{}", encoded(name)),
     }
     if !token.is_empty() {
-        path.push_str("&continue=");
-        path.extend(utf8_percent_encode(token, NON_ALPHANUMERIC));
+        path += &format!("&continue={}", encoded(token));
     }
     path
 }
@@ -311,7 +319,7 @@ pub(crate) async fn labelled(
     label: (&str, &str),
     deadline: Instant,
 ) -> Result<Vec<crate::wire::Metadata>, Unlisted> {
-    let ask = Ask { accept: METADATA_LIST, label: Some(label), whole: true };
+    let ask = Ask { accept: METADATA_LIST, selector: Selector::Label(label), whole: true };
     let mut found = Vec::new();
     let take = |piece: Piece<'_>| {
         let Piece::Page(reply) = piece else { return Ok(None) };

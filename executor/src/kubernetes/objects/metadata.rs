@@ -17,7 +17,7 @@ use crate::{
     kubernetes::client::{Reply, discovery::Resource},
     policy::{
         deletion::Exit,
-        managed_fields,
+        managed_fields::{self, Entries},
         ownership::{
             self, COMPONENT_ID, Instance, MARKS, Owner, managers,
             tracking::{User, user_key},
@@ -61,6 +61,7 @@ impl Records<'_> {
         let (manager, changes) = match exit {
             Exit::User(user) => return self.set_user(read, user.as_ref()).await,
             Exit::RemoveFields => return self.remove_fields(read).await,
+            Exit::Disown => return self.disown(read).await,
             Exit::Owner(tracking) => (self.instance.manager.clone(), json!({"annotations": {TRACKING: tracking}})),
             Exit::PassTo(User { tracking, component, depends_on }) => {
                 let key = user_key(&tracking.id);
@@ -107,6 +108,33 @@ impl Records<'_> {
             self.set_user(&rest, None).await?;
         }
         Ok(())
+    }
+
+    /// Removes the marks and the field managers of designs. As long as a manager owned a field, other tools would conflict with it,
+    /// and could not remove the field.
+    async fn disown(&self, read: &Metadata) -> Result<(), Verdict> {
+        let annotations: Value = MARKS.into_iter().map(|key| (key, Value::Null)).collect();
+        for _ in 0..TRIES {
+            let Some(object) = self.read().await? else { return Ok(()) };
+            let now = Metadata::of(&object);
+            // Controllers write the object at any time. Only a change of what was judged needs a new decision.
+            if (&now.uid, &now.labels, now.annotations.get(TRACKING))
+                != (&read.uid, &read.labels, read.annotations.get(TRACKING))
+            {
+                break;
+            }
+            let others = Entries::of(&object, |entry| !ownership::is_of_a_design(entry.manager)).into_json();
+            let changes = json!({
+                "labels": {DESIGN_LABEL: null},
+                "annotations": annotations,
+                managed_fields::KEY: managed_fields::to_send(&others),
+                "resourceVersion": now.resource_version,
+            });
+            if self.patch(&self.instance.manager, changes).await?.is_some() {
+                return Ok(());
+            }
+        }
+        Err(classify::changed_meanwhile(self.subject))
     }
 
     /// Moves the fields of former managers to `manager`, whose design owns the object. No value changes, so no pod restarts.

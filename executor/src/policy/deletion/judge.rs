@@ -105,7 +105,9 @@ impl Judge<'_> {
         };
         let same = &state.same;
         let occasion = self.occasion();
-        match decide(object, &Facts { instance, same, occasion, role, unrecorded_user, need, contents }) {
+        let keeps_objects = plan.options.keep_objects;
+        match decide(object, &Facts { instance, same, occasion, keeps_objects, role, unrecorded_user, need, contents })
+        {
             // A deployment accepts such an object without adopting it.
             Decision::Keep(kept) if kept.reason == KeepReason::NotOurs && is_create_only() => {
                 Decision::Keep(Kept { failure: None, ..kept })

@@ -44,6 +44,10 @@ const DOUBTS: [(Doubt, KeepReason); 17] = [
 ];
 
 fn decided(kind: &str, doubts: &[Doubt], contents: Option<&Contents>) -> Decision {
+    decided_with(kind, doubts, contents, false)
+}
+
+fn decided_with(kind: &str, doubts: &[Doubt], contents: Option<&Contents>, keeps_objects: bool) -> Decision {
     let has = |doubt| doubts.contains(&doubt);
     let either = |doubt, yes: &'static str, no: &'static str| if has(doubt) { yes } else { no };
     let instance = Instance {
@@ -80,8 +84,16 @@ fn decided(kind: &str, doubts: &[Doubt], contents: Option<&Contents>) -> Decisio
         .iter()
         .find_map(|it| if let Doubt::Needed(stay) = *it { Some(Need { by: "b".into(), stay }) } else { None });
     let occasion = Occasion { is_dropped: true, undeploys: false };
-    let facts =
-        Facts { instance: &instance, same: &BTreeSet::new(), occasion, role, unrecorded_user: None, need, contents };
+    let facts = Facts {
+        instance: &instance,
+        same: &BTreeSet::new(),
+        occasion,
+        keeps_objects,
+        role,
+        unrecorded_user: None,
+        need,
+        contents,
+    };
     decide(Live { api_version: "v1", kind, plural: "", metadata: &metadata }, &facts)
 }
 
@@ -119,6 +131,17 @@ proptest! {
         let decision = decided(kind, &doubts, Some(&Contents::default()));
         let may_leave = doubts.iter().all(|it| matches!(it, Doubt::Shared | Doubt::SecondDefaultNamespace | Doubt::Needed(_)));
         prop_assert!(matches!(decision, Decision::Keep(_)) || (may_leave && matches!(decision, Decision::Leave(..))), "{decision:?}");
+    }
+
+    #[test]
+    fn run_that_keeps_objects_deletes_none_and_disowns_only_its_own(
+        doubts in prop::sample::subsequence(DOUBTS.map(|(doubt, _)| doubt).to_vec(), 0..4),
+        kind in prop::sample::select(vec!["PersistentVolume", "Namespace"]),
+    ) {
+        let decision = decided_with(kind, &doubts, None, true);
+        prop_assert!(matches!(decision, Decision::Keep(_) | Decision::Leave(..)), "{decision:?}");
+        let only_stays = |doubt: &Doubt| matches!(doubt, Doubt::Annotated | Doubt::Needed(_));
+        prop_assert_eq!(matches!(decision, Decision::Leave(Exit::Disown, _)), doubts.iter().all(only_stays));
     }
 }
 

@@ -31,13 +31,12 @@ pub(crate) struct Object {
 
 /// Returns the objects that a plan has on a cluster, without its hooks.
 pub(crate) fn of_plan(plan: &Plan, at: ClusterIx) -> BTreeSet<Object> {
-    let has_ttl = |manifest: &[u8]| String::from_utf8_lossy(manifest).contains("\"ttlSecondsAfterFinished\"");
     let objects = plan.objects_on(at).map(|object| Object {
         kind: object.head.kind.clone(),
         api_version: object.head.api_version.clone(),
         namespace: object.head.metadata.namespace.clone().unwrap_or_default(),
         name: object.head.metadata.name.clone(),
-        expires: object.head.runs_to_an_end() && has_ttl(&object.manifest),
+        expires: object.expires(),
     });
     objects.collect()
 }

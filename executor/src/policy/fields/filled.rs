@@ -54,6 +54,37 @@ pub(crate) fn stale_account(declared: &Value, live: &Value) -> Option<Account> {
     })
 }
 
+/// Reports whether an apply has removed a map that the manifest has as `{}`. It does that if the map loses its last member, and the
+/// next apply would add the map again, which restarts pods.
+pub(crate) fn lacks_empty_map(declared: &Value, applied: &Value) -> bool {
+    // API servers store none of these if they are empty.
+    const DROPPED: [&str; 10] = [
+        "annotations",
+        "binaryData",
+        "data",
+        "labels",
+        "limits",
+        "matchLabels",
+        "nodeSelector",
+        "requests",
+        "status",
+        "stringData",
+    ];
+    let mut pending = vec![(declared, applied)];
+    while let Some(pair) = pending.pop() {
+        match pair {
+            (Value::Object(members), Value::Null) if members.is_empty() => return true,
+            (Value::Object(members), Value::Object(_)) => {
+                let stored = members.iter().filter(|(key, _)| !DROPPED.contains(&key.as_str()));
+                pending.extend(stored.map(|(key, member)| (member, &pair.1[key])));
+            }
+            (Value::Array(declared), Value::Array(applied)) => pending.extend(declared.iter().zip(applied)),
+            _ => {}
+        }
+    }
+    false
+}
+
 /// Returns the parameters of a rolling update, as a tree of managed fields, if the manifest has a strategy that forbids them.
 pub(crate) fn stale_strategy(declared: &Value, live: &Value) -> Option<Value> {
     declared["apiVersion"].as_str().filter(|version| group(version) == "apps")?;

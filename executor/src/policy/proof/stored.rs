@@ -125,6 +125,8 @@ impl Rules {
             Value::String(text) if text.is_empty() => is_default_text(),
             Value::String(text) => is_quantity && is_spelling_of(text),
             Value::Number(number) => is_quantity && is_spelling_of(&number.to_string()),
+            // A Role without rules.
+            Value::Array(list) => (parent, name) == ("", "rules") && list.is_empty() && held.is_null(),
             // A null is the same as no value, so it gets the default.
             Value::Null => match (name, held) {
                 ("creationTimestamp" | "rules", held) => held.is_null(),

@@ -149,6 +149,8 @@ fn plan(text: &str) -> Arc<Plan> {
             hooks: v1::Hooks::Unspecified,
             logs: v1::Logs::Unspecified,
             is_rollback: false,
+            is_repair: false,
+            keep_objects: false,
         },
         steps: steps.into(),
         traceparent: String::new(),

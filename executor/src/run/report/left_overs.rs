@@ -44,7 +44,7 @@ impl LeftOvers {
         let mut all = Self { reported: earlier.is_resumed.then(HashSet::new), ..Self::default() };
         for left_over in &earlier.left_overs {
             all.is_new(left_over);
-            all.count(left_over, left_over.kept.as_ref().is_some_and(is_protected));
+            all.count(left_over, left_over.kept.as_ref().is_some_and(is_unmarked));
         }
         all
     }
@@ -152,6 +152,9 @@ impl LeftOvers {
     }
 }
 
-pub(super) fn is_protected(kept: &v1::KeptObject) -> bool {
-    kept.reason == keep_reason_name(v1::KeepReason::Protected)
+/// Reports whether the design has taken its marks off an object that stays.
+pub(super) fn is_unmarked(kept: &v1::KeptObject) -> bool {
+    [v1::KeepReason::Protected, v1::KeepReason::Disowned]
+        .into_iter()
+        .any(|reason| kept.reason == keep_reason_name(reason))
 }

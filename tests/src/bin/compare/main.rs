@@ -23,6 +23,7 @@ mod checks;
 mod command;
 mod contestant;
 mod distance;
+mod drift;
 mod entrant;
 mod lists;
 mod null;
@@ -88,6 +89,8 @@ pub(crate) enum Named {
     Charts(charts::Args),
     /// What `list`, `status` and revisions cost, for one application.
     Records(records::Args),
+    /// `diff --all` of 200 deployments, beside `kubectl diff` of their files.
+    Drift(drift::Args),
     /// An unchanged deployment with and without `--wait`, beside another build of the command.
     Waiting(waiting::Args),
     /// Reviews for each repeated call, and refusals beside a caller that is at its limit.
@@ -176,6 +179,10 @@ async fn run(args: Args) -> anyhow::Result<()> {
     }
     if let Some(Named::Records(records)) = &args.named {
         println!("{}written to {}", records::measure(records, &out).await?, out.display());
+        return Ok(());
+    }
+    if let Some(Named::Drift(drift)) = &args.named {
+        println!("{}written to {}", drift::measure(drift, &out).await?, out.display());
         return Ok(());
     }
     if let Some(Named::Waiting(waiting)) = &args.named {

@@ -32,12 +32,12 @@ pub(crate) struct Args {
 /// The command with a cluster of its own.
 pub(super) struct Bench {
     command: PathBuf,
-    home: Folder,
+    pub(super) home: Folder,
     pub(super) control_plane: ControlPlane,
 }
 
 impl Bench {
-    async fn start() -> anyhow::Result<Self> {
+    pub(super) async fn start() -> anyhow::Result<Self> {
         Self::on(ControlPlane::builder().start().await?).await
     }
 
@@ -48,7 +48,7 @@ impl Bench {
     }
 
     /// Runs the command, and returns its milliseconds and its output.
-    async fn run(&self, arguments: &str, input: Option<&Path>) -> anyhow::Result<(f64, String)> {
+    pub(super) async fn run(&self, arguments: &str, input: Option<&Path>) -> anyhow::Result<(f64, String)> {
         self.run_with(&self.command, arguments, input).await
     }
 

@@ -79,11 +79,11 @@ fn templates(dice: &mut Dice) -> Vec<(String, String)> {
     texts.into_iter().enumerate().map(|(number, text)| (format!("templates/{number}.yaml"), text)).collect()
 }
 
-async fn list(api: &Api, path: &str) -> Vec<Value> {
+pub(super) async fn list(api: &Api, path: &str) -> Vec<Value> {
     api.send("GET", path, &Value::Null).await.unwrap()["items"].as_array().unwrap().clone()
 }
 
-async fn run_jobs(cluster: &Cluster) {
+pub(super) async fn run_jobs(cluster: &Cluster) {
     let api = Api::of(cluster).await;
     loop {
         for job in list(&api, "/apis/batch/v1/jobs").await.iter().filter(|it| it["status"]["conditions"].is_null()) {

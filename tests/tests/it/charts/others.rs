@@ -3,7 +3,7 @@
 use serde_json::json;
 use switchyard_tests::{chart::definition, sandbox::Tool};
 
-use super::case::{Case, hook, when};
+use super::case::{Case, WEB, hook, when};
 use crate::{command::config_map, deletion::with};
 
 const DEPLOY: &str = "deploy -y --chart chart";
@@ -131,5 +131,21 @@ async fn crds_that_kubectl_has_upgraded_are_upgraded_after_a_takeover() {
 
     write(3);
     case.run(DEPLOY).await.ends(0, &["configured CustomResourceDefinition"]);
+    case.api.delete(&crd).await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn operator_is_not_upgraded_if_its_crd_cannot_be() {
+    let case = Case::new("failed-crd", Tool::Helm).await;
+    let crd = definition(&format!("{}.example", case.id));
+    case.user.chart(&[("templates/web.yaml", WEB), ("crds/widgets.yaml", &crd.to_string())]);
+    case.run(&format!("{DEPLOY} --set image=web:1")).await.ends(0, &["2 created"]);
+    case.user.write("chart/crds/widgets.yaml", &with(&crd, "spec scope", "Neither").to_string());
+
+    case.run(&format!("{DEPLOY} --set image=web:2")).await.ends(4, &["withheld because of CustomResourceDefinition"]);
+
+    let web = case.get("Deployment", "web").await.unwrap();
+    assert_eq!(web["spec"]["template"]["spec"]["containers"][0]["image"], "web:1");
     case.api.delete(&crd).await;
 }

@@ -154,3 +154,19 @@ async fn helm_that_is_too_old_is_the_reason_and_its_replacement_is_asked_once() 
     assert_eq!(change(&stand, request).await, Change::Unchanged);
     assert_eq!(std::fs::read_to_string(&log).unwrap().matches("version").count(), 1);
 }
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn helm_4_installs_and_upgrades_a_chart_that_repeats_a_variable() {
+    let stand = Stand::with_tool(Tool::Helm).await;
+    let namespace = namespace("charts_lax").await;
+    let name = unique("lax");
+    let pod = "apiVersion: v1\nkind: PodTemplate\nmetadata: {name: 'lax-{{ .Chart.Version }}'}\ntemplate: \
+               {spec: {containers: [{name: app, image: app, env: [{name: A, value: a}, {name: A, value: b}]}]}}\n";
+    let design = Design::new().needs("m", "a", &namespace, &[]);
+    for (version, expected) in [("1.0.0", Change::Created), ("1.1.0", Change::Configured)] {
+        let url =
+            stand.registry.push(&chart(&name, version, "{a: one}").file("templates/lax.yaml", pod)).await.unwrap();
+        assert_eq!(change(&stand, upgrading(deploy(&design, &["east"], &[("m", &url, version)]))).await, expected);
+    }
+}

@@ -10,7 +10,7 @@ use crate::{
         client::discovery::Resource,
         objects::{
             Cluster,
-            listing::{self, Ask, Kind, Piece, Unlisted},
+            listing::{self, Ask, Kind, Piece, Selector, Unlisted},
         },
     },
     policy::{
@@ -44,16 +44,24 @@ struct Found {
     taken: Taken,
 }
 
-/// Lists the deployments in all namespaces or, if that is forbidden, in those of `namespaces` where it is not.
-pub(crate) async fn all(cluster: &Cluster, namespaces: &[&str], deadline: Instant) -> Result<Records, Unlisted> {
-    let forbidden = match list(cluster, "", deadline).await {
+/// Lists the deployments in all namespaces or, if that is forbidden, in those of `namespaces` where it is not. With
+/// `design`, only its Leases are read.
+pub(crate) async fn all(
+    cluster: &Cluster,
+    design: Option<&str>,
+    namespaces: &[&str],
+    deadline: Instant,
+) -> Result<Records, Unlisted> {
+    let name = design.map(name_of);
+    let selector = name.as_deref().map_or(Selector::Label(MANAGED_BY), Selector::Name);
+    let forbidden = match list(cluster, selector, "", deadline).await {
         Err(forbidden @ Unlisted::Forbidden(_)) => forbidden,
         found => return Ok(Records { all: combine(found?), only_in: None }),
     };
     let mut found = Vec::new();
     let mut only_in = Vec::new();
     for namespace in namespaces {
-        match list(cluster, namespace, deadline).await {
+        match list(cluster, selector, namespace, deadline).await {
             Err(Unlisted::Forbidden(_)) => continue,
             more => found.extend(more?),
         }
@@ -62,10 +70,15 @@ pub(crate) async fn all(cluster: &Cluster, namespaces: &[&str], deadline: Instan
     if only_in.is_empty() { Err(forbidden) } else { Ok(Records { all: combine(found), only_in: Some(only_in) }) }
 }
 
-async fn list(cluster: &Cluster, namespace: &str, deadline: Instant) -> Result<Vec<Found>, Unlisted> {
+async fn list(
+    cluster: &Cluster,
+    selector: Selector<'_>,
+    namespace: &str,
+    deadline: Instant,
+) -> Result<Vec<Found>, Unlisted> {
     let resource = Resource { plural: "leases".into(), namespaced: true, has_status: false };
     let kind = Kind { api_version: API_VERSION.into(), kind: "Lease".into(), resource };
-    let ask = Ask { accept: "application/json", label: Some(MANAGED_BY), whole: true };
+    let ask = Ask { accept: "application/json", selector, whole: true };
     let mut found = Vec::new();
     let take = |piece: Piece<'_>| {
         let Piece::Page(reply) = piece else {

@@ -18,7 +18,7 @@ use crate::{
     },
     run::{
         journal::{Journal, fit::listed},
-        report::left_overs::is_protected,
+        report::left_overs::is_unmarked,
         schedule::Ending,
         verdict::Counts,
     },
@@ -67,7 +67,7 @@ impl Account {
             self.first_writer(step, target, &object.uid);
         }
         for kept in unit.results.iter().flat_map(|(_, result)| &result.kept) {
-            self.left_overs.count_kept(kept, !own.shared_with.is_empty() || is_protected(kept));
+            self.left_overs.count_kept(kept, !own.shared_with.is_empty() || is_unmarked(kept));
         }
         self.add_results(step, target, unit.outcome, unit.results.clone(), unit.sent);
     }

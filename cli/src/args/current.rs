@@ -1,0 +1,118 @@
+//! `diff` and `deploy` without files, which take the current revision of a deployment.
+
+use clap::{ArgMatches, CommandFactory as _, parser::ValueSource};
+use switchyard_proto::v1;
+
+use super::{Apply, Args, Command, OnFailure, Run, pair, step_timeout};
+
+/// The ids of the flags that name files or a chart.
+const INPUT: [&str; 3] = ["files", "kustomize", "reference"];
+
+/// The flags that mean something for a revision. Any other one would be ignored, and its user has probably forgotten the files.
+const FOR_A_REVISION: &str = "name instance namespace context kubeconfig all all-contexts selector executor planner token-file tls-ca \
+    tls-cert tls-key lock-namespace run-lock helm health-rules adapter-allow adapter-ca store store-key-file retention history-max \
+    labels prune prune-at-most force-conflicts take-over-managers recreate-immutable hooks no-hooks wait timeout on-failure \
+    on-disconnect yes dry-run show-diff logs report output";
+
+/// Which deployments `diff` compares with their revisions.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Drift {
+    /// Compare every deployment with its current revision; -n and -l narrow that down
+    #[arg(long, conflicts_with_all = INPUT, conflicts_with_all = ["deployment-name", "report"], help_heading = "Target")]
+    pub(crate) all: bool,
+    /// Without files: all contexts of the kubeconfig
+    #[arg(long, conflicts_with_all = INPUT, conflicts_with_all = ["contexts", "fleet"], help_heading = "Target")]
+    pub(crate) all_contexts: bool,
+    /// With --all: only deployments whose last run has these labels
+    #[arg(short = 'l', long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = pair, help_heading = "Target")]
+    #[arg(requires = "all", conflicts_with_all = INPUT, conflicts_with = "deployment-name")]
+    pub(crate) selector: Vec<(String, String)>,
+}
+
+/// Refuses a flag that needs files or a chart, if the command takes a revision.
+pub(crate) fn check_flags_without_files(command: &Command, matches: &ArgMatches) -> Result<(), String> {
+    let takes_fleet = match command {
+        Command::Diff { run, drift, .. } if drift.all || run.input.is_only_a_name() => true,
+        Command::Deploy { run, .. } if run.input.is_only_a_name() => false,
+        _ => return Ok(()),
+    };
+    let Some((verb, given)) = matches.subcommand() else { return Ok(()) };
+    let all = Args::command();
+    for argument in all.find_subcommand(verb).into_iter().flat_map(clap::Command::get_arguments) {
+        let Some(flag) = argument.get_long() else { continue };
+        let has_meaning = FOR_A_REVISION.split(' ').any(|known| known == flag) || (takes_fleet && flag == "fleet");
+        if !has_meaning && given.value_source(argument.get_id().as_str()) == Some(ValueSource::CommandLine) {
+            return Err(format!(
+                "--{flag} needs files or a chart; name the input with -f, -k or --chart, or leave --{flag} out to {verb} the current \
+                 revision"
+            ));
+        }
+    }
+    Ok(())
+}
+
+impl Run {
+    /// Returns the options for a run of a revision. It `is_repair` if the revision has been deployed in full; if not, the run goes on
+    /// where the last one has failed, with its hooks.
+    pub(crate) fn for_current_revision(&self, apply: &Apply, is_repair: bool) -> v1::StoredPlan {
+        let hooks = if is_repair { v1::Hooks::Never } else { v1::Hooks::OnChange };
+        v1::StoredPlan {
+            is_repair,
+            is_rollback: Some(false),
+            hooks: self.hooks.option().unwrap_or(hooks).into(),
+            force_conflicts: Some(apply.force_conflicts),
+            recreate_immutable: Some(apply.recreate_immutable),
+            take_over_managers: apply.take_over_managers.clone(),
+            prune: if self.prune { v1::Prune::Delete } else { v1::Prune::Report }.into(),
+            prune_at_most: Some(self.prune_at_most.unwrap_or_default()),
+            wait: Some(apply.wait),
+            on_failure: OnFailure::option(self.on_failure.unwrap_or_default()).into(),
+            on_disconnect: self.on_disconnect.option(&self.executor).into(),
+            keep_crds_in_use: Some(true),
+            report_diff: Some(false),
+            step_timeout: self.timeout.map(step_timeout),
+            ..v1::StoredPlan::default()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::FromArgMatches as _;
+
+    use super::*;
+
+    fn check(line: &str) -> Result<(), String> {
+        let matches = Args::command().try_get_matches_from(line.split(' ')).map_err(|error| error.to_string())?;
+        check_flags_without_files(&Args::from_arg_matches(&matches).unwrap().command, &matches)
+    }
+
+    #[test]
+    fn flags_for_files_are_refused_without_them() {
+        for line in ["deploy a --yes --force-conflicts", "diff --all --fleet f -l a=b", "deploy a --chart c --set a=b"]
+        {
+            assert_eq!(check(&format!("switchyard {line}")), Ok(()));
+        }
+        for (line, flag) in [
+            ("deploy a --set a=b", "--set"),
+            ("deploy --name a --image web:2", "--image"),
+            ("deploy a --fleet f", "--fleet"),
+            ("diff --all --only web", "--only"),
+            ("diff --all -f a", "--all"),
+            ("diff a --all", "--all"),
+            ("diff a -l a=b", "--selector"),
+        ] {
+            assert!(check(&format!("switchyard {line}")).unwrap_err().contains(flag), "{line}");
+        }
+    }
+
+    #[test]
+    fn flags_for_a_revision_exist() {
+        let all = Args::command();
+        let arguments =
+            || ["diff", "deploy"].into_iter().flat_map(|verb| all.find_subcommand(verb).unwrap().get_arguments());
+        for flag in FOR_A_REVISION.split(' ') {
+            assert!(arguments().any(|argument| argument.get_long() == Some(flag)), "{flag}");
+        }
+    }
+}

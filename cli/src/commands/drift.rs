@@ -1,0 +1,243 @@
+//! `diff` without files: compares deployments with their current revisions.
+
+use std::collections::{BTreeMap, HashSet};
+
+use futures::{StreamExt as _, stream};
+use switchyard_proto::v1::{Deployment, DeploymentFilter, DeploymentState, ExecuteResponse, ListDeploymentsResponse};
+use tokio_util::sync::CancellationToken;
+use tonic::Code;
+
+use super::runs::ReportFile;
+use crate::{
+    args::{self, Apply, Drift},
+    connect::{self, Executor},
+    deployment::fleet::Fleet,
+    error::{Error, Exit},
+    interrupt::interruptible,
+    model::{
+        drift::{Finding, Found, Verdict},
+        run::Run,
+    },
+    records,
+    render::{self, DriftReport, Screen},
+    revisions::{self, Chosen},
+    run::{self, Call, Method, Source},
+    store::Need,
+};
+
+/// Number of deployments that are compared at the same time. A list waits up to 100 ms for the API server's cache, and those of one
+/// kind share that wait.
+const AT_ONCE: usize = 32;
+/// The same on a server, whose runs others need too.
+const AT_ONCE_ON_A_SERVER: usize = 4;
+/// Number of clusters, over all comparisons in progress, from which no further one starts.
+const MOST_CLUSTERS: usize = 256;
+
+struct Check<'a> {
+    executor: &'a Executor,
+    flags: &'a args::Run,
+    apply: &'a Apply,
+    screen: &'a Screen,
+    stop: &'a CancellationToken,
+}
+
+pub(super) async fn run(
+    flags: &args::Run,
+    apply: &Apply,
+    drift: &Drift,
+    screen: &Screen,
+    stop: &CancellationToken,
+) -> Result<Exit, Error> {
+    let page = flags.report.as_deref().map(ReportFile::prepare).transpose()?;
+    let starting = Executor::start(&flags.executor, &flags.input.credentials, Need::Nothing, None, screen);
+    let executor = interruptible(stop, starting).await?;
+    executor.keep_connections();
+    let check = Check { executor: &executor, flags, apply, screen, stop };
+    let checking = screen.reminding(check.all(drift, page), async || "still comparing".into());
+    let ended = interruptible(stop, checking).await;
+    executor.finish(ended).await
+}
+
+impl Check<'_> {
+    async fn all(&self, drift: &Drift, page: Option<ReportFile>) -> Result<Exit, Error> {
+        let filter = self.filter(drift).await?;
+        let listed = records::list(self.executor, filter.clone()).await?;
+        for ListDeploymentsResponse { cluster, warning, .. } in
+            listed.iter().filter(|response| !response.warning.is_empty())
+        {
+            self.screen.note(&render::caution(&format!("cluster {cluster}: {warning}; --namespace searches another")));
+        }
+        let (comparisons, others) = sort(&listed, &filter);
+        if !drift.all && comparisons.is_empty() && others.is_empty() {
+            return Err(records::not_found(&filter));
+        }
+        if page.is_some() && comparisons.len() > 1 {
+            let advice =
+                "--report shows one deployment, and several have this name; choose one with --namespace or --instance";
+            return Err(Error::Usage(advice.into()));
+        }
+        let mut report = DriftReport::new(self.screen, self.flags.output.format, !drift.all);
+        others.into_iter().for_each(|finding| report.add(finding));
+        let mut held = Vec::new();
+        self.compare_all(&comparisons, |chosen, found| {
+            if found.verdict() == Verdict::Unchanged && page.is_none() {
+                report.add(finding(chosen, found));
+            } else {
+                held.push((chosen, found));
+            }
+        })
+        .await?;
+        self.drop_outdated(&filter, &mut held).await;
+        let written = match (page, &held[..]) {
+            (Some(page), [(_, Found::Compared(events))]) => page.write(&Run::read(&[], events), &Run::default()),
+            _ => Ok(()),
+        };
+        held.into_iter().for_each(|(chosen, found)| report.add(finding(chosen, found)));
+        let verdict = report.finish();
+        written.map(|()| verdict.exit())
+    }
+
+    async fn filter(&self, drift: &Drift) -> Result<DeploymentFilter, Error> {
+        let input = &self.flags.input;
+        let clusters = if input.contexts.is_empty()
+            && input.fleet.is_some()
+            && let Some(fleet) =
+                Fleet::read(input, &connect::planner(input).await?, self.flags.output.is_json(), self.screen).await?
+        {
+            fleet.contexts(self.executor).await?
+        } else if drift.all_contexts || (self.executor.is_server() && input.contexts.is_empty()) {
+            Vec::new()
+        } else {
+            self.executor.contexts(&input.contexts)?
+        };
+        Ok(DeploymentFilter {
+            clusters,
+            name: if drift.all { String::new() } else { input.name.not_empty()?.to_owned() },
+            instance: input.instance.clone(),
+            namespace: input.namespace.clone().unwrap_or_default(),
+            labels: drift.selector.iter().cloned().collect(),
+        })
+    }
+
+    async fn compare_all<'c>(
+        &self,
+        comparisons: &'c [Vec<Chosen<'c>>],
+        mut each: impl FnMut(&'c [Chosen<'c>], Found),
+    ) -> Result<(), Error> {
+        let most = if self.executor.is_server() { AT_ONCE_ON_A_SERVER } else { AT_ONCE };
+        let widest = comparisons.iter().map(Vec::len).max().unwrap_or(1);
+        let compare = async |chosen: &'c Vec<Chosen<'c>>| (chosen, self.compare(chosen).await);
+        let mut results =
+            stream::iter(comparisons).map(compare).buffer_unordered((MOST_CLUSTERS / widest).clamp(1, most));
+        let mut without_room = Vec::new();
+        while let Some((chosen, result)) = results.next().await {
+            match result {
+                Err(Error::Refused(status)) if status.code() == Code::ResourceExhausted => without_room.push(chosen),
+                result => each(chosen, self.found(result)?),
+            }
+        }
+        // The other comparisons may have taken the memory, or all runs that the caller may have.
+        for chosen in without_room {
+            each(chosen, self.found(self.compare(chosen).await)?);
+        }
+        Ok(())
+    }
+
+    async fn compare(&self, chosen: &[Chosen<'_>]) -> Result<Vec<ExecuteResponse>, Error> {
+        let options = self.flags.for_current_revision(self.apply, chosen.iter().all(Chosen::was_deployed_in_full));
+        let call = Call {
+            method: Method::Compare,
+            parts: Default::default(),
+            stored: Some(revisions::plan(chosen, options).0),
+            labels: self.flags.labels.iter().cloned().collect(),
+            expectations: Vec::new(),
+            sources: Vec::new(),
+        };
+        let mut events = Vec::new();
+        run::follow(self.executor, Source::Start(Box::new(call)), (self.screen, self.stop), |event| events.push(event))
+            .await?;
+        Ok(events)
+    }
+
+    /// One deployment that cannot be compared does not keep the others from it.
+    fn found(&self, result: Result<Vec<ExecuteResponse>, Error>) -> Result<Found, Error> {
+        match result {
+            _ if self.stop.is_cancelled() => Err(Error::Interrupted),
+            Ok(events) => Ok(Found::Compared(events)),
+            Err(Error::Refused(status)) => Ok(Found::NotCompared(status.message().to_owned())),
+            Err(error) => Ok(Found::NotCompared(error.to_string())),
+        }
+    }
+
+    /// Takes back the differences of deployments that have had a run since they were listed: what that has written is no drift.
+    async fn drop_outdated(&self, filter: &DeploymentFilter, held: &mut [(&[Chosen<'_>], Found)]) {
+        if held.is_empty() {
+            return;
+        }
+        let filter = DeploymentFilter { labels: Default::default(), ..filter.clone() };
+        // Without a second list, the differences stand as they were seen.
+        let Ok(listed) = records::list(self.executor, filter).await else { return };
+        let unread: HashSet<_> =
+            listed.iter().filter(|response| !response.error.is_empty()).map(|response| &*response.cluster).collect();
+        let last_runs: HashSet<_> = listed
+            .iter()
+            .filter_map(|response| Some((&*response.cluster, &response.deployment.as_ref()?.run_id)))
+            .collect();
+        let has_had_a_run = |chosen: &Chosen<'_>| {
+            !unread.contains(chosen.cluster) && !last_runs.contains(&(chosen.cluster, &chosen.deployment.run_id))
+        };
+        for (chosen, found) in held {
+            if chosen.iter().any(has_had_a_run) {
+                *found = Found::NotCompared("a run has worked on it during the comparison; compare it again".into());
+            }
+        }
+    }
+}
+
+/// Returns the revisions for one comparison of each deployment, and the findings that need none.
+fn sort<'a>(
+    listed: &'a [ListDeploymentsResponse],
+    filter: &DeploymentFilter,
+) -> (Vec<Vec<Chosen<'a>>>, Vec<Finding<'a>>) {
+    let mut comparisons = BTreeMap::<_, Vec<_>>::new();
+    let mut not_compared = BTreeMap::<_, Finding<'a>>::new();
+    let mut findings = Vec::new();
+    let mut accounted_for = HashSet::new();
+    let mut any = None::<&Deployment>;
+    for ListDeploymentsResponse { cluster, deployment, error, .. } in listed {
+        match deployment {
+            None if error.is_empty() => continue,
+            None => findings.push(Finding {
+                deployment: None,
+                clusters: vec![cluster.clone()],
+                found: Found::NotCompared(error.clone()),
+            }),
+            // Only objects that were kept are left of it.
+            Some(deployment) if deployment.state() == DeploymentState::Undeployed => continue,
+            Some(deployment) => {
+                any = Some(deployment);
+                let key = (&deployment.design_id, &deployment.namespace, &deployment.default_namespace);
+                match Chosen::current(cluster, deployment) {
+                    Ok(chosen) => comparisons.entry(key).or_default().push(chosen),
+                    Err(why) => {
+                        let found = Found::NotCompared(format!("it {why}"));
+                        let new = Finding { deployment: Some(deployment), clusters: Vec::new(), found };
+                        not_compared.entry((key, why)).or_insert(new).clusters.push(cluster.clone());
+                    }
+                }
+            }
+        }
+        accounted_for.insert(cluster);
+    }
+    findings.extend(not_compared.into_values());
+    let lacking: Vec<_> = filter.clusters.iter().filter(|cluster| !accounted_for.contains(cluster)).cloned().collect();
+    if !filter.name.is_empty() && any.is_some() && !lacking.is_empty() {
+        findings.push(Finding { deployment: any, clusters: lacking, found: Found::NotDeployed });
+    }
+    (comparisons.into_values().collect(), findings)
+}
+
+fn finding<'a>(chosen: &[Chosen<'a>], found: Found) -> Finding<'a> {
+    let clusters = chosen.iter().map(|chosen| chosen.cluster.to_owned()).collect();
+    Finding { deployment: Some(chosen[0].deployment), clusters, found }
+}

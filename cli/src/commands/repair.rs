@@ -1,0 +1,99 @@
+//! `deploy` without files: a new run of the current revision, which repairs what has drifted.
+
+use std::collections::BTreeMap;
+
+use switchyard_proto::v1::DeploymentFilter;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    runs::ReportFile,
+    session::{Mode, Session},
+};
+use crate::{
+    approval::Stdin,
+    args::{self, Apply, Approval},
+    connect::Executor,
+    deployment::origin::Origin,
+    error::{Error, Exit},
+    interrupt::interruptible,
+    records,
+    render::{self, Screen},
+    revisions::{self, Chosen},
+    store::Need,
+};
+
+/// Start of the labels that say what one run was for, such as a rollback.
+const OWN_LABELS: &str = "switchyard.dev/";
+
+pub(super) async fn run(
+    flags: &args::Run,
+    apply: &Apply,
+    approval: &Approval,
+    screen: &Screen,
+    stop: &CancellationToken,
+) -> Result<Exit, Error> {
+    let mode = Mode::of(approval, Stdin::Free)?;
+    let report = flags.report.as_deref().map(ReportFile::prepare).transpose()?;
+    let need = if mode.only_shows() { Need::Nothing } else { Need::Record };
+    let starting = Executor::start(&flags.executor, &flags.input.credentials, need, None, screen);
+    let executor = interruptible(stop, starting).await?;
+    let working = async {
+        let filter = filter(flags, &executor)?;
+        let listed = interruptible(stop, records::list(&executor, filter.clone())).await?;
+        let mut all = Vec::new();
+        for cluster in &filter.clusters {
+            let deployment = records::only_one(&listed, cluster, &filter)?;
+            let refused = |why| Error::Cluster(format!("on cluster {cluster}, {} {why}", filter.name));
+            all.push(Chosen::current(cluster, deployment).map_err(refused)?);
+        }
+        all.iter().for_each(|chosen| announce(chosen, screen));
+        let mut options = flags.for_current_revision(apply, all.iter().all(Chosen::was_deployed_in_full));
+        // With the limit that the revision was first deployed with, a repair could delete older ones.
+        let kept = all.iter().map(|chosen| chosen.deployment.revisions.len() as u32).max();
+        options.history_max = apply.history_max.filter(|most| *most > 0).or(kept);
+        let (stored, header) = revisions::plan(&all, options);
+        let session = Session {
+            executor: &executor,
+            labels: labels(&all, &flags.labels),
+            format: flags.output.format,
+            shows_diff: approval.show_diff,
+            logs: approval.logs,
+            screen,
+            stop,
+        };
+        session.conduct(Origin::Stored(stored, header), report, mode).await
+    };
+    let ended = working.await;
+    executor.finish(ended).await
+}
+
+fn filter(args::Run { input, .. }: &args::Run, executor: &Executor) -> Result<DeploymentFilter, Error> {
+    Ok(DeploymentFilter {
+        clusters: executor.contexts(&input.contexts)?,
+        name: input.name.not_empty()?.to_owned(),
+        instance: Some(input.instance.clone().unwrap_or_default()),
+        namespace: input.namespace.clone().unwrap_or_default(),
+        ..DeploymentFilter::default()
+    })
+}
+
+/// Whoever has only forgotten the files must not believe that a new version is deployed.
+fn announce(chosen: &Chosen<'_>, screen: &Screen) {
+    let cluster = chosen.cluster;
+    let number = chosen.revision.number;
+    screen.say(&format!("{cluster}: no files are named, so revision {number} is deployed again"));
+    if !chosen.was_deployed_in_full() {
+        screen.note(&render::caution(&format!("revision {number} was never deployed in full on {cluster}")));
+    }
+}
+
+/// Returns the labels that all clusters have of their last run, and those of the flags. Without the former, `diff --all -l` would
+/// no longer find a deployment once it is repaired.
+fn labels(all: &[Chosen<'_>], given: &[(String, String)]) -> Vec<(String, String)> {
+    let mut labels = BTreeMap::from_iter(all[0].deployment.labels.clone());
+    labels.retain(|key, value| {
+        !key.starts_with(OWN_LABELS) && all.iter().all(|chosen| chosen.deployment.labels.get(key) == Some(value))
+    });
+    labels.extend(given.iter().cloned());
+    labels.into_iter().collect()
+}

@@ -1,0 +1,60 @@
+//! What a comparison of deployments with their current revisions has found.
+
+use switchyard_proto::v1::{Deployment, ExecuteResponse};
+
+use super::{changes::Changes, run::Run};
+use crate::error::Exit;
+
+/// What is known of one deployment on some of its clusters.
+pub(crate) struct Finding<'a> {
+    /// As one of the clusters records it; `None` if the finding is about the clusters themselves.
+    pub(crate) deployment: Option<&'a Deployment>,
+    pub(crate) clusters: Vec<String>,
+    pub(crate) found: Found,
+}
+
+pub(crate) enum Found {
+    /// With the events of the comparison.
+    Compared(Vec<ExecuteResponse>),
+    /// With the reason.
+    NotCompared(String),
+    /// The clusters were named, and do not have the deployment.
+    NotDeployed,
+}
+
+/// In the order of their exit codes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Verdict {
+    Unchanged,
+    Drifted,
+    /// Deploying the revision again would fail.
+    WouldFail,
+    Unknown,
+}
+
+impl Found {
+    pub(crate) fn verdict(&self) -> Verdict {
+        let events = match self {
+            Self::Compared(events) => events,
+            Self::NotCompared(_) => return Verdict::Unknown,
+            Self::NotDeployed => return Verdict::Drifted,
+        };
+        match Changes::of(&Run::read(&[], events)).exit() {
+            Exit::Done => Verdict::Unchanged,
+            Exit::Differs => Verdict::Drifted,
+            Exit::Failed => Verdict::WouldFail,
+            _ => Verdict::Unknown,
+        }
+    }
+}
+
+impl Verdict {
+    pub(crate) fn exit(self) -> Exit {
+        match self {
+            Self::Unchanged => Exit::Done,
+            Self::Drifted => Exit::Differs,
+            Self::WouldFail => Exit::Failed,
+            Self::Unknown => Exit::Indeterminate,
+        }
+    }
+}

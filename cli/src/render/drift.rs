@@ -1,0 +1,157 @@
+//! Deployments that are compared with their current revisions.
+
+use std::collections::BTreeMap;
+
+use serde_json::json;
+
+use super::{
+    Screen,
+    changes::{CLUSTERS, changes_of},
+    json, markdown,
+    summary::warnings,
+    text::{BAD, GOOD, STRONG, WARY, paint, paragraph, some_of},
+};
+use crate::{
+    args::Format,
+    model::{
+        changes::Changes,
+        drift::{Finding, Found, Verdict},
+        names::recorded_name,
+        run::Run,
+        wording::{self, with_flags},
+    },
+};
+
+const REPAIR: &str =
+    "`switchyard deploy NAME` repairs a deployment, and with --force-conflicts also what others have written";
+
+/// The output so far. Lines of JSON are printed at once, so that a large fleet is never in memory.
+pub(crate) struct DriftReport<'a> {
+    screen: &'a Screen,
+    format: Format,
+    /// Whether a deployment gets a section even if there is nothing to say about it.
+    shows_all: bool,
+    /// By title.
+    sections: BTreeMap<String, String>,
+    /// The worst verdict of each deployment, by its design and namespace.
+    verdicts: BTreeMap<(String, String), Verdict>,
+    unread_clusters: usize,
+    worst: Verdict,
+}
+
+impl<'a> DriftReport<'a> {
+    pub(crate) fn new(screen: &'a Screen, format: Format, shows_all: bool) -> Self {
+        let worst = Verdict::Unchanged;
+        Self {
+            screen,
+            format,
+            shows_all,
+            sections: BTreeMap::new(),
+            verdicts: BTreeMap::new(),
+            unread_clusters: 0,
+            worst,
+        }
+    }
+
+    pub(crate) fn add(&mut self, finding: Finding<'_>) {
+        let verdict = finding.found.verdict();
+        self.worst = self.worst.max(verdict);
+        match finding.deployment {
+            Some(deployment) => {
+                let known = self.verdicts.entry((deployment.design_id.clone(), deployment.namespace.clone()));
+                known.and_modify(|known| *known = verdict.max(*known)).or_insert(verdict);
+            }
+            None => self.unread_clusters += finding.clusters.len(),
+        }
+        if self.format == Format::Json {
+            return self.screen.result(&as_json(&finding, verdict));
+        }
+        let title = title(&finding);
+        let text = match finding.found {
+            Found::NotCompared(why) => paragraph(&paint(WARY, "? not compared: "), &with_flags(&why), ""),
+            Found::NotDeployed => paint(WARY, "it is not deployed there"),
+            Found::Compared(mut events) => {
+                events.iter_mut().filter_map(|response| response.event.as_mut()).for_each(wording::reword);
+                let run = Run::read(&[], &events);
+                if !self.shows_all && Changes::of(&run).shown().is_empty() && warnings(&run).is_empty() {
+                    return;
+                }
+                changes_of(&run)
+            }
+        };
+        *self.sections.entry(title).or_default() += &format!("{text}\n");
+    }
+
+    /// Prints the text or the page, and returns the worst verdict.
+    pub(crate) fn finish(self) -> Verdict {
+        let sections: String =
+            self.sections.iter().map(|(title, text)| format!("{}\n{text}\n", paint(STRONG, title))).collect();
+        match self.format {
+            Format::Json => {}
+            Format::Markdown => self.screen.result(&markdown::of_texts("Drift", &self.summary(), &sections)),
+            Format::Text => {
+                self.screen.result(&format!("{sections}{}", self.summary()));
+                if self.verdicts.values().any(|verdict| *verdict == Verdict::Drifted) {
+                    self.screen.say(REPAIR);
+                }
+            }
+        }
+        self.worst
+    }
+
+    fn summary(&self) -> String {
+        let mut counts = BTreeMap::<_, usize>::new();
+        self.verdicts.values().for_each(|verdict| *counts.entry(*verdict).or_default() += 1);
+        let count = |(verdict, number): (Verdict, usize)| match verdict {
+            Verdict::Unchanged => paint(GOOD, &format!("{number} unchanged")),
+            Verdict::Drifted => paint(WARY, &format!("{number} drifted")),
+            Verdict::WouldFail => paint(BAD, &format!("{number} drifted, whose repair would fail")),
+            Verdict::Unknown => paint(WARY, &format!("{number} not compared in full")),
+        };
+        let counts = counts.into_iter().map(count).collect::<Vec<_>>().join(", ");
+        let deployments = match self.verdicts.len() {
+            0 => "no deployments were found".to_owned(),
+            1 => format!("1 deployment: {counts}"),
+            number => format!("{number} deployments: {counts}"),
+        };
+        match self.unread_clusters {
+            0 => deployments,
+            1 => format!("{deployments}; 1 cluster cannot be read"),
+            number => format!("{deployments}; {number} clusters cannot be read"),
+        }
+    }
+}
+
+fn title(Finding { deployment, clusters, .. }: &Finding<'_>) -> String {
+    let clusters = some_of(clusters, CLUSTERS);
+    match deployment {
+        None => format!("cluster {clusters}"),
+        Some(found) if found.namespace.is_empty() => format!("{} on {clusters}", recorded_name(found)),
+        Some(found) => format!("{} in namespace {} on {clusters}", recorded_name(found), found.namespace),
+    }
+}
+
+/// Returns the events of the comparison, if there was one, and then `{"drift": …}`.
+fn as_json(Finding { deployment, clusters, found }: &Finding<'_>, verdict: Verdict) -> String {
+    let result = match verdict {
+        Verdict::Unchanged => "UNCHANGED",
+        Verdict::Drifted => "DRIFTED",
+        Verdict::WouldFail => "WOULD_FAIL",
+        Verdict::Unknown => "UNKNOWN",
+    };
+    let mut fields = json!({"clusters": clusters, "result": result});
+    if let Some(deployment) = deployment {
+        fields["designId"] = deployment.design_id.as_str().into();
+        fields["name"] = deployment.name.as_str().into();
+        fields["instance"] = deployment.instance.as_str().into();
+        fields["namespace"] = deployment.namespace.as_str().into();
+    }
+    let mut lines = Vec::new();
+    match found {
+        Found::Compared(events) => lines.extend(events.iter().map(json::object)),
+        Found::NotCompared(why) => fields["message"] = why.as_str().into(),
+        Found::NotDeployed => fields["message"] = "it is not deployed there".into(),
+    }
+    lines.push(json::safe(&json!({"drift": fields}).to_string()));
+    lines.join("\n")
+}
