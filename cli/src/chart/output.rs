@@ -75,13 +75,21 @@ pub(super) fn hooks<'a>(hooks: impl Iterator<Item = (&'a str, &'a str)>) -> Stri
     hooks.map(|(path, manifest)| format!("{SOURCE}{path}\n{}\n", manifest.trim_end_matches('\n'))).collect()
 }
 
-/// Returns the digest of the objects in the files. Comments, quotes and the order of the objects do not count.
+/// Returns the digest of the objects in the files. Their order does not count, and neither do the comments and quotes of a small one.
 pub(crate) fn digest(files: &[File]) -> Digest {
-    let parts = files.iter().flat_map(|file| yaml::parts(str::from_utf8(&file.content).unwrap_or_default()));
-    let has_content =
-        |part: &&str| part.lines().any(|line| !(line.trim().is_empty() || line.starts_with('#') || line == "---"));
-    let objects = parts.filter(has_content).map(|part| yaml::as_json(part).unwrap_or_else(|| part.trim().to_owned()));
-    digest::of(BTreeSet::from_iter(objects))
+    // Parsing the CRDs among a chart's templates would take a tenth of an unchanged deployment.
+    const LARGEST_PARSED: usize = 16 * 1024;
+    let is_filler = |line: &&str| line.trim().is_empty() || line.starts_with('#') || line.trim_end() == "---";
+    let mut objects = BTreeSet::new();
+    for part in files.iter().flat_map(|file| yaml::parts(str::from_utf8(&file.content).unwrap_or_default())) {
+        let start: usize = part.split_inclusive('\n').take_while(is_filler).map(str::len).sum();
+        let text = part[start..].trim();
+        let parsed = if text.len() <= LARGEST_PARSED { yaml::as_json(part) } else { None };
+        if !text.is_empty() {
+            objects.insert(parsed.unwrap_or_else(|| text.to_owned()));
+        }
+    }
+    digest::of(objects)
 }
 
 /// Reports whether a path such as `shop/charts/db/crds/a.yaml` is in the `crds` folder of a chart or subchart.
@@ -162,5 +170,8 @@ mod tests {
         assert_eq!(of(&["a: b", "c: 1"]), of(&["# note", "c: 1", "a: \"b\" # note"]));
         assert_ne!(of(&["a: b"]), of(&["a: c"]));
         assert_ne!(of(&["a: b\na: c"]), of(&["a: b\na: d"]));
+        let large = format!("a: {}", "b".repeat(20_000));
+        assert_eq!(of(&[&large]), of(&[&format!("# note\n\n{large}\n\n")]));
+        assert_ne!(of(&[&large]), of(&[&format!("{large}c")]));
     }
 }

@@ -193,7 +193,9 @@ impl Record {
 
 /// The order of the steps does not count, since it depends on the other clusters of a run.
 fn digest_of_objects(plan: &Plan, at: ClusterIx) -> String {
-    let each: BTreeSet<_> = plan.objects_on(at).map(|object| Sha256::digest(&object.manifest)).collect();
+    // Without SHA instructions, ring is the faster one.
+    let digest = |manifest: &[u8]| ring::digest::digest(&ring::digest::SHA256, manifest).as_ref().to_vec();
+    let each: BTreeSet<_> = plan.objects_on(at).map(|object| digest(&object.manifest)).collect();
     hex::encode(each.iter().fold(Sha256::new(), Sha256::chain_update).finalize())
 }
 
