@@ -192,9 +192,11 @@ fn decide(object: Live<'_>, facts: &Facts<'_>) -> Decision {
         return Decision::Keep(kept);
     }
     if facts.keeps_objects {
+        let is_owner = matches!(relation, Relation::Owner(_));
         return match exit(object, relation, facts) {
             None | Some((Exit::RemoveFields, _)) => {
-                Decision::Leave(Exit::Disown, Kept::new(KeepReason::Disowned, "it stays, and leaves the deployment"))
+                let exit = if is_owner { Exit::Disown } else { Exit::User(None) };
+                Decision::Leave(exit, Kept::new(KeepReason::Disowned, "it stays, and leaves the deployment"))
             }
             Some((exit, kept)) => Decision::Leave(exit, kept),
         };

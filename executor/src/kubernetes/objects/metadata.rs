@@ -17,7 +17,7 @@ use crate::{
     kubernetes::client::{Reply, discovery::Resource},
     policy::{
         deletion::Exit,
-        managed_fields::{self, Entries},
+        managed_fields,
         ownership::{
             self, COMPONENT_ID, Instance, MARKS, Owner, managers,
             tracking::{User, user_key},
@@ -110,7 +110,7 @@ impl Records<'_> {
         Ok(())
     }
 
-    /// Removes the marks and the field managers of designs. As long as a manager owned a field, other tools would conflict with it,
+    /// Removes the design's marks and its field manager. As long as that owned a field, other tools would conflict with it,
     /// and could not remove the field.
     async fn disown(&self, read: &Metadata) -> Result<(), Verdict> {
         let annotations: Value = MARKS.into_iter().map(|key| (key, Value::Null)).collect();
@@ -123,7 +123,7 @@ impl Records<'_> {
             {
                 break;
             }
-            let others = Entries::of(&object, |entry| !ownership::is_of_a_design(entry.manager)).into_json();
+            let others = managers::without(&object, &self.instance.manager).into_json();
             let changes = json!({
                 "labels": {DESIGN_LABEL: null},
                 "annotations": annotations,

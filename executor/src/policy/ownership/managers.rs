@@ -28,6 +28,11 @@ pub(crate) fn needs_migration(object: &Value, instance: &Instance) -> bool {
         && instance.owner_of_planned(&Metadata::of(object)) == Owner::Ours
 }
 
+/// Returns the managed fields without those of the owner's `manager`, and without the [`former`] ones.
+pub(crate) fn without(object: &Value, manager: &str) -> Entries {
+    Entries::of(object, |entry| !is_former(entry, object, manager) && !entry.is_applied_by(manager))
+}
+
 /// Returns the managed fields with the [`former`] entries merged into the manager's; `None` if there are none.
 pub(crate) fn merged(object: &Value, manager: &str) -> Option<Value> {
     let former: Vec<_> = former(object, manager).collect();
@@ -41,7 +46,7 @@ pub(crate) fn merged(object: &Value, manager: &str) -> Option<Value> {
     for map in ["labels", "annotations"] {
         set::release_map(&mut fields, &["metadata", map]);
     }
-    let mut merged = Entries::of(object, |entry| !is_former(entry, object, manager) && !entry.is_applied_by(manager));
+    let mut merged = without(object, manager);
     merged.add_apply(manager, fields, Some(own), object);
     Some(merged.into_json())
 }

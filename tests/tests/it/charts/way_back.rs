@@ -95,3 +95,16 @@ async fn takeover_that_is_rolled_back_leaves_no_mark() {
     case.given("helm upgrade $ID chart").await;
     case.run(&format!("{DEPLOY} --from-helm")).await.ends(0, &[]).notes(&["is taken over"]);
 }
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn object_that_another_deployment_uses_stays_with_that_one() {
+    let case = Case::new("keep-shared", Tool::Helm).await;
+    case.user.write("app.yaml", &config_map("settings", "a"));
+    case.given("for name in a b c; do switchyard deploy $ID-$name -f app.yaml --existing share -y || exit; done").await;
+
+    case.given("switchyard undeploy $ID-b --keep-objects -y && switchyard undeploy $ID-a --keep-objects -y").await;
+
+    case.given("switchyard diff $ID-c && switchyard undeploy $ID-c -y").await;
+    assert_eq!(case.mode("settings").await, None);
+}

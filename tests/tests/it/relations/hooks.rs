@@ -65,8 +65,10 @@ async fn hooks_run_only_where_there_is_a_reason() {
     expect("", &[&config, &more, &marker], Some("an object changes")).await;
     expect("", &[&config, &marker], None).await;
     expect("--prune", &[&config, &marker], Some("an object changes")).await;
+    // Restoring what was deployed is no upgrade.
     case.api.delete(&config).await;
-    expect("", &[&config, &marker], Some("an object changes")).await;
+    expect("", &[&config, &marker], None).await;
+    assert!(case.api.has(&config).await);
     let changed = hook(&case.config("marker", "b"), PRE);
     expect("", &[&config, &changed], Some("a hook is new or has changed")).await;
     expect("--no-hooks", &[&case.config("app", "3"), &changed], None).await;
