@@ -34,7 +34,7 @@ async fn jobs_of_the_manual_work_without_a_warning_on_fresh_runners() {
         );
         (ran, page)
     };
-    let [review, merge, back, _, _, _, _, _] = examples("docs/ci.md", "sh").try_into().unwrap();
+    let [review, merge, scheduled, back, _, _, _, _, _] = examples("docs/ci.md", "sh").try_into().unwrap();
     let first = read("tests/examples/web.yaml");
     let second = first.replace("nginx:1.29", "nginx:1.30") + &super::config_map("added", "a");
 
@@ -47,6 +47,7 @@ async fn jobs_of_the_manual_work_without_a_warning_on_fresh_runners() {
             .0
             .ends(0, &[&facts, &format!("by system:serviceaccount:{ns}:ci"), "\nhealthy: "]);
     }
+    job(&scheduled, "", "").await.0.ends(0, &[" unchanged"]);
     job(&back, "", "").await.0.ends(0, &["1.0 deployed", "1 deleted"]);
     job("switchyard diff --name web -n shop -f manifests/ --prune", "", &first).await.0.ends(0, &["3 unchanged"]);
     job("switchyard undeploy --name web -n shop --yes", "", "").await.0.ends(0, &["3 deleted"]);

@@ -50,7 +50,7 @@ impl Pipeline {
     }
 
     fn scripts(&self) -> Scripts {
-        let [_, _, _, key, database, folder, deploy, approve] = examples("docs/ci.md", "sh").try_into().unwrap();
+        let [_, _, _, _, key, database, folder, deploy, approve] = examples("docs/ci.md", "sh").try_into().unwrap();
         let store = if self.database.is_some() { database } else { folder };
         Scripts { start: format!("set -e{key}{store}"), deploy: self.named(&deploy), approve: self.named(&approve) }
     }
