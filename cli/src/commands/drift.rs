@@ -68,8 +68,15 @@ impl Check<'_> {
             self.screen.note(&render::caution(&format!("cluster {cluster}: {warning}; --namespace searches another")));
         }
         let (comparisons, others) = sort(&listed, &filter);
-        if !drift.all && comparisons.is_empty() && others.is_empty() {
-            return Err(records::not_found(&filter));
+        if comparisons.is_empty() && others.is_empty() {
+            if !drift.all {
+                return Err(records::not_found(&filter));
+            }
+            // With a misspelled filter, a scheduled job would watch nothing and succeed for ever.
+            if !filter.namespace.is_empty() || !filter.labels.is_empty() || filter.instance.is_some() {
+                let why = "no deployment matches --namespace, --selector and --instance; `switchyard list` shows what there is";
+                return Err(Error::NotFound(why.into()));
+            }
         }
         if page.is_some() && comparisons.len() > 1 {
             let advice =

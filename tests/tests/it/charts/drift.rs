@@ -103,6 +103,7 @@ async fn all_deployments_are_compared_on_one_connection_and_none_hides_another()
     let current = case.user.run("kubectl config current-context").await.out;
     diff(&format!("-l watched=no --context {},absent", current.trim())).await.ends(5, &["1 cluster cannot be read"]);
     case.run("diff").await.ends(3, &[]).notes(&["there is no deployment"]);
+    diff("-l watched=no").await.ends(3, &[]).notes(&["no deployment matches"]);
 }
 
 #[tokio::test]
