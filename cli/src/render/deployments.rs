@@ -208,7 +208,7 @@ fn change(ForeignChange { owner, fields, fields_left_out }: &ForeignChange) -> S
     )
 }
 
-fn title(deployment: &Deployment, cluster: &str) -> String {
+pub(super) fn title(deployment: &Deployment, cluster: &str) -> String {
     match deployment.namespace.as_str() {
         "" => format!("{} on {cluster}", recorded_name(deployment)),
         namespace => format!("{} in namespace {namespace} on {cluster}", recorded_name(deployment)),

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::{
     Screen,
     changes::{CLUSTERS, changes_of},
-    json, markdown,
+    deployments, json, markdown,
     summary::warnings,
     text::{BAD, GOOD, STRONG, WARY, paint, paragraph, some_of},
 };
@@ -16,7 +16,6 @@ use crate::{
     model::{
         changes::Changes,
         drift::{Finding, Found, Verdict},
-        names::recorded_name,
         run::Run,
         wording::{self, with_flags},
     },
@@ -126,8 +125,7 @@ fn title(Finding { deployment, clusters, .. }: &Finding<'_>) -> String {
     let clusters = some_of(clusters, CLUSTERS);
     match deployment {
         None => format!("cluster {clusters}"),
-        Some(found) if found.namespace.is_empty() => format!("{} on {clusters}", recorded_name(found)),
-        Some(found) => format!("{} in namespace {} on {clusters}", recorded_name(found), found.namespace),
+        Some(found) => deployments::title(found, &clusters),
     }
 }
 
