@@ -7,6 +7,7 @@ mod examples;
 mod name;
 mod objects;
 mod output;
+mod project;
 mod registry;
 mod rollout;
 mod tips;
@@ -14,8 +15,9 @@ mod tips;
 use std::{path::PathBuf, time::Duration};
 
 use clap::{
-    Subcommand, ValueEnum,
+    CommandFactory as _, Subcommand, ValueEnum,
     builder::{PathBufValueParser, TypedValueParser as _},
+    parser::ValueSource,
 };
 use switchyard_executor::{AddressPattern, RunLock};
 use switchyard_proto::v1::{self, PlanRequest, RunOptions};
@@ -23,11 +25,12 @@ use switchyard_service::config::duration;
 
 pub(crate) use self::{
     chart::{Chart, Offline, Tls},
-    current::{Drift, check_flags_without_files},
+    current::Drift,
     deployments::{Clusters, List, Named},
     name::Name,
     objects::{Content, Get, ObjectOutput, Render},
     output::{Format, LogFlags, Output, PlanFormat, RunOutput},
+    project::{Project, Selection},
     registry::{Import, Models, Registry},
     rollout::{Abort, Reading, Rollout, Steering, Webhooks},
     tips::with_own_tips,
@@ -50,6 +53,8 @@ pub(crate) enum Command {
         #[command(flatten)]
         input: Input,
         #[command(flatten)]
+        project: Project,
+        #[command(flatten)]
         offline: Offline,
         #[command(flatten)]
         output: Output,
@@ -59,6 +64,8 @@ pub(crate) enum Command {
     Plan {
         #[command(flatten)]
         input: Input,
+        #[command(flatten)]
+        project: Project,
         #[command(flatten)]
         offline: Offline,
         /// Format of the plan
@@ -74,6 +81,8 @@ pub(crate) enum Command {
         #[command(flatten)]
         run: Run,
         #[command(flatten)]
+        project: Project,
+        #[command(flatten)]
         apply: Apply,
         #[command(flatten)]
         drift: Drift,
@@ -83,6 +92,8 @@ pub(crate) enum Command {
     Deploy {
         #[command(flatten)]
         run: Run,
+        #[command(flatten)]
+        project: Project,
         #[command(flatten)]
         apply: Apply,
         #[command(flatten)]
@@ -95,6 +106,8 @@ pub(crate) enum Command {
     Undeploy {
         #[command(flatten)]
         run: Run,
+        #[command(flatten)]
+        project: Project,
         #[command(flatten)]
         remove: Remove,
         #[command(flatten)]
@@ -111,12 +124,14 @@ pub(crate) enum Command {
     Status {
         #[command(flatten)]
         named: Named,
+        #[command(flatten)]
+        project: Project,
         /// Show the status again whenever it changes, until interrupted
         #[arg(short, long)]
         watch: bool,
     },
     /// List the revisions that clusters keep of a deployment
-    #[command(after_help = examples::HISTORY)]
+    #[command(after_help = examples::HISTORY, mut_arg("deployment", |name| name.required_unless_present("name")))]
     History(Named),
     /// Print the manifests, the values or the notes of a revision
     #[command(after_help = examples::GET)]
@@ -221,10 +236,10 @@ pub(crate) struct Input {
     strict: bool,
     #[command(flatten)]
     pub(crate) chart: Chart,
-    /// Only these components, by name or id
+    /// Only these components, by name or id; of a project, these deployments
     #[arg(long, value_name = "COMPONENT", value_delimiter = ',', help_heading = "Selection")]
     only: Vec<String>,
-    /// Not these components, by name or id
+    /// Not these components, by name or id; of a project, these deployments
     #[arg(long, value_name = "COMPONENT", value_delimiter = ',', help_heading = "Selection")]
     except: Vec<String>,
     /// Also what the components of --only depend on
@@ -256,15 +271,15 @@ pub(crate) struct Run {
     pub(crate) input: Input,
     #[command(flatten)]
     pub(crate) executor: Executor,
-    /// Delete the objects of this deployment that the files no longer have
+    /// Delete the objects of this deployment that the files no longer have, and the deployments that a project no longer has
     #[arg(long, help_heading = "Deletion")]
-    prune: bool,
+    pub(crate) prune: bool,
     /// Delete none of them if there are more than N
     #[arg(long, value_name = "N", requires = "prune", value_parser = clap::value_parser!(u32).range(1..), help_heading = "Deletion")]
     prune_at_most: Option<u32>,
     /// Prune even if the files look like another deployment
     #[arg(long, requires = "prune", help_heading = "Deletion")]
-    allow_prune_all: bool,
+    pub(crate) allow_prune_all: bool,
     /// Do not look for objects that the files no longer have
     #[arg(long, conflicts_with = "prune", help_heading = "Deletion")]
     ignore_left_overs: bool,
@@ -720,7 +735,7 @@ impl Filters {
 }
 
 /// The services refuse a timeout that is too long, and name the limit.
-fn step_timeout(timeout: Duration) -> prost_types::Duration {
+pub(crate) fn step_timeout(timeout: Duration) -> prost_types::Duration {
     timeout.try_into().unwrap_or(prost_types::Duration { seconds: i64::MAX, nanos: 0 })
 }
 
@@ -757,6 +772,25 @@ impl Rollback {
     }
 }
 
+/// Refuses the flags that would be ignored, because they mean nothing for a project or without files.
+pub(crate) fn check_flags(command: &Command, matches: &clap::ArgMatches) -> Result<(), String> {
+    if command.is_for_a_project() {
+        project::check_flags(matches)
+    } else {
+        current::check_flags_without_files(command, matches)
+    }
+}
+
+/// Returns the subcommand, and its flags that stand on the command line.
+fn given_flags(matches: &clap::ArgMatches) -> (&str, Vec<clap::Arg>) {
+    let Some((verb, given)) = matches.subcommand() else { return ("", Vec::new()) };
+    let all = Args::command();
+    let arguments = all.find_subcommand(verb).into_iter().flat_map(clap::Command::get_arguments);
+    let is_given =
+        |argument: &&clap::Arg| given.value_source(argument.get_id().as_str()) == Some(ValueSource::CommandLine);
+    (verb, arguments.filter(is_given).filter(|argument| argument.get_long().is_some()).cloned().collect())
+}
+
 impl Command {
     /// Reports whether standard output is JSON.
     pub(crate) fn is_json(&self) -> bool {
@@ -791,6 +825,10 @@ impl Input {
     /// Reports whether nothing is named to be read or rendered.
     pub(crate) fn is_empty(&self) -> bool {
         self.files.is_empty() && self.kustomize.is_empty() && self.chart.reference.is_none()
+    }
+
+    pub(crate) fn is_strict(&self) -> bool {
+        self.strict
     }
 
     pub(crate) fn has_patches(&self) -> bool {
@@ -850,16 +888,30 @@ pub(crate) fn all_direct() -> v1::Registry {
     v1::Registry { registrants, default_registrant: DIRECT.into(), ..v1::Registry::default() }
 }
 
+impl Apply {
+    pub(crate) fn takes_ownership(&self, run: &Run) -> bool {
+        self.take_ownership || matches!(run.existing, Existing::TakeOver)
+    }
+
+    pub(crate) fn is_atomic(&self) -> bool {
+        self.rollback_on_failure
+    }
+}
+
 impl Run {
+    pub(crate) fn stops_on_failure(&self) -> bool {
+        matches!(self.on_failure, Some(OnFailure::Stop | OnFailure::RollBack))
+    }
+
     /// Reports whether `--on-failure` asks for something other than a rollback.
     pub(crate) fn has_on_failure(&self) -> bool {
         matches!(self.on_failure, Some(OnFailure::Continue | OnFailure::Stop))
     }
 
     /// Sets the options of a request. Every field is named, so that a new option cannot be left without a flag.
-    pub(crate) fn configure(&self, request: &mut PlanRequest, apply: &Apply, remove: &Remove) {
+    pub(crate) fn configure(&self, request: &mut PlanRequest, apply: &Apply, remove: &Remove, has_no_files: bool) {
         // Without files, everything that was deployed under the name is a left-over.
-        let is_by_name = self.input.is_empty() && request.operation() != v1::Operation::Test;
+        let is_by_name = has_no_files && request.operation() != v1::Operation::Test;
         let existing = match self.existing {
             _ if apply.take_ownership => v1::Existing::TakeOver,
             Existing::Refuse => v1::Existing::Refuse,
@@ -924,15 +976,17 @@ fn pair(text: &str) -> Result<(String, String), &'static str> {
 
 #[cfg(test)]
 mod tests {
-    use clap::{CommandFactory as _, Parser as _};
+    use clap::Parser as _;
 
     use super::*;
 
     fn options(line: &str) -> RunOptions {
         let mut request = PlanRequest::default();
         match Args::try_parse_from(line.split(' ')).unwrap().command {
-            Command::Deploy { run, apply, .. } => run.configure(&mut request, &apply, &Remove::default()),
-            Command::Undeploy { run, remove, .. } => run.configure(&mut request, &Apply::default(), &remove),
+            Command::Deploy { run, apply, .. } => run.configure(&mut request, &apply, &Remove::default(), false),
+            Command::Undeploy { run, remove, .. } => {
+                run.configure(&mut request, &Apply::default(), &remove, run.input.is_empty())
+            }
             other => panic!("{other:?}"),
         }
         request.options.unwrap()

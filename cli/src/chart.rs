@@ -69,6 +69,15 @@ pub(crate) struct Release {
     pub(crate) reused: Option<Argument>,
     /// The values of its cluster, above those of `--values`.
     pub(crate) overrides: Vec<Argument>,
+    /// What other deployments will have added to its cluster.
+    pub(crate) provided_apis: BTreeSet<Api>,
+}
+
+/// What a chart may ask a cluster, with `.Capabilities` and with `lookup`.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Questions {
+    pub(crate) for_apis: bool,
+    pub(crate) for_objects: bool,
 }
 
 /// The manifests and hooks of a chart, with one file for each template.
@@ -89,6 +98,7 @@ pub(crate) struct Rendering {
 /// The cluster as a chart is to see it once its CRDs are installed.
 pub(crate) struct WithCrds {
     proxy: Proxy,
+    /// Those of the chart's own CRDs.
     apis: BTreeSet<Api>,
     /// For helm's cache of discovery, which would otherwise stay in the user's home folder.
     cache: tempfile::TempDir,
@@ -139,6 +149,16 @@ impl Chart {
         self.contents().await.has_revision || self.arguments(release).any(has_revision)
     }
 
+    /// Returns what the chart may ask a cluster. `values` count too, since a chart may render them with `tpl`.
+    pub(crate) async fn questions<'a>(&self, values: impl Iterator<Item = &'a Argument> + Clone) -> Questions {
+        let contents = self.contents().await;
+        let values_have = |word: &[u8]| values.clone().any(|file| memchr::memmem::find(file.content(), word).is_some());
+        Questions {
+            for_apis: contents.asks_for_apis || values_have(b"APIVersions"),
+            for_objects: contents.has_lookup || values_have(b"lookup"),
+        }
+    }
+
     /// Returns the digest of the chart and the values of the command; `None` if some of that cannot be read here.
     pub(crate) async fn digest(&self) -> Option<Digest> {
         if self.values.are_from_a_plugin() {
@@ -169,7 +189,7 @@ impl Chart {
     /// Renders an install without a cluster.
     pub(crate) async fn render_offline(&self, release: &Release, offline: &args::Offline) -> Result<Manifests, Error> {
         let mut apis = offline.api_versions.clone();
-        for api in self.own_apis(None).await {
+        for api in self.own_apis(None).await.union(&release.provided_apis) {
             apis.extend([format!("{}/{}", api.api_version(), api.kind), api.api_version()]);
         }
         let mut flags: Vec<_> =
@@ -228,13 +248,14 @@ impl Chart {
     pub(crate) async fn with_crds(
         &self,
         client: &kube::Client,
+        release: &Release,
         crds: Option<&[File]>,
     ) -> Result<Option<WithCrds>, Error> {
         let apis = self.own_apis(crds).await;
-        if apis.is_empty() {
+        if apis.is_empty() && release.provided_apis.is_empty() {
             return Ok(None);
         }
-        let proxy = Proxy::start(client.clone(), apis.clone()).await.map_err(Error::System)?;
+        let proxy = Proxy::start(client.clone(), &apis | &release.provided_apis).await.map_err(Error::System)?;
         Ok(Some(WithCrds { proxy, apis, cache: fetch::private_folder()? }))
     }
 

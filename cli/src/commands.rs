@@ -4,6 +4,7 @@ mod deploy;
 mod drift;
 mod get;
 mod plan;
+mod project;
 mod records;
 mod registry;
 mod render;
@@ -26,32 +27,40 @@ use crate::{
 };
 
 pub(crate) async fn run(command: Command, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
+    if command.is_for_a_project() {
+        return Box::pin(project::run(command, screen, stop)).await;
+    }
     let deploy = async |verb, flags, apply, remove| Subcommand { verb, flags, apply, remove }.run(screen, stop).await;
     match command {
-        Command::Validate { input, offline, output } => {
+        Command::Validate { input, offline, output, .. } => {
             interruptible(stop, plan::validate(&input, &offline, output, screen)).await
         }
-        Command::Plan { input, offline, output } => {
+        Command::Plan { input, offline, output, .. } => {
             interruptible(stop, plan::plan(&input, &offline, output, screen)).await
         }
         Command::Render(flags) => Box::pin(render::run(&flags, screen, stop)).await,
         Command::Get(flags) => get::run(&flags, screen, stop).await,
-        Command::Diff { run, apply, drift } if drift.all || run.input.is_only_a_name() => {
+        Command::Diff { run, apply, drift, .. } if drift.all || run.input.is_only_a_name() => {
             Box::pin(drift::run(&run, &apply, &drift, screen, stop)).await
         }
         Command::Deploy { run, apply, approval, .. } if run.input.is_only_a_name() => {
             Box::pin(repair::run(&run, &apply, &approval, screen, stop)).await
         }
         Command::Diff { run, apply, .. } => deploy(Verb::Diff, run, apply, Remove::default()).await,
-        Command::Deploy { run, apply, approval, webhooks } => {
+        Command::Deploy { run, apply, approval, webhooks, .. } => {
             deploy(Verb::Deploy(approval, webhooks), run, apply, Remove::default()).await
         }
-        Command::Undeploy { run, remove, approval } => {
+        Command::Undeploy { run, remove, approval, .. } => {
             deploy(Verb::Undeploy(approval), run, Apply::default(), remove).await
         }
         Command::Test(flags) => deploy(Verb::Test(flags.logs), flags.into(), Apply::default(), Remove::default()).await,
         Command::List(flags) => records::run(records::Task::List(flags), screen, stop).await,
-        Command::Status { named, watch } => records::run(records::Task::Status { named, watch }, screen, stop).await,
+        Command::Status { named, .. } if named.name().is_empty() => Err(Error::Usage(
+            "name the deployment, as in `switchyard status NAME`, or a project with --project FILE".into(),
+        )),
+        Command::Status { named, watch, .. } => {
+            records::run(records::Task::Status { named, watch }, screen, stop).await
+        }
         Command::History(named) => records::run(records::Task::History(named), screen, stop).await,
         Command::Rollback(flags) => rollback::run(&flags, screen, stop).await,
         Command::Rollout(command) => Box::pin(rollout::run(command, screen, stop)).await,

@@ -1,10 +1,12 @@
 //! Reaches planner and executor: as servers, or in this process without a socket.
 
 use std::{
+    collections::HashMap,
     env, fs,
     io::{self, IsTerminal as _},
     net::IpAddr,
     path::{Path, PathBuf},
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
@@ -17,6 +19,7 @@ use switchyard_proto::v1::{
     rollout_service_client::RolloutServiceClient,
 };
 use switchyard_service::{program, status::ExtendedReason, telemetry};
+use tokio::sync::OnceCell;
 use tonic::{
     body::Body,
     transport::{Certificate, ClientTlsConfig, Endpoint, Identity},
@@ -51,6 +54,8 @@ pub(crate) struct Executor {
     /// What a later command needs to go on with an open rollout; `None` for a server, and without a store.
     pub(crate) what_to_keep: Option<String>,
     embedded: Option<Embedded>,
+    /// The clients that [`Executor::cluster`] has made, by their contexts.
+    clients: Mutex<HashMap<String, Arc<OnceCell<kube::Client>>>>,
 }
 
 pub(crate) async fn planner(input: &args::Input) -> Result<Planner, Error> {
@@ -186,6 +191,7 @@ impl Executor {
             deployments,
             what_to_keep: None,
             embedded,
+            clients: Mutex::default(),
         }
     }
 
@@ -276,6 +282,18 @@ impl Executor {
         }
     }
 
+    /// Does the same for runs that may write.
+    pub(crate) fn keep_connections_for_writes(&self) {
+        if let Some(embedded) = &self.embedded {
+            embedded.keep_connections_for_writes();
+        }
+    }
+
+    /// Reports whether the executor takes an option. That of an earlier release would refuse a plan with one that it does not know.
+    pub(crate) async fn knows(&self, option: &str) -> bool {
+        !self.is_server() || self.has_feature(option).await.unwrap_or(false)
+    }
+
     /// Reports whether using a context may ask a person to log in.
     pub(crate) fn may_ask_for_login(&self, context: &str) -> bool {
         self.embedded.as_ref().is_some_and(|embedded| embedded.has_plugin(context))
@@ -283,7 +301,10 @@ impl Executor {
 
     /// Returns a client for a cluster of the executor in this process.
     pub(crate) async fn cluster(&self, context: &str) -> Result<kube::Client, String> {
-        self.embedded.as_ref().ok_or("only the server of --executor reaches it")?.client(context).await
+        let embedded = self.embedded.as_ref().ok_or("only the server of --executor reaches it")?;
+        let client =
+            self.clients.lock().unwrap_or_else(PoisonError::into_inner).entry(context.into()).or_default().clone();
+        client.get_or_try_init(|| embedded.client(context)).await.cloned()
     }
 
     /// Lets an executor in this process send what its webhooks have not had, and warns of what remains.

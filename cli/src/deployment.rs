@@ -1,6 +1,6 @@
 //! A deployment as its user describes it, and the request for the planner that follows from it.
 //!
-//! The subcommands make a [`Deployment`] of their flags. What differs between manifests, a chart and a mere name is decided here
+//! The subcommands make a [`Deployment`] of their flags, and that its [`Inputs`]; a project makes those of its file. What differs between manifests, a chart and a mere name is decided here
 //! and in [`origin`].
 
 mod calls;
@@ -15,12 +15,21 @@ mod problems;
 mod rendering;
 mod request;
 
-use std::path::PathBuf;
+use std::{
+    collections::{BTreeSet, HashMap},
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use prost::Message as _;
 use switchyard_proto::v1::{self, PlanRequest};
+use tokio::sync::OnceCell;
 
-pub(crate) use self::{calls::Calls, from_helm::refuse_releases};
+pub(crate) use self::{
+    calls::Calls,
+    from_helm::refuse_releases,
+    problems::{originals, show_problems},
+};
 use self::{
     files::OfClusters,
     fleet::{Fleet, Values},
@@ -31,6 +40,7 @@ use crate::{
     args,
     chart::{
         Chart, Helm, Release,
+        output::Api,
         values::{self, Argument},
     },
     connect::{self, Planner},
@@ -38,7 +48,7 @@ use crate::{
     download,
     error::Error,
     input, kustomize,
-    plan::{self, Plan, Refusal, with_files},
+    plan::{self, Plan, Refusal},
     render::Screen,
     sops::Sops,
 };
@@ -55,58 +65,94 @@ pub(crate) struct Deployment<'a> {
     pub(crate) sops: Sops<'a>,
 }
 
-/// Clusters that get the same values for a chart.
-struct Group {
-    clusters: Vec<String>,
-    overrides: Vec<Argument>,
-    /// What was encrypted in their overrides, and in all that the clusters have in common.
-    secret_values: Vec<String>,
+/// A deployment whose files have been read and decrypted.
+#[derive(Clone)]
+pub(crate) struct Inputs {
+    pub(crate) source: Source,
+    /// Without the files of the source.
+    pub(crate) request: PlanRequest,
+    pub(crate) groups: Vec<Group>,
+}
+
+/// Clusters that get the same files, or the same values for a chart.
+#[derive(Clone, Default)]
+pub(crate) struct Group {
+    pub(crate) clusters: Vec<String>,
+    /// Those beside the files of the source.
+    pub(crate) files: Vec<v1::File>,
+    pub(crate) overrides: Vec<Argument>,
+    /// What was encrypted in their own input, and in all that the clusters have in common.
+    pub(crate) secret_values: Vec<String>,
+    /// The digest of the patches and images that a project has for them; `None` if it has none.
+    pub(crate) changes: Option<Digest>,
 }
 
 /// Where the objects of a deployment come from.
+#[derive(Clone)]
 pub(crate) enum Source {
     /// Manifests, a design, or what kustomize has built.
     Files {
         files: Vec<v1::File>,
-        /// Whether kustomize has built all of them, and the user has named a namespace.
-        must_use_namespace: bool,
+        /// What the user has named a namespace with, such as `--namespace`, if kustomize has built all of them.
+        namespace_setting: Option<&'static str>,
     },
     Chart(Box<ChartSource>),
     /// The clusters know the objects, for an undeploy or a test.
     Name,
 }
 
-/// A chart that has not been fetched yet.
+/// A chart, which is fetched when it is first needed.
+#[derive(Clone, Default)]
 pub(crate) struct ChartSource {
     reference: PathBuf,
     flags: args::Chart,
     values: values::Values,
+    /// Clones share it, so that a chart that is rendered again has the same version.
+    fetched: Arc<OnceCell<Arc<Chart>>>,
     /// The values of `--helm` and `--kubeconfig`.
     pub(crate) helm: Option<PathBuf>,
     pub(crate) kubeconfig: Option<PathBuf>,
-    /// Whether a release of Helm is taken over.
-    pub(crate) from_helm: bool,
+    pub(crate) from_helm: FromHelm,
     /// Whether the chart's version becomes that of the deployment.
     pub(crate) gives_version: bool,
+    /// By cluster, the APIs that other deployments will have added when this one runs.
+    pub(crate) provided_apis: HashMap<String, BTreeSet<Api>>,
+    /// What its clusters record of the deployment, if that has been read already.
+    pub(crate) records: Option<Vec<v1::ListDeploymentsResponse>>,
+}
+
+/// Whether a release of Helm is taken over.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum FromHelm {
+    #[default]
+    No,
+    Required,
+    /// Only some charts of a project may have one.
+    IfPresent,
 }
 
 impl ChartSource {
     /// Returns `None` if the input names no chart.
     pub(crate) async fn named(input: &args::Input, sops: &mut Sops<'_>) -> Result<Option<Box<Self>>, Error> {
         let Some(reference) = crate::chart::named(input)? else { return Ok(None) };
-        Ok(Some(Box::new(Self {
-            reference: reference.to_owned(),
-            flags: input.chart.clone(),
-            values: values::Values::read(&input.chart, sops).await?,
-            helm: None,
-            kubeconfig: None,
-            from_helm: false,
-            gives_version: false,
-        })))
+        let values = values::Values::read(&input.chart, sops).await?;
+        Ok(Some(Box::new(Self { values, ..Self::without_values(reference, input.chart.clone()) })))
     }
 
-    async fn fetch(&mut self, helm: Helm) -> Result<Chart, Error> {
-        Chart::fetch(helm, &self.reference, &self.flags, std::mem::take(&mut self.values)).await
+    pub(crate) fn without_values(reference: &Path, flags: args::Chart) -> Self {
+        Self { reference: reference.to_owned(), flags, ..Self::default() }
+    }
+
+    pub(crate) async fn fetch(&self) -> Result<Arc<Chart>, Error> {
+        let fetch = async || {
+            let helm = Helm::new(self.helm.as_deref(), connect::find_kubeconfig(self.kubeconfig.as_deref())?);
+            Chart::fetch(helm, &self.reference, &self.flags, self.values.clone()).await.map(Arc::new)
+        };
+        self.fetched.get_or_try_init(fetch).await.cloned()
+    }
+
+    fn apis_provided_on(&self, cluster: &str) -> BTreeSet<Api> {
+        self.provided_apis.get(cluster).cloned().unwrap_or_default()
     }
 }
 
@@ -119,46 +165,37 @@ impl Source {
         }
         let (folders, paths): (Vec<_>, Vec<_>) =
             input.files.iter().cloned().partition(|path| kustomize::is_kustomization(path));
-        let (urls, paths): (Vec<_>, Vec<_>) = paths.into_iter().partition(|path| download::url_in(path).is_some());
-        let read = tokio::task::spawn_blocking(move || input::read(&paths));
-        let mut files = read.await.map_err(|error| Error::System(error.into()))??;
-        for url in urls {
-            files.push(input::file_or_url(&url, &input.chart.tls).await?);
-        }
-        for file in &mut files {
-            file.content = sops.plain(&file.name, file.content.clone()).await?;
-        }
-        let must_use_namespace = files.is_empty() && input.namespace.is_some();
+        let mut files = read_manifests(paths, &input.chart.tls, sops).await?;
+        let namespace_setting = if files.is_empty() && input.namespace.is_some() { Some("--namespace") } else { None };
         for folder in folders.iter().chain(&input.kustomize) {
             files.push(kustomize::build(folder, sops).await?);
         }
-        Ok(Self::Files { files, must_use_namespace })
+        Ok(Self::Files { files, namespace_setting })
     }
+}
+
+/// Reads files and folders, downloads URLs, and decrypts what is encrypted.
+pub(crate) async fn read_manifests(
+    paths: Vec<PathBuf>,
+    tls: &args::Tls,
+    sops: &mut Sops<'_>,
+) -> Result<Vec<v1::File>, Error> {
+    let (urls, paths): (Vec<_>, Vec<_>) = paths.into_iter().partition(|path| download::url_in(path).is_some());
+    let read = tokio::task::spawn_blocking(move || input::read(&paths));
+    let mut files = read.await.map_err(|error| Error::System(error.into()))??;
+    for url in urls {
+        files.push(input::file_or_url(&url, tls).await?);
+    }
+    for file in &mut files {
+        file.content = sops.plain(&file.name, file.content.clone()).await?;
+    }
+    Ok(files)
 }
 
 impl Deployment<'_> {
     /// Returns what the deployment's run is planned from.
-    pub(crate) async fn origin(mut self, calls: Calls<'_>) -> Result<Origin<'_>, Error> {
-        let planner = calls.planner;
-        let (message, groups) = self.with_fleet().await?;
-        let sources = sources_of_files(&groups);
-        let request = Request { planner, message, sources, must_use_namespace: false };
-        Ok(match self.source {
-            Source::Files { files, must_use_namespace } => Origin::Files(Request {
-                message: with_files(&request.message, files),
-                // What an earlier release has deployed like that can still be removed.
-                must_use_namespace: must_use_namespace && request.message.operation() == v1::Operation::Deploy,
-                ..request
-            }),
-            Source::Name => Origin::Name(request),
-            Source::Chart(mut source) => {
-                let kubeconfig = connect::find_kubeconfig(source.kubeconfig.as_deref())?;
-                let helm = Helm::new(source.helm.as_deref(), kubeconfig);
-                let fetched = source.fetch(helm).await?;
-                let (request, rendered) = Box::pin(chart::request(calls, fetched, &source, request, &groups)).await?;
-                Origin::Chart(request, Box::new(rendered))
-            }
-        })
+    pub(crate) async fn origin(self, calls: Calls<'_>) -> Result<Origin<'_>, Error> {
+        self.inputs().await?.origin(calls).await
     }
 
     /// Returns the digest of all but the source: the name, the clusters, the options and the fleet.
@@ -169,28 +206,14 @@ impl Deployment<'_> {
 
     /// Plans without a kubeconfig, and without the name that manifests need for a deployment.
     pub(crate) async fn plan_without_clusters(
-        mut self,
+        self,
         planner: &Planner,
         offline: &args::Offline,
         is_json: bool,
         screen: &Screen,
     ) -> Result<Plan, Error> {
-        let (mut request, groups) = self.with_fleet().await?;
-        let sources = sources_of_files(&groups);
-        match self.source {
-            Source::Files { files, .. } => request = with_files(&request, files),
-            Source::Name => {}
-            Source::Chart(mut source) => {
-                let chart = source.fetch(Helm::new(offline.helm.as_deref(), None)).await?;
-                let mut rendered = Vec::new();
-                for Group { clusters, overrides, .. } in groups {
-                    let manifests =
-                        chart.render_offline(&release_without_cluster(&request, overrides), offline).await?;
-                    rendered.push(OfClusters { clusters, files: manifests.into_files() });
-                }
-                request.design = Some(files::design(rendered));
-            }
-        }
+        let Request { message: mut request, sources, .. } =
+            self.inputs().await?.rendered_offline(planner, offline).await?;
         let mut planned = plan::plan(planner, request.clone()).await;
         if let Err(Refusal::Problems(problems)) = &planned
             && problems.iter().any(|problem| problem.code == "DESIGN_NAME_MISSING")
@@ -201,25 +224,103 @@ impl Deployment<'_> {
         Ok(Plan { sources, ..problems::show_findings(planned, &request, is_json, screen)? })
     }
 
-    /// Returns the request with its fleet, and its clusters by the values that these give a chart.
-    async fn with_fleet(&mut self) -> Result<(PlanRequest, Vec<Group>), Error> {
-        let request = self.request.clone();
-        let common = self.sops.take_secret_values();
-        let Some(fleet) = &self.fleet else {
-            let all = Group { clusters: request.clusters.clone(), overrides: Vec::new(), secret_values: common };
-            return Ok((request, vec![all]));
+    /// Adds the fleet to the request, and groups its clusters by the values that these give a chart.
+    async fn inputs(self) -> Result<Inputs, Error> {
+        let Self { source, fleet, request, mut sops } = self;
+        let common = sops.take_secret_values();
+        let Some(fleet) = fleet else {
+            let all = Group { clusters: request.clusters.clone(), secret_values: common, ..Group::default() };
+            return Ok(Inputs { source, request, groups: vec![all] });
         };
         let mut groups = Vec::new();
         for Values { clusters, files } in fleet.values(&request.clusters)? {
             let mut overrides = Vec::new();
             // A deployment by its name has no chart, and so needs no key.
-            for path in if matches!(self.source, Source::Chart(_)) { files } else { Vec::new() } {
-                overrides.push(Argument::read(&path, &args::Tls::default(), &mut self.sops).await?);
+            for path in if matches!(source, Source::Chart(_)) { files } else { Vec::new() } {
+                overrides.push(Argument::read(&path, &args::Tls::default(), &mut sops).await?);
             }
-            let secret_values = [common.clone(), self.sops.take_secret_values()].concat();
-            groups.push(Group { clusters, overrides, secret_values });
+            let secret_values = [common.clone(), sops.take_secret_values()].concat();
+            groups.push(Group { clusters, overrides, secret_values, ..Group::default() });
         }
-        Ok((PlanRequest { fleet: Some(fleet.input()), one_plan: true, ..request }, groups))
+        Ok(Inputs { source, request: PlanRequest { fleet: Some(fleet.input()), one_plan: true, ..request }, groups })
+    }
+}
+
+impl Inputs {
+    /// Returns what the deployment's run is planned from.
+    pub(crate) async fn origin(self, calls: Calls<'_>) -> Result<Origin<'_>, Error> {
+        let request = self.request_with_files(calls.planner);
+        Ok(match &self.source {
+            Source::Files { .. } => Origin::Files(request),
+            Source::Name => Origin::Name(request),
+            Source::Chart(source) => {
+                let fetched = source.fetch().await?;
+                let (request, rendered) =
+                    Box::pin(chart::request(calls, fetched, source, request, &self.groups)).await?;
+                Origin::Chart(request, Box::new(rendered))
+            }
+        })
+    }
+
+    /// Does the same without a cluster, for a plan that is only shown.
+    pub(crate) async fn offline_origin<'a>(
+        self,
+        planner: &'a Planner,
+        offline: &args::Offline,
+    ) -> Result<Origin<'a>, Error> {
+        self.rendered_offline(planner, offline).await.map(Origin::Files)
+    }
+
+    /// Leaves out the clusters that are not among these.
+    pub(crate) fn narrow(&mut self, clusters: &[String]) {
+        self.request.clusters.retain(|cluster| clusters.contains(cluster));
+        for group in &mut self.groups {
+            group.clusters.retain(|cluster| clusters.contains(cluster));
+        }
+        self.groups.retain(|group| !group.clusters.is_empty());
+    }
+
+    /// Returns the digest of all but a chart and the paths of the files.
+    pub(crate) fn digest(&self) -> Digest {
+        let of_group = |group: &Group| {
+            let files = digest::of(group.files.iter().map(|file| &file.content));
+            let values = values::digest(group.overrides.iter());
+            digest::of([digest::of(&group.clusters), files, values, group.changes.unwrap_or_default()])
+        };
+        let request = digest::of([self.request.encode_to_vec()]);
+        digest::of([request].into_iter().chain(self.groups.iter().map(of_group)))
+    }
+
+    /// Returns the request with the files of the source, unless that is a chart.
+    fn request_with_files<'a>(&self, planner: &'a Planner) -> Request<'a> {
+        let sources = sources_of_files(&self.groups);
+        let mut request = Request { planner, message: self.request.clone(), sources, namespace_setting: None };
+        if let Source::Files { files, namespace_setting } = &self.source {
+            let of_group = |group: &Group| OfClusters {
+                clusters: group.clusters.clone(),
+                files: [&files[..], &group.files].concat(),
+            };
+            request.message.design = Some(files::design(self.groups.iter().map(of_group).collect()));
+            // What an earlier release has deployed like that can still be removed.
+            request.namespace_setting = namespace_setting.filter(|_| self.request.operation() == v1::Operation::Deploy);
+        }
+        request
+    }
+
+    async fn rendered_offline<'a>(self, planner: &'a Planner, offline: &args::Offline) -> Result<Request<'a>, Error> {
+        let mut request = self.request_with_files(planner);
+        let Source::Chart(mut source) = self.source else { return Ok(request) };
+        source.helm.clone_from(&offline.helm);
+        let chart = source.fetch().await?;
+        let mut rendered = Vec::new();
+        for Group { clusters, overrides, .. } in self.groups {
+            let provided_apis = source.apis_provided_on(&clusters[0]);
+            let release = Release { provided_apis, ..release_without_cluster(&request.message, overrides) };
+            let manifests = chart.render_offline(&release, offline).await?;
+            rendered.push(OfClusters { clusters, files: manifests.into_files() });
+        }
+        request.message.design = Some(files::design(rendered));
+        Ok(request)
     }
 }
 

@@ -17,12 +17,14 @@ mod limits;
 mod model;
 mod plan;
 mod program;
+mod project;
 mod reconnect;
 mod records;
 mod revisions;
 mod rollout;
 mod run;
 mod sops;
+mod source_map;
 mod store;
 mod token;
 mod yaml;
@@ -54,7 +56,7 @@ pub fn main() -> ExitCode {
             let stop = CancellationToken::new();
             let interrupts = interrupt::listen(&stop, &screen).map_err(Error::System)?;
             let work = async {
-                let ended = match args::check_flags_without_files(&command, &matches) {
+                let ended = match args::check_flags(&command, &matches) {
                     Ok(()) => commands::run(command, &screen, &stop).await,
                     Err(why) => Err(Error::Usage(why)),
                 };
@@ -72,16 +74,10 @@ pub fn main() -> ExitCode {
     });
     screen.end_progress();
     let ended = ended.and_then(|exit| screen.check().map(|()| exit).map_err(Error::Output));
-    let exit: Exit = ended.unwrap_or_else(|mut error| {
-        if let Error::Program { said, .. } = &mut error {
-            *said = screen.masked(said);
-        }
-        // Each problem has had its line.
-        if is_json && !matches!(error, Error::Problems(_)) {
-            screen.result(&render::json::error(&error));
-        }
-        screen.note(&render::error(&error));
-        error.exit()
+    let exit: Exit = ended.unwrap_or_else(|error| {
+        let exit = error.exit();
+        render::show_error(&screen, is_json, error);
+        exit
     });
     ExitCode::from(exit as u8)
 }

@@ -7,6 +7,7 @@ pub(crate) mod fields;
 pub(crate) mod lines;
 pub(crate) mod names;
 pub(crate) mod phases;
+pub(crate) mod project;
 pub(crate) mod reversal;
 pub(crate) mod rollout;
 pub(crate) mod run;

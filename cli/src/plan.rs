@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// A plan, for the executor and for people.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Plan {
     /// The parts as the planner sent them, so that fields of a newer planner reach the executor.
     pub(crate) parts: Arc<Vec<EncodedPart>>,
@@ -75,6 +75,13 @@ pub(crate) fn with_files(request: &PlanRequest, files: Vec<v1::File>) -> PlanReq
 
 pub(crate) fn default_namespace(request: &PlanRequest) -> &str {
     request.options.as_ref().map_or("", |options| &options.default_namespace)
+}
+
+/// Turns a prune into a report, and drops the options that need a prune.
+pub(crate) fn only_report_left_overs(options: &mut v1::RunOptions) {
+    options.set_prune(v1::Prune::Report);
+    options.prune_at_most = 0;
+    options.allow_prune_all = false;
 }
 
 pub(crate) async fn plan(planner: &Planner, request: PlanRequest) -> Result<Plan, Refusal> {

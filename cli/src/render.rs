@@ -3,6 +3,7 @@
 //! The text has ANSI styles, which [`Screen`] removes where they do not belong.
 //! Whatever comes from a design, a cluster or a server passes through `text::escape`.
 
+mod board;
 mod changes;
 mod deployments;
 mod drift;
@@ -13,6 +14,7 @@ mod live_rollout;
 mod markdown;
 mod models;
 pub(crate) mod objects;
+pub(crate) mod project;
 mod results;
 pub(crate) mod rollout;
 mod screen;
@@ -20,11 +22,8 @@ mod summary;
 mod tables;
 mod text;
 
-pub use self::{
-    changes::changes, findings::refusal, live::Live, live_rollout::LiveRollout, screen::Screen, summary::summary,
-    tables::plan,
-};
 pub(crate) use self::{
+    board::Tag,
     changes::{DryRuns, changes_of, question},
     deployments::{deployments, history, status},
     drift::DriftReport,
@@ -33,8 +32,43 @@ pub(crate) use self::{
     models::models,
     tables::{plan_with_variants, runs},
 };
+pub use self::{
+    changes::changes, findings::refusal, live::Live, live_rollout::LiveRollout, screen::Screen, summary::summary,
+    tables::plan,
+};
 use self::{markdown::markdown, summary::summary_of};
-use crate::{args::Format, model::run::Run};
+use crate::{
+    args::Format,
+    error::Error,
+    model::{project::Outcome, run::Run},
+};
+
+/// Returns an error without the values that were encrypted, if it quotes a file or another program. The executor masks its own.
+pub(crate) fn masked(failure: Error, screen: &Screen) -> Error {
+    match failure {
+        Error::Program { what, said } => Error::Program { what: screen.masked(&what), said: screen.masked(&said) },
+        Error::Usage(text) => Error::Usage(screen.masked(&text)),
+        other => other,
+    }
+}
+
+/// Shows an error. As JSON, each problem has had its line.
+pub(crate) fn show_error(screen: &Screen, is_json: bool, failure: Error) {
+    let failure = &masked(failure, screen);
+    if is_json && !matches!(failure, Error::Problems(_)) {
+        screen.result(&json::error(failure));
+    }
+    screen.note(&error(failure));
+}
+
+/// Prints what a command has done to the deployments of a project, or would do.
+pub(crate) fn conclude_project(screen: &Screen, format: Format, outcome: &Outcome) {
+    screen.result(&match format {
+        Format::Json => project::json(outcome),
+        Format::Markdown => markdown::of_project(outcome),
+        Format::Text => project::text(outcome),
+    });
+}
 
 /// Prints what a run has done, or what a dry run or a comparison has found. As JSON, its events have said it all.
 pub(crate) fn conclude(screen: &Screen, format: Format, run: &Run<'_>) {

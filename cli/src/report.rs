@@ -5,6 +5,7 @@ mod failures;
 mod graph;
 mod notes;
 mod plot;
+pub(crate) mod project;
 pub(crate) mod rollout;
 mod timeline;
 

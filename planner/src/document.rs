@@ -97,6 +97,21 @@ pub fn read_within<'t>(
     }
 }
 
+/// Reads the documents of a file as kubectl does, or with `may_repeat_keys` as Helm does. Positions count from `start`.
+#[doc(hidden)]
+pub fn read_as_kubectl(text: &str, start: usize, may_repeat_keys: bool) -> Result<Vec<Node<'static>>, Vec<Problem>> {
+    let moved = |at: At| At::new(start + at.offset());
+    let limits = Limits::for_bytes(text.len().max(Limits::default().bytes));
+    let mut stream = Stream { is_rendered: may_repeat_keys, ..Stream::default() };
+    let spent = stream.read(text, 0..text.len(), |_| true, &limits, &Budget::of_document(text.len()));
+    let mut problems = stream.problems.into_parts().0;
+    problems.extend(spent.err().map(|why| Problem::new(Kind::LimitExceeded, "", At::START, why.to_string())));
+    if problems.is_empty() {
+        return Ok(stream.documents.iter().map(|document| document.owned(&moved)).collect());
+    }
+    Err(problems.into_iter().map(|found| Problem { at: moved(found.at), earlier: None, ..found }).collect())
+}
+
 fn not_json(text: Text<'_>, Problem { at, field, message, .. }: Problem) -> Doubt {
     let place = text.places().find(at);
     let message = format!("starts like JSON but was read as YAML, because it is {message} ({place})");

@@ -18,6 +18,7 @@ use wildmatch::WildMatchPattern;
 use self::change::{Change, Changes};
 #[doc(hidden)]
 pub use self::image::parse_image;
+use self::selector::Selector;
 use self::stage::Stage;
 use crate::files::{FleetFile, Origins};
 use crate::problem::{Kind, Problem, quoted};
@@ -145,6 +146,22 @@ impl Fleet {
     /// Returns the files with values that any override names, as they are written.
     pub fn all_values(&self) -> impl Iterator<Item = &str> {
         self.overrides.iter().flat_map(|overriding| &overriding.values).map(|(name, _)| name.as_str())
+    }
+
+    /// Returns the value of a cluster's label.
+    pub fn label(&self, cluster: &str, key: &str) -> Option<&str> {
+        self.entries[self.position(cluster)?].labels.get(key).map(String::as_str)
+    }
+
+    /// Reports whether a cluster matches the `select` of an override.
+    pub fn selects(&self, selector: &str, cluster: &str) -> bool {
+        selector == "*"
+            || Selector::parse(selector).is_some_and(|parsed| parsed.matches(|key| self.label(cluster, key)))
+    }
+
+    /// Returns what is valid, and most likely not meant.
+    pub fn doubts(&self) -> Vec<v1::Problem> {
+        self.check(self.doubts.clone()).err().map(Invalid::into_problems).unwrap_or_default()
     }
 
     /// Reports whether any cluster gets something of its own.

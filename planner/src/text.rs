@@ -19,7 +19,8 @@ impl At {
         Self(u32::try_from(offset).unwrap_or(u32::MAX))
     }
 
-    pub(crate) fn offset(self) -> usize {
+    #[doc(hidden)]
+    pub fn offset(self) -> usize {
         self.0 as usize
     }
 }

@@ -56,6 +56,10 @@ pub const MAX_FLEET_NAME: usize = 253;
 /// Maximum length of `RunOptions.app_version`, in bytes.
 pub const MAX_APP_VERSION: usize = 253;
 
+/// The label of a run that names its project, and the beginning of the other labels of a project. A cluster's record keeps these
+/// through rollbacks, undeploys and partial runs.
+pub const PROJECT_LABEL: &str = "switchyard.dev/project";
+
 /// Maximum number of stages of a rollout.
 pub const MAX_STAGES: usize = 100;
 

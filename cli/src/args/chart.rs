@@ -71,6 +71,9 @@ pub(crate) struct Chart {
     /// File with the password of --username, or - for standard input
     #[arg(long, value_name = "FILE", requires = "username", help_heading = "Download")]
     pub(crate) password_file: Option<PathBuf>,
+    /// The password that a project gives
+    #[arg(skip)]
+    pub(crate) password: Option<String>,
     /// The same as --password-file -
     #[arg(long, requires = "username", conflicts_with = "password_file", help_heading = "Download")]
     pub(crate) password_stdin: bool,

@@ -1,9 +1,9 @@
 //! `diff` and `deploy` without files, which take the current revision of a deployment.
 
-use clap::{ArgMatches, CommandFactory as _, parser::ValueSource};
+use clap::ArgMatches;
 use switchyard_proto::v1;
 
-use super::{Apply, Args, Command, OnFailure, Run, pair, step_timeout};
+use super::{Apply, Command, OnFailure, Run, given_flags, pair, step_timeout};
 
 /// The ids of the flags that name files or a chart.
 const INPUT: [&str; 3] = ["files", "kustomize", "reference"];
@@ -30,18 +30,16 @@ pub(crate) struct Drift {
 }
 
 /// Refuses a flag that needs files or a chart, if the command takes a revision.
-pub(crate) fn check_flags_without_files(command: &Command, matches: &ArgMatches) -> Result<(), String> {
+pub(super) fn check_flags_without_files(command: &Command, matches: &ArgMatches) -> Result<(), String> {
     let takes_fleet = match command {
         Command::Diff { run, drift, .. } if drift.all || run.input.is_only_a_name() => true,
         Command::Deploy { run, .. } if run.input.is_only_a_name() => false,
         _ => return Ok(()),
     };
-    let Some((verb, given)) = matches.subcommand() else { return Ok(()) };
-    let all = Args::command();
-    for argument in all.find_subcommand(verb).into_iter().flat_map(clap::Command::get_arguments) {
-        let Some(flag) = argument.get_long() else { continue };
+    let (verb, given) = given_flags(matches);
+    for flag in given.iter().filter_map(clap::Arg::get_long) {
         let has_meaning = FOR_A_REVISION.split(' ').any(|known| known == flag) || (takes_fleet && flag == "fleet");
-        if !has_meaning && given.value_source(argument.get_id().as_str()) == Some(ValueSource::CommandLine) {
+        if !has_meaning {
             return Err(format!(
                 "--{flag} needs files or a chart; name the input with -f, -k or --chart, or leave --{flag} out to {verb} the current \
                  revision"
@@ -78,9 +76,10 @@ impl Run {
 
 #[cfg(test)]
 mod tests {
-    use clap::FromArgMatches as _;
+    use clap::{CommandFactory as _, FromArgMatches as _};
 
     use super::*;
+    use crate::args::Args;
 
     fn check(line: &str) -> Result<(), String> {
         let matches = Args::command().try_get_matches_from(line.split(' ')).map_err(|error| error.to_string())?;

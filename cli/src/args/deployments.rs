@@ -54,7 +54,7 @@ pub(crate) struct List {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Named {
     /// Name of the deployment, or the id of its design
-    #[arg(value_name = "NAME", required_unless_present = "name", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     deployment: Option<String>,
     /// The same as NAME, as the other commands take it
     #[arg(long, conflicts_with = "deployment", hide = true)]

@@ -5,6 +5,7 @@ Examples:
   switchyard deploy -f shop.yaml
   switchyard deploy shop -f manifests/ --context east,west --prune --yes
   switchyard diff shop -k overlays/prod
+  switchyard deploy -e prod --var tag=1.4.2
   switchyard list --all-contexts
   switchyard status shop
   switchyard rollback shop

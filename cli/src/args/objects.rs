@@ -2,12 +2,14 @@
 
 use std::path::PathBuf;
 
-use super::{Credentials, Input, Name, Offline};
+use super::{Credentials, Input, Name, Offline, Project};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Render {
     #[command(flatten)]
     pub(crate) input: Input,
+    #[command(flatten)]
+    pub(crate) project: Project,
     /// Render a chart as an install, without contacting a cluster; --kube-version and --api-versions imply it
     #[arg(long, help_heading = "Chart")]
     pub(crate) offline: bool,

@@ -75,7 +75,7 @@ async fn login(flags: &args::Chart) -> Result<Option<Login>, Error> {
     };
     let password = match flags.password_file() {
         Some(path) => String::from_utf8_lossy(&input::one_file(&path).await?.content).into_owned(),
-        None => env::var(PASSWORD).map_err(|_| missing())?,
+        None => flags.password.clone().or_else(|| env::var(PASSWORD).ok()).ok_or_else(missing)?,
     };
     Ok(Some(Login { user, password: password.trim_end_matches(['\r', '\n']).to_owned() }))
 }

@@ -35,7 +35,7 @@ pub(crate) struct Contents {
     pub(crate) has_revision: bool,
     pub(super) asks_for_apis: bool,
     has_crd_template: bool,
-    has_lookup: bool,
+    pub(super) has_lookup: bool,
     has_helm_annotation: bool,
     bytes_read: usize,
 }

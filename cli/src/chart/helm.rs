@@ -1,9 +1,16 @@
 //! Calls the user's helm.
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    sync::LazyLock,
+    thread,
+};
 
 use switchyard_executor::embedded;
-use tokio::{process::Command, sync::OnceCell};
+use tokio::{
+    process::Command,
+    sync::{OnceCell, Semaphore},
+};
 
 use crate::{
     connect::IN_CLUSTER,
@@ -25,6 +32,10 @@ const OVERRIDES: [&str; 9] = [
     "HELM_KUBETOKEN",
 ];
 const INSTALL: &str = "install Helm 3.16 or later as https://helm.sh/docs/intro/install describes";
+
+/// Bounds the processes of helm, each of which takes some 100 MiB. They also wait for servers, so few cores still get several.
+static PROCESSES: LazyLock<Semaphore> =
+    LazyLock::new(|| Semaphore::new(thread::available_parallelism().map_or(1, usize::from).clamp(8, 16)));
 
 pub(crate) struct Helm {
     program: PathBuf,
@@ -73,6 +84,7 @@ impl Helm {
 
     /// Returns the standard output. `purpose` follows "helm cannot" in an error.
     pub(super) async fn run(&self, helm: &mut Command, pipes: Pipes, purpose: &str) -> Result<Vec<u8>, Error> {
+        let _permit = PROCESSES.acquire().await;
         program::output(helm, pipes).await.map_err(|failure| match failure {
             Failure::Missing => Error::Usage(format!(
                 "charts are rendered with helm, and {} was not found; {INSTALL}",

@@ -15,12 +15,12 @@ const SOURCE: &str = "---\n# Source: ";
 
 /// A kind that a CRD defines, in one version.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Api {
-    pub(super) group: String,
-    pub(super) version: String,
-    pub(super) kind: String,
-    pub(super) plural: String,
-    pub(super) is_namespaced: bool,
+pub(crate) struct Api {
+    pub(crate) group: String,
+    pub(crate) version: String,
+    pub(crate) kind: String,
+    pub(crate) plural: String,
+    pub(crate) is_namespaced: bool,
 }
 
 /// Splits the output of `helm template` into the files of the `crds` folders, which come first, and the rest. `known` are the contents

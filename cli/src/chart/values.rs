@@ -20,7 +20,7 @@ use crate::{
 const SHORTEST_MASKED: usize = 6;
 
 /// The values of a command. They are read once, since a chart is rendered several times and standard input cannot be.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Values {
     files: Vec<Argument>,
     /// With their keys.
@@ -71,13 +71,13 @@ impl Argument {
         Ok(format!("{}{}", self.text, path.unwrap_or_default()))
     }
 
-    pub(super) fn content(&self) -> &[u8] {
+    pub(crate) fn content(&self) -> &[u8] {
         self.file.as_ref().map_or(&[], |file| &file.content)
     }
 }
 
 /// Returns the digest of some arguments, in which a file counts by its content.
-pub(super) fn digest<'a>(arguments: impl Iterator<Item = &'a Argument>) -> Digest {
+pub(crate) fn digest<'a>(arguments: impl Iterator<Item = &'a Argument>) -> Digest {
     digest::of(arguments.flat_map(|argument| [argument.text.as_bytes(), argument.content()]))
 }
 

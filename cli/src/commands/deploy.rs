@@ -14,7 +14,7 @@ use crate::{
     approval::Stdin,
     args::{self, Apply, Approval, Remove},
     connect::{self, Executor},
-    deployment::{Calls, ChartSource, Deployment, Source, fleet::Fleet, patches, refuse_releases},
+    deployment::{Calls, ChartSource, Deployment, FromHelm, Source, fleet::Fleet, patches, refuse_releases},
     error::{Error, Exit},
     interrupt::interruptible,
     records,
@@ -23,11 +23,11 @@ use crate::{
     store::Need,
 };
 
-const NOT_WITH_A_SERVER: &str = "helm cannot see the clusters of --executor, so a chart would generate its passwords anew; leave out \
+pub(super) const NOT_WITH_A_SERVER: &str = "helm cannot see the clusters of --executor, so a chart would generate its passwords anew; leave out \
                                  --executor, or pipe `helm template` to `-f -` if the chart needs nothing from a cluster";
 
 /// Number of revisions that a cluster keeps unless `--history-max` names another, as with Helm.
-const HISTORY_MAX: u32 = 10;
+pub(super) const HISTORY_MAX: u32 = 10;
 
 pub(super) enum Verb {
     Diff,
@@ -46,7 +46,7 @@ pub(super) struct Subcommand {
 
 impl Subcommand {
     pub(super) async fn run(&self, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
-        let Self { flags, apply, .. } = self;
+        let Self { flags, .. } = self;
         let input = &flags.input;
         let is_json = flags.output.is_json();
         let mut sops = Sops::new(WithoutKey::Fail, screen);
@@ -59,13 +59,8 @@ impl Subcommand {
         }
         let fleet = interruptible(stop, Fleet::read(input, &planner, is_json, screen)).await?;
         let rolls_out = self.deploys() && fleet.as_ref().is_some_and(Fleet::has_stages);
-        if rolls_out && apply.from_helm {
-            return usage("a rollout cannot give a release back to Helm; use --from-helm without stages first");
-        }
-        if rolls_out && flags.has_on_failure() {
-            let why = "--on-failure has no effect on a rollout: a cluster that fails is rolled back, and `onFailure` in the fleet \
-                       file says what the others do";
-            screen.note(&render::caution(why));
+        if rolls_out {
+            self.check_flags_for_a_rollout(screen)?;
         }
         let webhooks = self.webhooks(rolls_out, screen);
         let need = if mode.only_shows() && !rolls_out { Need::Nothing } else { Need::Record };
@@ -83,20 +78,7 @@ impl Subcommand {
             let calls = Calls { planner: &planner, executor: &executor, is_json, screen, stop };
             let preparing = screen.reminding(deployment.origin(calls), async || "still preparing the plans".into());
             let origin = interruptible(stop, preparing).await?;
-            let session = Session {
-                executor: &executor,
-                labels: flags.labels.clone(),
-                format: flags.output.format,
-                shows_diff: matches!(&self.verb, Verb::Deploy(approval, _) if approval.show_diff),
-                logs: match &self.verb {
-                    Verb::Deploy(Approval { logs, .. }, _)
-                    | Verb::Undeploy(Approval { logs, .. })
-                    | Verb::Test(logs) => *logs,
-                    Verb::Diff => args::LogFlags::default(),
-                },
-                screen,
-                stop,
-            };
+            let session = self.session(&executor, screen, stop);
             match staged {
                 Some(staged) => Box::pin(staged.deploy(&session, origin, report, mode, self.stdin())).await,
                 None => session.conduct(origin, report, mode).await,
@@ -107,8 +89,42 @@ impl Subcommand {
         executor.finish(ended).await
     }
 
+    pub(super) fn session<'a>(
+        &self,
+        executor: &'a Executor,
+        screen: &'a Screen,
+        stop: &'a CancellationToken,
+    ) -> Session<'a> {
+        Session {
+            executor,
+            labels: self.flags.labels.clone(),
+            format: self.flags.output.format,
+            shows_diff: matches!(&self.verb, Verb::Deploy(approval, _) if approval.show_diff),
+            logs: match &self.verb {
+                Verb::Deploy(Approval { logs, .. }, _) | Verb::Undeploy(Approval { logs, .. }) | Verb::Test(logs) => {
+                    *logs
+                }
+                Verb::Diff => args::LogFlags::default(),
+            },
+            screen,
+            stop,
+        }
+    }
+
+    pub(super) fn check_flags_for_a_rollout(&self, screen: &Screen) -> Result<(), Error> {
+        if self.apply.from_helm {
+            return usage("a rollout cannot give a release back to Helm; use --from-helm without stages first");
+        }
+        if self.flags.has_on_failure() {
+            let why = "--on-failure has no effect on a rollout: a cluster that fails is rolled back, and `onFailure` in the fleet \
+                       file says what the others do";
+            screen.note(&render::caution(why));
+        }
+        Ok(())
+    }
+
     /// Returns the file of the webhooks that get events of this command.
-    fn webhooks(&self, rolls_out: bool, screen: &Screen) -> Option<PathBuf> {
+    pub(super) fn webhooks(&self, rolls_out: bool, screen: &Screen) -> Option<PathBuf> {
         let Verb::Deploy(_, webhooks) = &self.verb else { return None };
         if !rolls_out && webhooks.flag.is_some() {
             screen.note(&render::caution(
@@ -118,11 +134,11 @@ impl Subcommand {
         if rolls_out { webhooks.file() } else { None }
     }
 
-    fn deploys(&self) -> bool {
+    pub(super) fn deploys(&self) -> bool {
         matches!(self.verb, Verb::Deploy(..))
     }
 
-    fn operation(&self) -> Operation {
+    pub(super) fn operation(&self) -> Operation {
         match self.verb {
             Verb::Diff | Verb::Deploy(..) => Operation::Deploy,
             Verb::Undeploy(_) => Operation::Undeploy,
@@ -134,7 +150,7 @@ impl Subcommand {
         if self.flags.input.takes_stdin() { Stdin::HasInput } else { Stdin::Free }
     }
 
-    fn mode(&self) -> Result<Mode, Error> {
+    pub(super) fn mode(&self) -> Result<Mode, Error> {
         match &self.verb {
             Verb::Diff => Ok(Mode::Compare),
             Verb::Test(_) => Ok(Mode::Run),
@@ -158,7 +174,7 @@ impl Subcommand {
         if let Some(mut chart) = ChartSource::named(input, sops).await? {
             chart.helm.clone_from(&flags.executor.helm);
             chart.kubeconfig.clone_from(&flags.executor.kubeconfig);
-            chart.from_helm = apply.from_helm;
+            chart.from_helm = if apply.from_helm { FromHelm::Required } else { FromHelm::No };
             chart.gives_version = self.deploys() && apply.app_version.is_none();
             return Ok(Source::Chart(chart));
         }
@@ -194,7 +210,7 @@ impl Subcommand {
         }
         let mut request = input.request(clusters, namespace);
         request.set_operation(self.operation());
-        flags.configure(&mut request, apply, remove);
+        flags.configure(&mut request, apply, remove, matches!(source, Source::Name));
         if matches!(source, Source::Name) {
             let with_chart = interruptible(stop, records::resolve(executor, &mut request)).await?;
             // A takeover that has failed leaves objects that both the release and the deployment have.
@@ -202,22 +218,17 @@ impl Subcommand {
                 interruptible(stop, refuse_releases(executor, &request, &with_chart)).await?;
             }
         }
-        if self.deploys() && apply.history_max.is_none() && knows(executor, "history_max").await {
+        if self.deploys() && apply.history_max.is_none() && executor.knows("history_max").await {
             request.options.get_or_insert_default().history_max = HISTORY_MAX;
         }
         if let Some(name) = fleet.as_ref().and_then(Fleet::recorded_name)
             && self.operation() == Operation::Deploy
-            && knows(executor, "fleet_name").await
+            && executor.knows("fleet_name").await
         {
             request.options.get_or_insert_default().fleet_name = name;
         }
         Ok(Deployment { source, fleet, request, sops })
     }
-}
-
-/// The executor of an earlier release would refuse a plan with an option that it does not know.
-async fn knows(executor: &Executor, option: &str) -> bool {
-    !executor.is_server() || executor.has_feature(option).await.unwrap_or(false)
 }
 
 fn usage<T>(text: &str) -> Result<T, Error> {

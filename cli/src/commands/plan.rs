@@ -43,7 +43,7 @@ pub(super) async fn validate(input: &Input, offline: &Offline, output: Output, s
 }
 
 /// Fails if a rollout would be refused for lack of a test hook, and warns of clusters that would get nothing.
-fn check_stages(strategy: &v1::Strategy, plan: &Plan, screen: &Screen) -> Result<(), Error> {
+pub(super) fn check_stages(strategy: &v1::Strategy, plan: &Plan, screen: &Screen) -> Result<(), Error> {
     if !strategy.without_stage.is_empty() {
         screen.note(&render::caution(&in_no_stage(&strategy.without_stage, 0)));
     }
@@ -75,7 +75,7 @@ pub(super) async fn plan(input: &Input, offline: &Offline, format: PlanFormat, s
     Ok(Exit::Done)
 }
 
-fn show_stages(mut strategy: v1::Strategy, format: PlanFormat, screen: &Screen) {
+pub(super) fn show_stages(mut strategy: v1::Strategy, format: PlanFormat, screen: &Screen) {
     // `atOnce` and `maxFailures` depend on the number of clusters, and it is not known how many a pattern matches.
     let mut has_patterns = false;
     for stage in strategy.stages.iter_mut().filter(|stage| stage.clusters.iter().any(|name| name.contains('*'))) {

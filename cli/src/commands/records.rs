@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Pause between two reads of `--watch`. It grows with the time that a read takes, so that a large deployment is no load.
-const PAUSE: Duration = Duration::from_secs(2);
+pub(super) const PAUSE: Duration = Duration::from_secs(2);
 
 pub(super) enum Task {
     List(List),
@@ -150,7 +150,7 @@ async fn status(
 }
 
 /// What is known to be wrong counts for more than what is not known.
-fn exit(responses: &[GetStatusResponse]) -> Exit {
+pub(super) fn exit(responses: &[GetStatusResponse]) -> Exit {
     let is_bad = |response: &GetStatusResponse| {
         response.error.is_empty() && matches!(response.health(), Health::Unhealthy | Health::Unspecified)
     };

@@ -73,7 +73,7 @@ async fn of_chart(
     Deployment { source, fleet, request, sops }.origin(calls).await?.plan(false, is_json, screen).await
 }
 
-fn print(plan: &Plan, output: ObjectOutput, screen: &Screen) {
+pub(super) fn print(plan: &Plan, output: ObjectOutput, screen: &Screen) {
     let steps = plan.parts.iter().filter(|part| part.kind() == PlanPartKind::Step);
     let mut all = Vec::new();
     for (clusters, manifest) in hooks::each_object_once(steps.filter_map(|part| PlanStep::decode(&*part.bytes).ok())) {

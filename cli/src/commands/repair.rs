@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use switchyard_proto::v1::DeploymentFilter;
+use switchyard_proto::{PROJECT_LABEL, v1::DeploymentFilter};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -92,7 +92,8 @@ fn announce(chosen: &Chosen<'_>, screen: &Screen) {
 fn labels(all: &[Chosen<'_>], given: &[(String, String)]) -> Vec<(String, String)> {
     let mut labels = BTreeMap::from_iter(all[0].deployment.labels.clone());
     labels.retain(|key, value| {
-        !key.starts_with(OWN_LABELS) && all.iter().all(|chosen| chosen.deployment.labels.get(key) == Some(value))
+        let is_of_one_run = key.starts_with(OWN_LABELS) && !key.starts_with(PROJECT_LABEL);
+        !is_of_one_run && all.iter().all(|chosen| chosen.deployment.labels.get(key) == Some(value))
     });
     labels.extend(given.iter().cloned());
     labels.into_iter().collect()

@@ -10,8 +10,11 @@ use switchyard_proto::v1::{self, FailedClusters};
 use switchyard_service::status::ExtendedReason;
 use tokio_util::sync::CancellationToken;
 
-pub(super) use self::deploy::Staged;
 use self::follow::{Approvals, Follower};
+pub(super) use self::{
+    deploy::{RolledOut, Staged},
+    report::{Folder, write as write_report},
+};
 use super::runs::{ReportFile, page_name};
 use crate::{
     approval::{Stdin, Terminal},
@@ -108,7 +111,7 @@ async fn act(command: &Rollout, mut follower: Follower<'_>) -> Result<Exit, Erro
         Rollout::Status(_) | Rollout::List { .. } => Exit::Done,
         Rollout::Report { output, .. } => {
             let path = output.clone().unwrap_or_else(|| page_name("rollout", &follower.id()).into());
-            report::write(&follower, ReportFile::prepare(&path)?).await?;
+            report::write(follower.executor, follower.screen, &follower.id(), ReportFile::prepare(&path)?).await?;
             follower.screen.result(&render::remark(&path.display().to_string()));
             return Ok(Exit::Done);
         }

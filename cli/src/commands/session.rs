@@ -38,6 +38,29 @@ pub(super) struct Session<'a> {
     pub(super) stop: &'a CancellationToken,
 }
 
+/// What a run records beside its results.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Recording {
+    diffs: bool,
+    logs: Option<Logs>,
+}
+
+/// A run that was started, or refused.
+pub(super) struct Ran {
+    pub(super) events: Vec<ExecuteResponse>,
+    /// An error if the events end before the summary.
+    pub(super) followed: Result<(), Error>,
+}
+
+impl Recording {
+    pub(super) fn apply(self, origin: &mut Origin<'_>) {
+        if self.diffs {
+            origin.record_diff();
+        }
+        origin.set_logs(self.logs);
+    }
+}
+
 impl Mode {
     pub(super) fn of(approval: &Approval, stdin: Stdin) -> Result<Self, Error> {
         if approval.dry_run {
@@ -61,16 +84,7 @@ impl Session<'_> {
         report: Option<ReportFile>,
         mode: Mode,
     ) -> Result<Exit, Error> {
-        // Without a preview, a report or a page of Markdown has no other source for its diffs than the run itself. The executor of
-        // an earlier release would refuse a plan that asks for them.
-        let wants_diff = matches!(mode, Mode::Run) && (report.is_some() || self.format == Format::Markdown);
-        if self.shows_diff || (wants_diff && self.executor.has_feature("report_diff").await.unwrap_or(false)) {
-            origin.record_diff();
-        }
-        let is_watched = self.format == Format::Text && std::io::stderr().is_terminal();
-        if !mode.only_shows() {
-            origin.set_logs(self.logs(is_watched).await);
-        }
+        self.recording(report.is_some(), &mode).await.apply(&mut origin);
         let plan = self.plan(&mut origin, matches!(mode, Mode::DryRun | Mode::Ask(_))).await?;
         match mode {
             Mode::Compare => self.show(&origin, &plan, report, Method::Compare).await,
@@ -84,24 +98,20 @@ impl Session<'_> {
         }
     }
 
+    pub(super) async fn recording(&self, has_report: bool, mode: &Mode) -> Recording {
+        // Without a preview, a report or a page of Markdown has no other source for its diffs than the run itself. The executor of
+        // an earlier release would refuse a plan that asks for them.
+        let wants_diff = matches!(mode, Mode::Run) && (has_report || self.format == Format::Markdown);
+        let diffs = self.shows_diff || (wants_diff && self.executor.has_feature("report_diff").await.unwrap_or(false));
+        let is_watched = self.format == Format::Text && std::io::stderr().is_terminal();
+        let logs = if mode.only_shows() { None } else { self.logs(is_watched).await };
+        Recording { diffs, logs }
+    }
+
     /// Returns the first plan, unless the executor is too old for it.
     pub(super) async fn plan(&self, origin: &mut Origin<'_>, dry_run: bool) -> Result<Plan, Error> {
         let plan = interruptible(self.stop, origin.plan(dry_run, self.format == Format::Json, self.screen)).await?;
-        if plan.header.clusters_differ && !interruptible(self.stop, self.executor.has_feature("variants")).await? {
-            return Err(Error::Usage(
-                "the clusters differ, and the server of --executor is too old to deploy to them together; upgrade it, or name \
-                 clusters that are equal with --context"
-                    .into(),
-            ));
-        }
-        if !plan.sources.is_empty()
-            && self.executor.is_server()
-            && !interruptible(self.stop, self.executor.has_feature("source")).await?
-        {
-            return Err(Error::Usage(
-                "the server of --executor is too old to mask the values that were encrypted; upgrade it, or leave --executor out".into(),
-            ));
-        }
+        interruptible(self.stop, refuse_old_executor(self.executor, &plan)).await?;
         Ok(plan)
     }
 
@@ -150,17 +160,21 @@ impl Session<'_> {
         preview: &Run<'_>,
         terminal: Terminal,
     ) -> Result<Approved, Error> {
-        // Nobody may be asked about a preview that went into a file.
-        if self.format == Format::Text && std::io::stdout().is_terminal() {
-            self.screen.result(&render::changes_of(preview));
-        } else {
-            self.screen.note(&render::changes_of(preview));
-        }
+        self.show_before_question(&render::changes_of(preview));
         if Changes::of(preview).needs_approval() || origin.takes_over() {
             interruptible(self.stop, terminal.ask(&render::question(&plan.header), self.screen)).await?;
         }
         self.check_deletions(plan, preview).await?;
         origin.approved(preview).await
+    }
+
+    /// Nobody may be asked about a preview that went into a file.
+    pub(super) fn show_before_question(&self, preview: &str) {
+        if self.format == Format::Text && std::io::stdout().is_terminal() {
+            self.screen.result(preview);
+        } else {
+            self.screen.note(preview);
+        }
     }
 
     /// Repeats a dry run after the question, and fails if it would now delete something that the user has not seen.
@@ -174,7 +188,12 @@ impl Session<'_> {
     }
 
     /// Does a dry run or a comparison.
-    async fn preview(&self, plan: &Plan, method: Method, format: Format) -> Result<Vec<ExecuteResponse>, Error> {
+    pub(super) async fn preview(
+        &self,
+        plan: &Plan,
+        method: Method,
+        format: Format,
+    ) -> Result<Vec<ExecuteResponse>, Error> {
         let mut live = Live::new(&plan.steps, self.screen).format(format);
         let source = self.source(plan, method, Vec::new());
         run::show(self.executor, source, (self.screen, self.stop), &mut live).await?;
@@ -185,17 +204,13 @@ impl Session<'_> {
     async fn execute(
         &self,
         origin: &Origin<'_>,
-        Approved { plan, withholds_prune }: Approved,
+        approved: Approved,
         report: Option<ReportFile>,
         preview: &[ExecuteResponse],
     ) -> Result<Exit, Error> {
         let preview = Run::read(&[], preview);
-        let mut expectations = approval::expectations(&preview);
-        let has_written = origin.before_run(&mut expectations).await?;
-        let mut live = Live::new(&plan.steps, self.screen).format(self.format).diffs(self.shows_diff);
-        let source = self.source(&plan, Method::Execute, expectations);
-        let followed = run::show(self.executor, source, (self.screen, self.stop), &mut live).await;
-        let events = live.finish();
+        let plan = &approved.plan;
+        let Ran { events, followed } = self.run(origin, plan, &preview).await;
         let run = Run::read(&plan.steps, &events);
         // The summary of a run without any test would say that it has succeeded.
         let has_tested_nothing = plan.header.operation() == Operation::Test && run.results().next().is_none();
@@ -207,15 +222,34 @@ impl Session<'_> {
             Some(report) if !events.is_empty() => report.write(&run, &preview),
             _ => Ok(()),
         };
-        followed.map_err(|error| error.after_adoption(has_written))?;
+        followed?;
         written?;
-        let exit =
-            origin.after_run(&run, &plan.header, run.exit(self.stop.is_cancelled()), self.format, self.screen).await;
-        if withholds_prune && exit == Exit::Done {
+        Ok(self.end(origin, &approved, &run).await)
+    }
+
+    /// Carries a plan out, and holds it to the states that a preview has seen.
+    pub(super) async fn run(&self, origin: &Origin<'_>, plan: &Plan, preview: &Run<'_>) -> Ran {
+        let mut live = Live::new(&plan.steps, self.screen).format(self.format).diffs(self.shows_diff);
+        let following = async {
+            let mut expectations = approval::expectations(preview);
+            let has_written = origin.before_run(&mut expectations).await?;
+            let source = self.source(plan, Method::Execute, expectations);
+            let followed = run::show(self.executor, source, (self.screen, self.stop), &mut live).await;
+            followed.map_err(|error| error.after_adoption(has_written))
+        };
+        let followed = following.await;
+        Ran { events: live.finish(), followed }
+    }
+
+    /// Does what comes after a run, and returns the exit code.
+    pub(super) async fn end(&self, origin: &Origin<'_>, approved: &Approved, run: &Run<'_>) -> Exit {
+        let exit = run.exit(self.stop.is_cancelled());
+        let exit = origin.after_run(run, &approved.plan.header, exit, self.format, self.screen).await;
+        if approved.withholds_prune && exit == Exit::Done {
             self.screen.say("nothing was pruned, because the preview could not; run the command again");
-            return Ok(Exit::Failed);
+            return Exit::Failed;
         }
-        Ok(exit)
+        exit
     }
 
     fn source(&self, plan: &Plan, method: Method, expectations: Vec<Expectation>) -> Source {
@@ -225,4 +259,21 @@ impl Session<'_> {
             Call { method, parts: plan.parts.clone(), stored: plan.stored.clone(), labels, expectations, sources };
         Source::Start(Box::new(call))
     }
+}
+
+/// Fails if the executor is too old for a plan.
+pub(super) async fn refuse_old_executor(executor: &Executor, plan: &Plan) -> Result<(), Error> {
+    if plan.header.clusters_differ && !executor.has_feature("variants").await? {
+        return Err(Error::Usage(
+                "the clusters differ, and the server of --executor is too old to deploy to them together; upgrade it, or name \
+                 clusters that are equal with --context"
+                    .into(),
+            ));
+    }
+    if !plan.sources.is_empty() && executor.is_server() && !executor.has_feature("source").await? {
+        return Err(Error::Usage(
+                "the server of --executor is too old to mask the values that were encrypted; upgrade it, or leave --executor out".into(),
+            ));
+    }
+    Ok(())
 }

@@ -1,13 +1,16 @@
 //! Renders a chart for each cluster, and makes one request for all.
 
-use std::collections::{HashMap, HashSet};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use switchyard_proto::v1::{self, Operation, PlanRequest, PlanSource};
 use tokio::sync::SetOnce;
 
 use super::{
-    ChartSource, Group,
+    ChartSource, FromHelm, Group,
     calls::Calls,
     files::{self, OfClusters},
     from_helm::{self, Takeover},
@@ -20,7 +23,7 @@ use crate::{
     chart::{Chart, Manifests, Release},
     error::{Error, Exit},
     model::{names::target_name, run::Run},
-    plan::default_namespace,
+    plan::{default_namespace, only_report_left_overs},
     render,
 };
 
@@ -30,7 +33,7 @@ const AT_ONCE: usize = 8;
 /// What follows from a chart for its clusters.
 pub(crate) struct Rendered<'a> {
     calls: Calls<'a>,
-    pub(super) chart: Chart,
+    pub(super) chart: Arc<Chart>,
     clusters: Vec<OnCluster>,
 }
 
@@ -54,7 +57,7 @@ struct Renderer<'a> {
 /// Completes the request with the chart.
 pub(super) async fn request<'a>(
     calls: Calls<'a>,
-    chart: Chart,
+    chart: Arc<Chart>,
     source: &ChartSource,
     mut request: Request<'a>,
     groups: &[Group],
@@ -65,10 +68,13 @@ pub(super) async fn request<'a>(
     let id = calls.plan(&search).await?.header.design.unwrap_or_default().id;
     let pasts = SetOnce::new();
     let reading = async {
-        let found = past::read(calls, search, &id, source.from_helm).await?;
+        let found = past::read(calls, search, &id, source.records.clone(), source.from_helm != FromHelm::No).await?;
         calls.executor.connect(&message.clusters);
         // An API server takes long to list CRDs, and has nothing to do while helm renders.
-        if message.operation() == Operation::Deploy && !source.from_helm && chart.contents().await.may_have_crds() {
+        if message.operation() == Operation::Deploy
+            && source.from_helm == FromHelm::No
+            && chart.contents().await.may_have_crds()
+        {
             let installed = found.iter().filter(|(_, past)| past.stage == Stage::Installed);
             calls.executor.list_crds(&id, &installed.map(|(cluster, _)| cluster.clone()).collect::<Vec<_>>());
         }
@@ -112,13 +118,14 @@ impl Renderer<'_> {
             is_upgrade: true,
             reused: None,
             overrides: group.overrides.clone(),
+            provided_apis: source.apis_provided_on(context),
         };
         let (client, template) =
             tokio::try_join!(self.connect(context), async { Ok(self.render_ahead(&release, context).await) })?;
         let mut past = self.past(context).await.clone();
         let mut takeover = None;
-        if source.from_helm {
-            takeover = Takeover::begin(&client, &release, &mut past, flags).await?;
+        if source.from_helm != FromHelm::No {
+            takeover = Takeover::begin(&client, &release, &mut past, flags, source.from_helm).await?;
         }
         release.is_upgrade = past.stage == Stage::Installed;
         let reuses = flags.reuse_values || (takeover.is_some() && !flags.has_values() && !flags.reset_values);
@@ -131,7 +138,7 @@ impl Renderer<'_> {
         release.reused = earlier.argument();
         let secret_values = secret_values(group, &past, &earlier);
         calls.screen.hide(&secret_values[group.secret_values.len()..]);
-        let work = ForCluster { calls, chart, request, client: &client, past: &past };
+        let work = ForCluster { calls, chart, request, client: &client, past: &past, changes: group.changes };
         let (files, mut record) = work.render(&mut release, template).await?;
         record.omitted_values = if let Earlier::Omitted(values) = &earlier { values.clone() } else { String::new() };
         let mut own = PlanSource {
@@ -139,7 +146,7 @@ impl Renderer<'_> {
             chart: Some(record),
             secret_values,
             is_install: Some(!release.is_upgrade),
-            replaces: None,
+            ..PlanSource::default()
         };
         if let Some(takeover) = &mut takeover {
             let new = on_cluster(request, &files, context);
@@ -160,7 +167,7 @@ impl Renderer<'_> {
         // If the cluster cannot be used, reading its past gives the better error.
         self.pasts.wait().await;
         let client = from_helm::client(self.calls.executor, context).await?;
-        if !self.source.from_helm && self.request.operation() != Operation::Test {
+        if self.source.from_helm == FromHelm::No && self.request.operation() != Operation::Test {
             from_helm::refuse_release(&client, self.request, context).await?;
         }
         Ok(client)
@@ -170,7 +177,15 @@ impl Renderer<'_> {
     async fn render_ahead(&self, release: &Release, context: &str) -> Option<Manifests> {
         let is_upgrade = async || self.past(context).await.stage == Stage::Installed;
         // The values of the last deployment are not known yet.
-        if self.source.from_helm || self.source.flags.reuse_values {
+        if self.source.from_helm != FromHelm::No || self.source.flags.reuse_values {
+            return None;
+        }
+        // The cluster itself lacks these APIs.
+        if !release.provided_apis.is_empty() {
+            return None;
+        }
+        // With records that are at hand, helm would only be started to be stopped.
+        if self.source.records.as_ref().is_some_and(Vec::is_empty) {
             return None;
         }
         // helm and the command must not both ask a person to log in.
@@ -234,9 +249,7 @@ impl Rendered<'_> {
             if prunes { " and nothing is pruned" } else { "" }
         )));
         if prunes {
-            options.set_prune(v1::Prune::Report);
-            options.prune_at_most = 0;
-            options.allow_prune_all = false;
+            only_report_left_overs(options);
         }
     }
 

@@ -35,7 +35,7 @@ pub(super) struct Values {
 pub(crate) struct Fleet<'a> {
     fleet: fleet::Fleet,
     file: v1::File,
-    path: &'a Path,
+    path: PathBuf,
     /// Whether the fleet may have `values`: the command passes them to its chart, or has no files to which they could apply.
     takes_values: bool,
     is_json: bool,
@@ -60,11 +60,33 @@ impl<'a> Fleet<'a> {
             ));
         }
         let file = input::one_file(path).await?;
+        let takes_values = input.is_empty() || crate::chart::named(input)?.is_some();
+        Ok(Some(Self { takes_values, ..Self::of(file, path, is_json, screen)? }))
+    }
+
+    /// `path` is where the user has written what `file` has.
+    pub(crate) fn of(file: v1::File, path: &Path, is_json: bool, screen: &'a Screen) -> Result<Self, Error> {
         let fleet = fleet::Fleet::read(&file.name, &file.content, &Budget::of_document(file.content.len()));
         let fleet = fleet
             .map_err(|invalid| show_problems(&invalid.into_problems(), std::slice::from_ref(&file), is_json, screen))?;
-        let takes_values = input.is_empty() || crate::chart::named(input)?.is_some();
-        Ok(Some(Self { fleet, file, path, takes_values, is_json, screen }))
+        Ok(Self { fleet, file, path: path.to_owned(), takes_values: true, is_json, screen })
+    }
+
+    pub(crate) fn label(&self, cluster: &str, key: &str) -> Option<&str> {
+        self.fleet.label(cluster, key)
+    }
+
+    pub(crate) fn selects(&self, selector: &str, cluster: &str) -> bool {
+        self.fleet.selects(selector, cluster)
+    }
+
+    pub(crate) fn doubts(&self) -> Vec<v1::Problem> {
+        self.fleet.doubts()
+    }
+
+    /// Fails if one of these clusters is not in the fleet.
+    pub(crate) fn check_members(&self, clusters: &[String]) -> Result<(), Error> {
+        self.fleet.groups(clusters, true).map(drop).map_err(|invalid| self.show(invalid))
     }
 
     /// Returns what stands for the clusters where no kubeconfig is read.
@@ -88,13 +110,13 @@ impl<'a> Fleet<'a> {
 
     /// Returns what the clusters record of the fleet; `None` if leaving it out would change no object.
     pub(crate) fn recorded_name(&self) -> Option<String> {
-        // Without its folder, the name is the same in every job, so that a repeated `deploy` still joins its rollout.
+        if self.fleet.has_overrides() { self.name() } else { None }
+    }
+
+    /// Without its folder, the name is the same in every job, so that a repeated `deploy` still joins its rollout.
+    pub(crate) fn name(&self) -> Option<String> {
         let name = self.path.file_name()?.to_string_lossy();
-        if self.fleet.has_overrides() {
-            Some(name[..name.floor_char_boundary(MAX_FLEET_NAME)].to_owned())
-        } else {
-            None
-        }
+        Some(name[..name.floor_char_boundary(MAX_FLEET_NAME)].to_owned())
     }
 
     pub(crate) fn has_stages(&self) -> bool {
@@ -137,7 +159,7 @@ impl<'a> Fleet<'a> {
 
     /// Returns the path of a file with values. With `./` before it, helm takes no name for a URL or for its standard input.
     fn path_of(&self, name: &str) -> PathBuf {
-        Path::new(".").join(self.path).with_file_name(name)
+        Path::new(".").join(&self.path).with_file_name(name)
     }
 
     fn show(&self, invalid: Invalid) -> Error {

@@ -14,6 +14,7 @@ use switchyard_proto::v1::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    FromHelm,
     calls::Calls,
     past::{Last, Past, Stage},
     rendering::output_digest,
@@ -124,6 +125,7 @@ impl Takeover {
         release: &Release,
         past: &mut Past,
         flags: &args::Chart,
+        from_helm: FromHelm,
     ) -> Result<Option<Self>, Error> {
         let Release { name, namespace, .. } = release;
         let label =
@@ -132,6 +134,7 @@ impl Takeover {
         let names_values = flags.has_values() || flags.reuse_values || flags.reset_values;
         let record = match Record::read(client, namespace, name).await.map_err(unread)? {
             Some(record) => record,
+            None if from_helm == FromHelm::IfPresent => return Ok(None),
             None if past.stage == Stage::Installed && names_values => return Ok(None),
             None if past.stage == Stage::Installed => {
                 let advice =

@@ -1,6 +1,8 @@
 //! What the plan of a run comes from, and all that depends on it before and after the run.
 
-use switchyard_proto::v1::{Expectation, Logs, Operation, Outcome, PlanHeader, RunOptions, StoredPlan};
+use switchyard_proto::v1::{
+    Expectation, FleetInput, Logs, Operation, Outcome, PlanHeader, Problem, Prune, RunOptions, StoredPlan,
+};
 
 use super::{chart::Rendered, problems::show_findings, request::Request};
 use crate::{
@@ -52,6 +54,33 @@ impl Origin<'_> {
         }
     }
 
+    pub(crate) fn set_fleet(&mut self, fleet: Option<FleetInput>) {
+        if let Self::Files(request) | Self::Name(request) | Self::Chart(request, _) = self {
+            request.message.one_plan = fleet.is_some();
+            request.message.fleet = fleet;
+        }
+    }
+
+    /// Returns the problems that the planner finds, without showing them.
+    pub(crate) async fn problems(&self) -> Vec<Problem> {
+        let (Self::Files(request) | Self::Name(request) | Self::Chart(request, _)) = self else { return Vec::new() };
+        match plan::plan(request.planner, request.message.clone()).await {
+            Err(Refusal::Problems(problems)) => problems,
+            Ok(_) | Err(Refusal::Status(_)) => Vec::new(),
+        }
+    }
+
+    /// Has the run only report its left-overs. Reports whether it would have deleted them.
+    pub(crate) fn withhold_prune(&mut self) -> bool {
+        let (Self::Files(request) | Self::Chart(request, _)) = self else { return false };
+        let options = request.message.options.get_or_insert_default();
+        let prunes = options.prune() == Prune::Delete;
+        if prunes {
+            plan::only_report_left_overs(options);
+        }
+        prunes
+    }
+
     /// Returns the first plan, and shows what the planner has found.
     pub(crate) async fn plan(&mut self, dry_run: bool, is_json: bool, screen: &Screen) -> Result<Plan, Error> {
         match self {
@@ -59,8 +88,8 @@ impl Origin<'_> {
                 request.message.dry_run = dry_run;
                 let planned = plan::plan(request.planner, request.message.clone()).await;
                 let plan = show_findings(planned, &request.message, is_json, screen)?;
-                if request.must_use_namespace {
-                    check_namespace(&plan, plan::default_namespace(&request.message))?;
+                if let Some(setting) = request.namespace_setting {
+                    check_namespace(&plan, setting, plan::default_namespace(&request.message))?;
                 }
                 Ok(Plan { sources: request.sources.clone(), ..plan })
             }
@@ -166,12 +195,12 @@ impl Origin<'_> {
 }
 
 /// Fails if objects have namespaces and none of them has the one that the user has named, who then expects them elsewhere.
-fn check_namespace(plan: &Plan, named: &str) -> Result<(), Error> {
+fn check_namespace(plan: &Plan, setting: &str, named: &str) -> Result<(), Error> {
     let namespaces = plan.steps.iter().filter_map(|step| Some(step.object.as_ref()?.namespace.as_str()));
     let namespaces: Vec<_> = namespaces.filter(|namespace| !namespace.is_empty()).collect();
     match namespaces.first() {
         Some(other) if !namespaces.contains(&named) => Err(Error::Usage(format!(
-            "--namespace is {named}, but the kustomization puts its objects into {other}; leave out --namespace, or change `namespace` \
+            "{setting} is {named}, but the kustomization puts its objects into {other}; leave out {setting}, or change `namespace` \
              in the kustomization"
         ))),
         _ => Ok(()),

@@ -80,10 +80,12 @@ pub(super) fn search_of(request: &PlanRequest) -> PlanRequest {
 }
 
 /// Returns the past of the design with this `id` on each cluster of a search. With `needs_objects`, these are searched for in any case.
+/// Its `records` are read unless they are given.
 pub(super) async fn read(
     calls: Calls<'_>,
     mut search: PlanRequest,
     id: &str,
+    records: Option<Vec<v1::ListDeploymentsResponse>>,
     needs_objects: bool,
 ) -> Result<HashMap<String, Past>, Error> {
     let filter = v1::DeploymentFilter {
@@ -92,7 +94,10 @@ pub(super) async fn read(
         namespace: default_namespace(&search).to_owned(),
         ..v1::DeploymentFilter::default()
     };
-    let listed = records::list(calls.executor, filter).await?;
+    let listed = match records {
+        Some(listed) => listed,
+        None => records::list(calls.executor, filter).await?,
+    };
     let mut deployments = HashMap::new();
     for response in &listed {
         // Copies in other namespaces may have had this default namespace too.

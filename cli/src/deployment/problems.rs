@@ -25,7 +25,8 @@ pub(super) fn show_findings(
         Err(Refusal::Problems(problems)) => return Err(show_problems(&problems, files, is_json, screen)),
     };
     for warning in &plan.header.warnings {
-        let warning = v1::Warning { message: screen.masked(&warning.message), ..warning.clone() };
+        let warning =
+            v1::Warning { message: screen.masked(&warning.message), ..screen.source_map().original_warning(warning) };
         screen.note_once(render::warning(&warning, files));
     }
     if let Some(id) = plan.with_ciphertext.first()
@@ -43,9 +44,11 @@ pub(super) fn show_findings(
     Ok(plan)
 }
 
-pub(super) fn show_problems(problems: &[v1::Problem], files: &[v1::File], is_json: bool, screen: &Screen) -> Error {
+pub(crate) fn show_problems(problems: &[v1::Problem], files: &[v1::File], is_json: bool, screen: &Screen) -> Error {
+    let files = &[files, &originals(screen)].concat();
     for problem in problems {
-        let problem = &v1::Problem { message: screen.masked(&problem.message), ..problem.clone() };
+        let problem =
+            &v1::Problem { message: screen.masked(&problem.message), ..screen.source_map().original_problem(problem) };
         if is_json {
             screen.result(&json::line("problem", problem));
         } else {
@@ -68,6 +71,15 @@ fn files_of(request: &PlanRequest, screen: &Screen) -> Vec<v1::File> {
         files.push(file.clone());
     }
     files.extend_from_slice(&request.patches);
+    [masked(files, screen), originals(screen)].concat()
+}
+
+/// Returns the files from which the command has generated others.
+pub(crate) fn originals(screen: &Screen) -> Vec<v1::File> {
+    masked(screen.source_map().originals(), screen)
+}
+
+fn masked(mut files: Vec<v1::File>, screen: &Screen) -> Vec<v1::File> {
     if screen.hides_values() {
         for file in &mut files {
             file.content = screen.masked(&String::from_utf8_lossy(&file.content)).into();

@@ -24,6 +24,8 @@ pub(super) struct ForCluster<'a> {
     pub(super) request: &'a PlanRequest,
     pub(super) client: &'a kube::Client,
     pub(super) past: &'a Past,
+    /// The digest of the patches and images of a project.
+    pub(super) changes: Option<Digest>,
 }
 
 /// What becomes of the values of the last deployment.
@@ -90,7 +92,7 @@ impl ForCluster<'_> {
         // Most runs change nothing, and then one call of helm is enough.
         if let (Some(last), Some(template)) = (self.in_place(), &template)
             && last.input_digest == self.input_digest(release).await
-            && last.output_digest == output_digest(&template.templates, self.request)
+            && last.output_digest == self.output_digest(&template.templates)
         {
             return Ok((template.clone().into_files(), last.clone()));
         }
@@ -112,7 +114,7 @@ impl ForCluster<'_> {
             revision,
             omitted_values: String::new(),
             input_digest: self.input_digest(release).await.to_vec(),
-            output_digest: output_digest(&templates, self.request),
+            output_digest: self.output_digest(&templates),
         };
         Ok((Manifests { crds, templates }.into_files(), record))
     }
@@ -120,6 +122,14 @@ impl ForCluster<'_> {
     /// Returns the last revision, unless a run has failed since. Its Jobs then have to run again, under new names.
     fn in_place(&self) -> Option<&v1::RenderedChart> {
         if let Last::Known { chart, is_in_place: true, .. } = &self.past.last { Some(chart) } else { None }
+    }
+
+    fn output_digest(&self, templates: &[File]) -> Vec<u8> {
+        let of_chart = output_digest(templates, self.request);
+        match self.changes {
+            Some(changes) => digest::of([&of_chart[..], &changes]).to_vec(),
+            None => of_chart,
+        }
     }
 
     async fn input_digest(&self, release: &Release) -> Digest {
@@ -134,7 +144,7 @@ impl ForCluster<'_> {
         known: Option<Vec<File>>,
     ) -> Result<(Vec<File>, u32, Rendering), Error> {
         let Self { chart, client, .. } = self;
-        let mut cluster = chart.with_crds(client, known.as_deref()).await?;
+        let mut cluster = chart.with_crds(client, release, known.as_deref()).await?;
         let crds = match known {
             Some(crds) => crds,
             None if !chart.has_crds().await => Vec::new(),
@@ -146,7 +156,7 @@ impl ForCluster<'_> {
                 if cluster.as_ref().is_none_or(|cluster| cluster.has_only(&crds)) {
                     return rendered.map(|(revision, rendering)| (crds, revision, rendering));
                 }
-                cluster = chart.with_crds(client, Some(&crds)).await?;
+                cluster = chart.with_crds(client, release, Some(&crds)).await?;
                 crds
             }
         };
@@ -181,7 +191,7 @@ impl ForCluster<'_> {
 
     async fn is_unchanged(&self, release: &Release, templates: &[File]) -> Result<bool, Error> {
         if let Some(last) = self.in_place() {
-            return Ok(last.output_digest == output_digest(templates, self.request));
+            return Ok(last.output_digest == self.output_digest(templates));
         }
         let mut request = on_cluster(self.request, templates, release.context.as_deref().unwrap_or_default());
         request.options.get_or_insert_default().set_prune(v1::Prune::Never);

@@ -8,6 +8,6 @@ pub(crate) struct Request<'a> {
     pub(super) planner: &'a Planner,
     pub(super) message: PlanRequest,
     pub(super) sources: Vec<PlanSource>,
-    /// Whether the user has named the default namespace for a kustomization, which may set another one for all its objects.
-    pub(super) must_use_namespace: bool,
+    /// What the user has named the default namespace with, if that is for a kustomization, which may set another one for all objects.
+    pub(super) namespace_setting: Option<&'static str>,
 }

@@ -77,6 +77,12 @@ pub(crate) struct Changes {
     places: HashMap<String, usize>,
 }
 
+impl Entry {
+    fn may_write(&self) -> bool {
+        !matches!(self.action, Action::Unchanged | Action::LeftOver | Action::Keep)
+    }
+}
+
 impl Changes {
     pub(crate) fn of(run: &Run<'_>) -> Self {
         let labels = &run.labels;
@@ -180,7 +186,23 @@ impl Changes {
 
     /// Reports whether the run may write something.
     pub(crate) fn needs_approval(&self) -> bool {
-        self.entries.iter().any(|entry| !matches!(entry.action, Action::Unchanged | Action::LeftOver | Action::Keep))
+        self.entries.iter().any(Entry::may_write)
+    }
+
+    /// Reports whether whoever has approved these changes has seen all that a `later` preview would write.
+    pub(crate) fn cover(&self, later: &Self) -> bool {
+        let mut approved = HashMap::<_, Vec<_>>::new();
+        for entry in &self.entries {
+            approved.entry(&entry.label).or_default().push(entry);
+        }
+        let has_seen = |seen: &Entry, entry: &Entry| match entry.action {
+            Action::Create | Action::Run => [entry.action, Action::Unknown].contains(&seen.action),
+            _ => (seen.action, &seen.fields) == (entry.action, &entry.fields),
+        };
+        later.entries.iter().filter(|entry| entry.may_write()).all(|entry| {
+            let same = || approved.get(&entry.label).into_iter().flatten().filter(|seen| has_seen(seen, entry));
+            entry.clusters.iter().all(|cluster| same().any(|seen| seen.clusters.contains(cluster)))
+        })
     }
 
     /// Returns the exit code of a comparison. An object that could not be read may be anything.

@@ -18,7 +18,7 @@ pub(crate) const LOG: &str = "ContainerLog";
 pub(crate) const LOG_WITHHELD: &str = "ContainerLogWithheld";
 
 /// What tells an object or a component from the others: many of them share a name.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Label {
     pub(crate) kind: String,
     pub(crate) namespace: String,
@@ -68,7 +68,7 @@ impl Label {
     }
 
     /// Returns kind and path, as in `Service shop/web`.
-    fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         format!("{} {}", self.kind, self.path()).trim().to_owned()
     }
 }

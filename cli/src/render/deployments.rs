@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anstyle::Style;
+use switchyard_proto::PROJECT_LABEL;
 use switchyard_proto::v1::{
     Deployment, DeploymentState, ForeignChange, GetStatusResponse, Health, ListDeploymentsResponse, ObjectStatus,
     Readiness,
@@ -93,11 +94,16 @@ fn note_on_revision(deployment: &Deployment, ix: usize) -> String {
 
 /// `asked` is the name that the user has given.
 pub(crate) fn status(asked: &str, responses: &[GetStatusResponse]) -> String {
-    let blocks: Vec<_> = responses.iter().map(|response| status_on_cluster(asked, response)).collect();
+    let blocks: Vec<_> = responses.iter().map(|response| status_on_cluster(asked, response, |_| true)).collect();
     blocks.join("\n\n")
 }
 
-fn status_on_cluster(asked: &str, response: &GetStatusResponse) -> String {
+/// Does the same for one cluster, without the lines of the objects that need no attention.
+pub(super) fn findings_of_status(asked: &str, response: &GetStatusResponse) -> String {
+    status_on_cluster(asked, response, |object| object.health() != Health::Healthy || !object.changed_by.is_empty())
+}
+
+fn status_on_cluster(asked: &str, response: &GetStatusResponse, is_listed: fn(&ObjectStatus) -> bool) -> String {
     let cluster = &response.cluster;
     let mut lines = Vec::new();
     if let Some(found) = &response.deployment {
@@ -106,7 +112,7 @@ fn status_on_cluster(asked: &str, response: &GetStatusResponse) -> String {
         if !facts.is_empty() {
             lines.push(paragraph("", &facts, ""));
         }
-        lines.extend(objects_and_health(response));
+        lines.extend(objects_and_health(response, is_listed));
     } else if response.error.is_empty() {
         lines.push(format!("{} {}", paint(STRONG, &format!("{asked} on {cluster}:")), paint(BAD, "not deployed")));
     } else {
@@ -135,15 +141,18 @@ fn facts(deployment: &Deployment) -> String {
         }
         facts.push(last_run);
     }
-    if !deployment.labels.is_empty() {
-        let sorted: BTreeMap<_, _> = deployment.labels.iter().collect();
+    if let Some(project) = deployment.labels.get(PROJECT_LABEL) {
+        facts.push(format!("project {project}"));
+    }
+    let sorted: BTreeMap<_, _> = deployment.labels.iter().filter(|(key, _)| !key.starts_with(PROJECT_LABEL)).collect();
+    if !sorted.is_empty() {
         let labels: Vec<_> = sorted.into_iter().map(|(key, value)| format!("{key}={value}")).collect();
         facts.push(format!("labels {}", labels.join(",")));
     }
     facts.join(", ")
 }
 
-fn objects_and_health(status: &GetStatusResponse) -> Vec<String> {
+fn objects_and_health(status: &GetStatusResponse, is_listed: fn(&ObjectStatus) -> bool) -> Vec<String> {
     // What needs attention comes last, where it stays on the screen.
     let mut objects: Vec<_> = status.objects.iter().map(|object| (look(object), object)).collect();
     objects.sort_by_key(|((rank, ..), object)| (*rank, !object.changed_by.is_empty()));
@@ -151,6 +160,9 @@ fn objects_and_health(status: &GetStatusResponse) -> Vec<String> {
     let mut by_state = BTreeMap::<_, usize>::new();
     for ((rank, style, word), object) in objects {
         *by_state.entry((rank, word)).or_default() += 1;
+        if !is_listed(object) {
+            continue;
+        }
         let label = escape(&object_label(object.object.as_ref()));
         let start = format!("  {} {label}", paint(style, &format!("{word:9}")));
         if object.cause.is_empty() {
@@ -219,7 +231,7 @@ fn unread(cluster: &str, why: &str) -> String {
     paragraph(&format!("{} ", paint(BAD, &format!("cluster {cluster} cannot be read:"))), &with_flags(why), "")
 }
 
-fn state(deployment: &Deployment) -> String {
+pub(super) fn state(deployment: &Deployment) -> String {
     match deployment.state() {
         _ if deployment.in_progress => "in progress".into(),
         DeploymentState::Deployed if deployment.partial => "deployed in part".into(),

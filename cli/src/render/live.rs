@@ -139,13 +139,16 @@ impl<'a> Live<'a> {
         }
         if let Some(bar) = &self.bar {
             bar.set_message(self.awaited());
+        } else if self.screen.has_progress() {
+            self.screen.show_activity(self.awaited().lines().nth(1).unwrap_or_default().trim());
         }
     }
 
     fn started(&mut self, started: &RunStarted) {
         self.shows_results = !started.dry_run && !started.comparison;
         self.has_several_clusters = started.clusters.len() > 1;
-        if self.shows_results {
+        // The summary of a project has the ids of its runs.
+        if self.shows_results && !self.screen.is_tagged() {
             let clusters: Vec<_> =
                 started.clusters.iter().map(|cluster| format!("{} ({})", cluster.name, cluster.server)).collect();
             self.screen
@@ -163,7 +166,7 @@ impl<'a> Live<'a> {
         };
         let targets = self.running.entry(progress.step_id.clone()).or_default();
         let before = targets.insert(target.clone(), progress.waiting_for.clone());
-        if self.bar.is_none() && before.as_ref() != Some(&progress.waiting_for) {
+        if !self.screen.has_progress() && before.as_ref() != Some(&progress.waiting_for) {
             self.screen.say(&self.waiting(&progress.step_id, target, &progress.waiting_for));
         }
     }
@@ -219,8 +222,9 @@ impl<'a> Live<'a> {
             Readiness::Stalled => paint(BAD, "  stalled"),
             Readiness::Unknown => paint(WARY, "  readiness unknown"),
         };
-        // On a terminal, the few changes of a large deployment would scroll away.
-        if (self.bar.is_none() || word.1 != "unchanged") && !is_skipped(result) {
+        // On a terminal, and among the many deployments of a project, the few changes would scroll away.
+        let shows_unchanged = self.bar.is_none() && !self.screen.is_tagged();
+        if (shows_unchanged || word.1 != "unchanged") && !is_skipped(result) {
             let event = hook_event(result).map(|event| format!("{event}  ")).unwrap_or_default();
             let detail = format!("{event}{}  {}", target_name(result), elapsed(result.elapsed));
             self.line(word, self.labels.of(&result.step_id), &(paint(FAINT, &detail) + &readiness));

@@ -9,18 +9,24 @@ use switchyard_proto::v1::{Operation, RolloutClusterState};
 use super::{
     changes::{CLUSTERS, counts, look, written_by},
     models::components,
-    summary,
+    project, summary,
     text::{escape, some_of},
 };
 use crate::model::{
     changes::{Action, Changes, Entry},
     lines::{self, Sign},
     names::design_name,
+    project::{Outcome, Row},
     run::Run,
+    states::Tone,
 };
 
 /// Maximum size of the text, in bytes. A comment on GitHub has at most 65,536 characters.
 const MOST: usize = 60_000;
+/// Room for what surrounds the lines of one deployment of a project.
+const FRAME_OF_SECTION: usize = 250;
+/// Up to this number of deployments, all are shown without a click.
+const FEW_SECTIONS: usize = 3;
 
 /// Returns what a run has changed, or what a dry run or a comparison has found.
 pub(crate) fn markdown(run: &Run<'_>) -> String {
@@ -65,6 +71,64 @@ pub(crate) fn markdown(run: &Run<'_>) -> String {
         page.block("diff", &fields(entry), MOST / 4);
     }
     page.0
+}
+
+/// Returns what a command has done to the deployments of a project, or would do.
+pub(super) fn of_project(outcome: &Outcome) -> String {
+    let verb = outcome.verb.heading();
+    let mut page = Page(format!("### {verb} {} in {}\n", code(&outcome.project), code(&outcome.environment)));
+    let lines = |text: &str| text.lines().map(plain).collect::<Vec<_>>();
+    page.block("text", &lines(&format!("{}\n\n{}", project::verdict(outcome), project::table(outcome))), MOST / 4);
+    let mut sections: Vec<_> = outcome.rows.iter().map(|row| (row, section(row))).collect();
+    sections.retain(|(_, lines)| !lines.is_empty());
+    // The short sections leave their room to the long ones, and each begins with its deletions and failures.
+    let mut lengths: Vec<usize> =
+        sections.iter().map(|(_, lines)| lines.iter().map(|line| line.len() + 1).sum()).collect();
+    lengths.sort_unstable();
+    let mut room = MOST.saturating_sub(page.0.len() + sections.len() * FRAME_OF_SECTION);
+    let mut share = room;
+    for (done, length) in lengths.iter().enumerate() {
+        share = room / (lengths.len() - done);
+        if *length > share {
+            break;
+        }
+        room -= length;
+    }
+    for (done, (row, lines)) in sections.iter().enumerate() {
+        if page.0.len() + FRAME_OF_SECTION > MOST {
+            page.0 +=
+                &format!("\n**{} more deployments are not shown.** The text output has them.\n", sections.len() - done);
+            break;
+        }
+        let needs_attention =
+            row.ending.state().tone == Tone::Bad || lines.iter().any(|line| line.starts_with("- DELETE"));
+        let open = if needs_attention || sections.len() <= FEW_SECTIONS { " open" } else { "" };
+        // The name of a deployment that has left the file comes from a cluster.
+        let name = row.name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-.".contains(c), "?");
+        page.0 += &format!("\n<details{open}><summary><code>{name}</code>: {}</summary>\n", row.ending.state().text);
+        page.block("diff", lines, share);
+        page.0 += "\n</details>\n";
+    }
+    page.0
+}
+
+/// Returns the findings and the diffs of one deployment of a project.
+fn section(row: &Row) -> Vec<String> {
+    let run = row.shown().map(|recorded| recorded.run()).unwrap_or_default();
+    let mut objects = Changes::of(&run).shown();
+    objects.retain(|shown| run.changes_nothing() || !matches!(shown.common.action, Action::Fail | Action::Unknown));
+    objects.sort_by_key(|shown| Reverse(shown.common.action));
+    let findings = project::findings(row);
+    let findings = findings.iter().flat_map(|text| text.lines()).map(|line| format!("# {}", plain(line)));
+    let overview = objects.iter().flat_map(|shown| overview(&shown.common));
+    let mut lines: Vec<_> =
+        if row.runs.is_empty() { overview.chain(findings).collect() } else { findings.chain(overview).collect() };
+    let entries = objects.iter().flat_map(|shown| [&shown.common].into_iter().chain(&shown.parts));
+    for entry in entries.filter(|entry| !entry.fields.is_empty()) {
+        lines.push(escape(&format!("@@ {} on {} @@", entry.label, some_of(&entry.clusters, CLUSTERS))));
+        lines.extend(fields(entry));
+    }
+    lines
 }
 
 /// Returns the text of a rollout, and that of its diffs, as a page.

@@ -2,22 +2,51 @@
 
 use std::{
     io::{self, IsTerminal as _, Write as _},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use switchyard_executor::embedded::Masker;
 use tokio::time::{Instant, sleep_until};
 
+use super::board::{Board, Tag};
+use crate::source_map::SourceMap;
+
 /// Time without a line after which a log gets one. CI systems end a job that is silent, so this stays below a minute.
 const LONGEST_SILENCE: Duration = Duration::from_secs(50);
+
+const TICK: Duration = Duration::from_millis(200);
 
 /// The output of the process. Styles reach only a terminal, and not with `NO_COLOR`.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Screen {
-    state: Mutex<State>,
+    state: Arc<Mutex<State>>,
+    source_map: SourceMap,
+    /// Held by the deployment that asks a question.
+    turn: Arc<tokio::sync::Mutex<()>>,
+    /// The deployment of a project whose output this is.
+    tag: Option<Tag>,
+}
+
+/// Until this is dropped, only one deployment writes.
+pub(crate) struct Turn<'a> {
+    screen: &'a Screen,
+    _held: tokio::sync::MutexGuard<'a, ()>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Stream {
+    Output,
+    Error,
+}
+
+/// What the other deployments have written while one asks a question.
+#[derive(Debug)]
+struct HeldBack {
+    asking: Option<Tag>,
+    texts: Vec<(Stream, String)>,
 }
 
 #[derive(Debug, Default)]
@@ -29,6 +58,8 @@ struct State {
     hidden: Hidden,
     /// When standard error was last written to. Standard output does not count, since it may go to a file.
     last_note: Option<Instant>,
+    board: Board,
+    held_back: Option<HeldBack>,
 }
 
 /// The values that the command has decrypted.
@@ -45,6 +76,20 @@ impl Screen {
     /// Returns the screen.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Returns the same screen for one deployment of a project. Its lines name the deployment, and it has no progress bar of its own.
+    pub(crate) fn tagged(&self, tag: Tag) -> Self {
+        Self { state: self.state.clone(), source_map: self.source_map.clone(), turn: self.turn.clone(), tag: Some(tag) }
+    }
+
+    pub(super) fn is_tagged(&self) -> bool {
+        self.tag.is_some()
+    }
+
+    /// Returns what is needed to show a problem in the file that the user has written.
+    pub(crate) fn source_map(&self) -> &SourceMap {
+        &self.source_map
     }
 
     /// Notes values that were encrypted, for [`masked`](Self::masked).
@@ -65,11 +110,8 @@ impl Screen {
 
     /// Writes lines to standard output.
     pub fn result(&self, text: &str) {
-        let written = self.above_progress(|| anstream::stdout().write_all(terminated(text).as_bytes()));
-        // A reader such as `head` has what it wants.
-        if let Some(error) = written.err().filter(|error| error.kind() != io::ErrorKind::BrokenPipe) {
-            self.state().error.get_or_insert(error);
-        }
+        let text = terminated(text);
+        self.write(Stream::Output, self.tag.as_ref().map_or(text.clone(), |tag| tag.on_result(&text)));
     }
 
     /// Writes lines to standard error.
@@ -89,10 +131,50 @@ impl Screen {
         self.note(&super::text::paragraph("", text, ""));
     }
 
+    pub(crate) fn say_once(&self, text: &str) {
+        self.note_once(super::text::paragraph("", text, ""));
+    }
+
     pub(crate) fn prompt(&self, text: &str) {
-        self.state().last_note = Some(Instant::now());
-        // There is no other place to report a failure.
-        self.above_progress(|| anstream::stderr().write_all(text.as_bytes())).ok();
+        self.write(Stream::Error, self.tag.as_ref().map_or_else(|| text.to_owned(), |tag| tag.on_lines(text)));
+    }
+
+    /// Waits until no other deployment asks a question. Their output would otherwise come between a preview and its question.
+    pub(crate) async fn turn(&self) -> Turn<'_> {
+        let held = self.turn.lock().await;
+        let mut state = self.state();
+        if let Some(bar) = state.progress.as_ref().filter(|_| self.is_tagged()) {
+            let done = bar.position();
+            bar.finish_and_clear();
+            bar.set_draw_target(ProgressDrawTarget::hidden());
+            bar.set_position(done);
+        }
+        state.held_back = Some(HeldBack { asking: self.tag.clone(), texts: Vec::new() });
+        Turn { screen: self, _held: held }
+    }
+
+    fn write(&self, stream: Stream, text: String) {
+        if let Some(held_back) = &mut self.state().held_back
+            && self.is_tagged()
+            && held_back.asking != self.tag
+        {
+            held_back.texts.push((stream, text));
+            return;
+        }
+        match stream {
+            Stream::Output => {
+                let written = self.above_progress(|| anstream::stdout().write_all(text.as_bytes()));
+                // A reader such as `head` has what it wants.
+                if let Some(error) = written.err().filter(|error| error.kind() != io::ErrorKind::BrokenPipe) {
+                    self.state().error.get_or_insert(error);
+                }
+            }
+            Stream::Error => {
+                self.state().last_note = Some(Instant::now());
+                // There is no other place to report a failure.
+                self.above_progress(|| anstream::stderr().write_all(text.as_bytes())).ok();
+            }
+        }
     }
 
     /// Does `work`, and writes the lines of `reminder` whenever standard error has been silent for a while and shows no progress bar.
@@ -123,23 +205,54 @@ impl Screen {
     }
 
     /// Starts a progress bar below the output, if there is a terminal for it.
-    pub(super) fn begin_progress(&self, length: u64) -> Option<ProgressBar> {
+    pub(crate) fn begin_progress(&self, length: u64) -> Option<ProgressBar> {
+        if self.is_tagged() {
+            return None;
+        }
         let bar = io::stderr().is_terminal().then(|| ProgressBar::new(length)).filter(|bar| !bar.is_hidden())?;
         let style = ProgressStyle::with_template("{bar:24} {pos}/{len} {elapsed}{msg}").expect("the template is valid");
         bar.set_style(style.progress_chars("━╸─"));
-        bar.enable_steady_tick(Duration::from_millis(200));
+        bar.enable_steady_tick(TICK);
         self.state().progress = Some(bar.clone());
         Some(bar)
     }
 
     pub(crate) fn end_progress(&self) {
-        if let Some(bar) = self.state().progress.take() {
+        if !self.is_tagged()
+            && let Some(bar) = self.state().progress.take()
+        {
             bar.finish_and_clear();
         }
     }
 
+    pub(super) fn has_progress(&self) -> bool {
+        self.state().progress.is_some()
+    }
+
+    /// Shows below the progress bar of a project what the deployment of this screen does.
+    pub(crate) fn show_activity(&self, activity: &str) {
+        self.change_board(|board, tag| board.set(tag, activity));
+    }
+
+    /// Takes the deployment of this screen off that list, and counts it as done.
+    pub(crate) fn end_activity(&self) {
+        self.change_board(Board::remove);
+        if let Some(bar) = &self.state().progress {
+            bar.inc(1);
+        }
+    }
+
+    fn change_board(&self, change: impl FnOnce(&mut Board, &Tag)) {
+        let State { progress, board, .. } = &mut *self.state();
+        if let Some((bar, tag)) = progress.as_ref().zip(self.tag.as_ref()) {
+            change(board, tag);
+            bar.set_message(board.lines());
+        }
+    }
+
     fn above_progress<T>(&self, write: impl FnOnce() -> T) -> T {
-        match self.state().progress.clone() {
+        let progress = self.state().progress.clone();
+        match progress {
             Some(bar) => bar.suspend(write),
             None => write(),
         }
@@ -147,6 +260,24 @@ impl Screen {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        let held_back = self.screen.state().held_back.take();
+        for (stream, text) in held_back.into_iter().flat_map(|held_back| held_back.texts) {
+            self.screen.write(stream, text);
+        }
+        let State { progress, board, .. } = &mut *self.screen.state();
+        if let Some(bar) = progress.as_ref().filter(|bar| bar.is_hidden()) {
+            let done = bar.position();
+            bar.set_draw_target(ProgressDrawTarget::stderr());
+            bar.reset();
+            bar.set_position(done);
+            bar.set_message(board.lines());
+            bar.enable_steady_tick(TICK);
+        }
     }
 }
 

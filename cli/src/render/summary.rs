@@ -193,8 +193,8 @@ fn withheld(run: &Run<'_>) -> Vec<String> {
     run.steps.iter().filter_map(line).collect()
 }
 
-pub(super) fn verdict(run: &Run<'_>) -> String {
-    let Some(summary) = run.summary else { return paint(ALARM, "the run has no summary") };
+/// Returns the number of objects for each result, as in `2 created, 1 unchanged`.
+pub(super) fn counts(run: &Run<'_>) -> String {
     let by_id: HashMap<_, _> = run.steps.iter().map(|step| (&step.step_id, *step)).collect();
     let mut counts = BTreeMap::<String, usize>::new();
     let mut count = |outcome, change, kept| *counts.entry(word(outcome, change, kept).1).or_default() += 1;
@@ -240,7 +240,12 @@ pub(super) fn verdict(run: &Run<'_>) -> String {
     if parts.is_empty() {
         parts.push("nothing to do".to_owned());
     }
-    let took = format!(" in {}: {}", elapsed(summary.elapsed), parts.join(", "));
+    parts.join(", ")
+}
+
+pub(super) fn verdict(run: &Run<'_>) -> String {
+    let Some(summary) = run.summary else { return paint(ALARM, "the run has no summary") };
+    let took = format!(" in {}: {}", elapsed(summary.elapsed), counts(run));
     if let Some(ending) = run.summary_of_rollback().map(ending_of_rollback) {
         let style = if ending.tone == Tone::Good { GOOD.bold() } else { ALARM };
         return paragraph(&paint(style, ending.text), &format!("{took}; reason: {}", summary.cancel_reason), "");

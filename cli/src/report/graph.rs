@@ -45,6 +45,11 @@ pub(super) struct Arrow {
 
 /// Returns the graph, or why there is none.
 pub(super) fn of(run: &Run) -> Result<Graph, &'static str> {
+    with_boxes_for(run, MAX_SINGLE)
+}
+
+/// Does the same, and gives each component a box of its own in a wave with up to `max_single`.
+pub(super) fn with_boxes_for(run: &Run, max_single: usize) -> Result<Graph, &'static str> {
     let steps = run.plan;
     if steps.is_empty() {
         let is_empty = run.components.is_empty() && run.summary.is_some();
@@ -59,7 +64,7 @@ pub(super) fn of(run: &Run) -> Result<Graph, &'static str> {
     for edge in &edges {
         waves[edge.to] = waves[edge.to].max(waves[edge.from] + 1);
     }
-    let groups = groups(run, &edges, &waves);
+    let groups = groups(run, &edges, &waves, max_single);
     if groups.len() > MAX_NODES {
         return Err("The graph is too large to draw. `switchyard plan -o dot` prints it.");
     }
@@ -86,7 +91,7 @@ pub(super) fn of(run: &Run) -> Result<Graph, &'static str> {
 }
 
 /// Returns the components of each box, by wave. Since they have the same edges, an arrow holds for each of them.
-fn groups(run: &Run, edges: &[Edge], waves: &[usize]) -> Vec<Vec<usize>> {
+fn groups(run: &Run, edges: &[Edge], waves: &[usize], max_single: usize) -> Vec<Vec<usize>> {
     let mut neighbours = vec![Vec::new(); waves.len()];
     for edge in edges {
         neighbours[edge.from].push((edge.to, edge.is_declared));
@@ -98,7 +103,7 @@ fn groups(run: &Run, edges: &[Edge], waves: &[usize]) -> Vec<Vec<usize>> {
     }
     let mut groups = BTreeMap::<_, Vec<usize>>::new();
     for (ix, (component, &wave)) in run.components.iter().zip(waves).enumerate() {
-        let alone = (sizes[wave] <= MAX_SINGLE || component.is_critical).then_some(ix);
+        let alone = (sizes[wave] <= max_single || component.is_critical).then_some(ix);
         groups.entry((alone, component.state, &neighbours[ix])).or_default().push(ix);
     }
     let mut groups: Vec<_> = groups.into_values().collect();

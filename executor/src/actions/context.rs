@@ -198,13 +198,18 @@ impl Context {
             Some(Referred { kind: head.kind.clone(), name: head.metadata.name.clone(), by: provider(used.by) })
         };
         let referred: Vec<_> = object.refers_to.iter().filter_map(reference).collect();
+        let sources = &self.plan.sources;
+        let at = order.target.cluster();
+        let crd_of_another = at.and_then(|at| sources.provided_crd(at, subject.api_version, subject.kind));
+        let of_another = crd_of_another.map(|crd| Provider { component: &crd.deployment, state: ProviderState::Sound });
         let provided = Provided {
-            kind: object.kind_by.map(provider),
+            kind: object.kind_by.map(provider).or(of_another),
             namespace: object.namespace_by.map(provider),
             referred: &referred,
             chart: self.plan.steps[order.step].chart.is_some(),
             adapter: self.is_of_an_adapter(order),
-            creates_namespaces: self.plan.options.create_namespaces,
+            creates_namespaces: self.plan.options.create_namespaces
+                || at.is_some_and(|at| sources.provide_namespace(at, subject.namespace)),
         };
         let refine = if self.plan.dry_run { classify::in_light_of_rehearsal } else { classify::in_light_of };
         refine(provided, verdict, subject)

@@ -39,6 +39,7 @@ use crate::{
     },
     kubernetes::client::{
         access::{Access, Source},
+        kept::Runs,
         plugin::User,
     },
 };
@@ -191,7 +192,10 @@ impl Embedded {
     /// Begins to connect to these contexts for the next run, which saves time while its plan is made. Nothing is written, and
     /// failures are reported by that run. Contexts with an exec plugin are left to it. Needs a Tokio runtime.
     pub fn connect(&self, contexts: &[String]) {
-        self.ahead.begin(&self.engine, contexts);
+        // Among many runs at once, a late one could get what was read for another, and is out of date by then.
+        if !self.engine.kept_connections.have_begun() {
+            self.ahead.begin(&self.engine, contexts);
+        }
     }
 
     /// After [`connect`](Self::connect), begins to list the CRDs that a design has on these contexts, for the next run.
@@ -203,7 +207,13 @@ impl Embedded {
     /// Has all later runs share one connection to each context. None of them may write.
     #[doc(hidden)]
     pub fn keep_connections(&self) {
-        self.engine.kept_connections.begin();
+        self.engine.kept_connections.begin(Runs::OnlyRead);
+    }
+
+    /// Does the same for runs that may write.
+    #[doc(hidden)]
+    pub fn keep_connections_for_writes(&self) {
+        self.engine.kept_connections.begin(Runs::MayWrite);
     }
 
     /// Reports whether a context gets its credentials from an exec plugin, which may ask a person to log in.

@@ -395,10 +395,10 @@ pub(crate) async fn check(
 ) -> Result<Connection, client::Error> {
     let (mut cluster_config, known) = cluster_config(engine, (name, source), caller).await?;
     cluster_config.config.headers.push((USER_AGENT, user_agent::of_run(run_id)));
-    if let Some(kept) = engine.kept_connections.of(name, source) {
-        kept.share(cluster_config, known, Instant::now() + CHECK_TIMEOUT).await
-    } else if may_give_up {
+    if may_give_up {
         Connection::connect_or_give_up(name, cluster_config, known, Instant::now() + CHECK_TIMEOUT).await
+    } else if let Some(kept) = engine.kept_connections.of(name, source) {
+        kept.for_run(cluster_config, known, Instant::now() + CHECK_TIMEOUT).await
     } else {
         Connection::connect(name, cluster_config, known, Instant::now() + CHECK_TIMEOUT).await
     }

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use switchyard_proto::{
-    derived,
+    PROJECT_LABEL, derived,
     v1::{self, DeploymentState as State},
 };
 
@@ -170,9 +170,9 @@ pub(crate) fn add_unrecorded(all: &mut Vec<Deployment>, run: Deployment, undeplo
     };
     // A rollback that was killed has not recorded its target. It is the default one, unless the user names it again.
     known.rollback_target = if run.is_rollback { known.last_good().map(|revision| revision.number) } else { None };
-    let Deployment { labels, caller, run: id, time, state, version, namespaces, is_installing, .. } = run;
+    known.labels = if run.is_rollback || undeploys { run.labels_with_project_of(known) } else { run.labels.clone() };
+    let Deployment { caller, run: id, time, state, version, namespaces, is_installing, .. } = run;
     known.is_installing |= is_installing;
-    known.labels = labels;
     known.caller = caller;
     known.run = id;
     known.time = time;
@@ -234,11 +234,14 @@ impl Deployment {
     /// Returns what is recorded once this run has ended; `None` for nothing. `former` is what was recorded before it.
     pub(crate) fn after(&self, former: Option<&Self>, end: &End) -> Option<Self> {
         let serial = former.map_or(0, |it| it.serial) + 1;
-        let labels = self.labels.clone();
         let caller = self.caller.clone();
         let run = self.run.clone();
         let former = former.filter(|it| !it.is_removed);
         let known = former.cloned().unwrap_or_default();
+        // Whoever deploys all of it by hand takes it out of its project, which could otherwise prune it.
+        let replaces_all = !(self.is_rollback || end.undeploys || end.partial)
+            && !matches!(end.state, State::Untouched | State::RolledBack);
+        let labels = if replaces_all { self.labels.clone() } else { self.labels_with_project_of(&known) };
         let mut next = Self {
             serial,
             labels,
@@ -253,6 +256,14 @@ impl Deployment {
         };
         next.acknowledged.note(end.adapter_calls.iter().cloned());
         if end.undeploys { self.undeployed(former?, next, end) } else { Some(self.deployed(former, next, end)) }
+    }
+
+    /// Returns the labels of this run, and those of the project of `former` unless the run has a project of its own.
+    fn labels_with_project_of(&self, former: &Self) -> BTreeMap<String, String> {
+        let mut labels = former.labels.clone();
+        labels.retain(|key, _| key.starts_with(PROJECT_LABEL));
+        labels.extend(self.labels.clone());
+        labels
     }
 
     fn deployed(&self, former: Option<&Self>, mut next: Self, end: &End) -> Self {

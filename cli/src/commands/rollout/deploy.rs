@@ -13,7 +13,7 @@ use crate::{
         session::{Mode, Session},
     },
     connect::{Executor, IN_CLUSTER},
-    deployment::{Deployment, Source, origin::Origin},
+    deployment::{Deployment, Inputs, Source, origin::Origin},
     digest::{self, Digest},
     error::{Error, Exit},
     interrupt::interruptible,
@@ -31,16 +31,60 @@ pub(in crate::commands) struct Staged {
     unplanned: Vec<v1::UnplannedCluster>,
     /// Taken before the deployment is narrowed, since a repeated command may reach other clusters.
     digest_of_settings: Digest,
+    /// The same for manifests; `None` if a repeated command is known by its plans.
+    digest_of_files: Option<Digest>,
+}
+
+/// How far the rollout of one deployment of a project has got.
+pub(in crate::commands) struct RolledOut {
+    pub(in crate::commands) view: View,
+    /// The diffs that somebody has to decide on.
+    pub(in crate::commands) diffs: String,
+    pub(in crate::commands) exit: Exit,
+    /// Whether an earlier command has started it.
+    pub(in crate::commands) was_open: bool,
 }
 
 impl Staged {
-    /// Also narrows the deployment to the clusters that get a plan: those in a stage, and for a chart only those that can be reached,
-    /// since helm needs the cluster to render it. `named` are the contexts of `--context`.
+    /// Also narrows the deployment to the clusters that get a plan. `named` are the contexts of `--context`.
     pub(in crate::commands) async fn new(
         deployment: &mut Deployment<'_>,
         named: &[String],
         executor: &Executor,
     ) -> Result<Self, Error> {
+        let strategy = deployment.fleet.as_ref().and_then(|fleet| fleet.strategy(&deployment.request.clusters));
+        let strategy = strategy.unwrap_or_default();
+        Self::check(&strategy, named, executor).await?;
+        let unplanned = match deployment.source {
+            // helm needs the cluster to render a chart.
+            Source::Chart(_) => unreachable_among(&in_stages(&strategy), executor).await,
+            Source::Files { .. } | Source::Name => Vec::new(),
+        };
+        let digest_of_settings = deployment.digest_of_settings();
+        let staged = Self { strategy, unplanned, digest_of_settings, digest_of_files: None };
+        deployment.request = on_clusters(&deployment.request, staged.planned()?);
+        Ok(staged)
+    }
+
+    /// Does the same for a deployment of a project. The `unplanned` clusters count as failed.
+    pub(in crate::commands) fn of_inputs(
+        inputs: &mut Inputs,
+        strategy: v1::Strategy,
+        unplanned: Vec<v1::UnplannedCluster>,
+    ) -> Result<Self, Error> {
+        let digest_of_settings = inputs.digest();
+        let digest_of_files = matches!(inputs.source, Source::Files { .. }).then_some(digest_of_settings);
+        let staged = Self { strategy, unplanned, digest_of_settings, digest_of_files };
+        inputs.narrow(&staged.planned()?);
+        Ok(staged)
+    }
+
+    /// Fails if the executor cannot roll out in these stages.
+    pub(in crate::commands) async fn check(
+        strategy: &v1::Strategy,
+        named: &[String],
+        executor: &Executor,
+    ) -> Result<(), Error> {
         if !executor.has_feature("rollouts").await? {
             let advice = if executor.is_server() {
                 "the server of --executor has none, or is too old"
@@ -49,30 +93,47 @@ impl Staged {
             };
             return Err(Error::Usage(format!("the fleet has stages, and a rollout needs a store; {advice}")));
         }
-        let strategy = deployment.fleet.as_ref().and_then(|fleet| fleet.strategy(&deployment.request.clusters));
-        let strategy = strategy.unwrap_or_default();
         if strategy.has_checks() && !executor.has_feature("checks").await? {
             let advice = "upgrade it, or leave --executor out";
             return Err(Error::Usage(format!(
                 "the fleet has checks, and the server of --executor is too old for them; {advice}"
             )));
         }
-        check_exist(strategy.without_stage.iter().filter(|name| named.contains(name)).collect(), executor).await?;
-        let mut clusters: Vec<_> = strategy.stages.iter().flat_map(|stage| stage.clusters.clone()).collect();
-        let unplanned = match deployment.source {
-            Source::Chart(_) => unreachable_among(&clusters, executor).await,
-            Source::Files { .. } | Source::Name => Vec::new(),
-        };
-        clusters.retain(|name| unplanned.iter().all(|cluster| cluster.name != *name));
-        if clusters.is_empty() {
-            return Err(match unplanned.first() {
-                Some(first) => Error::Cluster(format!("no cluster can be reached; {}: {}", first.name, first.cause)),
-                None => Error::Usage("no stage of the fleet selects a cluster of --context".into()),
-            });
+        check_exist(strategy.without_stage.iter().filter(|name| named.contains(name)).collect(), executor).await
+    }
+
+    /// Returns the clusters that get a plan, at least one.
+    fn planned(&self) -> Result<Vec<String>, Error> {
+        let mut clusters = in_stages(&self.strategy);
+        clusters.retain(|name| self.unplanned.iter().all(|cluster| cluster.name != *name));
+        match self.unplanned.first() {
+            _ if !clusters.is_empty() => Ok(clusters),
+            Some(first) => Err(Error::Cluster(format!("no cluster can be reached; {}: {}", first.name, first.cause))),
+            None => Err(Error::Usage("no stage of the fleet selects a cluster of --context".into())),
         }
-        let digest_of_settings = deployment.digest_of_settings();
-        deployment.request = on_clusters(&deployment.request, clusters);
-        Ok(Self { strategy, unplanned, digest_of_settings })
+    }
+
+    /// Rolls out what a project's own question has covered. With `asks`, the user is asked for the approvals of stages.
+    pub(in crate::commands) async fn roll_out(
+        self,
+        session: &Session<'_>,
+        origin: Origin<'_>,
+        asks: bool,
+    ) -> Result<RolledOut, Error> {
+        let &Session { executor, format, screen, stop, .. } = session;
+        let started = self.start(session, origin, &Mode::Run).await?;
+        let view = View::before_events(&started.rollout.unwrap_or_default().rollout_id);
+        let mut follower = Follower { executor, screen, stop, format, view, is_of_deploy: true };
+        if started.joined {
+            join(&mut follower, None).await?;
+        }
+        let exit = follower.conduct(if asks { Approvals::Ask(Stdin::Free) } else { Approvals::LeftToOthers }).await?;
+        if format == Format::Json {
+            screen.result(&render::rollout::conclusion(&follower.view, "", format));
+        }
+        follower.say_what_to_keep();
+        let diffs = follower.diffs_to_decide_on().await;
+        Ok(RolledOut { view: follower.view, diffs, exit, was_open: started.joined })
     }
 
     pub(in crate::commands) async fn deploy(
@@ -116,7 +177,7 @@ impl Staged {
         follower.conclude().await;
         follower.say_what_to_keep();
         if let Some(file) = report {
-            super::report::write(&follower, file).await?;
+            super::report::write(executor, screen, &follower.id(), file).await?;
         }
         Ok(exit)
     }
@@ -136,8 +197,9 @@ impl Staged {
         if !mode.only_shows() && executor.has_feature("join").await? {
             // A chart may render differently once the rollout has begun, or each time, so its plans cannot be compared.
             let chart = interruptible(stop, async { Ok(origin.digest_of_chart().await) }).await?;
-            let source_digest = chart.map(|chart| digest::of([chart, self.digest_of_settings]).to_vec());
-            parts.push(Part::Join(v1::Join { source_digest: source_digest.unwrap_or_default() }));
+            let source_digest =
+                chart.map(|chart| digest::of([chart, self.digest_of_settings])).or(self.digest_of_files);
+            parts.push(Part::Join(v1::Join { source_digest: source_digest.map(Vec::from).unwrap_or_default() }));
         }
         // A rollout shows its clusters and not their events, so a terminal is no reason to record logs.
         origin.set_logs(session.logs(false).await);
@@ -159,6 +221,10 @@ impl Staged {
             Err(status) => Err(Error::Refused(status)),
         }
     }
+}
+
+fn in_stages(strategy: &v1::Strategy) -> Vec<String> {
+    strategy.stages.iter().flat_map(|stage| stage.clusters.clone()).collect()
 }
 
 /// Fails if a cluster that gets nothing is no context. Nothing else would look it up, so a misspelled name would pass.

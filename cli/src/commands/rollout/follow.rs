@@ -131,6 +131,7 @@ impl Follower<'_> {
     }
 
     pub(super) async fn ask_for_approval(&self, terminal: Terminal) -> Result<(), Error> {
+        let _turn = interruptible(self.stop, async { Ok(self.screen.turn().await) }).await?;
         self.screen.note(&format!("{}{}\n\n", self.awaited_diffs().await?, render::rollout::overview(&self.view)));
         if !self.view.info.message.is_empty() {
             self.screen.say(&self.view.info.message);
@@ -190,6 +191,12 @@ impl Follower<'_> {
 
     /// Prints the state of the rollout, with the diffs that somebody has to decide on.
     pub(super) async fn conclude(&self) {
+        let diffs = self.diffs_to_decide_on().await;
+        self.screen.note("");
+        self.screen.result(&render::rollout::conclusion(&self.view, &diffs, self.format));
+    }
+
+    pub(super) async fn diffs_to_decide_on(&self) -> String {
         let diffs = match self.view.info.state() {
             _ if self.format == Format::Json => Ok(String::new()),
             _ if self.view.info.dry_run => self.diffs(|_| true).await,
@@ -198,10 +205,7 @@ impl Follower<'_> {
             }
             _ => self.awaited_diffs().await,
         };
-        let diffs =
-            diffs.unwrap_or_else(|error| render::caution(&format!("the diffs cannot be shown: {error}")) + "\n");
-        self.screen.note("");
-        self.screen.result(&render::rollout::conclusion(&self.view, &diffs, self.format));
+        diffs.unwrap_or_else(|error| render::caution(&format!("the diffs cannot be shown: {error}")) + "\n")
     }
 
     /// Says what a later command needs of this machine, if the rollout stays open. A CI job would otherwise lose it with its machine.
@@ -209,7 +213,7 @@ impl Follower<'_> {
         if !self.view.has_ended()
             && let Some(advice) = &self.executor.what_to_keep
         {
-            self.screen.say(advice);
+            self.screen.say_once(advice);
         }
     }
 }

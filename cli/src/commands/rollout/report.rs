@@ -1,16 +1,18 @@
 //! Writes the page of a rollout, and those of its runs into a folder beside it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use switchyard_proto::v1::{RolloutCluster, RolloutClusterState as State, RolloutRun};
+use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
-use super::follow::Follower;
 use crate::{
-    commands::runs::{ReportFile, page_name},
+    commands::runs::{self, ReportFile, page_name},
+    connect::Executor,
     error::Error,
     model::{rollout::View, run::Run},
+    render::Screen,
     report::rollout::{Diff, Report},
     rollout,
 };
@@ -18,30 +20,51 @@ use crate::{
 /// What is escaped of a folder's name in a link.
 const IN_URL: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');
 
-pub(super) async fn write(follower: &Follower<'_>, file: ReportFile) -> Result<(), Error> {
-    let Follower { executor, screen, .. } = follower;
+/// The folder beside a page, for the pages that it links to.
+pub(in crate::commands) struct Folder {
+    path: PathBuf,
+    url: String,
+}
+
+impl Folder {
+    pub(in crate::commands) fn beside(page: &Path) -> Result<Self, Error> {
+        let name = format!("{}-runs", page.file_stem().unwrap_or_default().display());
+        let path = page.with_file_name(&name);
+        std::fs::create_dir_all(&path).map_err(|source| Error::Report { path: path.clone(), source })?;
+        Ok(Self { path, url: utf8_percent_encode(&name, IN_URL).to_string() })
+    }
+
+    /// Returns the file for the page of a run or a rollout, and the link to it.
+    pub(in crate::commands) fn page(&self, what: &str, id: &str) -> Result<(ReportFile, String), Error> {
+        let name = page_name(what, id);
+        Ok((ReportFile::prepare(&self.path.join(&name))?, format!("{}/{name}", self.url)))
+    }
+}
+
+pub(in crate::commands) async fn write(
+    executor: &Executor,
+    screen: &Screen,
+    id: &str,
+    file: ReportFile,
+) -> Result<(), Error> {
     let writing = async {
         // The follower's view may have begun with the state of the rollout, and only the events have its past.
-        let mut report = Report { view: View::before_events(&follower.id()), ..Report::default() };
+        let mut report = Report { view: View::before_events(id), ..Report::default() };
         rollout::follow(executor, &mut report.view, |_| true, screen, |event| report.pasts.take(event)).await?;
-        write_runs(follower, &file.path, &mut report).await?;
+        write_runs(executor, screen, &file.path, &mut report).await?;
         file.write_page(report.html())
     };
     screen.reminding(writing, async || "still writing the report".into()).await
 }
 
 /// Writes the pages of the runs that have ended, and adds their links, times and diffs to the report.
-async fn write_runs(follower: &Follower<'_>, beside: &Path, report: &mut Report) -> Result<(), Error> {
-    let name = format!("{}-runs", beside.file_stem().unwrap_or_default().display());
-    let folder = beside.with_file_name(&name);
-    let url = utf8_percent_encode(&name, IN_URL);
+async fn write_runs(executor: &Executor, screen: &Screen, beside: &Path, report: &mut Report) -> Result<(), Error> {
+    let folder = Folder::beside(beside)?;
     let dry_runs_shown = report.dry_runs_shown();
-
-    std::fs::create_dir_all(&folder).map_err(|source| Error::Report { path: folder.clone(), source })?;
     for cluster in &report.view.clusters {
         let mut dry_run = Vec::new();
         for listed in ended_runs(cluster) {
-            let events = match follower.events(&listed.run_id).await {
+            let events = match runs::events(executor, listed.run_id.clone(), screen, &CancellationToken::new()).await {
                 // A run expires before its rollout, which ends later.
                 Err(Error::Refused(status)) if status.code() == Code::NotFound => continue,
                 events => events?,
@@ -50,9 +73,9 @@ async fn write_runs(follower: &Follower<'_>, beside: &Path, report: &mut Report)
             // The runs of earlier releases have no label with their purpose.
             run.purpose = listed.purpose();
             let preview = if run.purpose == State::Deploying { Run::read(&[], &dry_run) } else { Run::default() };
-            let page = page_name("run", &listed.run_id);
-            ReportFile::prepare(&folder.join(&page))?.write(&run, &preview)?;
-            report.links.insert(listed.run_id.clone(), format!("{url}/{page}"));
+            let (page, link) = folder.page("run", &listed.run_id)?;
+            page.write(&run, &preview)?;
+            report.links.insert(listed.run_id.clone(), link);
             report.pasts.take_run(&cluster.name, &run);
             if dry_runs_shown.contains(&listed.run_id) {
                 report.diffs.insert(listed.run_id.clone(), Diff::of(&run));

@@ -1,4 +1,4 @@
-//! What the dry run of a rollout has found on one cluster.
+//! What a dry run has found, for the page of a rollout or a project.
 
 use crate::{
     model::{
@@ -12,17 +12,18 @@ use crate::{
 
 pub(crate) struct Diff {
     /// The number of objects for each action, such as `2 to create`.
-    pub(super) counts: Vec<Badge>,
+    pub(in crate::report) counts: Vec<Badge>,
     /// Deletions and failures come first.
-    pub(super) objects: Vec<Object>,
+    pub(in crate::report) objects: Vec<Object>,
 }
 
-pub(super) struct Object {
-    pub(super) label: String,
-    pub(super) action: Badge,
-    pub(super) note: String,
-    pub(super) fields: Vec<Field>,
-    pub(super) fields_left_out: u32,
+pub(in crate::report) struct Object {
+    pub(in crate::report) label: String,
+    pub(in crate::report) action: Badge,
+    pub(in crate::report) note: String,
+    pub(in crate::report) clusters: Vec<String>,
+    pub(in crate::report) fields: Vec<Field>,
+    pub(in crate::report) fields_left_out: u32,
 }
 
 impl Diff {
@@ -43,6 +44,7 @@ fn object(entry: &Entry) -> Object {
         label: entry.label.clone(),
         action: Badge::new(tone(entry.action), entry.action.words()),
         note: entry.note.clone(),
+        clusters: entry.clusters.clone(),
         fields: entry.fields.iter().map(field).collect(),
         fields_left_out: entry.fields_left_out,
     }

@@ -134,9 +134,11 @@ pub(super) async fn deploy(mut task: Task<'_>, schemas: &Schemas) -> Result<Atte
     Ok(Attempt { observed, ..Attempt::new(result, writes.sent, warnings) })
 }
 
-/// Reports whether the run itself would create the object's namespace.
+/// Reports whether the run itself, or a deployment before it, would create the object's namespace.
 fn creates_namespace(task: &Task<'_>) -> bool {
-    task.object.namespace_by.is_some() || (task.options().create_namespaces && !task.is_of_an_adapter())
+    task.object.namespace_by.is_some()
+        || task.cx.plan.sources.provide_namespace(task.at, task.subject.namespace)
+        || (task.options().create_namespaces && !task.is_of_an_adapter())
 }
 
 /// Tries an object in a namespace that exists, because its own one is missing. An error in the object itself is an

@@ -1,4 +1,4 @@
-//! Dry runs of objects whose kind the cluster does not serve yet, because the design contains its CRD.
+//! Dry runs of objects whose kind the cluster does not serve yet, because the design, or a deployment before it, has its CRD.
 //! They are checked against the CRD's own schema. The cluster is only asked whether the namespace exists. The same schema decides on
 //! an object that the cluster refuses while the run would change its CRD.
 
@@ -7,6 +7,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use bytes::Bytes;
 use serde_json::Value;
 use switchyard_proto::v1::Evidence;
 use tokio::{
@@ -49,9 +50,38 @@ const NOT_CHECKED: &str = "its validation rules (x-kubernetes-validations) and a
 /// The schemas of the plan's CRDs.
 #[derive(Default)]
 pub(in crate::actions) struct Schemas {
-    /// By step, variant and version. Each is read once.
-    read: Mutex<BTreeMap<(StepIx, u16, String), Once>>,
+    /// By CRD and version. Each is read once.
+    read: Mutex<BTreeMap<(CrdId, String), Once>>,
     changed: Mutex<HashSet<(StepIx, ClusterIx)>>,
+}
+
+/// The CRD that an object's kind will have.
+struct Crd<'a> {
+    id: CrdId,
+    /// Who brings it, such as `component issuers`.
+    owner: String,
+    manifest: &'a [u8],
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum CrdId {
+    OfStep { step: StepIx, variant: u16 },
+    Provided { source: usize, group: String, kind: String },
+}
+
+impl<'a> Crd<'a> {
+    fn of(cx: &'a Context, object: &plan::Direct, at: ClusterIx) -> Option<Self> {
+        if let Some(by) = object.kind_by {
+            let step = &cx.plan.steps[by];
+            let crd = step.work_on(at).and_then(Work::object_or_hook)?;
+            let id = CrdId::OfStep { step: by, variant: crd.variant };
+            return Some(Self { id, owner: format!("component {}", step.component.name), manifest: &crd.manifest });
+        }
+        let sources = &cx.plan.sources;
+        let crd = sources.provided_crd(at, &object.head.api_version, &object.head.kind)?;
+        let id = CrdId::Provided { source: sources.position(at)?, group: crd.group.clone(), kind: crd.kind.clone() };
+        Some(Self { id, owner: format!("deployment {}", crd.deployment), manifest: crd.manifest.as_bytes() })
+    }
 }
 
 impl Schemas {
@@ -60,26 +90,22 @@ impl Schemas {
         self.changed.lock().expect("nothing panics while it holds the lock").insert(unit);
     }
 
-    /// Checks an object against the CRD in the design, if the run would change that CRD. Returns a note if the object matches.
+    /// Checks an object against the CRD in the design if the run would change that CRD, or against a provided one. Returns a note if the object matches.
     pub(super) async fn check_if_redefined(&self, task: &Task<'_>) -> Option<Result<String, Verdict>> {
-        let is_changed = |by: &StepIx| {
-            self.changed.lock().expect("nothing panics while it holds the lock").contains(&(*by, task.at))
-        };
-        let by = task.object.kind_by.filter(is_changed)?;
-        let step = &task.cx.plan.steps[by];
+        let crd = Crd::of(task.cx, task.object, task.at)?;
+        if let CrdId::OfStep { step, .. } = crd.id
+            && !self.changed.lock().expect("nothing panics while it holds the lock").contains(&(step, task.at))
+        {
+            return None;
+        }
         let deadline = task.order.answer_deadline;
         let version = task.subject.api_version.rsplit('/').next()?;
-        let schema = timeout_at(deadline, self.schema(by, version, step.work_on(task.at)?.object_or_hook()?))
-            .await
-            .ok()?
-            .ok()?;
+        let schema = timeout_at(deadline, self.schema(&crd, version)).await.ok()?.ok()?;
         let causes = judge(schema, task.object, deadline).await?;
-        let component = &step.component.name;
+        let owner = &crd.owner;
         Some(match causes.is_empty() {
-            true => Ok(format!(
-                "as checked against the schema of component {component}, which the run changes; {NOT_CHECKED}"
-            )),
-            false => Err(does_not_match(&task.subject, component, causes)),
+            true => Ok(format!("as checked against the schema of {owner}, which the run changes; {NOT_CHECKED}")),
+            false => Err(does_not_match(&task.subject, owner, causes)),
         })
     }
 
@@ -91,21 +117,19 @@ impl Schemas {
         (object, at): (&plan::Direct, ClusterIx),
         order: &Order,
     ) -> Attempt {
-        let (Some(by), false) = (object.kind_by, cx.is_of_an_adapter(order)) else {
+        let (Some(crd), false) = (Crd::of(cx, object, at), cx.is_of_an_adapter(order)) else {
             return Attempt::ended(missing);
         };
         let cluster = cx.cluster(at);
         let subject = cx.subject(object, cluster);
         let failure = missing.failure();
-        let step = &cx.plan.steps[by];
-        let component = &step.component.name;
-        let Some(definition) = step.work_on(at).and_then(Work::object_or_hook) else { return Attempt::ended(missing) };
+        let owner = &crd.owner;
         let version = subject.api_version.rsplit('/').next().unwrap_or_default();
-        let reading = self.schema(by, version, definition);
+        let reading = self.schema(&crd, version);
         let schema = match timeout_at(order.answer_deadline, reading).await {
             Ok(Ok(schema)) => schema,
             Ok(Err(Unusable::NotServed)) => {
-                let text = format!("component {component} defines kind {}, but not in version {version}", subject.kind);
+                let text = format!("{owner} defines kind {}, but not in version {version}", subject.kind);
                 return Attempt::ended(Verdict::Refused(Failure { message: text, ..failure.clone() }));
             }
             Ok(Err(Unusable::Unreadable)) => {
@@ -120,25 +144,25 @@ impl Schemas {
         }
         let Some(causes) = judge(schema, object, order.answer_deadline).await else { return Attempt::ended(missing) };
         if !causes.is_empty() {
-            return Attempt::ended(does_not_match(&subject, component, causes));
+            return Attempt::ended(does_not_match(&subject, owner, causes));
         }
         let applied =
             Applied { change: Change::Created, namespace: subject.namespace.to_owned(), ..Applied::default() };
         let note = format!(
-            "as checked against the schema of component {component}, because kind {} does not exist before the run; \
+            "as checked against the schema of {owner}, because kind {} does not exist before the run; \
              {NOT_CHECKED}",
             subject.kind
         );
         Attempt { warnings: vec![note], ..Attempt::done(done(&subject, applied, Evidence::Written), 0) }
     }
 
-    async fn schema(&self, by: StepIx, version: &str, definition: &plan::Direct) -> Read {
+    async fn schema(&self, crd: &Crd<'_>, version: &str) -> Read {
         let cell = {
             let mut schemas = self.read.lock().expect("nothing panics while it holds the lock");
-            schemas.entry((by, definition.variant, version.to_owned())).or_default().clone()
+            schemas.entry((crd.id.clone(), version.to_owned())).or_default().clone()
         };
         let read = || async {
-            let manifest = definition.manifest.clone();
+            let manifest = Bytes::copy_from_slice(crd.manifest);
             let version = version.to_owned();
             // A schema can be megabytes long.
             let read = tokio::task::spawn_blocking(move || Schema::of(&manifest, &version).map(Arc::new));
@@ -185,14 +209,14 @@ async fn without_namespace(
 }
 
 /// Returns the verdict on an object that does not match the schema of its kind.
-fn does_not_match(subject: &Subject<'_>, component: &str, causes: Vec<Cause>) -> Verdict {
+fn does_not_match(subject: &Subject<'_>, owner: &str, causes: Vec<Cause>) -> Verdict {
     let named = causes.iter().take(NAMED).map(|Cause { field, message, .. }| match field.as_str() {
         "" => message.clone(),
         field => format!("{field}: {message}"),
     });
     let named = named.collect::<Vec<_>>().join("; ");
     let more = if causes.len() > NAMED { format!("; and {} more", causes.len() - NAMED) } else { String::new() };
-    let text = format!("{} does not match the schema of component {component}: {named}{more}", classify::name(subject));
+    let text = format!("{} does not match the schema of {owner}: {named}{more}", classify::name(subject));
     let causes = first_causes(causes.into_iter());
     Verdict::Refused(Failure { causes, ..Failure::new(Reason::Invalid, text) })
 }

@@ -37,7 +37,7 @@ const ANSWERS: usize = 256 / BATCH;
 const RECHECK: Duration = Duration::from_millis(250);
 
 /// Features of the contract, beyond its first version, that this executor supports.
-const FEATURES: [&str; 30] = [
+const FEATURES: [&str; 31] = [
     "encoded",
     "start",
     "existing",
@@ -65,6 +65,7 @@ const FEATURES: [&str; 30] = [
     "variants",
     "fleet_name",
     "source",
+    "provided",
     "get_revision",
     "repair",
     "keep_objects",

@@ -31,6 +31,9 @@ pub(super) fn check(source: &v1::PlanSource) -> Result<(), Error> {
             return invalid("source.chart.revision", format!("must be at most {MAX_REVISION}"));
         }
     }
+    if source.provided_crds.iter().any(|crd| crd.deployment.len() > MAX_NAME) {
+        return invalid("source.provided_crds", format!("the name of a deployment must have at most {MAX_NAME} bytes"));
+    }
     Ok(())
 }
 

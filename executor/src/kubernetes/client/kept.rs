@@ -2,33 +2,50 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use tokio::{sync::OnceCell, time::Instant};
 
 use super::{
-    Connection, Error,
+    Connection, Deadline, Error,
     access::{self, ClusterConfig, Source},
     discovery::Discovery,
 };
 use crate::mask::OfCluster;
 
 /// The connections to the contexts of the executor's own kubeconfig; `None` until they are to be kept.
-///
-/// Only for runs that write nothing: the schemas and the first resource version of a cluster are read once for all of them.
 #[derive(Default)]
-pub(crate) struct KeptConnections(Mutex<Option<HashMap<String, Arc<Kept>>>>);
+pub(crate) struct KeptConnections(Mutex<Option<ByContext>>);
+
+/// What is done on the connections that are kept.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Runs {
+    /// The schemas of a cluster are read once for all runs.
+    OnlyRead,
+    /// Each run reads the schemas and the resource version, since an earlier one may have changed them.
+    MayWrite,
+}
+
+struct ByContext {
+    runs: Runs,
+    kept: HashMap<String, Arc<Kept>>,
+}
 
 /// The connection to one context, once its check has succeeded.
 pub(crate) struct Kept {
     name: String,
+    runs: Runs,
     first: OnceCell<Connection>,
 }
 
 impl KeptConnections {
-    pub(crate) fn begin(&self) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_default();
+    pub(crate) fn begin(&self, runs: Runs) {
+        *self.lock() = Some(ByContext { runs, kept: HashMap::new() });
+    }
+
+    pub(crate) fn have_begun(&self) -> bool {
+        self.lock().is_some()
     }
 
     /// Returns `None` if each run makes its own connection to this cluster.
@@ -36,13 +53,37 @@ impl KeptConnections {
         if *source != Source::Name {
             return None;
         }
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let new = || Arc::new(Kept { name: name.to_owned(), first: OnceCell::new() });
-        Some(all.as_mut()?.entry(name.to_owned()).or_insert_with(new).clone())
+        let mut all = self.lock();
+        let ByContext { runs, kept } = all.as_mut()?;
+        let new = || Arc::new(Kept { name: name.to_owned(), runs: *runs, first: OnceCell::new() });
+        Some(kept.entry(name.to_owned()).or_insert_with(new).clone())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<ByContext>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Kept {
+    /// Does the same as [`Self::share`], for a run.
+    pub(crate) async fn for_run(
+        &self,
+        cluster_config: ClusterConfig,
+        discovery: Arc<Discovery>,
+        deadline: Instant,
+    ) -> Result<Connection, Error> {
+        let mut connection = self.share(cluster_config, discovery, deadline).await?;
+        if self.runs == Runs::MayWrite {
+            connection.schemas = Arc::default();
+            connection.baseline = connection.read_baseline(Deadline::without_pauses(deadline)).await;
+            // The cluster may have gone since the first connection, and a run is then refused before its first write.
+            if connection.baseline.is_none() {
+                connection.check(deadline).await?;
+            }
+        }
+        Ok(connection)
+    }
+
     /// Returns a checked connection whose requests have the headers of `cluster_config`, such as the id of a run.
     pub(crate) async fn share(
         &self,

@@ -57,7 +57,7 @@ pub(crate) struct Provided<'a> {
     /// Whether an adapter carries out the component. The adapter may provide the kind or the namespace, or be the only
     /// one that knows them.
     pub(crate) adapter: bool,
-    /// Whether the run creates missing namespaces.
+    /// Whether the run, or a deployment before it, creates the namespace if it is missing.
     pub(crate) creates_namespaces: bool,
 }
 

@@ -1,0 +1,146 @@
+//! The flags that name a project, and a part of it.
+
+use std::path::{Path, PathBuf};
+
+use super::{Command, Input, Render, given_flags, pair};
+
+/// The project that a command without other input takes.
+const FILE: &str = "switchyard.yaml";
+
+/// The flags for what the file says of each deployment, beside those for charts.
+const IN_THE_FILE: [(&str, &str); 6] = [
+    ("namespace", "namespace"),
+    ("patch", "patches"),
+    ("image", "images"),
+    ("placement", "select"),
+    ("app-version", "appVersion"),
+    ("fleet", "environments"),
+];
+const NOT_FOR_A_PROJECT: [&str; 6] = ["filename", "kustomize", "instance", "all", "all-contexts", "selector"];
+/// The flags for charts that hold for all charts of a project.
+const FOR_ALL_CHARTS: [&str; 5] = ["from-helm", "reset-values", "offline", "kube-version", "api-versions"];
+
+#[derive(Debug, Default, clap::Args)]
+#[group(id = "project-flags")]
+pub(crate) struct Project {
+    /// File that lists deployments and environments [default: switchyard.yaml, if there is no other input]
+    #[arg(long = "project", id = "project", value_name = "FILE", help_heading = "Project")]
+    file: Option<PathBuf>,
+    /// Environment of the project; required if it has several
+    #[arg(short, long, value_name = "NAME", help_heading = "Project")]
+    pub(crate) environment: Option<String>,
+    /// Value of one of its variables; can be repeated
+    #[arg(long = "var", value_name = "NAME=VALUE", value_parser = pair, help_heading = "Project")]
+    pub(crate) vars: Vec<(String, String)>,
+    /// Maximum number of its deployments that are in progress at once [default: 32]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=64), help_heading = "Project")]
+    concurrency: Option<u16>,
+}
+
+/// The deployments of a project that a command is about.
+#[derive(Debug, Default)]
+pub(crate) struct Selection {
+    pub(crate) only: Vec<String>,
+    pub(crate) except: Vec<String>,
+    pub(crate) with_dependencies: bool,
+    pub(crate) with_dependents: bool,
+}
+
+impl Project {
+    pub(crate) fn file(&self) -> &Path {
+        self.file.as_deref().unwrap_or(Path::new(FILE))
+    }
+
+    /// An executor takes 64 runs at once, and the default leaves room for other callers.
+    pub(crate) fn concurrency(&self) -> usize {
+        self.concurrency.unwrap_or(32).into()
+    }
+
+    fn is_given(&self) -> bool {
+        self.file.is_some() || self.environment.is_some() || !self.vars.is_empty() || self.concurrency.is_some()
+    }
+}
+
+impl Selection {
+    pub(crate) fn is_whole(&self) -> bool {
+        self.only.is_empty() && self.except.is_empty()
+    }
+}
+
+impl Input {
+    /// Beside a flag of a project, a name stands for one of its deployments.
+    pub(crate) fn selection(&self) -> Selection {
+        Selection {
+            only: self.name.get().map(str::to_owned).into_iter().chain(self.only.clone()).collect(),
+            except: self.except.clone(),
+            with_dependencies: self.with_dependencies,
+            with_dependents: self.with_dependents,
+        }
+    }
+}
+
+impl Command {
+    pub(crate) fn is_for_a_project(&self) -> bool {
+        let names_nothing = |input: &Input| input.is_empty() && !input.has_name();
+        let (project, has_no_input) = match self {
+            Self::Validate { input, project, .. }
+            | Self::Plan { input, project, .. }
+            | Self::Render(Render { input, project, .. }) => (project, names_nothing(input)),
+            Self::Diff { run, project, drift, .. } => (project, names_nothing(&run.input) && !drift.all),
+            Self::Deploy { run, project, .. } | Self::Undeploy { run, project, .. } => {
+                (project, names_nothing(&run.input))
+            }
+            Self::Status { named, project, .. } => (project, named.name().is_empty()),
+            _ => return false,
+        };
+        project.is_given() || (has_no_input && project.file().exists())
+    }
+}
+
+/// Refuses a flag that a project would ignore.
+pub(super) fn check_flags(matches: &clap::ArgMatches) -> Result<(), String> {
+    for argument in given_flags(matches).1 {
+        let flag = argument.get_long().unwrap_or_default();
+        let is_for_charts = matches!(argument.get_help_heading(), Some("Chart" | "Download"));
+        if let Some((_, key)) = IN_THE_FILE.iter().find(|(known, _)| *known == flag) {
+            return Err(format!("--{flag} cannot be used with a project; its file says that, with the key `{key}`"));
+        }
+        if NOT_FOR_A_PROJECT.contains(&flag) || (is_for_charts && !FOR_ALL_CHARTS.contains(&flag)) {
+            return Err(format!(
+                "--{flag} cannot be used with a project, whose file describes its deployments; --var sets its variables"
+            ));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{CommandFactory as _, FromArgMatches as _};
+
+    use crate::args::{Args, check_flags};
+
+    fn check(line: &str) -> Result<(), String> {
+        let matches = Args::command().get_matches_from(format!("switchyard {line}").split(' '));
+        check_flags(&Args::from_arg_matches(&matches).unwrap().command, &matches)
+    }
+
+    #[test]
+    fn flags_that_a_project_would_ignore_are_refused() {
+        for line in
+            ["deploy shop -e prod --from-helm --wait", "diff --var a=b --only x --context east", "status -e prod"]
+        {
+            assert_eq!(check(line), Ok(()), "{line}");
+        }
+        for (line, flag) in [
+            ("deploy -e prod -f a.yaml", "--filename"),
+            ("deploy -e prod --set a=b", "--set"),
+            ("undeploy --project p.yaml -n shop", "--namespace"),
+            ("diff --all -e prod", "--all"),
+            ("render --var a=b --chart c", "--chart"),
+            ("status -e prod --all-contexts", "--all-contexts"),
+        ] {
+            assert!(check(line).unwrap_err().starts_with(flag), "{line}");
+        }
+    }
+}

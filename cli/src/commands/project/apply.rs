@@ -1,0 +1,232 @@
+//! Deploys and undeploys the deployments of a project, each as soon as its turn has come.
+
+use std::ops::Range;
+
+use switchyard_proto::v1::{DeploymentState, UnplannedCluster};
+
+use super::{
+    drive::drive,
+    prepare::{Assumed, Prepared},
+    task,
+    work::{Prune, Work},
+};
+use crate::{
+    approval,
+    commands::rollout::RolledOut,
+    error::{Error, Exit},
+    interrupt::interruptible,
+    model::project::{Ending, Rollout},
+    project::{
+        order::reversed,
+        records::Records,
+        schedule::{OnFailure, Schedule, Skipped},
+    },
+    render,
+};
+
+impl<'a> Work<'a> {
+    /// Deploys the tasks of the file in the order of their needs, and then deletes what has left it.
+    pub(super) async fn deploy_all(&self) -> Result<(), Error> {
+        let in_file = self.tasks.iter().filter(|task| task.at.is_some()).count();
+        let removed = in_file..self.tasks.len();
+        self.in_order(0..in_file, &self.needs[..in_file], None).await;
+        let exits: Vec<_> = (0..in_file).map(|position| self.row(position).exit).collect();
+        let has_failed = |exit: &Exit| !matches!(exit, Exit::Done | Exit::WithinBudget | Exit::Waiting);
+        let is_interrupted = self.online.stop.is_cancelled();
+        if self.subcommand.apply.is_atomic() && (is_interrupted || exits.iter().any(has_failed)) {
+            self.roll_back_all(in_file).await;
+        }
+        // What is to be deleted may be what a deployment that has failed was to take over, or still uses.
+        if is_interrupted || exits.iter().any(|exit| has_failed(exit) || *exit == Exit::Waiting) {
+            for position in removed {
+                self.skip(
+                    position,
+                    Ending::LeftOver,
+                    "it is undeployed only once all other deployments have succeeded".into(),
+                );
+            }
+            self.note_postponed_prunes();
+            return Ok(());
+        }
+        if !removed.is_empty() {
+            let records = self.read_records().await?;
+            let after = reversed(&self.needs_of_removed(removed.clone(), 0));
+            self.in_order(removed, &after, Some(&records)).await;
+        }
+        self.prune_all(in_file).await
+    }
+
+    /// Undeploys each task once those that need it are gone. Those that have left the file go first.
+    pub(super) async fn undeploy_all(&self) {
+        let in_file = self.tasks.iter().filter(|task| task.at.is_some()).count();
+        let mut needs = self.needs[..in_file].to_vec();
+        for of_removed in self.needs_of_removed(in_file..self.tasks.len(), in_file) {
+            needs.push((0..in_file).chain(of_removed).collect());
+        }
+        self.in_order(0..self.tasks.len(), &reversed(&needs), None).await;
+    }
+
+    pub(super) async fn read_records(&self) -> Result<Records, Error> {
+        let mut clusters: Vec<_> = self.tasks.iter().flat_map(|task| task.clusters.clone()).collect();
+        clusters.sort();
+        clusters.dedup();
+        task::read_records(self.preparer.project, &clusters, self.online.executor).await
+    }
+
+    /// Returns what each removed deployment may have needed among them, by positions that count from `first`.
+    fn needs_of_removed(&self, removed: Range<usize>, first: usize) -> Vec<Vec<usize>> {
+        let tasks = &self.tasks[removed];
+        let lower =
+            |depth| (0..tasks.len()).filter(|&other| tasks[other].depth < depth).map(|other| first + other).collect();
+        tasks.iter().map(|task| lower(task.depth)).collect()
+    }
+
+    /// `after` counts from the start of the range. With `records`, a deployment is left alone unless they still show it as removed.
+    async fn in_order(&self, range: Range<usize>, after: &[Vec<usize>], records: Option<&Records>) {
+        let stops = self.subcommand.apply.is_atomic() || self.subcommand.flags.stops_on_failure();
+        let on_failure = if stops && !self.online.rolls_out { OnFailure::Stop } else { OnFailure::Continue };
+        let work = async |offset: usize| {
+            let position = range.start + offset;
+            if records.is_some_and(|records| !self.is_still_removed(position, records)) {
+                self.skip(position, Ending::Absent, "another deployment has its objects now".into());
+                return true;
+            }
+            self.carry_out(position).await
+        };
+        let skip = |offset: usize, why| match why {
+            Skipped::Withheld { because } => {
+                let why = format!("because of {}", self.tasks[range.start + because].name);
+                self.skip(range.start + offset, Ending::Withheld, why);
+            }
+            Skipped::Stopped => self.skip(range.start + offset, Ending::NotStarted, String::new()),
+        };
+        self.preparer.screen.begin_progress(range.len() as u64);
+        drive(Schedule::new(after, self.at_once, on_failure), self.online.stop, work, skip).await;
+        self.preparer.screen.end_progress();
+    }
+
+    /// A deployment whose `namespace` has changed may have the same objects, and then it has the same record too.
+    fn is_still_removed(&self, position: usize, records: &Records) -> bool {
+        let task = &self.tasks[position];
+        let removed = task::removed(self.preparer.project, &task.clusters, records);
+        let is_unread = task.clusters.iter().any(|cluster| records.unread.contains_key(cluster));
+        is_unread
+            || removed
+                .iter()
+                .any(|one| one.name == task.name && one.namespace == task.namespace && one.clusters == task.clusters)
+    }
+
+    /// Reports whether those that wait for the deployment can go on.
+    async fn carry_out(&self, position: usize) -> bool {
+        let screen = &self.tasks[position].screen;
+        screen.show_activity("starting");
+        // It would have been refused for the same reason.
+        if self.row(position).ending != Ending::Refused {
+            self.row(position).error = None;
+            self.row(position).notes.clear();
+            match Box::pin(self.try_to_carry_out(position)).await {
+                Ok(exit) => self.set_ending(position, exit),
+                Err(error) => self.row(position).fail(render::masked(error, screen)),
+            }
+        }
+        screen.end_activity();
+        let row = self.row(position);
+        if row.ending != Ending::Unchanged && !self.preparer.is_json {
+            screen.note(&render::project::ended(&row));
+        }
+        row.has_succeeded()
+    }
+
+    fn set_ending(&self, position: usize, exit: Exit) {
+        let task = &self.tasks[position];
+        let mut row = self.row(position);
+        let has_results = |recorded: &crate::model::project::Recorded| {
+            !recorded.run().left_overs.is_empty() || recorded.has_written()
+        };
+        let of_success = if self.undeploys(position) {
+            if row.runs.iter().any(has_results) { Ending::Undeployed } else { Ending::Absent }
+        } else if !row.has_written() {
+            Ending::Unchanged
+        } else if task.clusters.iter().any(|cluster| self.was_installed(position, cluster)) {
+            Ending::Upgraded
+        } else {
+            Ending::Installed
+        };
+        row.exit = exit;
+        row.ending = Ending::of(exit, of_success);
+    }
+
+    /// Reports whether a cluster had a working version of the deployment before this command.
+    pub(super) fn was_installed(&self, position: usize, cluster: &str) -> bool {
+        self.online.records.find(self.tasks[position].place(), cluster).is_some_and(|found| {
+            let has_worked = found.revisions.iter().any(|revision| revision.state() == DeploymentState::Deployed);
+            found.state() == DeploymentState::Deployed || (has_worked && found.state() != DeploymentState::Undeployed)
+        })
+    }
+
+    async fn try_to_carry_out(&self, position: usize) -> Result<Exit, Error> {
+        let stop = self.online.stop;
+        let session = self.session(position, stop);
+        let (prepared, is_as_previewed) = interruptible(stop, self.current_preparation(position)).await?;
+        let Prepared { mut origin, mut plan, staged, .. } = prepared;
+        let mut preview = None;
+        if self.asks {
+            let approved = self.row(position).preview.clone();
+            // Expectations do not cover deletions, so a preview that has some is repeated.
+            let deletes =
+                self.undeploys(position) || approved.iter().any(|seen| !approval::deletions(&seen.run()).is_empty());
+            preview = approved.filter(|_| is_as_previewed && !deletes);
+            // A rollout makes dry runs of its own, and tolerates clusters that are down.
+            if preview.is_none() && (staged.is_none() || self.online.records.unread.is_empty()) {
+                let mut now = self.dry_run(&session, &plan).await?;
+                let unforeseen = now.clone();
+                if !self.undeploys(position) {
+                    self.foresee_other_deployments(position, &mut now);
+                }
+                self.confirm(position, &session, &now.run()).await?;
+                preview = Some(unforeseen);
+            }
+        }
+        let postpones = self.subcommand.apply.is_atomic() || self.prunes.borrow()[position] == Prune::Postponed;
+        let is_postponed = postpones && !self.undeploys(position) && origin.withhold_prune();
+        self.prunes.borrow_mut()[position] = if is_postponed { Prune::Postponed } else { Prune::AsPlanned };
+        if let Some(staged) = staged {
+            let RolledOut { view, diffs, exit, was_open } = staged.roll_out(&session, origin, self.asks).await?;
+            self.row(position).rollout = Some(Rollout { view, diffs, was_open });
+            return Ok(exit);
+        }
+        if is_postponed && preview.is_none() {
+            plan = session.plan(&mut origin, false).await?;
+        }
+        self.execute(position, &session, (origin, plan), preview.as_ref()).await
+    }
+
+    /// Returns the preparation of a task whose needs have run, and whether its preview still holds.
+    async fn current_preparation(&self, position: usize) -> Result<(Prepared<'a>, bool), Error> {
+        let mut assumed = Assumed::default();
+        let mut has_changed_need = false;
+        for need in self.all_needs(position).filter(|_| !self.undeploys(position)) {
+            let task = &self.tasks[need];
+            let row = self.row(need);
+            // An operator that has only now become ready may have created objects too.
+            let was_deployed =
+                task.clusters.iter().all(|cluster| self.online.records.is_deployed(task.place(), cluster));
+            has_changed_need |= row.has_written() || !was_deployed;
+            for cluster in row.rollout.iter().flat_map(|rollout| &rollout.view.clusters) {
+                if cluster.failed || cluster.unknown || cluster.skipped {
+                    let cause = format!("it needs {}, which has not passed there", task.name);
+                    assumed.unplanned.push(UnplannedCluster { name: cluster.name.clone(), cause });
+                }
+            }
+        }
+        let first = self.preparations.borrow_mut()[position].take();
+        if let Some(prepared) = first {
+            let may_render_differently =
+                has_changed_need && (prepared.questions.for_apis || prepared.questions.for_objects);
+            if !may_render_differently && assumed.unplanned.is_empty() {
+                return Ok((prepared, !has_changed_need));
+            }
+        }
+        Ok((self.preparer.one(&self.tasks[position], assumed).await?, false))
+    }
+}

@@ -1,0 +1,40 @@
+//! Carries out what a schedule decides.
+
+use futures::{StreamExt as _, stream::FuturesUnordered};
+use tokio_util::sync::CancellationToken;
+
+use crate::project::schedule::{Command, Event, Schedule, Skipped};
+
+/// Calls `work` for each deployment that the schedule starts; it reports whether those that wait for it can go on. `skip` gets the
+/// others. The work in progress sees `stop` itself, and is waited for.
+pub(super) async fn drive(
+    mut schedule: Schedule,
+    stop: &CancellationToken,
+    work: impl AsyncFn(usize) -> bool,
+    mut skip: impl FnMut(usize, Skipped),
+) {
+    let work = &work;
+    let mut running = FuturesUnordered::new();
+    let mut event = if stop.is_cancelled() { Event::Interrupted } else { Event::Began };
+    let mut is_interrupted = false;
+    loop {
+        is_interrupted |= event == Event::Interrupted;
+        for command in schedule.handle(event) {
+            match command {
+                Command::Start(position) => running.push(async move {
+                    if work(position).await { Event::Succeeded(position) } else { Event::Failed(position) }
+                }),
+                Command::Skip(position, why) => skip(position, why),
+            }
+        }
+        event = tokio::select! {
+            biased;
+            // This comes first, so that no deployment starts after an interrupt.
+            () = stop.cancelled(), if !is_interrupted && !running.is_empty() => Event::Interrupted,
+            ended = running.next() => match ended {
+                Some(ended) => ended,
+                None => return,
+            },
+        };
+    }
+}

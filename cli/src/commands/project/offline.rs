@@ -1,0 +1,224 @@
+//! `validate`, `plan` and `render` of a project.
+
+use std::path::Path;
+
+use switchyard_proto::v1::{ObjectIdentity, PlanStep};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    prepare::{Online, Preparation, Preparer, Target},
+    task::{self, Task, Tasks},
+};
+use crate::{
+    args::{self, Input, Offline, Output, PlanFormat, Render},
+    commands::{plan, render::print, session::Recording},
+    connect::{self, Executor},
+    deployment::Source,
+    error::{Error, Exit},
+    interrupt::interruptible,
+    picture,
+    plan::Plan,
+    project::{Extent, Files, Project},
+    render::{self, Screen, json, project::Planned},
+    sops::{Sops, WithoutKey},
+};
+
+/// A command that writes nothing.
+struct Reading<'a> {
+    input: &'a Input,
+    flags: &'a args::Project,
+    offline: &'a Offline,
+    kubeconfig: Option<&'a Path>,
+    purpose: Purpose,
+    is_json: bool,
+    screen: &'a Screen,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Validate,
+    Plan,
+    Render,
+}
+
+/// A project with the input of its deployments.
+struct Read<'a> {
+    project: Project<'a>,
+    clusters: Vec<String>,
+    tasks: Vec<Task>,
+}
+
+pub(super) async fn validate(
+    input: &Input,
+    flags: &args::Project,
+    offline: &Offline,
+    output: Output,
+    screen: &Screen,
+) -> Result<Exit, Error> {
+    let is_json = output.is_json();
+    let reading = Reading { input, flags, offline, kubeconfig: None, purpose: Purpose::Validate, is_json, screen };
+    let read = reading.read().await?;
+    let plans = reading.plans(&read, Target::Offline(offline)).await?;
+    for (task, plan) in read.tasks.iter().zip(&plans) {
+        if let Some(strategy) = read.project.fleet().strategy(&task.clusters) {
+            plan::check_stages(&strategy, plan, &task.screen)
+                .map_err(|error| Error::Usage(format!("{}: {error}", task.name)))?;
+        }
+        if is_json {
+            task.screen.result(&json::line("header", &plan.header));
+        }
+    }
+    if !is_json {
+        screen.result(&render::project::valid(&planned(&read.tasks, &plans), &read.clusters));
+    }
+    Ok(Exit::Done)
+}
+
+pub(super) async fn plan(
+    input: &Input,
+    flags: &args::Project,
+    offline: &Offline,
+    format: PlanFormat,
+    screen: &Screen,
+) -> Result<Exit, Error> {
+    let is_json = format == PlanFormat::Json;
+    let reading = Reading { input, flags, offline, kubeconfig: None, purpose: Purpose::Plan, is_json, screen };
+    let read = reading.read().await?;
+    let plans = reading.plans(&read, Target::Offline(offline)).await?;
+    if let Some(strategy) = read.project.fleet().strategy(&read.clusters) {
+        plan::show_stages(strategy, format, screen);
+    }
+    let planned = planned(&read.tasks, &plans);
+    match (format, &plans[..]) {
+        (PlanFormat::Text, [only]) => {
+            screen.result(&render::plan_with_variants(&only.header, &only.steps, &only.variants))
+        }
+        (PlanFormat::Text, _) => screen.result(&render::project::plan(&planned)),
+        (PlanFormat::Mermaid, _) => screen.result(&picture::mermaid(&as_steps(&planned))),
+        (PlanFormat::Dot, _) => screen.result(&picture::dot(&as_steps(&planned))),
+        (PlanFormat::Json, _) => {
+            for ((task, plan), planned) in read.tasks.iter().zip(&plans).zip(&planned) {
+                screen.result(&render::project::planned_as_json(planned));
+                task.screen.result(&json::line("header", &plan.header));
+                plan.steps.iter().for_each(|step| task.screen.result(&json::line("step", step)));
+            }
+        }
+    }
+    Ok(Exit::Done)
+}
+
+pub(super) async fn render(flags: &Render, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
+    let Render { input, project, without_cluster: offline, output, .. } = flags;
+    let is_json = output.is_json();
+    let kubeconfig = flags.kubeconfig.as_deref();
+    let reading = Reading { input, flags: project, offline, kubeconfig, purpose: Purpose::Render, is_json, screen };
+    let read = interruptible(stop, reading.read()).await?;
+    let has_chart = read.tasks.iter().any(|task| matches!(task.inputs.source, Source::Chart(_)));
+    let plans = if flags.offline || offline.describes_cluster() || !has_chart {
+        interruptible(stop, reading.plans(&read, Target::Offline(offline))).await?
+    } else {
+        let executor =
+            interruptible(stop, Executor::for_revisions(None, kubeconfig, flags.lock_namespace.as_deref())).await?;
+        executor.keep_connections();
+        let rendering = async {
+            let records = task::read_records(&read.project, &read.clusters, &executor).await?;
+            if let Some((cluster, why)) = records.unread.first_key_value() {
+                let advice = "--offline renders the charts without a cluster";
+                return Err(Error::Cluster(format!("cluster {cluster} cannot be read: {why}; {advice}")));
+            }
+            let recording = Recording::default();
+            let online =
+                Online { executor: &executor, records: &records, dry_run: false, recording, rolls_out: false, stop };
+            reading.plans(&read, Target::Clusters(online)).await
+        };
+        let ended = interruptible(stop, rendering).await;
+        executor.finish(ended).await?
+    };
+    for (task, plan) in read.tasks.iter().zip(&plans) {
+        if !is_json {
+            screen.result(&format!("# Deployment: {}", task.name));
+        }
+        print(plan, *output, if is_json { &task.screen } else { screen });
+    }
+    Ok(Exit::Done)
+}
+
+impl<'a> Reading<'a> {
+    async fn read(&self) -> Result<Read<'a>, Error> {
+        let &Self { input, flags, is_json, screen, .. } = self;
+        let without_key = if self.purpose == Purpose::Render { WithoutKey::Fail } else { WithoutKey::UsePlaceholders };
+        let mut files = Files::new(flags.file(), Sops::new(without_key, screen), is_json, screen);
+        let project = Project::read(flags, Extent::All, &mut files).await?;
+        project.check_selectors(input.is_strict(), &files)?;
+        let clusters = self.clusters(&project).await?;
+        let reading = Tasks { input, screen, is_json };
+        let tasks = reading.read(
+            project.choose(&input.selection(), &clusters)?,
+            &mut files,
+            async |one, files| project.describe(one.declared, &one.clusters, false, files).await,
+            |_, described, request| {
+                request.check_schemas = self.purpose == Purpose::Validate;
+                described.options.add_to(request.options.get_or_insert_default());
+                if let Source::Chart(chart) = &mut described.source {
+                    chart.helm.clone_from(&self.offline.helm);
+                    chart.kubeconfig = self.kubeconfig.map(Path::to_owned);
+                }
+            },
+        );
+        let tasks = tasks.await?;
+        project.check_vars()?;
+        Ok(Read { project, clusters, tasks })
+    }
+
+    /// Returns the clusters of the environment. A pattern stands for its own if the kubeconfig lacks them.
+    async fn clusters(&self, project: &Project<'_>) -> Result<Vec<String>, Error> {
+        let fleet = project.fleet();
+        if !self.input.contexts.is_empty() {
+            return fleet.check_members(&self.input.contexts).map(|()| self.input.contexts.clone());
+        }
+        let names = fleet.names();
+        if !names.iter().any(|name| name.contains('*')) {
+            return Ok(names);
+        }
+        let members =
+            async { fleet.members(Executor::connecting(self.kubeconfig).await.ok()?.all_contexts().await.ok()?).ok() };
+        Ok(members.await.unwrap_or(names))
+    }
+
+    async fn plans(&self, read: &Read<'_>, target: Target<'_>) -> Result<Vec<Plan>, Error> {
+        let planner = connect::planner(self.input).await?;
+        let preparer =
+            Preparer { project: &read.project, planner: &planner, target, is_json: self.is_json, screen: self.screen };
+        let is_whole = self.input.selection().is_whole() && self.input.contexts.is_empty();
+        let mut plans = Vec::new();
+        for preparation in preparer.all(&read.tasks, |_| None, is_whole).await?.each {
+            match preparation {
+                Preparation::Ready(prepared) => plans.push(prepared.plan),
+                Preparation::Deferred(error) | Preparation::Refused(error) => return Err(error),
+            }
+        }
+        Ok(plans)
+    }
+}
+
+fn planned<'t>(tasks: &'t [Task], plans: &[Plan]) -> Vec<Planned<'t>> {
+    let one = |(task, plan): (&'t Task, &Plan)| Planned {
+        name: &task.name,
+        namespace: &task.namespace,
+        clusters: &task.clusters,
+        needs: task.needs.iter().map(|&need| tasks[need].name.as_str()).collect(),
+        steps: plan.header.step_count,
+    };
+    tasks.iter().zip(plans).map(one).collect()
+}
+
+/// Returns the deployments as the steps of a picture.
+fn as_steps(planned: &[Planned<'_>]) -> Vec<PlanStep> {
+    let step = |deployment: &Planned<'_>| PlanStep {
+        id: deployment.name.into(),
+        object: Some(ObjectIdentity { name: deployment.name.into(), ..ObjectIdentity::default() }),
+        depends_on: deployment.needs.iter().map(|&need| need.into()).collect(),
+        ..PlanStep::default()
+    };
+    planned.iter().map(step).collect()
+}

@@ -1,0 +1,346 @@
+//! Renders and plans the deployments of a project, and checks them against each other. Nothing is written.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use futures::{StreamExt as _, stream};
+use switchyard_planner::document::At;
+use switchyard_proto::{
+    derived,
+    v1::{Existing, Operation, Problem, UnplannedCluster},
+};
+use tokio::sync::SetOnce;
+
+use super::task::{Task, count_problems};
+use crate::{
+    args::Offline,
+    chart::{Questions, output::Api},
+    commands::{
+        rollout::Staged,
+        session::{Recording, refuse_old_executor},
+    },
+    connect::{Executor, Planner},
+    deployment::{Calls, Inputs, Source, origin::Origin, refuse_releases, show_problems},
+    error::{Error, Exit},
+    plan::Plan,
+    project::{
+        Project,
+        objects::{Holders, Provided},
+        order::all_needs,
+        records::Records,
+    },
+    records,
+    render::Screen,
+};
+
+/// Number of deployments that are prepared at once. Each has pipes open while it waits for helm.
+const AT_ONCE: usize = 16;
+
+pub(super) struct Preparer<'a> {
+    pub(super) project: &'a Project<'a>,
+    pub(super) planner: &'a Planner,
+    pub(super) target: Target<'a>,
+    pub(super) is_json: bool,
+    pub(super) screen: &'a Screen,
+}
+
+/// What charts are rendered for.
+#[derive(Clone, Copy)]
+pub(super) enum Target<'a> {
+    Offline(&'a Offline),
+    Clusters(Online<'a>),
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Online<'a> {
+    pub(super) executor: &'a Executor,
+    /// As they were before the command has written anything.
+    pub(super) records: &'a Records,
+    /// Whether the first plan is that of a dry run.
+    pub(super) dry_run: bool,
+    pub(super) recording: Recording,
+    pub(super) rolls_out: bool,
+    pub(super) stop: &'a tokio_util::sync::CancellationToken,
+}
+
+pub(super) struct Prepared<'a> {
+    pub(super) origin: Origin<'a>,
+    pub(super) plan: Plan,
+    pub(super) staged: Option<Staged>,
+    /// What its chart may ask a cluster.
+    pub(super) questions: Questions,
+    /// The patches and images of the environment that hit nothing in it.
+    misses: Vec<(At, Problem)>,
+}
+
+pub(super) enum Preparation<'a> {
+    Ready(Box<Prepared<'a>>),
+    /// Its chart fails, perhaps for lack of an object that one of its needs is yet to create.
+    Deferred(Error),
+    /// A cluster is in the way. Deployments that do not need this one can go on.
+    Refused(Error),
+}
+
+/// The result for all tasks of a command.
+pub(super) struct Preparations<'a> {
+    pub(super) each: Vec<Preparation<'a>>,
+    pub(super) provided: Vec<Provided>,
+    pub(super) holders: Holders,
+}
+
+/// What a chart is told beside what its clusters say.
+#[derive(Default)]
+pub(super) struct Assumed {
+    provided_apis: HashMap<String, BTreeSet<Api>>,
+    /// Whether the records of [`Online`] still hold.
+    has_current_records: bool,
+    /// The clusters that a rollout has to do without.
+    pub(super) unplanned: Vec<UnplannedCluster>,
+}
+
+impl<'a> Preparation<'a> {
+    pub(super) fn ready(&self) -> Option<&Prepared<'a>> {
+        if let Self::Ready(prepared) = self { Some(prepared) } else { None }
+    }
+}
+
+impl<'a> Preparer<'a> {
+    /// Fails if the input of any task is invalid. `refusal` returns why a task cannot be carried out, if that is known already.
+    /// `is_whole` says whether these are all deployments on all clusters.
+    pub(super) async fn all(
+        &self,
+        tasks: &'a [Task],
+        refusal: impl Fn(&Task) -> Option<Error>,
+        is_whole: bool,
+    ) -> Result<Preparations<'a>, Error> {
+        let needs: Vec<_> = tasks.iter().map(|task| task.needs.clone()).collect();
+        let provided: Vec<_> = tasks.iter().map(|_| SetOnce::new()).collect();
+        let one = async |(position, task): (usize, &'a Task)| {
+            let earlier = all_needs(&needs, &[position]).into_iter().map(|need| (&tasks[need], &provided[need]));
+            let preparation = match refusal(task) {
+                Some(error) => Ok(Preparation::Refused(error)),
+                None => self.first(task, earlier.collect()).await,
+            };
+            let plan = preparation.as_ref().ok().and_then(Preparation::ready).map(|prepared| &prepared.plan);
+            provided[position].set(plan.map(Provided::of).unwrap_or_default()).ok();
+            (position, preparation)
+        };
+        // They start in their order, so a task that waits for a need never keeps it from starting.
+        let results: BTreeMap<_, _> =
+            stream::iter(tasks.iter().enumerate()).map(one).buffer_unordered(AT_ONCE).collect().await;
+        let mut each = Vec::new();
+        let mut problems = 0;
+        for (task, result) in tasks.iter().zip(results.into_values()) {
+            match result {
+                Ok(preparation) => each.push(preparation),
+                Err(Error::Interrupted) => return Err(Error::Interrupted),
+                Err(error) => problems += count_problems(error, &task.screen, self.is_json),
+            }
+        }
+        if problems > 0 {
+            return Err(Error::Problems(problems));
+        }
+        let provided: Vec<_> = provided.into_iter().map(|own| own.into_inner().unwrap_or_default()).collect();
+        let mut holders = Holders::new(provided.iter());
+        let mut problems = self.clashes(tasks, &each, &mut holders);
+        if is_whole {
+            problems.extend(missed_by_all(tasks, &each));
+        }
+        if problems.is_empty() {
+            Ok(Preparations { each, provided, holders })
+        } else {
+            Err(show_problems(&problems, &[], self.is_json, self.screen))
+        }
+    }
+
+    /// Prepares a task before its `needs` have run.
+    async fn first(&self, task: &'a Task, needs: Vec<(&Task, &SetOnce<Provided>)>) -> Result<Preparation<'a>, Error> {
+        let questions = questions(&task.inputs).await?;
+        let mut assumed = Assumed { has_current_records: true, ..Assumed::default() };
+        let mut has_new_need = false;
+        for (need, provided) in needs {
+            for cluster in task.clusters.iter().filter(|cluster| need.clusters.contains(cluster)) {
+                if matches!(self.target, Target::Clusters(online) if online.records.is_deployed(need.place(), cluster))
+                {
+                    continue;
+                }
+                has_new_need = true;
+                if questions.for_apis {
+                    assumed
+                        .provided_apis
+                        .entry(cluster.clone())
+                        .or_default()
+                        .extend(provided.wait().await.apis(cluster));
+                }
+            }
+        }
+        let may_lack_an_object = has_new_need && questions.for_objects && matches!(self.target, Target::Clusters(_));
+        match self.one(task, assumed).await {
+            Ok(prepared) => Ok(Preparation::Ready(Box::new(prepared))),
+            Err(error) if may_lack_an_object && is_failure_of_a_template(&error) => Ok(Preparation::Deferred(error)),
+            Err(error) if error.exit() == Exit::Refused => Ok(Preparation::Refused(error)),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(super) async fn one(&self, task: &'a Task, assumed: Assumed) -> Result<Prepared<'a>, Error> {
+        let map = self.screen.source_map();
+        let mut inputs = task.inputs.clone();
+        let questions = questions(&inputs).await?;
+        let mut staged = None;
+        if let Target::Clusters(online) = self.target {
+            staged = self.stages(&mut inputs, assumed.unplanned, online)?;
+            find_by_name(task, &mut inputs, online).await?;
+            if let Source::Chart(chart) = &mut inputs.source {
+                let listed = online.records.listed(task.place(), &inputs.request.clusters);
+                chart.records = listed.filter(|_| assumed.has_current_records);
+            }
+        }
+        if let Source::Chart(chart) = &mut inputs.source {
+            chart.provided_apis = assumed.provided_apis;
+        }
+        inputs.request.fleet = task.changes.clone().without_environment().fleet(map);
+        inputs.request.one_plan = inputs.request.fleet.is_some();
+        let planner = self.planner;
+        let mut origin = match self.target {
+            Target::Offline(offline) => inputs.offline_origin(planner, offline).await?,
+            Target::Clusters(Online { executor, stop, .. }) => {
+                inputs.origin(Calls { planner, executor, is_json: self.is_json, screen: &task.screen, stop }).await?
+            }
+        };
+        let misses = self.add_environment(task, &mut origin).await;
+        let plan = match self.target {
+            Target::Offline(_) => origin.plan(false, self.is_json, &task.screen).await?,
+            Target::Clusters(online) => {
+                // A rollout decides that for itself.
+                if staged.is_none() {
+                    online.recording.apply(&mut origin);
+                }
+                let plan = origin.plan(online.dry_run, self.is_json, &task.screen).await?;
+                refuse_old_executor(online.executor, &plan).await?;
+                plan
+            }
+        };
+        Ok(Prepared { origin, plan, staged, questions, misses })
+    }
+
+    /// Returns the rollout of a task, and leaves out the clusters that get no plan.
+    fn stages(
+        &self,
+        inputs: &mut Inputs,
+        mut unplanned: Vec<UnplannedCluster>,
+        online: Online<'_>,
+    ) -> Result<Option<Staged>, Error> {
+        if !online.rolls_out || matches!(inputs.source, Source::Name) {
+            return Ok(None);
+        }
+        let strategy = self.project.fleet().strategy(&inputs.request.clusters).unwrap_or_default();
+        // helm needs the cluster to render a chart.
+        if matches!(inputs.source, Source::Chart(_)) {
+            unplanned.extend(unread(online.records));
+        }
+        let mut known = BTreeSet::new();
+        let is_staged = |name: &String| strategy.stages.iter().any(|stage| stage.clusters.contains(name));
+        unplanned.retain(|cluster| is_staged(&cluster.name) && known.insert(cluster.name.clone()));
+        Staged::of_inputs(inputs, strategy, unplanned).map(Some)
+    }
+
+    /// Adds the patches and images of the environment that hit something, and returns the problems of the others.
+    async fn add_environment(&self, task: &Task, origin: &mut Origin<'_>) -> Vec<(At, Problem)> {
+        let mut changes = task.changes.clone();
+        let mut misses = Vec::new();
+        if changes.of_environment().next().is_none() {
+            return misses;
+        }
+        loop {
+            origin.set_fleet(changes.fleet(self.screen.source_map()));
+            if changes.of_environment().next().is_none() {
+                break;
+            }
+            // The planner stops at the first group of clusters that has a problem.
+            let found = changes.drop_misses(origin.problems().await);
+            if found.is_empty() {
+                break;
+            }
+            misses.extend(found);
+        }
+        misses.retain(|(at, _)| changes.of_environment().all(|kept| kept != *at));
+        misses
+    }
+
+    /// Returns a problem for each object that two deployments hold.
+    fn clashes(&self, tasks: &[Task], each: &[Preparation<'_>], holders: &mut Holders) -> Vec<Problem> {
+        const MOST: usize = 20;
+        let map = self.screen.source_map();
+        let shares =
+            |task: &Task| task.inputs.request.options.as_ref().is_some_and(|own| own.existing() == Existing::Share);
+        let mut problems = Vec::new();
+        for (position, (task, preparation)) in tasks.iter().zip(each).enumerate() {
+            let Some((prepared, at)) = preparation.ready().zip(task.at) else { continue };
+            for clash in holders.add(position, &prepared.plan) {
+                let first = &tasks[clash.first];
+                if problems.len() >= MOST || (shares(task) && (shares(first) || task.needs.contains(&clash.first))) {
+                    continue;
+                }
+                let why = format!(
+                    "{} and {} both have {}; remove it from one, or let {1} need {0} and give it `existing: share`",
+                    first.name, task.name, clash.object
+                );
+                let mut problem = map.problem("DUPLICATE_OBJECT", at, why);
+                map.add_position(&mut problem, first.at.unwrap_or(at));
+                problems.push(problem);
+            }
+        }
+        problems
+    }
+}
+
+/// Returns the clusters whose records cannot be read.
+pub(super) fn unread(records: &Records) -> Vec<UnplannedCluster> {
+    records.unread.iter().map(|(name, cause)| UnplannedCluster { name: name.clone(), cause: cause.clone() }).collect()
+}
+
+async fn questions(inputs: &Inputs) -> Result<Questions, Error> {
+    let Source::Chart(chart) = &inputs.source else { return Ok(Questions::default()) };
+    Ok(chart.fetch().await?.questions(inputs.groups.iter().flat_map(|group| &group.overrides)).await)
+}
+
+/// Reports whether helm has stopped within a template, and not at its syntax or at a schema.
+fn is_failure_of_a_template(error: &Error) -> bool {
+    let signs = ["execution error", "nil pointer", "executing \""];
+    matches!(error, Error::Program { said, .. } if signs.iter().any(|sign| said.contains(sign)))
+}
+
+/// Points a request without files at the recorded deployment, and refuses to undeploy a release of Helm.
+async fn find_by_name(
+    task: &Task,
+    inputs: &mut Inputs,
+    Online { executor, records, .. }: Online<'_>,
+) -> Result<(), Error> {
+    if !matches!(inputs.source, Source::Name) {
+        return Ok(());
+    }
+    let request = &mut inputs.request;
+    let recorded = || task.clusters.iter().filter_map(|cluster| Some((cluster, records.find(task.place(), cluster)?)));
+    if let Some((_, design)) = recorded().find(|(_, found)| found.design_id != derived::id(&task.name, "")) {
+        request.name.clone_from(&design.design_id);
+        records::resolve(executor, request).await?;
+    }
+    if request.operation() != Operation::Undeploy || executor.is_server() {
+        return Ok(());
+    }
+    let with_chart = recorded().filter(|(_, found)| found.revisions.iter().any(|revision| !revision.chart.is_empty()));
+    refuse_releases(executor, request, &with_chart.map(|(cluster, _)| cluster.clone()).collect::<Vec<_>>()).await
+}
+
+/// Returns the problems of the environment's patches and images that hit nothing in any deployment.
+fn missed_by_all(tasks: &[Task], each: &[Preparation<'_>]) -> Vec<Problem> {
+    let all = each.iter().filter_map(Preparation::ready).flat_map(|prepared| &prepared.misses);
+    let mut missed: BTreeMap<_, _> = all.cloned().collect();
+    for (task, preparation) in tasks.iter().zip(each) {
+        let misses = preparation.ready().map_or(&[][..], |prepared| &prepared.misses);
+        for at in task.changes.of_environment().filter(|at| misses.iter().all(|(missed, _)| missed != at)) {
+            missed.remove(&at);
+        }
+    }
+    missed.into_values().collect()
+}

@@ -1,0 +1,48 @@
+//! Writes the page of a project, and those of its runs and rollouts into a folder beside it.
+
+use crate::{
+    commands::{
+        rollout::{Folder, write_report},
+        runs::ReportFile,
+    },
+    connect::Executor,
+    error::Error,
+    model::project::{Outcome, Recorded},
+    render::Screen,
+    report::project::{Link, html},
+};
+
+pub(super) async fn write(
+    outcome: &Outcome,
+    file: ReportFile,
+    executor: &Executor,
+    screen: &Screen,
+) -> Result<(), Error> {
+    let mut links = Vec::new();
+    for row in &outcome.rows {
+        let mut own = Vec::new();
+        if let Some(rollout) = &row.rollout {
+            let id = &rollout.view.info.rollout_id;
+            let (page, url) = Folder::beside(&file.path)?.page("rollout", id)?;
+            write_report(executor, screen, id, page).await?;
+            own.push(Link { text: "Rollout", url });
+        }
+        for (position, recorded) in row.runs.iter().enumerate() {
+            let run = recorded.run();
+            let is_first = position == 0 && row.rollout.is_none();
+            let preview = row.preview.as_ref().filter(|_| is_first).map(Recorded::run).unwrap_or_default();
+            let (page, url) = Folder::beside(&file.path)?.page("run", &run.started.run_id)?;
+            page.write(&run, &preview)?;
+            let text = if is_first {
+                "Run"
+            } else if run.rolls_back() {
+                "Rollback"
+            } else {
+                "Prune"
+            };
+            own.push(Link { text, url });
+        }
+        links.push(own);
+    }
+    file.write_page(html(outcome, &links))
+}

@@ -1,0 +1,141 @@
+//! What the phases of `diff`, `deploy` and `undeploy` of a project have in common.
+
+use std::cell::{RefCell, RefMut};
+
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    prepare::{Online, Prepared, Preparer},
+    task::{self, Task},
+};
+use crate::{
+    approval::{Stdin, Terminal},
+    commands::{deploy::Subcommand, session::Session},
+    deployment::origin::Origin,
+    error::{Error, Exit},
+    interrupt::interruptible,
+    model::{
+        changes::Changes,
+        project::{Ending, Outcome, Recorded, Row},
+        run::Run,
+    },
+    plan::Plan,
+    project::{objects::Holders, order::all_needs},
+    render,
+    run::Method,
+};
+
+pub(super) struct Work<'a> {
+    pub(super) subcommand: &'a Subcommand,
+    pub(super) preparer: &'a Preparer<'a>,
+    pub(super) online: Online<'a>,
+    /// Those of the file, and then those that have left it and are to be undeployed.
+    pub(super) tasks: &'a [Task],
+    /// The needs of each task.
+    pub(super) needs: Vec<Vec<usize>>,
+    /// A task takes its own when it starts. One that was refused or deferred has none.
+    pub(super) preparations: RefCell<Vec<Option<Prepared<'a>>>>,
+    pub(super) holders: Holders,
+    /// Has a row for each task, in the same position.
+    pub(super) outcome: RefCell<Outcome>,
+    pub(super) prunes: RefCell<Vec<Prune>>,
+    /// Whether the user approves the changes.
+    pub(super) asks: bool,
+    pub(super) at_once: usize,
+}
+
+/// When the left-overs of a deployment are deleted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Prune {
+    /// In its own run, if at all.
+    AsPlanned,
+    /// Once all deployments have succeeded.
+    Postponed,
+}
+
+impl<'a> Work<'a> {
+    pub(super) fn row(&self, position: usize) -> RefMut<'_, Row> {
+        RefMut::map(self.outcome.borrow_mut(), |outcome| &mut outcome.rows[position])
+    }
+
+    pub(super) fn undeploys(&self, position: usize) -> bool {
+        self.subcommand.operation() == switchyard_proto::v1::Operation::Undeploy || self.tasks[position].at.is_none()
+    }
+
+    pub(super) fn all_needs(&self, position: usize) -> impl Iterator<Item = usize> + use<> {
+        all_needs(&self.needs, &[position]).into_iter()
+    }
+
+    pub(super) fn session(&self, position: usize, stop: &'a CancellationToken) -> Session<'a> {
+        let task = &self.tasks[position];
+        let mut session = self.subcommand.session(self.online.executor, &task.screen, stop);
+        // The record keeps the labels of a project through an undeploy.
+        if !self.undeploys(position) {
+            session.labels.extend(task::owner(self.preparer.project).labels(&task.name, task.depth));
+        }
+        session
+    }
+
+    /// Does a dry run whose events are not shown.
+    pub(super) async fn dry_run(&self, session: &Session<'_>, plan: &Plan) -> Result<Recorded, Error> {
+        let events = session.preview(plan, Method::Execute, crate::args::Format::Text).await?;
+        Ok(Recorded { steps: plan.steps.clone(), events })
+    }
+
+    /// Asks about a deployment once more if a dry run now would write anything that the user has not approved.
+    pub(super) async fn confirm(&self, position: usize, session: &Session<'_>, now: &Run<'_>) -> Result<(), Error> {
+        let approved = self.row(position).preview.as_ref().map(|preview| Changes::of(&preview.run()));
+        let approved = approved.unwrap_or_else(|| Changes::of(&Run::default()));
+        if !self.asks || approved.cover(&Changes::of(now)) {
+            return Ok(());
+        }
+        let screen = session.screen;
+        let asking = async {
+            let _turn = screen.turn().await;
+            screen.note(&render::caution("what it would do is no longer what the preview has shown:"));
+            session.show_before_question(&render::changes_of(now));
+            let question = render::rollout::question(&format!("Go on with {}?", self.tasks[position].name));
+            Terminal::open(Stdin::Free)?.ask(&question, screen).await
+        };
+        interruptible(session.stop, asking).await
+    }
+
+    /// Carries a plan out, adds the run to the row of its deployment, and returns its exit code. With a `preview`, the plan is made
+    /// anew, and held to what that has shown.
+    pub(super) async fn execute(
+        &self,
+        position: usize,
+        session: &Session<'_>,
+        (mut origin, plan): (Origin<'_>, Plan),
+        preview: Option<&Recorded>,
+    ) -> Result<Exit, Error> {
+        let seen = preview.map(Recorded::run).unwrap_or_default();
+        let approved = match preview {
+            Some(_) => origin.approved(&seen).await?,
+            None => crate::deployment::origin::Approved { plan, withholds_prune: false },
+        };
+        let ran = session.run(&origin, &approved.plan, &seen).await;
+        let recorded = Recorded { steps: approved.plan.steps.clone(), events: ran.events };
+        let exit = match ran.followed {
+            Ok(()) => Ok(session.end(&origin, &approved, &recorded.run()).await),
+            Err(error) => Err(error),
+        };
+        if !recorded.events.is_empty() {
+            self.row(position).runs.push(recorded);
+        }
+        exit
+    }
+
+    /// Ends a deployment that has not started.
+    pub(super) fn skip(&self, position: usize, ending: Ending, why: String) {
+        let mut row = self.row(position);
+        // The refusal of its preparation says more.
+        if row.ending != Ending::Refused {
+            row.ending = ending;
+            row.exit = Exit::Done;
+            row.error = None;
+            row.notes = Vec::from_iter(Some(why).filter(|why| !why.is_empty()));
+        }
+        self.tasks[position].screen.end_activity();
+    }
+}

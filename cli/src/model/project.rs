@@ -1,0 +1,300 @@
+//! What a command has done to each deployment of a project, or would do.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use switchyard_proto::v1::{Change, ExecuteResponse, PlanStep};
+
+use super::{
+    changes::Changes,
+    rollout::View,
+    run::Run,
+    states::{State, Tone},
+};
+use crate::error::{Error, Exit};
+
+pub(crate) struct Outcome {
+    pub(crate) project: String,
+    pub(crate) environment: String,
+    pub(crate) verb: Verb,
+    /// Each after its needs, and then those that have left the file.
+    pub(crate) rows: Vec<Row>,
+    pub(crate) elapsed: Duration,
+    /// The exit code for what is about no single deployment, such as a cluster that cannot be searched.
+    pub(crate) exit_of_project: Exit,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Verb {
+    Diff,
+    DryRun,
+    Deploy,
+    Undeploy,
+}
+
+/// One deployment.
+pub(crate) struct Row {
+    pub(crate) name: String,
+    pub(crate) namespace: String,
+    pub(crate) clusters: Vec<String>,
+    /// Positions of earlier rows.
+    pub(crate) needs: Vec<usize>,
+    pub(crate) has_left_the_file: bool,
+    pub(crate) ending: Ending,
+    pub(crate) exit: Exit,
+    /// Sentences about its ending.
+    pub(crate) notes: Vec<String>,
+    pub(crate) error: Option<Error>,
+    pub(crate) preview: Option<Recorded>,
+    /// Its run, and then that of a rollback or a prune.
+    pub(crate) runs: Vec<Recorded>,
+    pub(crate) rollout: Option<Rollout>,
+}
+
+/// A run with its plan.
+#[derive(Clone)]
+pub(crate) struct Recorded {
+    pub(crate) steps: Vec<PlanStep>,
+    pub(crate) events: Vec<ExecuteResponse>,
+}
+
+pub(crate) struct Rollout {
+    pub(crate) view: View,
+    /// The diffs that somebody has to decide on, as text.
+    pub(crate) diffs: String,
+    /// Whether an earlier command has started it.
+    pub(crate) was_open: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ending {
+    NotStarted,
+    Unchanged,
+    Differs,
+    WouldBeUndeployed,
+    WouldFail,
+    /// It cannot be previewed, or how its run has ended is not known.
+    Unknown,
+    Installed,
+    Upgraded,
+    Undeployed,
+    /// It was not deployed.
+    Absent,
+    /// Its rollout has passed, with failures within their budgets.
+    WithinBudget,
+    /// Its rollout waits for a person.
+    Waiting,
+    Refused,
+    Failed,
+    Interrupted,
+    Withheld,
+    RolledBack,
+    NotRolledBack,
+    /// It has left the file, and stays on its clusters.
+    LeftOver,
+}
+
+impl Verb {
+    pub(crate) fn heading(self) -> &'static str {
+        match self {
+            Self::Diff => "Diff of",
+            Self::DryRun => "Dry run of",
+            Self::Deploy => "Deploy of",
+            Self::Undeploy => "Undeploy of",
+        }
+    }
+
+    pub(crate) fn only_shows(self) -> bool {
+        matches!(self, Self::Diff | Self::DryRun)
+    }
+}
+
+impl Ending {
+    pub(crate) fn state(self) -> State {
+        let (text, tone) = match self {
+            Self::NotStarted => ("not started", Tone::Idle),
+            Self::Unchanged => ("unchanged", Tone::Good),
+            Self::Differs => ("to change", Tone::Warn),
+            Self::WouldBeUndeployed => ("to UNDEPLOY", Tone::Bad),
+            Self::WouldFail => ("would fail", Tone::Bad),
+            Self::Unknown => ("unknown", Tone::Warn),
+            Self::Installed => ("installed", Tone::Good),
+            Self::Upgraded => ("upgraded", Tone::Good),
+            Self::Undeployed => ("undeployed", Tone::Good),
+            Self::Absent => ("not deployed", Tone::Idle),
+            Self::WithinBudget => ("passed with failures", Tone::Warn),
+            Self::Waiting => ("waiting", Tone::Warn),
+            Self::Refused => ("refused", Tone::Bad),
+            Self::Failed => ("failed", Tone::Bad),
+            Self::Interrupted => ("interrupted", Tone::Warn),
+            Self::Withheld => ("withheld", Tone::Idle),
+            Self::RolledBack => ("rolled back", Tone::Info),
+            Self::NotRolledBack => ("not rolled back", Tone::Bad),
+            Self::LeftOver => ("left over", Tone::Warn),
+        };
+        State::new(text, tone)
+    }
+
+    /// Returns the ending for the exit code of a run or a rollout. `of_success` is that for exit code 0.
+    pub(crate) fn of(exit: Exit, of_success: Self) -> Self {
+        match exit {
+            Exit::Done | Exit::Differs => of_success,
+            Exit::Invalid | Exit::Refused => Self::Refused,
+            Exit::Failed => Self::Failed,
+            Exit::Indeterminate => Self::Unknown,
+            Exit::Waiting => Self::Waiting,
+            Exit::WithinBudget => Self::WithinBudget,
+            Exit::Interrupted => Self::Interrupted,
+        }
+    }
+}
+
+impl Recorded {
+    pub(crate) fn run(&self) -> Run<'_> {
+        Run::read(&self.steps, &self.events)
+    }
+
+    /// Reports whether the run has changed something, or may have.
+    pub(crate) fn has_written(&self) -> bool {
+        let run = self.run();
+        let is_write = |change| !matches!(change, Change::Unchanged | Change::Absent);
+        run.results().any(|result| is_write(result.change()))
+            || run.left_overs.iter().any(|left_over| left_over.change() == Change::Removed)
+    }
+}
+
+impl Row {
+    pub(crate) fn new(name: &str, namespace: &str, clusters: &[String]) -> Self {
+        Self {
+            name: name.to_owned(),
+            namespace: namespace.to_owned(),
+            clusters: clusters.to_vec(),
+            needs: Vec::new(),
+            has_left_the_file: false,
+            ending: Ending::NotStarted,
+            exit: Exit::Done,
+            notes: Vec::new(),
+            error: None,
+            preview: None,
+            runs: Vec::new(),
+            rollout: None,
+        }
+    }
+
+    pub(crate) fn fail(&mut self, error: Error) {
+        self.exit = error.exit();
+        self.ending = Ending::of(self.exit, Ending::Failed);
+        self.error = Some(error);
+    }
+
+    /// Sets the ending from a dry run or a comparison.
+    pub(crate) fn set_preview(&mut self, preview: Recorded, undeploys: bool) {
+        self.exit = Changes::of(&preview.run()).exit();
+        self.ending = match self.exit {
+            Exit::Done if undeploys => Ending::Absent,
+            Exit::Done => Ending::Unchanged,
+            Exit::Differs if undeploys => Ending::WouldBeUndeployed,
+            Exit::Differs => Ending::Differs,
+            Exit::Failed => Ending::WouldFail,
+            _ => Ending::Unknown,
+        };
+        self.preview = Some(preview);
+    }
+
+    /// Returns the run that says most about it.
+    pub(crate) fn shown(&self) -> Option<&Recorded> {
+        let is_previewed = matches!(self.ending, Ending::Differs | Ending::WouldBeUndeployed | Ending::WouldFail)
+            || (matches!(self.ending, Ending::Unchanged | Ending::Unknown | Ending::Absent) && self.rollout.is_none());
+        self.runs.first().or(self.preview.as_ref().filter(|_| is_previewed))
+    }
+
+    /// Returns why it has no result, without the claim that nothing was changed, which other deployments may belie.
+    pub(crate) fn error_text(&self) -> Option<String> {
+        self.error.as_ref().map(|error| error.to_string().replace("; nothing was changed", ""))
+    }
+
+    pub(crate) fn has_written(&self) -> bool {
+        let is_changed = |rollout: &Rollout| rollout.view.clusters.iter().any(|cluster| !cluster.unchanged);
+        self.runs.iter().any(Recorded::has_written) || self.rollout.as_ref().is_some_and(is_changed)
+    }
+
+    /// Reports whether those that need it can go on.
+    pub(crate) fn has_succeeded(&self) -> bool {
+        matches!(self.exit, Exit::Done | Exit::WithinBudget)
+    }
+}
+
+impl Outcome {
+    pub(crate) fn exit(&self) -> Exit {
+        let exits: Vec<_> = self.rows.iter().map(|row| row.exit).chain([self.exit_of_project]).collect();
+        let has_result = |row: &Row| {
+            if self.verb.only_shows() { row.preview.is_some() } else { !row.runs.is_empty() || row.rollout.is_some() }
+        };
+        combined(&exits, self.verb, self.rows.iter().any(has_result))
+    }
+
+    /// Returns the number of deployments in each state.
+    pub(crate) fn counts(&self) -> BTreeMap<State, usize> {
+        let mut counts = BTreeMap::new();
+        for row in &self.rows {
+            *counts.entry(row.ending.state()).or_default() += 1;
+        }
+        counts
+    }
+
+    pub(crate) fn verdict(&self) -> State {
+        match self.exit() {
+            Exit::Done | Exit::Differs if self.verb.only_shows() => {
+                let changes = |row: &Row| matches!(row.ending, Ending::Differs | Ending::WouldBeUndeployed);
+                if self.rows.iter().any(changes) { State::DIFFERS } else { State::new("nothing to change", Tone::Good) }
+            }
+            Exit::Failed if self.verb.only_shows() => Ending::WouldFail.state(),
+            Exit::Done | Exit::Differs => State::SUCCEEDED,
+            exit => Ending::of(exit, Ending::Unknown).state(),
+        }
+    }
+}
+
+/// Returns the exit code of a command from those of its deployments. `has_result` says whether any of them got as far as a run.
+fn combined(exits: &[Exit], verb: Verb, has_result: bool) -> Exit {
+    let own = |exit: Exit| match exit {
+        // These two promise that nothing was written or compared.
+        Exit::Invalid | Exit::Refused if has_result && verb.only_shows() => Exit::Indeterminate,
+        Exit::Invalid | Exit::Refused if has_result => Exit::Failed,
+        Exit::Differs if verb != Verb::Diff => Exit::Done,
+        other => other,
+    };
+    // A rollout that waits, or has passed, must not hide the failure of another deployment.
+    let worst_first = [
+        Exit::Interrupted,
+        Exit::Indeterminate,
+        Exit::Failed,
+        Exit::Refused,
+        Exit::Invalid,
+        Exit::Waiting,
+        Exit::WithinBudget,
+        Exit::Differs,
+    ];
+    worst_first.into_iter().find(|wanted| exits.iter().any(|&exit| own(exit) == *wanted)).unwrap_or(Exit::Done)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exit_code_hides_no_failure_and_claims_no_refusal_after_a_run() {
+        use Exit::*;
+        for (exits, verb, has_result, wanted) in [
+            (&[Done, Differs][..], Verb::Diff, true, Differs),
+            (&[Done, Differs], Verb::DryRun, true, Done),
+            (&[Differs, Refused], Verb::Diff, true, Indeterminate),
+            (&[Refused, Refused], Verb::Deploy, false, Refused),
+            (&[Done, Refused], Verb::Deploy, true, Failed),
+            (&[Waiting, Failed, WithinBudget], Verb::Deploy, true, Failed),
+            (&[WithinBudget, Waiting], Verb::Deploy, true, Waiting),
+            (&[Failed, Interrupted], Verb::Undeploy, true, Interrupted),
+        ] {
+            assert_eq!(combined(exits, verb, has_result), wanted, "{exits:?}");
+        }
+    }
+}

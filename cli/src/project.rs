@@ -1,0 +1,216 @@
+//! A project: the deployments of a team in one file, with their order, their environments and their variables.
+//!
+//! [`Project::read`] finds the deployments of one environment and their clusters. [`Project::describe`] reads the files of one of
+//! them. Neither contacts a cluster.
+
+pub(crate) mod changes;
+mod deployments;
+mod describe;
+mod environment;
+mod files;
+pub(crate) mod objects;
+mod options;
+pub(crate) mod order;
+mod reader;
+pub(crate) mod records;
+pub(crate) mod schedule;
+mod source;
+#[cfg(test)]
+mod tests;
+mod variables;
+mod vars;
+
+use std::{cell::RefCell, collections::HashSet, env};
+
+use switchyard_planner::document::{Map, Node, to_json};
+use switchyard_proto::v1::{Problem, Warning};
+
+pub(crate) use self::{deployments::Declared, describe::Described, files::Files};
+use self::{
+    environment::Environment,
+    reader::{Reader, field},
+    variables::{Cluster, Variables},
+};
+use crate::{
+    args::{self, Selection},
+    deployment::{fleet::Fleet, originals},
+    error::Error,
+    render,
+};
+
+const KEYS: &[&str] = &["name", "vars", "environments", "defaults", "deployments"];
+
+/// A project in one of its environments.
+pub(crate) struct Project<'a> {
+    pub(crate) name: String,
+    /// Those of the environment, each after its needs.
+    pub(crate) deployments: Vec<Declared>,
+    environment: Environment<'a>,
+    variables: Variables,
+    /// The names of `--var` that the file neither declares nor has, and that no other file has used so far.
+    unused: RefCell<HashSet<String>>,
+}
+
+/// What a command reads of a project.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Extent {
+    All,
+    /// What is needed to find its deployments, so that the other variables can stay unset.
+    Names,
+}
+
+/// A deployment that a command is about.
+pub(crate) struct Chosen<'p> {
+    pub(crate) declared: &'p Declared,
+    pub(crate) clusters: Vec<String>,
+    /// Positions among the chosen ones.
+    pub(crate) needs: Vec<usize>,
+}
+
+impl<'a> Project<'a> {
+    pub(crate) async fn read(flags: &args::Project, extent: Extent, files: &mut Files<'a>) -> Result<Self, Error> {
+        let map = files.map();
+        let root = files.document(flags.file(), None).await?.root;
+        let mut variables = Variables::default();
+        let mut reader = Reader::new(map, &variables, Cluster::None);
+        let outline = outline(&mut reader, &root);
+        let (name, fields) = reader.finish(outline).map_err(|problems| files.show(&problems))?;
+        let environments = fields.get("environments").and_then(Node::as_map).cloned().unwrap_or_default();
+        let chosen = environment::choose(&environments, flags.environment.as_deref())?;
+
+        variables.environment = chosen.key.to_string();
+        let is_text = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
+            name.into_string().ok().zip(value.into_string().ok())
+        };
+        variables.of_process = env::vars_os().filter_map(is_text).collect();
+        let mut unused: HashSet<_> = flags.vars.iter().map(|(name, _)| name.clone()).collect();
+        for vars in [fields.get("vars"), chosen.node.get(&["vars"])].into_iter().flatten() {
+            vars::add(&mut variables, vars, &flags.vars, files).await?;
+        }
+        unused.retain(|name| !variables.declared.contains_key(name) && !environment::any_declares(&environments, name));
+        let text = to_json(&root);
+        unused.retain(|name| !variables::names_in(&text).any(|used| used == name));
+        vars::set(&mut variables, &flags.vars);
+
+        let mut reader = Reader::new(map, &variables, Cluster::None);
+        let read = deployments::read(&mut reader, &fields, &environments, &variables.environment);
+        let (deployments, warnings) = reader.finish(read).map_err(|problems| files.show(&problems))?;
+        let environment = Environment::read(&chosen.node, &deployments, &variables, extent, files).await?;
+        unused.retain(|name| !environment.used.contains(name));
+        let project = Self { name, deployments, environment, variables, unused: unused.into() };
+        if extent == Extent::All {
+            warn(&warnings, files);
+        }
+        Ok(project)
+    }
+
+    pub(crate) fn environment(&self) -> &str {
+        &self.variables.environment
+    }
+
+    pub(crate) fn fleet(&self) -> &Fleet<'a> {
+        &self.environment.fleet
+    }
+
+    /// Returns what the clusters record of the fleet; `None` if it has no overrides.
+    pub(crate) fn fleet_name(&self) -> Option<String> {
+        if self.environment.overrides.is_empty() { None } else { self.fleet().name() }
+    }
+
+    /// Shows what is valid in its selectors, and most likely not meant. With `is_strict`, that is a problem.
+    pub(crate) fn check_selectors(&self, is_strict: bool, files: &Files<'_>) -> Result<(), Error> {
+        let doubts = self.fleet().doubts();
+        if is_strict && !doubts.is_empty() {
+            return Err(files.show(&doubts));
+        }
+        warn(&doubts, files);
+        Ok(())
+    }
+
+    /// Fails if `--var` has named a variable that nothing has, once all files have been read.
+    pub(crate) fn check_vars(&self) -> Result<(), Error> {
+        let unused = self.unused.borrow();
+        let Some(name) = unused.iter().min() else { return Ok(()) };
+        let declared = self.variables.declared.keys().filter(|known| !unused.contains(*known)).map(String::as_str);
+        let advice = suggestion(name, declared).unwrap_or_else(|| "declare it in `vars`, or leave the flag out".into());
+        Err(Error::Usage(format!("--var names {name}, which is no variable of the project; {advice}")))
+    }
+
+    /// Returns those of `clusters` that a deployment is for.
+    pub(crate) fn clusters_of(&self, declared: &Declared, clusters: &[String]) -> Vec<String> {
+        let selector = declared.select.as_ref().and_then(Node::as_str).unwrap_or("*");
+        clusters.iter().filter(|cluster| self.fleet().selects(selector, cluster)).cloned().collect()
+    }
+
+    /// Returns the deployments that the flags choose and that have one of these clusters, each after its needs.
+    pub(crate) fn choose(&self, selection: &Selection, clusters: &[String]) -> Result<Vec<Chosen<'_>>, Error> {
+        let names: Vec<_> = self.deployments.iter().map(|declared| declared.name.as_str()).collect();
+        let needs: Vec<_> = self.deployments.iter().map(|declared| declared.needs.clone()).collect();
+        let place = format!("project {} in environment {}", self.name, self.environment());
+        let chosen = order::chosen(&names, &needs, selection).map_err(|name| {
+            let advice = suggestion(name, names.iter().copied());
+            let advice = advice.unwrap_or_else(|| "`switchyard plan` lists its deployments".into());
+            Error::Usage(format!("{place} has no deployment {name}; {advice}"))
+        })?;
+        let clusters_of = |position: usize| self.clusters_of(&self.deployments[position], clusters);
+        let part: Vec<_> = chosen.into_iter().filter(|&position| !clusters_of(position).is_empty()).collect();
+        if part.is_empty() {
+            return Err(Error::Usage(format!("no deployment of {place} is left by --only, --except and --context")));
+        }
+        let with_needs = part.iter().zip(order::within(&needs, &part));
+        let chosen = |(&position, needs)| Chosen {
+            declared: &self.deployments[position],
+            clusters: clusters_of(position),
+            needs,
+        };
+        Ok(with_needs.map(chosen).collect())
+    }
+}
+
+/// Checks all that needs no variable, and returns the name of the project and its keys.
+fn outline(reader: &mut Reader<'_>, root: &Node<'static>) -> Option<(String, Map<'static>)> {
+    let fields = reader.fields(root, "a project", &[KEYS])?;
+    // What is missing may be the key that is misspelled.
+    let may_lack_keys = reader.problems.is_empty();
+    for (key, example) in [
+        ("name", "name: platform"),
+        ("environments", "environments: {prod: {clusters: [{name: CONTEXT}]}}"),
+        ("deployments", "deployments: [{name: shop, manifests: [shop/]}]"),
+    ] {
+        if may_lack_keys && fields.get(key).is_none() {
+            reader.refuse::<()>(root.at, format!("a project needs `{key}`, as in `{example}`"));
+        }
+    }
+    if let Some(environments) = field(&fields, "environments") {
+        environment::check_all(reader, environments);
+    }
+    deployments::check_all(reader, &fields);
+    let name = field(&fields, "name")?;
+    let text = reader.plain_text(name)?;
+    if !is_word(&text) {
+        return reader.refuse(name.node.at, "the name of a project can have up to 63 letters, digits and `-_.`");
+    }
+    Some((text, fields))
+}
+
+/// Reports whether a text can be the name of a project or an environment.
+fn is_word(text: &str) -> bool {
+    (1..=63).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+}
+
+/// Returns a question about the most similar of the `known` names; `None` if none is similar.
+fn suggestion<'k>(name: &str, known: impl Iterator<Item = &'k str>) -> Option<String> {
+    let distances =
+        known.map(|known| (strsim::damerau_levenshtein(&name.to_lowercase(), &known.to_lowercase()), known));
+    let (distance, nearest) = distances.min()?;
+    if distance <= name.len().div_ceil(3).min(2) { Some(format!("did you mean `{nearest}`?")) } else { None }
+}
+
+fn warn(doubts: &[Problem], files: &Files<'_>) {
+    for doubt in doubts {
+        let Problem { message, at, files: names, .. } = files.map().original_problem(doubt);
+        let file = names.into_iter().next().unwrap_or_default();
+        let warning = Warning { code: "PROJECT_DOUBTFUL".into(), message, at, file, ..Warning::default() };
+        files.screen().note(&render::warning(&warning, &originals(files.screen())));
+    }
+}

@@ -1,0 +1,119 @@
+//! The patches and images of a project's deployment, as the overrides of a fleet for the planner.
+//!
+//! The overrides of an environment are for all its deployments, so each of them may hit nothing in this one.
+
+use switchyard_planner::document::{self, At, Entry, Map, Node, Value};
+use switchyard_proto::v1::{FleetInput, Problem, fleet_input};
+
+use crate::{
+    digest::{self, Digest},
+    source_map::SourceMap,
+};
+
+/// How the planner begins its message about a patch and about an image that hit nothing.
+const MISSES: [&str; 2] = ["the patch for ", "no container has the image "];
+
+#[derive(Clone, Default)]
+pub(crate) struct Changes {
+    /// The name of the deployment, and where it is written.
+    name: String,
+    at: At,
+    groups: Vec<Group>,
+}
+
+/// Clusters that get the same changes.
+#[derive(Clone)]
+struct Group {
+    clusters: Vec<String>,
+    digest: Option<Digest>,
+    changes: Vec<Change>,
+}
+
+#[derive(Clone)]
+pub(super) struct Change {
+    /// `patches` or `images`, and its value.
+    pub(super) entry: Entry<'static>,
+    /// Where it is written, if it is one patch or image of the environment.
+    pub(super) of_environment: Option<At>,
+}
+
+/// Returns `None` if there is no change.
+pub(super) fn digest_of(changes: &[Change]) -> Option<Digest> {
+    let texts = changes.iter().map(|change| document::to_json(&change.entry.node));
+    if changes.is_empty() { None } else { Some(digest::of(texts)) }
+}
+
+impl Changes {
+    pub(super) fn new(name: &str, at: At) -> Self {
+        Self { name: name.to_owned(), at, groups: Vec::new() }
+    }
+
+    pub(super) fn add(&mut self, clusters: &[String], changes: Vec<Change>) {
+        let digest = digest_of(&changes);
+        match self.groups.iter_mut().find(|group| group.digest == digest) {
+            Some(group) => group.clusters.extend_from_slice(clusters),
+            None => self.groups.push(Group { clusters: clusters.to_vec(), digest, changes }),
+        }
+    }
+
+    /// Returns where those of the environment are written.
+    pub(crate) fn of_environment(&self) -> impl Iterator<Item = At> {
+        self.groups.iter().flat_map(|group| &group.changes).filter_map(|change| change.of_environment)
+    }
+
+    pub(crate) fn without_environment(mut self) -> Self {
+        for group in &mut self.groups {
+            group.changes.retain(|change| change.of_environment.is_none());
+        }
+        self
+    }
+
+    /// Removes the changes of the environment that hit nothing, according to the problems of [`Self::fleet`]. Returns these problems.
+    pub(crate) fn drop_misses(&mut self, problems: Vec<Problem>) -> Vec<(At, Problem)> {
+        let mut misses = Vec::new();
+        let mut position = 0;
+        for group in &mut self.groups {
+            group.changes.retain(|change| {
+                let path = format!("overrides[{position}].");
+                position += 1;
+                let is_miss = |problem: &&Problem| {
+                    problem.field.starts_with(&path) && MISSES.iter().any(|start| problem.message.contains(start))
+                };
+                let miss = change.of_environment.zip(problems.iter().find(is_miss).cloned());
+                let is_kept = miss.is_none();
+                misses.extend(miss);
+                is_kept
+            });
+        }
+        misses
+    }
+
+    /// Returns `None` if there is no change.
+    pub(crate) fn fleet(&self, map: &SourceMap) -> Option<FleetInput> {
+        let text = |text: String| Node::string(self.at, text);
+        let entry = |key: &'static str, node| Entry { key: key.into(), node };
+        let object = |entries| Node::new(self.at, Value::Map(Map(entries)));
+        let list = |items| Node::new(self.at, Value::List(items));
+        let mut clusters = Vec::new();
+        let mut overrides = Vec::new();
+        for (number, group) in self.groups.iter().enumerate() {
+            for name in &group.clusters {
+                let labels = object(vec![entry("group", text(number.to_string()))]);
+                clusters.push(object(vec![entry("name", text(name.clone())), entry("labels", labels)]));
+            }
+            for change in &group.changes {
+                overrides.push(object(vec![entry("select", text(format!("group={number}"))), change.entry.clone()]));
+            }
+        }
+        if overrides.is_empty() {
+            return None;
+        }
+        // A pattern must not come before a name that it matches.
+        clusters.sort_by_key(|cluster| {
+            cluster.get(&["name"]).and_then(Node::as_str).is_some_and(|name| name.contains('*'))
+        });
+        let fleet = object(vec![entry("clusters", list(clusters)), entry("overrides", list(overrides))]);
+        let file = map.generate(&format!("the patches and images of {}", self.name), &[fleet]);
+        Some(FleetInput { source: Some(fleet_input::Source::File(file)), values_applied: true })
+    }
+}

@@ -1,0 +1,228 @@
+//! Reads which deployments a project has in an environment, and what each one needs.
+
+use std::collections::HashMap;
+
+use switchyard_planner::document::{At, Map, Node};
+use switchyard_proto::v1::Problem;
+
+use super::{
+    environment::check_quotes,
+    options, order,
+    reader::{Field, Reader, field},
+    source, suggestion,
+};
+
+pub(super) const KEYS: &[&str] = &["name", "needs", "environments", "select", "patches", "images"];
+const MAX_DEPLOYMENTS: usize = 1_000;
+/// It is never that of a context, which differs between the people who deploy a project.
+const DEFAULT_NAMESPACE: &str = "default";
+
+/// A deployment as the file declares it.
+pub(crate) struct Declared {
+    pub(crate) name: String,
+    pub(crate) namespace: String,
+    /// Positions of earlier deployments.
+    pub(crate) needs: Vec<usize>,
+    /// Whether another deployment needs it.
+    pub(crate) is_needed: bool,
+    /// Number of deployments in the longest chain of its needs.
+    pub(crate) depth: usize,
+    /// Where its name is written.
+    pub(crate) at: At,
+    pub(super) select: Option<Node<'static>>,
+    /// Its own keys, as they are written.
+    pub(super) own: Map<'static>,
+    /// The same with the defaults.
+    pub(super) fields: Map<'static>,
+}
+
+impl Declared {
+    pub(crate) fn has_manifests(&self) -> bool {
+        self.fields.get("manifests").is_some()
+    }
+
+    pub(crate) fn has_chart(&self) -> bool {
+        self.fields.get("chart").is_some()
+    }
+}
+
+/// Checks the keys of the defaults and of all deployments, also of those that are for other environments.
+pub(super) fn check_all(reader: &mut Reader<'_>, project: &Map<'static>) -> Option<()> {
+    if let Some(defaults) = project.get("defaults") {
+        reader.fields(defaults, "`defaults`", &[options::KEYS]);
+    }
+    let all = field(project, "deployments")?;
+    let items = all.node.as_list().or_else(|| reader.wrong(all, "a list"))?;
+    if !(1..=MAX_DEPLOYMENTS).contains(&items.len()) {
+        let advice = "`switchyard undeploy` removes all deployments of a project";
+        return reader.refuse(all.node.at, format!("`deployments` must have 1 to {MAX_DEPLOYMENTS} items; {advice}"));
+    }
+    for item in items {
+        check_quotes(reader, item);
+        let known = reader.problems.len();
+        let keys = [KEYS, source::KEYS_OF_FILES, source::KEYS_OF_A_CHART, options::KEYS];
+        let Some(fields) = reader.fields(item, "a deployment", &keys) else { continue };
+        // What is missing may be the key that is misspelled.
+        if reader.problems.len() > known {
+            continue;
+        }
+        if fields.get("name").is_none() {
+            reader.refuse::<()>(item.at, "a deployment needs a `name`, like that of a Helm release");
+        }
+        source::check_keys(reader, &fields, item.at);
+    }
+    Some(())
+}
+
+/// Returns the deployments of an environment, each after its needs, and warnings about them.
+pub(super) fn read(
+    reader: &mut Reader<'_>,
+    project: &Map<'static>,
+    environments: &Map<'static>,
+    environment: &str,
+) -> Option<(Vec<Declared>, Vec<Problem>)> {
+    let defaults = project.get("defaults").and_then(Node::as_map).cloned().unwrap_or_default();
+    let all = project.get("deployments")?;
+    let mut deployments = Vec::new();
+    let mut elsewhere = Vec::new();
+    for own in all.as_list()?.iter().filter_map(Node::as_map) {
+        if is_in(reader, own, environments, environment) {
+            deployments.extend(declared(reader, own, &defaults));
+        } else {
+            // Its name may have a variable that only its own environments set.
+            elsewhere
+                .extend(reader.scope.substitute(own.get("name")?).as_ref().and_then(Node::as_str).map(str::to_owned));
+            reader.scope.mistakes.clear();
+        }
+    }
+    // Otherwise a need would be blamed for a mistake in a name.
+    if !reader.problems.is_empty() {
+        return None;
+    }
+    if deployments.is_empty() {
+        return reader
+            .refuse(all.at, format!("no deployment is for the environment {environment}; check their `environments`"));
+    }
+    let warnings = link(reader, &mut deployments, &elsewhere, environment);
+    Some((in_order(reader, deployments)?, warnings))
+}
+
+fn is_in(reader: &mut Reader<'_>, own: &Map<'static>, environments: &Map<'static>, environment: &str) -> bool {
+    let Some(field) = field(own, "environments") else { return true };
+    let names = reader.texts(Some(field));
+    for (name, at) in names.iter().filter(|(name, _)| environments.get(name).is_none()) {
+        let advice = suggestion(name, environments.iter().map(|entry| &*entry.key));
+        let advice = advice.unwrap_or_else(|| "add it to the project's `environments`".into());
+        reader.refuse::<()>(*at, format!("there is no environment {name}; {advice}"));
+    }
+    names.iter().any(|(name, _)| name == environment)
+}
+
+fn declared(reader: &mut Reader<'_>, own: &Map<'static>, defaults: &Map<'static>) -> Option<Declared> {
+    let mut fields = defaults.clone();
+    for entry in own.iter() {
+        fields.set(entry.key.clone(), entry.node.clone());
+    }
+    let name = name(reader, field(own, "name")?, "-.");
+    let namespace = match field(&fields, "namespace") {
+        Some(field) => self::name(reader, field, "-"),
+        None => Some(DEFAULT_NAMESPACE.to_owned()),
+    };
+    let select = own.get("select").and_then(|select| reader.resolve(select));
+    let at = own.get("name")?.at;
+    Some(Declared {
+        name: name?,
+        namespace: namespace?,
+        needs: Vec::new(),
+        is_needed: false,
+        depth: 0,
+        at,
+        select,
+        own: own.clone(),
+        fields,
+    })
+}
+
+/// Reads a name as Kubernetes has them, in which `signs` may stand between letters and digits.
+fn name(reader: &mut Reader<'_>, field: Field<'_>, signs: &str) -> Option<String> {
+    let name = reader.text(field)?;
+    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+    let is_valid = name.chars().all(|c| is_plain(c) || signs.contains(c))
+        && name.starts_with(is_plain)
+        && name.ends_with(is_plain);
+    if is_valid && name.len() <= 63 {
+        return Some(name);
+    }
+    let rule = format!("up to 63 lower-case letters and digits, with `{signs}` between them");
+    reader.refuse(field.node.at, format!("`{}` is `{name}`; it can have {rule}", field.key))
+}
+
+/// Finds the needs by their names. Returns a warning for each one that is only in other environments.
+fn link(
+    reader: &mut Reader<'_>,
+    deployments: &mut [Declared],
+    elsewhere: &[String],
+    environment: &str,
+) -> Vec<Problem> {
+    let mut positions = HashMap::new();
+    for (position, declared) in deployments.iter().enumerate() {
+        let first = *positions.entry(declared.name.clone()).or_insert(position);
+        if first != position {
+            let advice = "rename one, or give them different `environments`";
+            let why =
+                format!("environment {environment} has two deployments with the name {}; {advice}", declared.name);
+            let mut problem = reader.map.problem("PROJECT_INVALID", declared.at, why);
+            reader.map.add_position(&mut problem, deployments[first].at);
+            reader.add(problem);
+        }
+    }
+    let mut warnings = Vec::new();
+    for declared in deployments {
+        for (name, at) in reader.texts(field(&declared.own, "needs")) {
+            if let Some(&need) = positions.get(&name) {
+                declared.needs.push(need);
+            } else if elsewhere.contains(&name) {
+                let why = format!(
+                    "{name} is not in environment {environment}, so {} does not wait for it there",
+                    declared.name
+                );
+                warnings.push(reader.map.problem("", at, why));
+            } else {
+                let advice = suggestion(&name, positions.keys().map(String::as_str));
+                let advice = advice.unwrap_or_else(|| "write the `name` of a deployment in this file".into());
+                let why = format!("{} needs {name}, and there is no such deployment; {advice}", declared.name);
+                reader.add(reader.map.problem("UNKNOWN_DEPENDENCY", at, why));
+            }
+        }
+        declared.needs.sort_unstable();
+        declared.needs.dedup();
+    }
+    warnings
+}
+
+fn in_order(reader: &mut Reader<'_>, deployments: Vec<Declared>) -> Option<Vec<Declared>> {
+    let needs: Vec<_> = deployments.iter().map(|declared| declared.needs.clone()).collect();
+    let order = match order::sorted(&needs) {
+        Ok(order) => order,
+        Err(cycle) => {
+            let names: Vec<_> =
+                cycle.iter().chain(cycle.first()).map(|&position| deployments[position].name.as_str()).collect();
+            let why = format!("the needs form a cycle: {}; remove one of them", names.join(" needs "));
+            reader.add(reader.map.problem("DEPENDENCY_CYCLE", deployments[cycle[0]].own.get("needs")?.at, why));
+            return None;
+        }
+    };
+    let places: HashMap<_, _> = order.iter().enumerate().map(|(place, &position)| (position, place)).collect();
+    let mut placed: Vec<_> = deployments.into_iter().enumerate().collect();
+    placed.sort_by_key(|(position, _)| places[position]);
+    let mut sorted = Vec::<Declared>::new();
+    for (_, mut declared) in placed {
+        for need in &mut declared.needs {
+            *need = places[need];
+            sorted[*need].is_needed = true;
+            declared.depth = declared.depth.max(sorted[*need].depth + 1);
+        }
+        sorted.push(declared);
+    }
+    Some(sorted)
+}

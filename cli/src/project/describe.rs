@@ -1,0 +1,255 @@
+//! Reads the files, values and patches of a project's deployment for each of its clusters.
+
+use std::{collections::HashMap, path::Path};
+
+use switchyard_planner::document::{At, Entry, Map, Node, Value, to_json};
+use switchyard_proto::{presentable, v1::File};
+
+use super::{
+    Declared, Files, Project,
+    changes::{self, Change, Changes},
+    environment::Override,
+    files::beside,
+    options::Options,
+    reader::{Field, Reader, field},
+    source,
+    variables::{Cluster, has_variable},
+};
+use crate::{
+    chart::values::Argument,
+    deployment::{Group, Source},
+    error::Error,
+};
+
+/// Stands for the `*` of a pattern whose clusters are not known.
+const ANY: &str = "x";
+
+/// What the project says of a deployment beside its name and its needs.
+pub(crate) struct Described {
+    pub(crate) source: Source,
+    pub(crate) groups: Vec<Group>,
+    pub(crate) changes: Changes,
+    pub(crate) options: Options,
+}
+
+/// Reads the input of one cluster.
+struct ForCluster<'r, 'f> {
+    reader: Reader<'r>,
+    files: &'r mut Files<'f>,
+    group: Group,
+    changes: Vec<Change>,
+}
+
+impl Project<'_> {
+    /// With `resets_values`, a chart without `values` gets its defaults on purpose.
+    pub(crate) async fn describe(
+        &self,
+        declared: &Declared,
+        clusters: &[String],
+        resets_values: bool,
+        files: &mut Files<'_>,
+    ) -> Result<Described, Error> {
+        let mut reader = Reader::new(files.map(), &self.variables, Cluster::None);
+        let options = Options::for_deploy(&mut reader, &declared.fields);
+        let source = source::read(&mut reader, declared, resets_values, files);
+        let substitutes = field(&declared.fields, "substitute").and_then(|field| reader.flag(field)) == Some(true);
+        let source = reader.finish(source).map_err(|problems| files.show(&problems))?;
+
+        let mut all = Vec::<(Group, Vec<Change>)>::new();
+        // The position of the group that has no variable of a cluster, by the overrides that it gets.
+        let mut common = HashMap::<Vec<bool>, usize>::new();
+        let overrides = &self.environment.overrides;
+        for cluster in clusters {
+            let selected: Vec<_> = overrides.iter().map(|own| self.fleet().selects(&own.select, cluster)).collect();
+            if let Some(&position) = common.get(&selected) {
+                all[position].0.clusters.push(cluster.clone());
+                continue;
+            }
+            let label = |key: &str| self.fleet().label(cluster, key).map(str::to_owned);
+            let name = cluster.replace('*', ANY);
+            let reader = Reader::new(files.map(), &self.variables, Cluster::Known { name: &name, label: &label });
+            let group = Group { clusters: vec![cluster.clone()], ..Group::default() };
+            let mut own = ForCluster { reader, files, group, changes: Vec::new() };
+            own.add_deployment(declared, substitutes).await?;
+            for (Override { fields, .. }, _) in overrides.iter().zip(&selected).filter(|(_, is_selected)| **is_selected)
+            {
+                own.add_override(fields, &self.environment.file, declared.has_chart()).await?;
+            }
+            let ForCluster { reader, mut group, changes, .. } = own;
+            self.unused.borrow_mut().retain(|name| !reader.scope.used.contains(name));
+            if !reader.scope.uses_cluster {
+                common.insert(selected, all.len());
+            }
+            reader.finish(Some(())).map_err(|problems| files.show(&problems))?;
+            group.changes = changes::digest_of(&changes);
+            group.secret_values.sort();
+            group.secret_values.dedup();
+            all.push((group, changes));
+        }
+        let mut described =
+            Described { source, groups: Vec::new(), changes: Changes::new(&declared.name, declared.at), options };
+        for (group, changes) in all {
+            described.changes.add(&group.clusters, changes);
+            described.groups.push(group);
+        }
+        Ok(described)
+    }
+
+    /// Describes a deployment whose clusters know its objects.
+    pub(crate) fn describe_by_name(&self, declared: &Declared, files: &Files<'_>) -> Result<Described, Error> {
+        let mut reader = Reader::new(files.map(), &self.variables, Cluster::None);
+        let options = Options::for_undeploy(&mut reader, &declared.fields);
+        let options = reader.finish(Some(options)).map_err(|problems| files.show(&problems))?;
+        Ok(Described { options, ..Described::by_name() })
+    }
+}
+
+impl Described {
+    pub(crate) fn by_name() -> Self {
+        Self { source: Source::Name, groups: Vec::new(), changes: Changes::default(), options: Options::default() }
+    }
+}
+
+impl ForCluster<'_, '_> {
+    async fn add_deployment(&mut self, declared: &Declared, substitutes: bool) -> Result<(), Error> {
+        let fields = &declared.fields;
+        for key in ["manifests", "kustomize"] {
+            for (name, at) in self.reader.texts(field(fields, key)) {
+                self.add_manifests(&name, at, key == "kustomize", substitutes).await?;
+            }
+        }
+        // Every object of the deployment would be a left-over.
+        if !declared.has_chart() && self.group.files.is_empty() && self.reader.problems.is_empty() {
+            self.reader.refuse::<()>(declared.at, format!("{} has no file; name some in `manifests`", declared.name));
+        }
+        let project = self.files.project().to_owned();
+        self.add_values(field(fields, "values"), &project).await?;
+        for key in ["patches", "images"] {
+            if let Some(node) = self.changes_in(fields, key) {
+                self.changes.push(Change { entry: Entry { key: key.into(), node }, of_environment: None });
+            }
+        }
+        Ok(())
+    }
+
+    /// `file` has the override.
+    async fn add_override(&mut self, fields: &Map<'static>, file: &Path, has_chart: bool) -> Result<(), Error> {
+        if has_chart {
+            self.add_values(field(fields, "values"), file).await?;
+        }
+        for key in ["patches", "images"] {
+            let Some(all) = self.changes_in(fields, key) else { continue };
+            let each = match all.value {
+                Value::List(items) => {
+                    items.into_iter().map(|item| Node::new(item.at, Value::List(vec![item]))).collect()
+                }
+                Value::Map(map) if key == "images" => {
+                    map.0.into_iter().map(|entry| Node::new(entry.node.at, Value::Map(Map(vec![entry])))).collect()
+                }
+                // The planner says what is wrong with it.
+                other => vec![Node::new(all.at, other)],
+            };
+            for node in each {
+                self.changes.push(Change { of_environment: Some(node.at), entry: Entry { key: key.into(), node } });
+            }
+        }
+        Ok(())
+    }
+
+    async fn add_manifests(
+        &mut self,
+        name: &str,
+        at: At,
+        is_kustomization: bool,
+        substitutes: bool,
+    ) -> Result<(), Error> {
+        let mut path = self.files.path(Path::new(name));
+        if is_kustomization && !path.exists() && name.starts_with("git@") {
+            path = name.into();
+        }
+        let mistake = if path.join("Chart.yaml").is_file() && !is_kustomization {
+            Some("is a chart; name it with `chart`")
+        } else if is_kustomization && !path.exists() && !name.contains(':') {
+            Some("does not exist; name a folder relative to this file, or a URL")
+        } else {
+            None
+        };
+        if let Some(mistake) = mistake {
+            self.reader.refuse::<()>(at, format!("{} {mistake}", presentable(name)));
+            return Ok(());
+        }
+        let read = self.files.manifests(&path, is_kustomization, at).await?;
+        self.group.secret_values.extend_from_slice(&read.secret_values);
+        for file in &read.content {
+            let file = if substitutes { self.substituted(file, false)? } else { file.clone() };
+            // A folder and one of its files may both be named.
+            if !self.group.files.contains(&file) {
+                self.group.files.push(file);
+            }
+        }
+        Ok(())
+    }
+
+    /// Paths are relative to `file`.
+    async fn add_values(&mut self, values: Option<Field<'_>>, file: &Path) -> Result<(), Error> {
+        for node in self.reader.items(values) {
+            let argument = match &node.value {
+                Value::Map(_) => {
+                    let json = to_json(&node);
+                    self.add_secret_values_of(json.as_bytes());
+                    Argument::values(&format!("the values in {}", file.display()), json.into())
+                }
+                Value::String(name) if !name.is_empty() => {
+                    let path = beside(file, Path::new(&**name));
+                    let read = self.files.values(&path, node.at).await?;
+                    self.group.secret_values.extend_from_slice(&read.secret_values);
+                    let content = read.content.content().to_vec().into();
+                    let plain = File { name: presentable(&path.to_string_lossy()), content, ..File::default() };
+                    let substituted = self.substituted(&plain, true)?;
+                    if substituted == plain {
+                        read.content.clone()
+                    } else {
+                        Argument::values(&plain.name, substituted.content)
+                    }
+                }
+                _ => {
+                    self.reader
+                        .refuse::<()>(node.at, "an item of `values` must be the name of a file, or a map of values");
+                    continue;
+                }
+            };
+            self.group.overrides.push(argument);
+        }
+        Ok(())
+    }
+
+    /// Returns `patches` or `images` with their variables replaced.
+    fn changes_in(&mut self, fields: &Map<'static>, key: &str) -> Option<Node<'static>> {
+        let written = fields.get(key)?;
+        for merge in written.as_list().unwrap_or_default().iter().filter_map(|patch| patch.get(&["merge"])) {
+            // That text is read as YAML later, so a variable could add keys to it.
+            if merge.as_str().is_some_and(has_variable) && self.reader.resolve(merge)?.as_str().is_some() {
+                self.reader.refuse::<()>(merge.at, "with a variable, `merge` must be a map and no text");
+            }
+        }
+        let resolved = self.reader.resolve(written)?;
+        self.add_secret_values_of(to_json(&resolved).as_bytes());
+        Some(resolved)
+    }
+
+    /// Returns the file itself if it has no variable.
+    fn substituted(&mut self, file: &File, may_repeat_keys: bool) -> Result<File, Error> {
+        if !switchyard_planner::encoding::decode(&file.content).is_ok_and(|text| has_variable(&text)) {
+            return Ok(file.clone());
+        }
+        let documents = self.files.parsed(file, may_repeat_keys)?;
+        let resolved: Vec<_> = documents.iter().filter_map(|document| self.reader.resolve(document)).collect();
+        let generated = self.reader.map.generate(&file.name, &resolved);
+        self.add_secret_values_of(&generated.content);
+        Ok(generated)
+    }
+
+    fn add_secret_values_of(&mut self, json: &[u8]) {
+        self.group.secret_values.extend(self.files.secret_values_in(json));
+    }
+}

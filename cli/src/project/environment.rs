@@ -1,0 +1,186 @@
+//! Reads the environments of a project. Each is a fleet with variables.
+
+use std::path::{Path, PathBuf};
+
+use switchyard_planner::document::{At, Entry, Map, Node, Value};
+
+use super::{
+    Declared, Extent, Files, is_word,
+    reader::{Field, Reader, field},
+    suggestion,
+    variables::{Cluster, Variables},
+};
+use crate::{deployment::fleet::Fleet, error::Error};
+
+pub(super) const OWN_KEYS: &[&str] = &["fleet", "vars"];
+pub(super) const KEYS_OF_A_FLEET: &[&str] = &["clusters", "overrides", "stages", "onFailure", "prometheus"];
+/// The keys of an override that are read for each deployment and cluster.
+const CHANGES: [&str; 3] = ["patches", "images", "values"];
+
+pub(super) struct Environment<'a> {
+    /// Its clusters and stages.
+    pub(super) fleet: Fleet<'a>,
+    pub(super) overrides: Vec<Override>,
+    /// The file that has the overrides, to which their paths are relative.
+    pub(super) file: PathBuf,
+    /// The names of the variables that the fleet has.
+    pub(super) used: Vec<String>,
+}
+
+pub(super) struct Override {
+    pub(super) select: String,
+    /// As they are written.
+    pub(super) fields: Map<'static>,
+}
+
+/// Checks the keys of all environments.
+pub(super) fn check_all(reader: &mut Reader<'_>, environments: Field<'_>) -> Option<()> {
+    let example = "{prod: {clusters: [{name: CONTEXT}]}}";
+    let Some(all) = environments.node.as_map().filter(|all| !all.is_empty()) else {
+        return reader
+            .refuse(environments.node.at, format!("`environments` must be a map with at least one, as in {example}"));
+    };
+    for Entry { key: name, node } in all.iter() {
+        let at = reader.map.start_of_key(name, node.at);
+        if !is_word(name) {
+            reader.refuse::<()>(at, "the name of an environment can have up to 63 letters, digits and `-_.`");
+        }
+        let known = reader.problems.len();
+        let Some(fields) = reader.fields(node, "an environment", &[OWN_KEYS, KEYS_OF_A_FLEET]) else { continue };
+        let of_a_fleet = fields.iter().find(|entry| KEYS_OF_A_FLEET.contains(&&*entry.key));
+        if let (Some(_), Some(Entry { key, node })) = (fields.get("fleet"), of_a_fleet) {
+            let at = reader.map.start_of_key(key, node.at);
+            reader.refuse::<()>(
+                at,
+                format!("beside `fleet`, an environment cannot have `{key}`; move it into that file"),
+            );
+        } else if fields.get("fleet").or(fields.get("clusters")).is_none() && reader.problems.len() == known {
+            let advice = "add `clusters: [{name: CONTEXT}]` or `fleet: FILE`; a project never uses the current context";
+            reader.refuse::<()>(at, format!("environment {name} has no clusters; {advice}"));
+        }
+    }
+    Some(())
+}
+
+/// Returns the environment that `-e` names, or the only one.
+pub(super) fn choose<'m>(all: &'m Map<'static>, named: Option<&str>) -> Result<&'m Entry<'static>, Error> {
+    let names: Vec<_> = all.iter().map(|entry| &*entry.key).collect();
+    match (named, &all.0[..]) {
+        (None, [only]) => Ok(only),
+        (None, _) => {
+            Err(Error::Usage(format!("the project has the environments {}; choose one with -e", names.join(", "))))
+        }
+        (Some(name), _) => all.iter().find(|entry| entry.key == name).ok_or_else(|| {
+            let advice = suggestion(name, names.iter().copied());
+            let advice = advice.unwrap_or_else(|| format!("give -e one of {}", names.join(", ")));
+            Error::Usage(format!("the project has no environment {name}; {advice}"))
+        }),
+    }
+}
+
+/// Reports whether some environment declares a variable. One job may give it for all of them.
+pub(super) fn any_declares(all: &Map<'static>, name: &str) -> bool {
+    let vars = all.iter().filter_map(|entry| entry.node.get(&["vars"]));
+    vars.flat_map(|vars| vars.as_list().unwrap_or(std::slice::from_ref(vars))).any(|map| map.get(&[name]).is_some())
+}
+
+impl<'a> Environment<'a> {
+    /// The selectors of the `deployments` are checked like those of its overrides.
+    pub(super) async fn read(
+        node: &Node<'static>,
+        deployments: &[Declared],
+        variables: &Variables,
+        extent: Extent,
+        files: &mut Files<'a>,
+    ) -> Result<Self, Error> {
+        let mut file = files.project().to_owned();
+        let mut root = node.clone();
+        if let Value::Map(fields) = &mut root.value {
+            fields.remove("vars");
+        }
+        if let Some(named) = node.as_map().and_then(|fields| field(fields, "fleet")) {
+            let mut reader = Reader::new(files.map(), variables, Cluster::None);
+            let name = reader.text(named);
+            file = files.path(Path::new(&reader.finish(name).map_err(|problems| files.show(&problems))?));
+            root = files.document(&file, Some(named.node.at)).await?.root;
+        }
+        let used =
+            super::variables::names_in(&switchyard_planner::document::to_json(&root)).map(str::to_owned).collect();
+        let mut reader = Reader::new(files.map(), variables, Cluster::None);
+        let mut overrides = Vec::new();
+        if let Value::Map(fields) = &mut root.value {
+            if extent == Extent::Names {
+                fields.0.retain(|entry| entry.key == "clusters");
+            }
+            overrides = take_overrides(&mut reader, fields);
+            add_selectors(fields, deployments, root.at);
+            for entry in &mut fields.0 {
+                let cluster = if entry.key == "stages" { Cluster::LeftAlone } else { Cluster::None };
+                let mut of_key = Reader::new(files.map(), variables, cluster);
+                if entry.key != "overrides" {
+                    check_quotes(&mut of_key, &entry.node);
+                    entry.node = of_key.resolve(&entry.node).unwrap_or_else(|| entry.node.clone());
+                }
+                reader.problems.extend(of_key.problems);
+            }
+        }
+        reader.finish(Some(())).map_err(|problems| files.show(&problems))?;
+        let generated = files.map().generate("the environment", &[root]);
+        let fleet = Fleet::of(generated, &file, files.is_json(), files.screen())?;
+        Ok(Self { fleet, overrides, file, used })
+    }
+}
+
+/// Leaves only the selectors and the unknown keys of the overrides in a fleet, which is then checked without knowing a cluster.
+fn take_overrides(reader: &mut Reader<'_>, fleet: &mut Map<'static>) -> Vec<Override> {
+    let Some(Node { value: Value::List(items), .. }) = fleet.get_mut("overrides") else { return Vec::new() };
+    let mut overrides = Vec::new();
+    for item in items {
+        check_quotes(reader, item);
+        let Value::Map(own) = &mut item.value else { continue };
+        let mut fields = Map(own.0.extract_if(.., |entry| CHANGES.contains(&&*entry.key)).collect());
+        fields.0.retain(|entry| !entry.node.is_null());
+        if let Some(select) = own.get_mut("select")
+            && let Some(resolved) = reader.resolve(select)
+        {
+            overrides.push(Override { select: resolved.as_str().unwrap_or_default().to_owned(), fields });
+            *select = resolved;
+        }
+    }
+    overrides
+}
+
+fn add_selectors(fleet: &mut Map<'static>, deployments: &[Declared], at: At) {
+    let as_override = |select: &Node<'static>| {
+        Node::new(select.at, Value::Map(Map(vec![Entry { key: "select".into(), node: select.clone() }])))
+    };
+    let mut selectors: Vec<_> =
+        deployments.iter().filter_map(|declared| declared.select.as_ref()).map(as_override).collect();
+    match fleet.get_mut("overrides").map(|overrides| &mut overrides.value) {
+        Some(Value::List(items)) => items.append(&mut selectors),
+        None | Some(Value::Null) => fleet.set("overrides", Node::new(at, Value::List(selectors))),
+        // The fleet is refused for that.
+        Some(_) => {}
+    }
+}
+
+/// Refuses a selector whose `!` YAML has taken for a tag: `! canary` would be read as `canary`, its opposite.
+pub(super) fn check_quotes(reader: &mut Reader<'_>, node: &Node<'static>) {
+    for item in node.as_list().unwrap_or_default() {
+        check_quotes(reader, item);
+    }
+    for Entry { key, node } in node.as_map().into_iter().flat_map(Map::iter) {
+        if key == "patches" {
+            check_quotes(reader, node);
+        }
+        if key != "select" && key != "labelSelector" {
+            continue;
+        }
+        let line = reader.map.line_at(node.at);
+        let value = line.split_once(&format!("{key}:")).map_or("", |(_, value)| value.trim_start());
+        if value.starts_with('!') && !value.starts_with("!!") {
+            let why = "YAML takes the `!` at the start of a selector for its own; put the selector in quotes";
+            reader.refuse::<()>(node.at, why);
+        }
+    }
+}

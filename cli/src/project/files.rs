@@ -1,0 +1,169 @@
+//! Reads the files that a project names, each once.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    path::{Path, PathBuf},
+    rc::Rc,
+};
+
+use switchyard_planner::document::{At, Node};
+use switchyard_proto::v1::{File, Problem};
+
+use crate::{
+    args::Tls,
+    chart::values::Argument,
+    deployment::{read_manifests, show_problems},
+    error::Error,
+    input, kustomize,
+    render::Screen,
+    sops::Sops,
+    source_map::SourceMap,
+};
+
+pub(crate) struct Files<'a> {
+    project: PathBuf,
+    sops: Sops<'a>,
+    /// What was encrypted in the project, its fleet and its variables. A deployment only gets those that it uses.
+    secret_values: BTreeSet<String>,
+    manifests: HashMap<PathBuf, Rc<Decrypted<Vec<File>>>>,
+    values: HashMap<PathBuf, Rc<Decrypted<Argument>>>,
+    parsed: HashMap<File, Rc<[Node<'static>]>>,
+    is_json: bool,
+    screen: &'a Screen,
+}
+
+pub(super) struct Decrypted<T> {
+    pub(super) content: T,
+    pub(super) secret_values: Vec<String>,
+}
+
+/// A file with one document.
+pub(super) struct Document {
+    pub(super) root: Node<'static>,
+    pub(super) is_encrypted: bool,
+}
+
+impl<'a> Files<'a> {
+    pub(crate) fn new(project: &Path, sops: Sops<'a>, is_json: bool, screen: &'a Screen) -> Self {
+        Self {
+            project: project.to_owned(),
+            sops,
+            secret_values: BTreeSet::new(),
+            manifests: HashMap::new(),
+            values: HashMap::new(),
+            parsed: HashMap::new(),
+            is_json,
+            screen,
+        }
+    }
+
+    pub(super) fn map(&self) -> &'a SourceMap {
+        self.screen.source_map()
+    }
+
+    pub(super) fn screen(&self) -> &'a Screen {
+        self.screen
+    }
+
+    pub(super) fn is_json(&self) -> bool {
+        self.is_json
+    }
+
+    pub(super) fn show(&self, problems: &[Problem]) -> Error {
+        show_problems(problems, &[], self.is_json, self.screen)
+    }
+
+    pub(super) fn project(&self) -> &Path {
+        &self.project
+    }
+
+    /// Returns the path for a name in the project's file.
+    pub(super) fn path(&self, name: &Path) -> PathBuf {
+        beside(&self.project, name)
+    }
+
+    /// Returns those of the project's own secret values that are part of a text or of its JSON.
+    pub(super) fn secret_values_in(&self, json: &[u8]) -> impl Iterator<Item = String> {
+        let is_in = move |secret: &&String| {
+            let quoted = switchyard_planner::document::to_json(&Node::string(At::START, secret.as_str()));
+            memchr::memmem::find(json, &quoted.as_bytes()[1..quoted.len() - 1]).is_some()
+        };
+        self.secret_values.iter().filter(is_in).cloned()
+    }
+
+    /// Reads the project, a fleet or variables. `named_at` is where the project names the file.
+    pub(super) async fn document(&mut self, path: &Path, named_at: Option<At>) -> Result<Document, Error> {
+        let file = input::one_file(path).await.map_err(|error| self.at_its_name(error, named_at))?;
+        let content = self.sops.plain(&file.name, file.content.clone()).await?;
+        let is_encrypted = content != file.content;
+        self.secret_values.extend(self.sops.take_secret_values());
+        let file = File { content, ..file };
+        let mut documents = self.map().parse(&file, false).map_err(|problems| self.show(&problems))?;
+        if let Some(second) = documents.get(1) {
+            let why = "there must be one document; remove the `---` before this one";
+            return Err(self.show(&[self.map().problem("PROJECT_INVALID", second.at, why)]));
+        }
+        let root = documents.pop().ok_or_else(|| Error::Usage(format!("{} is empty", file.name)))?;
+        Ok(Document { root, is_encrypted })
+    }
+
+    /// Reads a file, a folder or a URL. With `is_kustomization`, and for a folder that has one, kustomize builds it.
+    pub(super) async fn manifests(
+        &mut self,
+        path: &Path,
+        is_kustomization: bool,
+        named_at: At,
+    ) -> Result<Rc<Decrypted<Vec<File>>>, Error> {
+        if !self.manifests.contains_key(path) {
+            let read = if is_kustomization || kustomize::is_kustomization(path) {
+                kustomize::build(path, &mut self.sops).await.map(|built| vec![built])
+            } else {
+                read_manifests(vec![path.to_owned()], &Tls::default(), &mut self.sops).await
+            };
+            let mut content = read.map_err(|error| self.at_its_name(error, Some(named_at)))?;
+            let project = self.project.canonicalize().ok();
+            content.retain(|file| project.is_none() || Path::new(&file.name).canonicalize().ok() != project);
+            let secret_values = self.sops.take_secret_values();
+            self.manifests.insert(path.to_owned(), Rc::new(Decrypted { content, secret_values }));
+        }
+        Ok(self.manifests[path].clone())
+    }
+
+    pub(super) async fn values(&mut self, path: &Path, named_at: At) -> Result<Rc<Decrypted<Argument>>, Error> {
+        if !self.values.contains_key(path) {
+            let read = Argument::read(path, &Tls::default(), &mut self.sops).await;
+            let content = read.map_err(|error| self.at_its_name(error, Some(named_at)))?;
+            let secret_values = self.sops.take_secret_values();
+            self.values.insert(path.to_owned(), Rc::new(Decrypted { content, secret_values }));
+        }
+        Ok(self.values[path].clone())
+    }
+
+    pub(super) fn parsed(&mut self, file: &File, may_repeat_keys: bool) -> Result<Rc<[Node<'static>]>, Error> {
+        if !self.parsed.contains_key(file) {
+            let documents = self.map().parse(file, may_repeat_keys).map_err(|problems| self.show(&problems))?;
+            self.parsed.insert(file.clone(), documents.into());
+        }
+        Ok(self.parsed[file].clone())
+    }
+
+    /// Shows a file that is missing as a problem of the line that names it.
+    fn at_its_name(&self, error: Error, named_at: Option<At>) -> Error {
+        match (&error, named_at) {
+            (Error::Unreadable { .. } | Error::Usage(_), Some(at)) => {
+                self.show(&[self.map().problem("PROJECT_INVALID", at, error.to_string())])
+            }
+            _ => error,
+        }
+    }
+}
+
+/// Returns the path for a name in a file. A URL stays as it is.
+pub(super) fn beside(file: &Path, name: &Path) -> PathBuf {
+    if name.to_string_lossy().contains("://") {
+        return name.to_owned();
+    }
+    let path = file.parent().unwrap_or(Path::new("")).join(name);
+    // That would be standard input.
+    if path == Path::new("-") { Path::new(".").join(path) } else { path }
+}

@@ -1,0 +1,221 @@
+//! What the plans of a project's deployments have to do with each other: an object that two hold, and the CRDs and Namespaces that
+//! one brings for another. Pure.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use prost::Message as _;
+use serde::Deserialize;
+use switchyard_proto::v1::{self, PlanPartKind, PlanStep, plan_step::Route};
+
+use crate::{chart::output::Api, model::names::Label, plan::Plan};
+
+const CRD: &str = "CustomResourceDefinition";
+
+/// What a deployment brings to its clusters that others may need.
+#[derive(Default)]
+pub(crate) struct Provided {
+    crds: Vec<Crd>,
+    /// The names of its Namespaces, and of those that it creates if they are missing, each with a cluster.
+    namespaces: HashSet<(String, String)>,
+}
+
+struct Crd {
+    step_id: String,
+    clusters: Vec<String>,
+    spec: Spec,
+    manifest: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Manifest {
+    spec: Spec,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Spec {
+    group: String,
+    scope: String,
+    names: Names,
+    versions: Vec<Version>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Names {
+    kind: String,
+    plural: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Version {
+    name: String,
+    served: bool,
+}
+
+/// An object on a cluster.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Key {
+    cluster: String,
+    group: String,
+    label: Label,
+}
+
+/// Which deployment holds each object.
+#[derive(Default)]
+pub(crate) struct Holders {
+    by_object: HashMap<Key, usize>,
+    /// Group and kind of the custom resources that have no namespace.
+    cluster_scoped: HashSet<(String, String)>,
+}
+
+/// An object that a second deployment holds too.
+pub(crate) struct Clash {
+    pub(crate) object: String,
+    pub(crate) first: usize,
+}
+
+fn clusters_of(step: &PlanStep) -> &[String] {
+    match &step.route {
+        Some(Route::Direct(route)) => &route.clusters,
+        Some(Route::Adapter(route)) => &route.clusters,
+        None => &[],
+    }
+}
+
+fn group_of(api_version: &str) -> &str {
+    api_version.split_once('/').map_or("", |(group, _)| group)
+}
+
+impl Provided {
+    pub(crate) fn of(plan: &Plan) -> Self {
+        let mut provided = Self::default();
+        let creates_namespaces = plan.header.options.as_ref().is_some_and(|options| options.create_namespaces);
+        for step in &plan.steps {
+            let Some(object) = &step.object else { continue };
+            let namespace = match object.kind.as_str() {
+                "Namespace" => &object.name,
+                _ if creates_namespaces => &object.namespace,
+                _ => continue,
+            };
+            provided.namespaces.extend(clusters_of(step).iter().map(|cluster| (namespace.clone(), cluster.clone())));
+        }
+        let is_crd = |step: &PlanStep| step.object.as_ref().is_some_and(|object| object.kind == CRD);
+        if !plan.steps.iter().any(is_crd) {
+            return provided;
+        }
+        let parts = plan.parts.iter().filter(|part| part.kind() == PlanPartKind::Step);
+        for step in parts.filter_map(|part| PlanStep::decode(&*part.bytes).ok()).filter(is_crd) {
+            let Some(Route::Direct(v1::DirectRoute { clusters, manifest })) = step.route else { continue };
+            let Manifest { spec } = serde_json::from_str(&manifest).unwrap_or_default();
+            provided.crds.push(Crd { step_id: step.id, clusters, spec, manifest });
+        }
+        provided
+    }
+
+    /// Returns the APIs of its CRDs on a cluster.
+    pub(crate) fn apis(&self, cluster: &str) -> BTreeSet<Api> {
+        let mut apis = BTreeSet::new();
+        for Crd { spec, .. } in self.crds_on(cluster) {
+            apis.extend(spec.versions.iter().filter(|version| version.served).map(|version| Api {
+                group: spec.group.clone(),
+                version: version.name.clone(),
+                kind: spec.names.kind.clone(),
+                plural: spec.names.plural.clone(),
+                is_namespaced: spec.scope == "Namespaced",
+            }));
+        }
+        apis
+    }
+
+    /// Reports whether it has a CRD for an object of a plan.
+    pub(crate) fn defines_a_kind_of(&self, plan: &Plan) -> bool {
+        self.crds.iter().any(|crd| crd.is_used_by(plan))
+    }
+
+    /// Adds what a plan uses of it on a cluster to that cluster's source. `deployment` is its name, and `changes` reports whether
+    /// the step with an id would write. A CRD that stays as it is would only hide what the cluster itself says of an object.
+    pub(crate) fn add_to(
+        &self,
+        source: &mut v1::PlanSource,
+        (plan, cluster): (&Plan, &str),
+        deployment: &str,
+        changes: impl Fn(&str) -> bool,
+    ) {
+        for crd in self.crds_on(cluster).filter(|crd| crd.is_used_by(plan) && changes(&crd.step_id)) {
+            source.provided_crds.push(v1::ProvidedCrd {
+                group: crd.spec.group.clone(),
+                kind: crd.spec.names.kind.clone(),
+                manifest: crd.manifest.clone(),
+                deployment: deployment.to_owned(),
+            });
+        }
+        let used: BTreeSet<_> = plan.steps.iter().filter_map(|step| Some(&step.object.as_ref()?.namespace)).collect();
+        let is_provided = |name: &&String| self.namespaces.contains(&((*name).clone(), cluster.to_owned()));
+        source.provided_namespaces.extend(used.into_iter().filter(is_provided).cloned());
+    }
+
+    fn crds_on(&self, cluster: &str) -> impl Iterator<Item = &Crd> {
+        self.crds.iter().filter(move |crd| crd.clusters.iter().any(|name| name == cluster))
+    }
+}
+
+impl Crd {
+    fn is_used_by(&self, plan: &Plan) -> bool {
+        let mut objects = plan.steps.iter().filter_map(|step| step.object.as_ref());
+        objects.any(|object| object.kind == self.spec.names.kind && group_of(&object.api_version) == self.spec.group)
+    }
+}
+
+impl Holders {
+    /// A plan gives every custom resource a namespace, so the scope of its kind is taken from the CRDs that are `provided`.
+    pub(crate) fn new<'p>(provided: impl Iterator<Item = &'p Provided>) -> Self {
+        let specs = provided.flat_map(|own| &own.crds).map(|crd| &crd.spec).filter(|spec| spec.scope == "Cluster");
+        let cluster_scoped = specs.map(|spec| (spec.group.clone(), spec.names.kind.clone())).collect();
+        Self { by_object: HashMap::new(), cluster_scoped }
+    }
+
+    /// Notes the objects of the deployment at a position, and returns those that an earlier one holds.
+    pub(crate) fn add(&mut self, position: usize, plan: &Plan) -> Vec<Clash> {
+        let mut clashes = Vec::new();
+        for step in &plan.steps {
+            let Some(object) = step.object.as_ref().filter(|object| !object.name.is_empty()) else { continue };
+            let mut clash = None;
+            for cluster in clusters_of(step) {
+                let key = self.key(cluster, &object.api_version, Label::of_step(step));
+                let object = key.label.text();
+                let first = *self.by_object.entry(key).or_insert(position);
+                if first != position {
+                    clash = Some(Clash { object, first });
+                }
+            }
+            clashes.extend(clash);
+        }
+        clashes
+    }
+
+    /// Returns the position of the deployment that holds an object.
+    pub(crate) fn of(&self, cluster: &str, object: &v1::ObjectRef) -> Option<usize> {
+        let mut key = self.key(cluster, &object.api_version, Label::of_object(object));
+        if let Some(&holder) = self.by_object.get(&key) {
+            return Some(holder);
+        }
+        // Its CRD may not be in the project, and the plan has then given it a namespace.
+        let is_cluster_scoped = std::mem::take(&mut key.label.namespace).is_empty();
+        let is_same = |other: &Key| {
+            (&other.cluster, &other.group, &other.label.kind, &other.label.name)
+                == (&key.cluster, &key.group, &key.label.kind, &key.label.name)
+        };
+        self.by_object.iter().find(|(other, _)| is_cluster_scoped && is_same(other)).map(|(_, &holder)| holder)
+    }
+
+    fn key(&self, cluster: &str, api_version: &str, mut label: Label) -> Key {
+        let group = group_of(api_version).to_owned();
+        if self.cluster_scoped.contains(&(group.clone(), label.kind.clone())) {
+            label.namespace.clear();
+        }
+        Key { cluster: cluster.to_owned(), group, label }
+    }
+}

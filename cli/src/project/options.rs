@@ -1,0 +1,102 @@
+//! The options that a project's file gives a deployment.
+
+use std::time::Duration;
+
+use switchyard_planner::document::Map;
+use switchyard_proto::{
+    LONGEST_STEP, MAX_HISTORY,
+    v1::{Existing, Hooks, RunOptions},
+};
+
+use super::reader::{Reader, field};
+use crate::args::step_timeout;
+
+/// The keys that `defaults` can have too.
+pub(super) const KEYS: &[&str] = &[
+    "namespace",
+    "createNamespace",
+    "wait",
+    "timeout",
+    "hooks",
+    "existing",
+    "forceConflicts",
+    "takeOverManagers",
+    "recreateImmutable",
+    "keepCrdsInUse",
+    "historyMax",
+    "appVersion",
+];
+
+const HOOKS: [(&str, Hooks); 3] = [("on-change", Hooks::OnChange), ("always", Hooks::Always), ("never", Hooks::Never)];
+const EXISTING: [(&str, Existing); 4] = [
+    ("refuse", Existing::Refuse),
+    ("share", Existing::Share),
+    ("take-over", Existing::TakeOver),
+    ("refuse-unmarked", Existing::RefuseUnmarked),
+];
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Options {
+    timeout: Option<Duration>,
+    hooks: Option<Hooks>,
+    existing: Option<Existing>,
+    create_namespace: bool,
+    wait: bool,
+    force_conflicts: bool,
+    take_over_managers: Vec<String>,
+    recreate_immutable: bool,
+    keep_crds_in_use: bool,
+    pub(crate) history_max: Option<u32>,
+    app_version: Option<String>,
+}
+
+impl Options {
+    /// Reads only those that count for an undeploy, which must not need the variables of the others.
+    pub(super) fn for_undeploy(reader: &mut Reader<'_>, fields: &Map<'static>) -> Self {
+        Self {
+            timeout: field(fields, "timeout").and_then(|field| reader.duration(field, LONGEST_STEP)),
+            hooks: field(fields, "hooks").and_then(|field| reader.choice(field, &HOOKS)),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn for_deploy(reader: &mut Reader<'_>, fields: &Map<'static>) -> Self {
+        let Self { timeout, hooks, .. } = Self::for_undeploy(reader, fields);
+        let mut flag = |key| field(fields, key).and_then(|field| reader.flag(field)).unwrap_or(false);
+        Self {
+            timeout,
+            hooks,
+            create_namespace: flag("createNamespace"),
+            wait: flag("wait"),
+            force_conflicts: flag("forceConflicts"),
+            recreate_immutable: flag("recreateImmutable"),
+            keep_crds_in_use: flag("keepCrdsInUse"),
+            existing: field(fields, "existing").and_then(|field| reader.choice(field, &EXISTING)),
+            take_over_managers: reader
+                .texts(field(fields, "takeOverManagers"))
+                .into_iter()
+                .map(|(name, _)| name)
+                .collect(),
+            history_max: field(fields, "historyMax").and_then(|field| reader.number(field, MAX_HISTORY)),
+            app_version: field(fields, "appVersion").and_then(|field| reader.version(field)),
+        }
+    }
+
+    /// Adds them to the options of the flags, which take precedence.
+    pub(crate) fn add_to(&self, options: &mut RunOptions) {
+        options.step_timeout = options.step_timeout.or(self.timeout.map(step_timeout));
+        if options.hooks() == Hooks::Unspecified && !options.keep_objects {
+            options.set_hooks(self.hooks.unwrap_or_default());
+        }
+        if let (Existing::Refuse | Existing::Unspecified, Some(existing)) = (options.existing(), self.existing) {
+            options.set_existing(existing);
+        }
+        options.create_namespaces |= self.create_namespace;
+        options.require_ready |= self.wait;
+        options.force_conflicts |= self.force_conflicts;
+        options.take_over_managers.extend_from_slice(&self.take_over_managers);
+        options.recreate_immutable |= self.recreate_immutable;
+        options.keep_crds_in_use |= self.keep_crds_in_use;
+        options.app_version = self.app_version.clone().unwrap_or_default();
+    }
+}

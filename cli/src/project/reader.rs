@@ -1,0 +1,178 @@
+//! Reads the values of a project's file with their variables, and collects their problems.
+
+use std::time::Duration;
+
+use switchyard_planner::document::{At, Map, Node, Value};
+use switchyard_proto::v1::Problem;
+
+use super::variables::{Cluster, Mistake, Scope, Variables};
+use crate::source_map::SourceMap;
+
+const MAX_PROBLEMS: usize = 100;
+
+pub(super) struct Reader<'a> {
+    pub(super) map: &'a SourceMap,
+    pub(super) scope: Scope<'a>,
+    pub(super) problems: Vec<Problem>,
+}
+
+/// The value of a key.
+#[derive(Clone, Copy)]
+pub(super) struct Field<'n> {
+    pub(super) key: &'n str,
+    pub(super) node: &'n Node<'static>,
+}
+
+/// Returns `None` if the key is absent.
+pub(super) fn field<'n>(map: &'n Map<'static>, key: &'n str) -> Option<Field<'n>> {
+    map.get(key).map(|node| Field { key, node })
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(map: &'a SourceMap, variables: &'a Variables, cluster: Cluster<'a>) -> Self {
+        Self { map, scope: Scope::new(variables, cluster), problems: Vec::new() }
+    }
+
+    /// Returns a map that may have only these keys, without the others. `what` is its name in a sentence.
+    pub(super) fn fields(&mut self, node: &Node<'static>, what: &str, keys: &[&[&str]]) -> Option<Map<'static>> {
+        let keys = keys.concat();
+        let Some(map) = node.as_map() else {
+            return self.refuse(node.at, format!("{what} is {}; it must be a map", node.value.type_name()));
+        };
+        let mut known = Map::default();
+        for entry in map.iter() {
+            let key = &*entry.key;
+            let at = || self.map.start_of_key(key, entry.node.at);
+            if !keys.contains(&key) {
+                let advice = super::suggestion(key, keys.iter().copied());
+                let advice = advice.unwrap_or_else(|| format!("its keys are {}", keys.join(", ")));
+                self.add(self.map.problem(
+                    "UNKNOWN_KEY",
+                    at(),
+                    format!("{what} cannot have the key `{key}`; {advice}"),
+                ));
+            } else if entry.node.is_null() {
+                // A file that was cut short must not widen a selection, or drop a need.
+                self.refuse::<()>(at(), format!("`{key}` has no value; give it one, or remove it"));
+            } else {
+                known.0.push(entry.clone());
+            }
+        }
+        Some(known)
+    }
+
+    /// Returns a value with its variables replaced.
+    pub(super) fn resolve(&mut self, node: &Node<'static>) -> Option<Node<'static>> {
+        let resolved = self.scope.substitute(node);
+        for Mistake { at, written, message } in std::mem::take(&mut self.scope.mistakes) {
+            self.add(self.map.problem("VARIABLE_INVALID", self.map.find(&written, at), message));
+        }
+        resolved
+    }
+
+    pub(super) fn text(&mut self, field: Field<'_>) -> Option<String> {
+        let node = self.resolve(field.node)?;
+        self.plain_text(Field { node: &node, ..field })
+    }
+
+    /// Does the same for a value whose variables have been replaced.
+    pub(super) fn plain_text(&mut self, field: Field<'_>) -> Option<String> {
+        match field.node.as_str() {
+            Some("") => self.refuse(field.node.at, format!("`{}` is empty; give it a value, or remove it", field.key)),
+            Some(text) => Some(text.to_owned()),
+            None if matches!(field.node.value, Value::Bool(_) | Value::Number(_)) => {
+                self.wrong(field, "a string; put it in quotes")
+            }
+            None => self.wrong(field, "a string"),
+        }
+    }
+
+    /// Takes a number too. The version 1.10 stays as it is written.
+    pub(super) fn version(&mut self, field: Field<'_>) -> Option<String> {
+        if matches!(field.node.value, Value::Number(_)) && !self.map.written(field.node.at).is_empty() {
+            return Some(self.map.written(field.node.at));
+        }
+        match self.resolve(field.node)? {
+            Node { value: Value::Number(number), .. } => Some(number.into_owned()),
+            node => self.plain_text(Field { node: &node, ..field }),
+        }
+    }
+
+    /// Returns the items of a list, with their variables replaced. One value stands for a list of it.
+    pub(super) fn items(&mut self, field: Option<Field<'_>>) -> Vec<Node<'static>> {
+        match field.and_then(|field| self.resolve(field.node)) {
+            Some(Node { value: Value::List(items), .. }) => items,
+            other => other.into_iter().collect(),
+        }
+    }
+
+    /// Returns the strings of a list, each with its position.
+    pub(super) fn texts(&mut self, field: Option<Field<'_>>) -> Vec<(String, At)> {
+        let key = field.map_or("", |field| field.key);
+        let items = self.items(field);
+        items.iter().filter_map(|node| Some((self.plain_text(Field { key, node })?, node.at))).collect()
+    }
+
+    pub(super) fn flag(&mut self, field: Field<'_>) -> Option<bool> {
+        let node = self.resolve(field.node)?;
+        match &node.value {
+            Value::Bool(flag) => Some(*flag),
+            // A flag and an environment variable only have text.
+            Value::String(text) if node.value != field.node.value && text.parse::<bool>().is_ok() => text.parse().ok(),
+            _ => self.wrong(Field { node: &node, ..field }, "true or false"),
+        }
+    }
+
+    pub(super) fn number(&mut self, field: Field<'_>, most: u32) -> Option<u32> {
+        let node = self.resolve(field.node)?;
+        let text = match &node.value {
+            Value::Number(text) => text,
+            Value::String(text) if node.value != field.node.value => text,
+            _ => "",
+        };
+        let number = text.parse().ok().filter(|number| *number <= most);
+        number.or_else(|| self.refuse(node.at, format!("`{}` must be a whole number from 0 to {most}", field.key)))
+    }
+
+    pub(super) fn duration(&mut self, field: Field<'_>, longest: Duration) -> Option<Duration> {
+        let node = self.resolve(field.node)?;
+        let duration = node.as_str().and_then(|text| humantime::parse_duration(text).ok());
+        duration.filter(|duration| !duration.is_zero() && *duration <= longest).or_else(|| {
+            let longest = humantime::format_duration(longest);
+            self.refuse(
+                node.at,
+                format!("`{}` must be a duration with its unit, such as 90s or 5m, of at most {longest}", field.key),
+            )
+        })
+    }
+
+    pub(super) fn choice<T: Copy>(&mut self, field: Field<'_>, choices: &[(&str, T)]) -> Option<T> {
+        let text = self.text(field)?;
+        choices.iter().find(|(name, _)| *name == text).map(|(_, choice)| *choice).or_else(|| {
+            let names: Vec<_> = choices.iter().map(|(name, _)| *name).collect();
+            self.refuse(field.node.at, format!("`{}` is `{text}`; write one of {}", field.key, names.join(", ")))
+        })
+    }
+
+    pub(super) fn wrong<T>(&mut self, Field { key, node }: Field<'_>, wanted: &str) -> Option<T> {
+        self.refuse(node.at, format!("`{key}` is {}; it must be {wanted}", node.value.type_name()))
+    }
+
+    pub(super) fn refuse<T>(&mut self, at: At, message: impl Into<String>) -> Option<T> {
+        self.add(self.map.problem("PROJECT_INVALID", at, message));
+        None
+    }
+
+    /// A value that is read twice, as a default or a variable is, has its problem once.
+    pub(super) fn add(&mut self, problem: Problem) {
+        if self.problems.len() < MAX_PROBLEMS && !self.problems.contains(&problem) {
+            self.problems.push(problem);
+        }
+    }
+
+    /// Returns what was read, unless that has problems.
+    pub(super) fn finish<T>(mut self, read: Option<T>) -> Result<T, Vec<Problem>> {
+        self.problems.sort_by_key(|problem| (problem.files.clone(), problem.at.first().map(|at| (at.line, at.column))));
+        read.filter(|_| self.problems.is_empty()).ok_or(self.problems)
+    }
+}

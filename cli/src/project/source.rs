@@ -1,0 +1,116 @@
+//! Reads where the objects of a project's deployment come from.
+
+use std::path::{Path, PathBuf};
+
+use switchyard_planner::document::{At, Map};
+use switchyard_proto::presentable;
+
+use super::{
+    Declared, Files,
+    reader::{Reader, field},
+};
+use crate::{
+    args,
+    deployment::{ChartSource, Source},
+};
+
+pub(super) const KEYS_OF_FILES: &[&str] = &["manifests", "kustomize", "substitute"];
+pub(super) const KEYS_OF_A_CHART: &[&str] = &[
+    "chart",
+    "version",
+    "repo",
+    "values",
+    "skipCrds",
+    "dependencyUpdate",
+    "devel",
+    "verify",
+    "keyring",
+    "username",
+    "password",
+    "passCredentials",
+    "plainHttp",
+    "caFile",
+];
+
+/// Keys that mean nothing without another.
+const REQUIRED: [(&str, &str); 3] = [("password", "username"), ("keyring", "verify"), ("passCredentials", "repo")];
+
+/// Checks that a deployment has one kind of source, and no key of the other.
+pub(super) fn check_keys(reader: &mut Reader<'_>, fields: &Map<'static>, at: At) {
+    let has = |key: &str| fields.get(key).is_some();
+    if !has("chart") && !has("manifests") && !has("kustomize") {
+        reader.refuse::<()>(at, "a deployment needs `manifests`, `kustomize` or `chart`");
+        return;
+    }
+    for entry in fields.iter() {
+        let key = &*entry.key;
+        let missing = REQUIRED.iter().find(|(dependent, required)| *dependent == key && !has(required));
+        let why = if has("chart") && KEYS_OF_FILES.contains(&key) {
+            format!("a deployment with a `chart` cannot have `{key}`; make a second deployment for manifests")
+        } else if !has("chart") && KEYS_OF_A_CHART.contains(&key) {
+            format!("`{key}` is for a `chart`, and this deployment has none")
+        } else if let Some((_, required)) = missing {
+            format!("`{key}` needs `{required}`")
+        } else {
+            continue;
+        };
+        reader.refuse::<()>(reader.map.start_of_key(key, entry.node.at), why);
+    }
+}
+
+/// Returns the source without the files and the values, which may differ between clusters.
+pub(super) fn read(
+    reader: &mut Reader<'_>,
+    declared: &Declared,
+    resets_values: bool,
+    files: &Files<'_>,
+) -> Option<Source> {
+    let fields = &declared.fields;
+    let Some(chart) = field(fields, "chart") else {
+        let has_only_kustomize = !declared.has_manifests() && declared.own.get("namespace").is_some();
+        let namespace_setting = has_only_kustomize.then_some("the deployment's `namespace`");
+        return Some(Source::Files { files: Vec::new(), namespace_setting });
+    };
+    let [repo, username, password, keyring, ca_file] =
+        ["repo", "username", "password", "keyring", "caFile"].map(|key| reader.text(field(fields, key)?));
+    let version = field(fields, "version").and_then(|field| reader.version(field));
+    let mut flag = |key| field(fields, key).and_then(|field| reader.flag(field)).unwrap_or(false);
+    let path = |name: String| files.path(Path::new(&name));
+    let flags = args::Chart {
+        version,
+        repo,
+        username,
+        password,
+        keyring: keyring.map(path),
+        tls: args::Tls { ca_file: ca_file.map(path), ..args::Tls::default() },
+        skip_crds: flag("skipCrds"),
+        dependency_update: flag("dependencyUpdate"),
+        devel: flag("devel"),
+        verify: flag("verify"),
+        pass_credentials: flag("passCredentials"),
+        plain_http: flag("plainHttp"),
+        // The values of the file are all there are, also if it lists none.
+        reset_values: resets_values || fields.get("values").is_some(),
+        ..args::Chart::default()
+    };
+    let name = reader.text(chart)?;
+    let reference = if flags.repo.is_some() { name.into() } else { reference(reader, &name, chart.node.at, files)? };
+    Some(Source::Chart(Box::new(ChartSource::without_values(&reference, flags))))
+}
+
+/// Returns the path of a chart that is beside the project, or else its name for helm.
+fn reference(reader: &mut Reader<'_>, name: &str, at: At, files: &Files<'_>) -> Option<PathBuf> {
+    let path = files.path(Path::new(name));
+    // A chart with this path in the current folder is not the one that the file means.
+    let may_be_in_a_repository =
+        name.matches('/').count() == 1 && !name.starts_with(['.', '/']) && !Path::new(name).exists();
+    if path.exists() {
+        Some(path)
+    } else if name.contains("://") || may_be_in_a_repository {
+        Some(name.into())
+    } else {
+        let forms =
+            "name a folder or an archive relative to this file, a URL, oci://REGISTRY/NAME, or a name beside `repo`";
+        reader.refuse(at, format!("the chart {} does not exist; {forms}", presentable(name)))
+    }
+}

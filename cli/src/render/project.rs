@@ -1,0 +1,334 @@
+//! The preview, the summary, the plan and the status of a project.
+
+use anstyle::Style;
+use serde_json::json;
+use switchyard_proto::v1::{GetStatusResponse, Health};
+
+use super::{
+    changes::{CLUSTERS, changes_of, counts},
+    findings::{caution, error},
+    json::safe,
+    summary, tables,
+    text::{ALARM, BAD, FAINT, GOOD, PLAIN, STRONG, WARY, elapsed, escape, paint, paragraph, some_of},
+};
+use crate::model::{
+    changes::Changes,
+    project::{Ending, Outcome, Row, Verb},
+    states::{State, Tone},
+};
+
+/// In a project with more deployments, the table leaves out those that are unchanged.
+const FEW: usize = 12;
+/// Number of names in one cell.
+const IN_CELL: usize = 4;
+
+/// A deployment in the plan of a project.
+pub(crate) struct Planned<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) namespace: &'a str,
+    pub(crate) clusters: &'a [String],
+    pub(crate) needs: Vec<&'a str>,
+    pub(crate) steps: u32,
+}
+
+/// What the clusters say of one deployment.
+pub(crate) struct Status {
+    pub(crate) name: String,
+    pub(crate) namespace: String,
+    pub(crate) has_left_the_file: bool,
+    pub(crate) responses: Vec<GetStatusResponse>,
+}
+
+fn style(tone: Tone) -> Style {
+    match tone {
+        Tone::Good => GOOD,
+        Tone::Bad => BAD,
+        Tone::Warn | Tone::Info => WARY,
+        Tone::Idle => PLAIN,
+    }
+}
+
+fn painted(state: State) -> String {
+    paint(if state == Ending::Unchanged.state() { FAINT } else { style(state.tone) }, state.text)
+}
+
+fn plain(styled: &str) -> String {
+    anstream::adapter::strip_str(styled).to_string()
+}
+
+/// Returns a section for each deployment that has something to show, then a table of all, and the verdict.
+pub(crate) fn text(outcome: &Outcome) -> String {
+    let mut parts = Vec::new();
+    for row in &outcome.rows {
+        let lines = match row.shown().map(|recorded| recorded.run()) {
+            Some(run) if run.changes_nothing() && Changes::of(&run).shown().is_empty() => findings(row),
+            Some(run) if run.changes_nothing() => [vec![changes_of(&run)], own_findings(row)].concat(),
+            _ => findings(row),
+        };
+        if !lines.is_empty() {
+            parts.push(format!("{}\n{}", heading(row), lines.join("\n")));
+        }
+    }
+    parts.extend(Some(table(outcome)).filter(|table| !table.is_empty()));
+    parts.push(verdict(outcome));
+    format!("\n{}", parts.join("\n\n"))
+}
+
+fn heading(row: &Row) -> String {
+    let place = format!("  namespace {} on {}", row.namespace, some_of(&row.clusters, CLUSTERS));
+    paint(STRONG, &format!("== {}", row.name)) + &paint(FAINT, &place)
+}
+
+/// Returns the warnings and failures of a deployment.
+pub(crate) fn findings(row: &Row) -> Vec<String> {
+    let mut lines = Vec::new();
+    if row.runs.is_empty() {
+        lines.extend(row.shown().iter().flat_map(|preview| summary::warnings(&preview.run())));
+    }
+    for (position, recorded) in row.runs.iter().enumerate() {
+        let run = recorded.run();
+        let found = summary::findings(&run);
+        // The table only has the counts of the first run.
+        let is_notable = !found.is_empty() || position > 0;
+        lines.extend(found);
+        if is_notable && run.has_started {
+            let purpose = if run.rolls_back() {
+                "rollback"
+            } else if position > 0 {
+                "prune"
+            } else {
+                "run"
+            };
+            lines.push(format!(
+                "{} {}",
+                paint(FAINT, &format!("{purpose} {}:", run.started.run_id)),
+                summary::verdict(&run)
+            ));
+        }
+    }
+    if let Some(rollout) = &row.rollout {
+        let has_warnings =
+            rollout.view.clusters.iter().any(|cluster| !crate::model::rollout::warnings(cluster).is_empty());
+        if rollout.view.exit() != crate::error::Exit::Done || has_warnings || rollout.view.without_stage().is_some() {
+            lines.push(format!("{}{}", rollout.diffs, super::rollout::status(&rollout.view)));
+        }
+    }
+    [lines, own_findings(row)].concat()
+}
+
+/// Returns what the command itself has to say of a deployment.
+fn own_findings(row: &Row) -> Vec<String> {
+    let failure = row.error.iter().map(|failure| error(failure).replace("; nothing was changed", ""));
+    let notes = row.notes.iter().filter(|_| row.shown().is_some() || row.error.is_some() || row.rollout.is_some());
+    failure.chain(notes.map(|note| caution(note))).collect()
+}
+
+/// Returns in a few words what has happened to the objects of a deployment, or why nothing has.
+pub(crate) fn details(row: &Row) -> String {
+    match (row.shown().map(|recorded| recorded.run()), &row.rollout) {
+        (Some(run), _) if run.changes_nothing() => {
+            plain(&counts(&Changes::of(&run))).replace("nothing to change, ", "")
+        }
+        (_, Some(rollout)) => format!("rollout {}", rollout.view.info.rollout_id),
+        (Some(run), None) if run.summary.is_some() => {
+            format!("{} in {}", summary::counts(&run), elapsed(run.summary.and_then(|summary| summary.elapsed)))
+        }
+        _ if row.error.is_some() => String::new(),
+        _ => row.notes.join("; "),
+    }
+}
+
+/// Returns the line with which a deployment ends while others go on.
+pub(crate) fn ended(row: &Row) -> String {
+    let details = row.error_text().unwrap_or_else(|| details(row));
+    paragraph(&painted(row.ending.state()), &if details.is_empty() { details } else { format!(": {details}") }, "")
+}
+
+pub(super) fn table(outcome: &Outcome) -> String {
+    let is_shown = |row: &&Row| outcome.rows.len() <= FEW || row.ending != Ending::Unchanged;
+    let rows: Vec<_> = outcome.rows.iter().filter(is_shown).collect();
+    let cells = rows.iter().map(|row| ([row.name.clone(), row.namespace.clone()], row.ending.state(), details(row)));
+    if rows.is_empty() {
+        String::new()
+    } else {
+        with_states(["deployment", "namespace", "result", "details"], cells.collect())
+    }
+}
+
+/// Returns a table whose third column has the colour of its state.
+fn with_states(head: [&'static str; 4], rows: Vec<([String; 2], State, String)>) -> String {
+    let cells = rows
+        .iter()
+        .map(|([name, namespace], state, rest)| [name.clone(), namespace.clone(), state.text.into(), rest.clone()]);
+    let text = tables::table(head, cells);
+    let mut lines = text.lines();
+    let mut styled = vec![lines.next().unwrap_or_default().to_owned()];
+    let column = plain(&styled[0]).find(&head[2].to_uppercase()).unwrap_or_default();
+    for (line, (_, state, _)) in lines.zip(&rows) {
+        let parts =
+            line.split_at_checked(column).and_then(|(before, rest)| Some((before, rest.strip_prefix(state.text)?)));
+        styled.push(parts.map_or(line.to_owned(), |(before, after)| format!("{before}{}{after}", painted(*state))));
+    }
+    styled.join("\n")
+}
+
+pub(super) fn verdict(outcome: &Outcome) -> String {
+    let counts: Vec<_> = outcome.counts().iter().map(|(state, count)| format!("{count} {}", state.text)).collect();
+    let verdict = outcome.verdict();
+    let style = if verdict.tone == Tone::Bad { ALARM } else { style(verdict.tone).bold() };
+    let took = if outcome.verb.only_shows() {
+        String::new()
+    } else {
+        format!(" after {}", elapsed(outcome.elapsed.try_into().ok()))
+    };
+    let start =
+        format!("{} in {}: {}", escape(&outcome.project), escape(&outcome.environment), paint(style, verdict.text));
+    paragraph(&start, &format!("{took}; {}", counts.join(", ")), "")
+}
+
+pub(crate) fn question(outcome: &Outcome, verb: Verb, clusters: &[String]) -> String {
+    let (verb, to) = if verb == Verb::Undeploy { ("Undeploy", "from") } else { ("Deploy", "to") };
+    paint(
+        STRONG,
+        &format!("{verb} {} {to} {} ({})?", outcome.project, outcome.environment, some_of(clusters, CLUSTERS)),
+    )
+}
+
+/// Returns the last line of JSON.
+pub(super) fn json(outcome: &Outcome) -> String {
+    let deployment = |row: &Row| {
+        let needs: Vec<_> = row.needs.iter().map(|&need| &outcome.rows[need].name).collect();
+        let run_ids: Vec<_> = row.runs.iter().map(|recorded| recorded.run().started.run_id).collect();
+        json!({
+            "name": row.name,
+            "namespace": row.namespace,
+            "clusters": row.clusters,
+            "needs": needs,
+            "inFile": !row.has_left_the_file,
+            "result": as_constant(row.ending.state()),
+            "notes": row.notes,
+            "error": row.error_text(),
+            "runIds": run_ids,
+            "rolloutId": row.rollout.as_ref().map(|rollout| &rollout.view.info.rollout_id),
+        })
+    };
+    let deployments: Vec<_> = outcome.rows.iter().map(deployment).collect();
+    let project = json!({
+        "name": outcome.project, "environment": outcome.environment, "exitCode": outcome.exit() as u8, "deployments": deployments,
+    });
+    safe(&json!({"project": project}).to_string())
+}
+
+pub(crate) fn valid(planned: &[Planned<'_>], clusters: &[String]) -> String {
+    let count = |n: usize, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
+    let steps = count(planned.iter().map(|deployment| deployment.steps as usize).sum(), "component");
+    let clusters = escape(&some_of(clusters, CLUSTERS));
+    format!("{}: {} with {steps} on {clusters}", paint(GOOD, "valid"), count(planned.len(), "deployment"))
+}
+
+pub(crate) fn plan(planned: &[Planned<'_>]) -> String {
+    let row = |deployment: &Planned<'_>| {
+        let Planned { name, namespace, clusters, needs, steps } = deployment;
+        [
+            name.to_string(),
+            namespace.to_string(),
+            steps.to_string(),
+            some_of(clusters, IN_CELL),
+            some_of(needs, IN_CELL),
+        ]
+    };
+    tables::table(["deployment", "namespace", "components", "clusters", "needs"], planned.iter().map(row))
+}
+
+/// Returns the line of JSON that comes before the plan of a deployment.
+pub(crate) fn planned_as_json(Planned { name, namespace, clusters, needs, .. }: &Planned<'_>) -> String {
+    safe(&json!({"deployment": name, "namespace": namespace, "clusters": clusters, "needs": needs}).to_string())
+}
+
+impl Status {
+    fn state(&self) -> State {
+        let is_absent = |response: &GetStatusResponse| response.deployment.is_none() && response.error.is_empty();
+        let has =
+            |health| self.responses.iter().any(|response| response.health() == health && response.error.is_empty());
+        if self.has_left_the_file {
+            Ending::LeftOver.state()
+        } else if self.responses.iter().all(is_absent) {
+            State::new("not deployed", Tone::Bad)
+        } else if has(Health::Unhealthy) || self.responses.iter().any(is_absent) {
+            State::new("unhealthy", Tone::Bad)
+        } else if self.responses.iter().all(|response| response.health() == Health::Healthy) {
+            State::new("healthy", Tone::Good)
+        } else {
+            Ending::Unknown.state()
+        }
+    }
+
+    /// Returns each version and revision with its clusters, or alone if all have it.
+    fn versions(&self) -> String {
+        let mut clusters = std::collections::BTreeMap::<_, Vec<_>>::new();
+        for response in &self.responses {
+            let mut facts = Vec::new();
+            if let Some(found) = &response.deployment {
+                facts.extend(Some(found.version.clone()).filter(|version| !version.is_empty()));
+                facts.extend((found.revision > 0).then(|| format!("revision {}", found.revision)));
+                if found.in_progress || found.state() != switchyard_proto::v1::DeploymentState::Deployed {
+                    facts.push(super::deployments::state(found));
+                }
+            }
+            if !facts.is_empty() {
+                clusters.entry(facts.join(", ")).or_default().push(&response.cluster);
+            }
+        }
+        let named = |(facts, names): (&String, &Vec<&String>)| {
+            if names.len() == self.responses.len() {
+                facts.clone()
+            } else {
+                format!("{facts} on {}", some_of(names, IN_CELL))
+            }
+        };
+        clusters.iter().map(named).collect::<Vec<_>>().join("; ")
+    }
+}
+
+/// Returns one line of JSON, with a `GetStatusResponse` for each cluster.
+pub(crate) fn status_as_json(status: &Status) -> String {
+    let clusters: Vec<serde_json::Value> = status
+        .responses
+        .iter()
+        .filter_map(|response| serde_json::from_str(&super::json::object(response)).ok())
+        .collect();
+    let health = as_constant(status.state());
+    safe(
+        &json!({"deployment": status.name, "namespace": status.namespace, "health": health, "clusters": clusters})
+            .to_string(),
+    )
+}
+
+fn as_constant(state: State) -> String {
+    state.text.to_uppercase().replace(' ', "_")
+}
+
+/// Returns what needs attention in each deployment, and then a table of all.
+pub(crate) fn status(all: &[Status]) -> String {
+    let mut parts = Vec::new();
+    for status in
+        all.iter().filter(|status| status.responses.iter().any(|own| own.deployment.is_some() || !own.error.is_empty()))
+    {
+        for response in &status.responses {
+            let is_changed = response.objects.iter().any(|object| !object.changed_by.is_empty());
+            if response.health() != Health::Healthy || is_changed || !response.warnings.is_empty() {
+                parts.push(super::deployments::findings_of_status(&status.name, response));
+            }
+        }
+    }
+    let row = |status: &Status| {
+        let details = if status.has_left_the_file {
+            "the file no longer has it; `deploy --prune` undeploys it".into()
+        } else {
+            status.versions()
+        };
+        ([status.name.clone(), status.namespace.clone()], status.state(), details)
+    };
+    parts.push(with_states(["deployment", "namespace", "health", "details"], all.iter().map(row).collect()));
+    parts.join("\n\n")
+}

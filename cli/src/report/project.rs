@@ -1,0 +1,114 @@
+//! The report of a project: the graph of its deployments, and what has happened to each.
+
+use askama::Template;
+use switchyard_proto::v1::PlanStep;
+
+use super::{graph, rollout::Diff};
+use crate::{
+    model::{
+        names::{Label, some_of},
+        project::{Ending, Outcome, Row},
+        run::Run,
+        states::{State, Tone},
+    },
+    picture::visible,
+    render,
+};
+
+/// Number of clusters that a line names.
+const NAMED: usize = 8;
+/// Up to this number of deployments with changes, all are shown without a click.
+const FEW: usize = 5;
+
+/// The link to the page of a run or a rollout, and its text.
+pub(crate) struct Link {
+    pub(crate) text: &'static str,
+    pub(crate) url: String,
+}
+
+#[derive(Template)]
+#[template(path = "project.html")]
+struct Page<'a> {
+    /// Marks the page's own style; its Content-Security-Policy allows nothing else.
+    nonce: String,
+    title: String,
+    verdict: State,
+    counts: Vec<(State, usize)>,
+    facts: Vec<(&'static str, String)>,
+    graph: Result<graph::Graph, &'static str>,
+    deployments: Vec<Deployment<'a>>,
+}
+
+struct Deployment<'a> {
+    position: usize,
+    name: &'a str,
+    state: State,
+    details: String,
+    place: String,
+    findings: String,
+    diff: Diff,
+    links: &'a [Link],
+    is_open: bool,
+}
+
+/// `links` has those of each deployment.
+pub(crate) fn html(outcome: &Outcome, links: &[Vec<Link>]) -> Result<String, askama::Error> {
+    let changed = outcome.rows.iter().filter(|row| row.ending != Ending::Unchanged).count();
+    let mut deployments = Vec::new();
+    for (position, (row, links)) in outcome.rows.iter().zip(links).enumerate() {
+        let state = row.ending.state();
+        // A run that followed a preview has no diffs of its own.
+        let with_diffs = row.shown().map(|shown| row.preview.as_ref().unwrap_or(shown));
+        let needs: Vec<_> = row.needs.iter().map(|&need| &outcome.rows[need].name).collect();
+        let needs = if needs.is_empty() { String::new() } else { format!(", needs {}", some_of(&needs, NAMED)) };
+        deployments.push(Deployment {
+            position,
+            name: &row.name,
+            state,
+            details: render::project::details(row),
+            place: format!("Namespace {} on {}{needs}", row.namespace, some_of(&row.clusters, NAMED)),
+            findings: anstream::adapter::strip_str(&render::project::findings(row).join("\n")).to_string(),
+            diff: Diff::of(&with_diffs.map(|recorded| recorded.run()).unwrap_or_default()),
+            links,
+            is_open: state.tone == Tone::Bad || (changed <= FEW && row.ending != Ending::Unchanged),
+        });
+    }
+    // What needs attention comes first.
+    deployments.sort_by_key(|deployment| (deployment.state == Ending::Unchanged.state(), deployment.state.tone));
+    let mut clusters: Vec<_> = outcome.rows.iter().flat_map(|row| &row.clusters).collect();
+    clusters.sort();
+    clusters.dedup();
+    let trace = outcome.rows.iter().filter_map(Row::shown).map(|recorded| recorded.run().started.trace_id).next();
+    let mut facts = vec![
+        ("Clusters", some_of(&clusters, NAMED)),
+        ("Took", super::timeline::time(outcome.elapsed)),
+        ("Trace", trace.unwrap_or_default()),
+    ];
+    facts.retain(|(_, value)| !value.is_empty());
+    let page = Page {
+        nonce: uuid::Uuid::new_v4().simple().to_string(),
+        title: format!("{} {} in {}", outcome.verb.heading(), outcome.project, outcome.environment),
+        verdict: outcome.verdict(),
+        counts: outcome.counts().into_iter().collect(),
+        facts,
+        graph: graph_of(outcome),
+        deployments,
+    };
+    Ok(visible(&page.render()?, &['\n', '\t']))
+}
+
+/// Draws the deployments as the steps of a plan are drawn.
+fn graph_of(outcome: &Outcome) -> Result<graph::Graph, &'static str> {
+    let step = |(position, row): (usize, &Row)| PlanStep {
+        id: position.to_string(),
+        depends_on: row.needs.iter().map(usize::to_string).collect(),
+        ..PlanStep::default()
+    };
+    let steps: Vec<_> = outcome.rows.iter().enumerate().map(step).collect();
+    let mut run = Run::read(&steps, &[]);
+    for (component, row) in run.components.iter_mut().zip(&outcome.rows) {
+        component.state = row.ending.state();
+        component.label = Label::new(component.state.text, "", &row.name);
+    }
+    graph::with_boxes_for(&run, usize::MAX)
+}

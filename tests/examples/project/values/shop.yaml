@@ -1,0 +1,1 @@
+host: shop.${{ cluster.labels.region }}.${{ vars.domain }}
