@@ -69,6 +69,10 @@ impl SourceMap {
         let with_position = |found: switchyard_planner::problem::Problem| {
             let mut problem = self.problem(found.kind.as_str(), found.at, found.message);
             if self.line_at(found.at).contains("${{") {
+                // The planner takes such braces for the template of a chart.
+                problem
+                    .message
+                    .truncate(problem.message.find(". If this is a template").unwrap_or(problem.message.len()));
                 problem.hint = "Within {} or [], a variable needs quotes, as in {tag: \"${{ vars.tag }}\"}.".into();
             }
             problem

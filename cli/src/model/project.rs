@@ -69,6 +69,7 @@ pub(crate) struct Rollout {
 pub(crate) enum Ending {
     NotStarted,
     Unchanged,
+    WouldBeInstalled,
     Differs,
     WouldBeUndeployed,
     WouldFail,
@@ -113,6 +114,7 @@ impl Ending {
         let (text, tone) = match self {
             Self::NotStarted => ("not started", Tone::Idle),
             Self::Unchanged => ("unchanged", Tone::Good),
+            Self::WouldBeInstalled => ("to install", Tone::Warn),
             Self::Differs => ("to change", Tone::Warn),
             Self::WouldBeUndeployed => ("to UNDEPLOY", Tone::Bad),
             Self::WouldFail => ("would fail", Tone::Bad),
@@ -132,6 +134,10 @@ impl Ending {
             Self::LeftOver => ("left over", Tone::Warn),
         };
         State::new(text, tone)
+    }
+
+    fn would_write(self) -> bool {
+        matches!(self, Self::WouldBeInstalled | Self::Differs | Self::WouldBeUndeployed)
     }
 
     /// Returns the ending for the exit code of a run or a rollout. `of_success` is that for exit code 0.
@@ -186,14 +192,13 @@ impl Row {
         self.error = Some(error);
     }
 
-    /// Sets the ending from a dry run or a comparison.
-    pub(crate) fn set_preview(&mut self, preview: Recorded, undeploys: bool) {
+    /// Sets the ending from a dry run or a comparison. `of_change` is that for one which would write.
+    pub(crate) fn set_preview(&mut self, preview: Recorded, of_change: Ending) {
         self.exit = Changes::of(&preview.run()).exit();
         self.ending = match self.exit {
-            Exit::Done if undeploys => Ending::Absent,
+            Exit::Done if of_change == Ending::WouldBeUndeployed => Ending::Absent,
             Exit::Done => Ending::Unchanged,
-            Exit::Differs if undeploys => Ending::WouldBeUndeployed,
-            Exit::Differs => Ending::Differs,
+            Exit::Differs => of_change,
             Exit::Failed => Ending::WouldFail,
             _ => Ending::Unknown,
         };
@@ -202,7 +207,8 @@ impl Row {
 
     /// Returns the run that says most about it.
     pub(crate) fn shown(&self) -> Option<&Recorded> {
-        let is_previewed = matches!(self.ending, Ending::Differs | Ending::WouldBeUndeployed | Ending::WouldFail)
+        let is_previewed = self.ending.would_write()
+            || self.ending == Ending::WouldFail
             || (matches!(self.ending, Ending::Unchanged | Ending::Unknown | Ending::Absent) && self.rollout.is_none());
         self.runs.first().or(self.preview.as_ref().filter(|_| is_previewed))
     }
@@ -244,8 +250,11 @@ impl Outcome {
     pub(crate) fn verdict(&self) -> State {
         match self.exit() {
             Exit::Done | Exit::Differs if self.verb.only_shows() => {
-                let changes = |row: &Row| matches!(row.ending, Ending::Differs | Ending::WouldBeUndeployed);
-                if self.rows.iter().any(changes) { State::DIFFERS } else { State::new("nothing to change", Tone::Good) }
+                if self.rows.iter().any(|row| row.ending.would_write()) {
+                    State::DIFFERS
+                } else {
+                    State::new("nothing to change", Tone::Good)
+                }
             }
             Exit::Failed if self.verb.only_shows() => Ending::WouldFail.state(),
             Exit::Done | Exit::Differs => State::SUCCEEDED,

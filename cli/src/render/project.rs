@@ -1,8 +1,10 @@
 //! The preview, the summary, the plan and the status of a project.
 
+use std::collections::BTreeMap;
+
 use anstyle::Style;
 use serde_json::json;
-use switchyard_proto::v1::{GetStatusResponse, Health};
+use switchyard_proto::v1::{DeploymentState, GetStatusResponse, Health};
 
 use super::{
     changes::{CLUSTERS, changes_of, counts},
@@ -11,9 +13,11 @@ use super::{
     summary, tables,
     text::{ALARM, BAD, FAINT, GOOD, PLAIN, STRONG, WARY, elapsed, escape, paint, paragraph, some_of},
 };
+use crate::error::Exit;
 use crate::model::{
     changes::Changes,
     project::{Ending, Outcome, Row, Verb},
+    rollout,
     states::{State, Tone},
 };
 
@@ -88,8 +92,7 @@ pub(crate) fn findings(row: &Row) -> Vec<String> {
     for (position, recorded) in row.runs.iter().enumerate() {
         let run = recorded.run();
         let found = summary::findings(&run);
-        // The table only has the counts of the first run.
-        let is_notable = !found.is_empty() || position > 0;
+        let is_notable = !found.is_empty();
         lines.extend(found);
         if is_notable && run.has_started {
             let purpose = if run.rolls_back() {
@@ -107,9 +110,8 @@ pub(crate) fn findings(row: &Row) -> Vec<String> {
         }
     }
     if let Some(rollout) = &row.rollout {
-        let has_warnings =
-            rollout.view.clusters.iter().any(|cluster| !crate::model::rollout::warnings(cluster).is_empty());
-        if rollout.view.exit() != crate::error::Exit::Done || has_warnings || rollout.view.without_stage().is_some() {
+        let has_warnings = rollout.view.clusters.iter().any(|cluster| !rollout::warnings(cluster).is_empty());
+        if rollout.view.exit() != Exit::Done || has_warnings || rollout.view.without_stage().is_some() {
             lines.push(format!("{}{}", rollout.diffs, super::rollout::status(&rollout.view)));
         }
     }
@@ -125,6 +127,16 @@ fn own_findings(row: &Row) -> Vec<String> {
 
 /// Returns in a few words what has happened to the objects of a deployment, or why nothing has.
 pub(crate) fn details(row: &Row) -> String {
+    let later = row.runs.last().filter(|_| row.runs.len() > 1 || row.rollout.is_some()).map(|recorded| recorded.run());
+    let first = details_of_first_run(row);
+    match later {
+        Some(rollback) if rollback.rolls_back() => format!("rollback: {}", summary::counts(&rollback)),
+        Some(prune) => format!("{first}; prune: {}", summary::counts(&prune)),
+        None => first,
+    }
+}
+
+fn details_of_first_run(row: &Row) -> String {
     match (row.shown().map(|recorded| recorded.run()), &row.rollout) {
         (Some(run), _) if run.changes_nothing() => {
             plain(&counts(&Changes::of(&run))).replace("nothing to change, ", "")
@@ -265,13 +277,13 @@ impl Status {
 
     /// Returns each version and revision with its clusters, or alone if all have it.
     fn versions(&self) -> String {
-        let mut clusters = std::collections::BTreeMap::<_, Vec<_>>::new();
+        let mut clusters = BTreeMap::<_, Vec<_>>::new();
         for response in &self.responses {
             let mut facts = Vec::new();
             if let Some(found) = &response.deployment {
                 facts.extend(Some(found.version.clone()).filter(|version| !version.is_empty()));
                 facts.extend((found.revision > 0).then(|| format!("revision {}", found.revision)));
-                if found.in_progress || found.state() != switchyard_proto::v1::DeploymentState::Deployed {
+                if found.in_progress || found.state() != DeploymentState::Deployed {
                     facts.push(super::deployments::state(found));
                 }
             }

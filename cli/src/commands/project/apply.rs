@@ -1,8 +1,9 @@
 //! Deploys and undeploys the deployments of a project, each as soon as its turn has come.
 
-use std::ops::Range;
+use std::{ops::Range, pin::pin};
 
-use switchyard_proto::v1::{DeploymentState, UnplannedCluster};
+use futures::TryStreamExt as _;
+use switchyard_proto::v1::{ListRolloutsRequest, UnplannedCluster};
 
 use super::{
     drive::drive,
@@ -12,16 +13,23 @@ use super::{
 };
 use crate::{
     approval,
+    args::Format,
     commands::rollout::RolledOut,
+    commands::session::Session,
     error::{Error, Exit},
     interrupt::interruptible,
-    model::project::{Ending, Rollout},
+    model::{
+        changes::Changes,
+        project::{Ending, Recorded, Rollout},
+    },
+    plan::Plan,
     project::{
         order::reversed,
         records::Records,
         schedule::{OnFailure, Schedule, Skipped},
     },
-    render,
+    render, rollout,
+    run::Method,
 };
 
 impl<'a> Work<'a> {
@@ -138,30 +146,19 @@ impl<'a> Work<'a> {
     }
 
     fn set_ending(&self, position: usize, exit: Exit) {
-        let task = &self.tasks[position];
         let mut row = self.row(position);
-        let has_results = |recorded: &crate::model::project::Recorded| {
-            !recorded.run().left_overs.is_empty() || recorded.has_written()
-        };
+        let has_results = |recorded: &Recorded| !recorded.run().left_overs.is_empty() || recorded.has_written();
         let of_success = if self.undeploys(position) {
             if row.runs.iter().any(has_results) { Ending::Undeployed } else { Ending::Absent }
         } else if !row.has_written() {
             Ending::Unchanged
-        } else if task.clusters.iter().any(|cluster| self.was_installed(position, cluster)) {
-            Ending::Upgraded
-        } else {
+        } else if self.is_new(position) {
             Ending::Installed
+        } else {
+            Ending::Upgraded
         };
         row.exit = exit;
         row.ending = Ending::of(exit, of_success);
-    }
-
-    /// Reports whether a cluster had a working version of the deployment before this command.
-    pub(super) fn was_installed(&self, position: usize, cluster: &str) -> bool {
-        self.online.records.find(self.tasks[position].place(), cluster).is_some_and(|found| {
-            let has_worked = found.revisions.iter().any(|revision| revision.state() == DeploymentState::Deployed);
-            found.state() == DeploymentState::Deployed || (has_worked && found.state() != DeploymentState::Undeployed)
-        })
     }
 
     async fn try_to_carry_out(&self, position: usize) -> Result<Exit, Error> {
@@ -191,6 +188,9 @@ impl<'a> Work<'a> {
         let is_postponed = postpones && !self.undeploys(position) && origin.withhold_prune();
         self.prunes.borrow_mut()[position] = if is_postponed { Prune::Postponed } else { Prune::AsPlanned };
         if let Some(staged) = staged {
+            if let Some(unchanged) = self.proof_of_no_change(position, &session, &plan, preview).await {
+                return self.execute(position, &session, (origin, plan), Some(&unchanged)).await;
+            }
             let RolledOut { view, diffs, exit, was_open } = staged.roll_out(&session, origin, self.asks).await?;
             self.row(position).rollout = Some(Rollout { view, diffs, was_open });
             return Ok(exit);
@@ -199,6 +199,44 @@ impl<'a> Work<'a> {
             plan = session.plan(&mut origin, false).await?;
         }
         self.execute(position, &session, (origin, plan), preview.as_ref()).await
+    }
+
+    /// Returns a preview if it shows that all clusters have this version and have passed with it. One run then finds it ready, where
+    /// a rollout would fill the history and the webhooks with nothing. `approved` is the current dry run, if there is one.
+    async fn proof_of_no_change(
+        &self,
+        position: usize,
+        session: &Session<'_>,
+        plan: &Plan,
+        approved: Option<Recorded>,
+    ) -> Option<Recorded> {
+        let task = &self.tasks[position];
+        let has_passed = |cluster: &String| {
+            let found = self.online.records.find(task.place(), cluster);
+            let current =
+                found.and_then(|found| found.revisions.iter().find(|revision| revision.number == found.revision));
+            self.online.records.is_deployed(task.place(), cluster)
+                && current.is_some_and(|revision| !revision.unverified)
+        };
+        let options = plan.header.options.as_ref()?;
+        if options.write_always
+            || plan.header.clusters.len() < task.clusters.len()
+            || !task.clusters.iter().all(has_passed)
+        {
+            return None;
+        }
+        let request = ListRolloutsRequest { name: task.name.clone(), open: true, ..ListRolloutsRequest::default() };
+        if pin!(rollout::list(self.online.executor, request)).try_next().await.ok()?.is_some() {
+            return None;
+        }
+        let preview = match approved {
+            Some(approved) => approved,
+            None => {
+                Recorded { steps: Vec::new(), events: session.preview(plan, Method::Compare, Format::Text).await.ok()? }
+            }
+        };
+        let needs_approval = Changes::of(&preview.run()).needs_approval();
+        if needs_approval { None } else { Some(preview) }
     }
 
     /// Returns the preparation of a task whose needs have run, and whether its preview still holds.

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use switchyard_proto::v1::{Operation, PlanRequest};
+use switchyard_proto::v1::{OnFailure, Operation, PlanRequest};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -23,7 +23,10 @@ use crate::{
     deployment::{FromHelm, Source},
     error::{Error, Exit},
     interrupt::interruptible,
-    model::project::{Ending, Outcome, Row, Verb},
+    model::{
+        names::some_of,
+        project::{Ending, Outcome, Row, Verb},
+    },
     project::{
         Chosen, Declared, Described, Extent, Files, Project,
         objects::Provided,
@@ -189,7 +192,7 @@ impl Command<'_> {
         flags.configure(request, apply, remove, self.undeploys());
         let options = request.options.get_or_insert_default();
         described.options.add_to(options);
-        options.require_ready |= declared.is_needed && !self.undeploys();
+        options.require_ready |= (declared.is_needed || self.rolls_out) && !self.undeploys();
         options.wait_until_ready &= !options.require_ready;
         if let Source::Chart(chart) = &mut described.source {
             chart.helm.clone_from(&flags.executor.helm);
@@ -295,12 +298,8 @@ impl Command<'_> {
             work.outcome.borrow_mut().exit_of_project = Exit::Indeterminate;
         }
         let mut outcome = work.outcome.borrow_mut();
-        if self.stop.is_cancelled()
-            && outcome
-                .rows
-                .iter()
-                .any(|row| matches!(row.ending, Ending::NotStarted | Ending::RolledBack | Ending::LeftOver))
-        {
+        let is_cut_short = |row: &Row| matches!(row.ending, Ending::NotStarted | Ending::RolledBack);
+        if self.stop.is_cancelled() && (flags.prune || outcome.rows.iter().any(is_cut_short)) {
             outcome.exit_of_project = Exit::Interrupted;
         }
         Ok(())
@@ -388,7 +387,7 @@ impl Command<'_> {
                  with that name; if it is not, add --allow-prune-all",
                 owner.project,
                 owner.environment,
-                crate::model::names::some_of(&names, 8)
+                some_of(&names, 8)
             )));
         }
         Ok(removed)
@@ -401,7 +400,7 @@ impl Command<'_> {
         // A comparison needs no right to delete. Beside a plan without objects, it finds all to be left-overs.
         request.set_operation(if matches!(mode, Mode::Compare) { Operation::Deploy } else { Operation::Undeploy });
         flags.configure(request, &args::Apply::default(), remove, true);
-        request.options.get_or_insert_default().set_on_failure(switchyard_proto::v1::OnFailure::Continue);
+        request.options.get_or_insert_default().set_on_failure(OnFailure::Continue);
         task
     }
 
@@ -448,8 +447,7 @@ fn row_of(task: &Task) -> Row {
 }
 
 fn row_of_left_over(Removed { name, namespace, clusters, .. }: Removed) -> Row {
-    let note =
-        format!("the file no longer has it on {}; --prune undeploys it", crate::model::names::some_of(&clusters, 4));
+    let note = format!("the file no longer has it on {}; --prune undeploys it", some_of(&clusters, 4));
     Row {
         has_left_the_file: true,
         ending: Ending::LeftOver,

@@ -16,7 +16,10 @@ use super::{
 use crate::{
     args::Format,
     error::Error,
-    model::{names::target_name, project::Recorded},
+    model::{
+        names::target_name,
+        project::{Ending, Recorded},
+    },
     plan::Plan,
     project::objects::Provided,
     run::Method,
@@ -42,7 +45,7 @@ impl Work<'_> {
             match previewed {
                 Ok(Some(mut preview)) => {
                     self.foresee_other_deployments(position, &mut preview);
-                    self.row(position).set_preview(preview, self.undeploys(position));
+                    self.row(position).set_preview(preview, self.ending_of_a_change(position));
                 }
                 Ok(None) => {}
                 Err(error) => self.row(position).fail(error),
@@ -79,6 +82,16 @@ impl Work<'_> {
         let in_file = (0..self.tasks.len()).filter(|&position| !self.undeploys(position));
         stream::iter(in_file).for_each_concurrent(self.at_once, one).await;
         if self.online.stop.is_cancelled() { Err(Error::Interrupted) } else { Ok(()) }
+    }
+
+    fn ending_of_a_change(&self, position: usize) -> Ending {
+        if self.undeploys(position) {
+            Ending::WouldBeUndeployed
+        } else if self.is_new(position) {
+            Ending::WouldBeInstalled
+        } else {
+            Ending::Differs
+        }
     }
 
     fn first_plan(&self, position: usize) -> Option<Plan> {
@@ -163,6 +176,7 @@ fn keep_for(left_over: &mut LeftOver, holder: &str) {
 /// The contents of a Namespace or a CRD may be those of deployments that are undeployed first. Its own run checks them again.
 fn delete_once_empty(left_over: &mut LeftOver) {
     let holds = left_over.kept.take().unwrap_or_default().message;
+    let holds = holds.split("; ").next().unwrap_or_default();
     let message = format!("only if it is empty once the other deployments are done; now {holds}");
     left_over.error = Some(Failure { message, ..Failure::default() });
     left_over.set_outcome(Outcome::Succeeded);

@@ -2,6 +2,7 @@
 
 use std::cell::{RefCell, RefMut};
 
+use switchyard_proto::v1::{DeploymentState, Operation};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -10,8 +11,9 @@ use super::{
 };
 use crate::{
     approval::{Stdin, Terminal},
+    args::Format,
     commands::{deploy::Subcommand, session::Session},
-    deployment::origin::Origin,
+    deployment::origin::{Approved, Origin},
     error::{Error, Exit},
     interrupt::interruptible,
     model::{
@@ -59,7 +61,19 @@ impl<'a> Work<'a> {
     }
 
     pub(super) fn undeploys(&self, position: usize) -> bool {
-        self.subcommand.operation() == switchyard_proto::v1::Operation::Undeploy || self.tasks[position].at.is_none()
+        self.subcommand.operation() == Operation::Undeploy || self.tasks[position].at.is_none()
+    }
+
+    /// Reports whether a cluster had a working version of the deployment before this command.
+    pub(super) fn was_installed(&self, position: usize, cluster: &str) -> bool {
+        self.online.records.find(self.tasks[position].place(), cluster).is_some_and(|found| {
+            let has_worked = found.revisions.iter().any(|revision| revision.state() == DeploymentState::Deployed);
+            found.state() == DeploymentState::Deployed || (has_worked && found.state() != DeploymentState::Undeployed)
+        })
+    }
+
+    pub(super) fn is_new(&self, position: usize) -> bool {
+        !self.tasks[position].clusters.iter().any(|cluster| self.was_installed(position, cluster))
     }
 
     pub(super) fn all_needs(&self, position: usize) -> impl Iterator<Item = usize> + use<> {
@@ -78,7 +92,7 @@ impl<'a> Work<'a> {
 
     /// Does a dry run whose events are not shown.
     pub(super) async fn dry_run(&self, session: &Session<'_>, plan: &Plan) -> Result<Recorded, Error> {
-        let events = session.preview(plan, Method::Execute, crate::args::Format::Text).await?;
+        let events = session.preview(plan, Method::Execute, Format::Text).await?;
         Ok(Recorded { steps: plan.steps.clone(), events })
     }
 
@@ -112,7 +126,7 @@ impl<'a> Work<'a> {
         let seen = preview.map(Recorded::run).unwrap_or_default();
         let approved = match preview {
             Some(_) => origin.approved(&seen).await?,
-            None => crate::deployment::origin::Approved { plan, withholds_prune: false },
+            None => Approved { plan, withholds_prune: false },
         };
         let ran = session.run(&origin, &approved.plan, &seen).await;
         let recorded = Recorded { steps: approved.plan.steps.clone(), events: ran.events };
