@@ -15,8 +15,6 @@ mod reader;
 pub(crate) mod records;
 pub(crate) mod schedule;
 mod source;
-#[cfg(test)]
-mod tests;
 mod variables;
 mod vars;
 

@@ -7,7 +7,7 @@ use std::{
     thread,
 };
 
-use crate::sandbox::{Node, Postgres, Prometheus, report, sops};
+use crate::sandbox::{Node, Postgres, Prometheus, helmfile, report, sops};
 
 /// Something that has to be on the machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,11 +32,13 @@ pub enum Prerequisite {
     Containerd,
     /// sops and age, from conda-forge.
     Sops,
+    /// helmfile, from conda-forge.
+    Helmfile,
 }
 
 impl Prerequisite {
     /// All of them.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Postgres,
         Self::Prometheus,
         Self::Chromium,
@@ -47,6 +49,7 @@ impl Prerequisite {
         Self::Root,
         Self::Containerd,
         Self::Sops,
+        Self::Helmfile,
     ];
 
     /// Reports whether this machine has it.
@@ -73,6 +76,7 @@ impl Prerequisite {
             Self::Root => rustix::process::geteuid().is_root() && succeeds("unshare", &["--mount", "true"]),
             Self::Containerd => Node::has_programs(),
             Self::Sops => sops::programs().is_ok(),
+            Self::Helmfile => helmfile::program().is_ok(),
         }
     }
 
@@ -81,6 +85,9 @@ impl Prerequisite {
         let (tests, what, command) = match self {
             Self::Sops => {
                 return "the tests of encrypted files install sops and age with micromamba: put it on PATH".into();
+            }
+            Self::Helmfile => {
+                return "the test that helmfile judges installs it with micromamba: put that on PATH".into();
             }
             Self::Postgres => ("the tests of the run store on PostgreSQL", "PostgreSQL", "apt-get install postgresql"),
             Self::Prometheus => ("the tests of checks in rollouts", "Prometheus", "apt-get install prometheus"),

@@ -16,6 +16,7 @@ Exit codes: 0 done or no difference, 1 differs, 2 invalid input or usage, 3 refu
 pub(super) const VALIDATE: &str = "\
 Examples:
   switchyard validate -f manifests/
+  switchyard validate -e prod --var tag=1.4.2
   switchyard validate --chart ./chart --values prod.yaml --strict";
 
 pub(super) const PLAN: &str = "\

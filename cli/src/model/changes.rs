@@ -336,6 +336,19 @@ mod tests {
         }
     }
 
+    #[test]
+    fn approval_covers_only_the_same_changes_on_the_same_clusters() {
+        let changes = |results: &[(usize, usize, usize)]| {
+            let event = |&(step, cluster, kind): &_| response(Event::TargetResult(result(step, cluster, kind)));
+            Changes::of(&Run::read(&[], &results.iter().map(event).collect::<Vec<_>>()))
+        };
+        let approved = changes(&[(0, 0, 2), (0, 1, 2), (1, 0, 0)]);
+        assert!(approved.cover(&changes(&[(0, 1, 2), (1, 0, 0)])));
+        for other in [(0, 0, 3), (0, 2, 2), (1, 1, 0), (0, 0, 0), (2, 0, 2)] {
+            assert!(!approved.cover(&changes(&[other])), "{other:?}");
+        }
+    }
+
     proptest! {
         #[test]
         fn each_field_is_shown_once_with_exactly_its_clusters(

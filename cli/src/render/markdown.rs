@@ -224,6 +224,10 @@ mod tests {
     use crate::model::run::tests::response;
 
     fn page(objects: usize, value: &str) -> String {
+        markdown(&Run::read(&[], &events(objects, value)))
+    }
+
+    fn events(objects: usize, value: &str) -> Vec<v1::ExecuteResponse> {
         let started = v1::RunStarted { dry_run: true, ..Default::default() };
         let result = |ix: usize| v1::TargetResult {
             step_id: format!("`s{ix}"),
@@ -233,7 +237,31 @@ mod tests {
             ..Default::default()
         };
         let events = [Event::RunStarted(started)].into_iter().chain((0..objects).map(result).map(Event::TargetResult));
-        markdown(&Run::read(&[], &events.map(response).collect::<Vec<_>>()))
+        events.map(response).collect()
+    }
+
+    #[test]
+    fn page_of_a_large_project_fits_a_comment_and_keeps_the_deletion_of_each_deployment() {
+        use crate::model::project::{Ending, Recorded, Verb};
+
+        let row = |number: usize| {
+            let mut row = Row::new(&format!("app-{number}"), "shop", &["east".into()]);
+            row.set_preview(Recorded { steps: Vec::new(), events: events(50, &"x".repeat(500)) }, Ending::Differs);
+            row
+        };
+        let outcome = Outcome {
+            project: "platform".into(),
+            environment: "prod".into(),
+            verb: Verb::Diff,
+            rows: (0..60).map(row).collect(),
+            elapsed: std::time::Duration::ZERO,
+            exit_of_project: crate::error::Exit::Done,
+        };
+
+        let page = of_project(&outcome);
+
+        assert!(page.len() < 65_536 && page.contains("more lines are not shown"), "{}", page.len());
+        assert_eq!((page.matches("- DELETE `s49").count(), page.matches("</details>").count()), (60, 60));
     }
 
     #[test]

@@ -239,9 +239,9 @@ impl Deployment {
         let former = former.filter(|it| !it.is_removed);
         let known = former.cloned().unwrap_or_default();
         // Whoever deploys all of it by hand takes it out of its project, which could otherwise prune it.
-        let replaces_all = !(self.is_rollback || end.undeploys || end.partial)
-            && !matches!(end.state, State::Untouched | State::RolledBack);
-        let labels = if replaces_all { self.labels.clone() } else { self.labels_with_project_of(&known) };
+        let has_changed_nothing = matches!(end.state, State::Untouched | State::RolledBack);
+        let stays_in_project = self.is_rollback || end.undeploys || end.partial || has_changed_nothing;
+        let labels = if stays_in_project { self.labels_with_project_of(&known) } else { self.labels.clone() };
         let mut next = Self {
             serial,
             labels,

@@ -18,6 +18,7 @@ const POSTGRES: Package = ("postgresql=18.6", "hcb5e64f_3");
 const PROMETHEUS: Package = ("prometheus=2.34.0", "ha8f183a_0");
 const SOPS: Package = ("go-sops=3.13.1", "hfc2019e_1");
 const AGE: Package = ("age=1.3.1", "hfc2019e_1");
+const HELMFILE: Package = ("helmfile=1.5.2", "hfc2019e_0");
 const NODE: Package = ("kubernetes-node=1.34.3", "h6950dcc_0");
 pub(crate) const NODE_PROGRAMS: [&str; 2] = ["kubelet", "kube-proxy"];
 
@@ -69,6 +70,11 @@ pub(crate) fn prometheus() -> anyhow::Result<PathBuf> {
 pub(crate) fn sops() -> anyhow::Result<[PathBuf; 2]> {
     let program = |package, name| anyhow::Ok(environment(package, &[name], false)?.join(name));
     Ok([program(SOPS, "sops")?, program(AGE, "age-keygen")?])
+}
+
+/// Installs helmfile unless it is cached, and returns its path.
+pub(crate) fn helmfile() -> anyhow::Result<PathBuf> {
+    Ok(environment(HELMFILE, &["helmfile"], false)?.join("helmfile"))
 }
 
 /// Installs the programs of a node unless they are cached, and returns their folder.

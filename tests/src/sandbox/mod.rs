@@ -17,6 +17,7 @@ mod etcd;
 mod folder;
 pub(crate) mod gobuild;
 mod guardian;
+pub mod helmfile;
 pub(crate) mod http;
 mod jaeger;
 mod kubeconfig;

@@ -2,7 +2,7 @@
 
 use std::{env, sync::Once};
 
-use super::{Postgres, Prometheus, Tool, Toolbox, report, sops};
+use super::{Postgres, Prometheus, Tool, Toolbox, helmfile, report, sops};
 use crate::{clients::Language, programs};
 
 /// Tools that only `cargo compare` and ignored tests use. The tests need all others.
@@ -14,7 +14,10 @@ pub fn build() -> anyhow::Result<()> {
     let tools: Vec<Tool> = Tool::ALL.into_iter().filter(|tool| !NOT_NEEDED.contains(tool)).collect();
     Toolbox::resolve(&tools)?;
     programs::build_for_tests()?;
-    for error in [Postgres::programs().err(), Prometheus::program().err(), sops::programs().err()].into_iter().flatten()
+    for error in
+        [Postgres::programs().err(), Prometheus::program().err(), sops::programs().err(), helmfile::program().err()]
+            .into_iter()
+            .flatten()
     {
         report(&format!("sandbox: {error}"));
     }

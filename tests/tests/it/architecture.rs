@@ -202,7 +202,13 @@ const FORBIDDEN: &[(&str, &[&str], &[&str])] = &[
     ("cli", &["model"], &["render", "report", "connect"]),
     ("cli", &["render", "report", "picture"], &["connect", "store", "history", "deployment", "commands"]),
     // A deployment can come from elsewhere than a subcommand.
-    ("cli", &["deployment"], &["commands"]),
+    ("cli", &["deployment", "project"], &["commands"]),
+    // The decisions about a project need no file and no cluster.
+    (
+        "cli",
+        &["project::order", "project::schedule", "project::records"],
+        &["connect", "input", "render", "deployment"],
+    ),
 ];
 
 #[test]

@@ -330,3 +330,14 @@ async fn demo_of_rollouts_has_a_check_stop_the_bad_version_in_the_canary() {
     assert_holds(&fs::read_to_string(path).unwrap(), &["<path class=\"dots bad\"", "shop:answers-500"]);
     demo.nothing_is_left().await;
 }
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn demo_of_a_project_previews_deploys_upgrades_and_undeploys_it() {
+    let (demo, output, text) = Demo::new(&["--project"]).run().await;
+    assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
+    let ends =
+        ["differs; 3 to install", "; 3 installed", "2 unchanged, 1 to change", "1 upgraded", "healthy", "3 undeployed"];
+    assert_in_order(&text, &ends);
+    demo.nothing_is_left().await;
+}

@@ -34,6 +34,7 @@ mod metrics;
 mod multi_tenant;
 mod pair;
 mod partial;
+mod projects;
 mod proof;
 mod readiness;
 mod readme;

@@ -231,3 +231,23 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn project_stays_in_the_record_until_all_is_deployed_without_it() {
+    let labels =
+        |pairs: &[(&str, &str)]| pairs.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
+    let former =
+        Deployment { labels: labels(&[(PROJECT_LABEL, "platform"), ("ticket", "1")]), ..Deployment::default() };
+    let deployed = End { state: State::Deployed, ..End::default() };
+    for (is_rollback, end, stays) in [
+        (false, deployed.clone(), false),
+        (true, deployed.clone(), true),
+        (false, End { partial: true, ..deployed.clone() }, true),
+        (false, End { state: State::RolledBack, ..deployed.clone() }, true),
+        (false, End { undeploys: true, state: State::PartlyChanged, ..deployed.clone() }, true),
+    ] {
+        let run = Deployment { is_rollback, ..Deployment::default() };
+        let wanted: BTreeMap<_, _> = labels(if stays { &[(PROJECT_LABEL, "platform")] } else { &[] });
+        assert_eq!(run.after(Some(&former), &end).unwrap().labels, wanted, "{end:?}");
+    }
+}

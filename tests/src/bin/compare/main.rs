@@ -28,6 +28,7 @@ mod entrant;
 mod lists;
 mod null;
 mod overrides;
+mod projects;
 mod records;
 mod redeploy;
 mod registrations;
@@ -91,6 +92,8 @@ pub(crate) enum Named {
     Records(records::Args),
     /// `diff --all` of 200 deployments, beside `kubectl diff` of their files.
     Drift(drift::Args),
+    /// A project of 24 charts beside `helmfile sync`, and one of 240.
+    Projects(projects::Args),
     /// An unchanged deployment with and without `--wait`, beside another build of the command.
     Waiting(waiting::Args),
     /// Reviews for each repeated call, and refusals beside a caller that is at its limit.
@@ -183,6 +186,10 @@ async fn run(args: Args) -> anyhow::Result<()> {
     }
     if let Some(Named::Drift(drift)) = &args.named {
         println!("{}written to {}", drift::measure(drift, &out).await?, out.display());
+        return Ok(());
+    }
+    if let Some(Named::Projects(projects)) = &args.named {
+        println!("{}written to {}", projects::measure(projects, &out).await?, out.display());
         return Ok(());
     }
     if let Some(Named::Waiting(waiting)) = &args.named {

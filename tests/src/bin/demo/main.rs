@@ -22,6 +22,7 @@ mod ground;
 mod invitation;
 mod own;
 mod plan;
+mod project;
 mod receiver;
 mod registry;
 mod rollout;
@@ -83,6 +84,9 @@ pub(crate) struct Args {
     /// Show two rollouts to three clusters instead: of a good version, and of one that is ready and that a check stops.
     #[arg(long, conflicts_with_all = ["jaeger", "kubeconfig", "fail"])]
     rollout: bool,
+    /// Show a project instead: three deployments that need each other, on two clusters.
+    #[arg(long, conflicts_with_all = ["jaeger", "kubeconfig", "fail", "rollout"])]
+    project: bool,
 }
 
 fn main() -> ExitCode {
@@ -110,7 +114,7 @@ fn main() -> ExitCode {
 }
 
 async fn demo(args: Args, screen: &mut Screen) -> anyhow::Result<u8> {
-    let Args { once, jaeger, kubeconfig, context, fail, undeploy, rollout } = args;
+    let Args { once, jaeger, kubeconfig, context, fail, undeploy, rollout, project } = args;
     let design = Design::example()?;
     // Wrong arguments are reported before anything is built or started.
     let failing = fail.map(|name| design.component(&name).cloned()).transpose()?;
@@ -119,6 +123,12 @@ async fn demo(args: Args, screen: &mut Screen) -> anyhow::Result<u8> {
     if rollout {
         return tokio::select! {
             shown = rollout::show(screen) => shown.map(|()| 0),
+            () = signals.next() => Ok(interrupted(screen)),
+        };
+    }
+    if project {
+        return tokio::select! {
+            shown = project::show(screen) => shown.map(|()| 0),
             () = signals.next() => Ok(interrupted(screen)),
         };
     }

@@ -1,0 +1,66 @@
+//! One question for a project, and another if what was approved has changed.
+
+use super::{Team, crd, issuer};
+use crate::command::config_map;
+
+const ASKS: &str = "[y/N]";
+
+#[tokio::test]
+async fn one_question_covers_the_install_and_one_the_undeploy() {
+    let team = Team::new("project-ask").await;
+    team.write("a.yaml", &(config_map("a", "1") + crd()));
+    team.write("b.yaml", &issuer("{}"));
+    team.project(&["name: ID-a, manifests: a.yaml", "name: ID-b, manifests: b.yaml, needs: [ID-a]"], "");
+    team.run("deploy").await.ends(2, &[]).notes(&["--yes"]);
+
+    for (line, answer, code, modes) in
+        [("deploy", "n\n", 3, "-"), ("deploy", "y\n", 0, "1"), ("undeploy", "y\n", 0, "-")]
+    {
+        let mut going = team.on_terminal(line).await;
+        assert!(going.until(ASKS).await.contains("Issuer"));
+        going.types(answer).await;
+        let ran = going.end().await;
+        assert_eq!((ran.ends(code, &[]).out.matches(ASKS).count(), &*team.modes(0, "a").await), (1, modes), "{line}");
+    }
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn chart_is_rendered_again_after_its_need_and_a_difference_is_asked_about() {
+    let team = Team::new("project-ask-again").await;
+    let looked_up = "{{ required `no a` ((lookup `v1` `ConfigMap` .Release.Namespace `a`).data).mode }}";
+    team.user.chart(&[("templates/b.yaml", &config_map("b", looked_up))]);
+    team.write("a.yaml", &config_map("a", "1"));
+    team.project(&["name: ID-a, manifests: a.yaml", "name: ID-b, chart: chart, needs: [ID-a]"], "");
+    team.run("diff").await.ends(5, &["no a", "rendered again once its needs are deployed"]);
+    team.run("deploy -y").await.ends(0, &["2 installed"]);
+
+    for (mode, answer, code, modes) in [("2", "n\n", 4, "2 1"), ("3", "y\n", 0, "3 3")] {
+        team.write("a.yaml", &config_map("a", mode));
+        let mut going = team.on_terminal("deploy").await;
+        going.until(ASKS).await;
+        going.types("y\n").await;
+        assert!(going.until("Go on with").await.contains(&format!("\"1\" → \"{mode}\"")));
+        going.types(answer).await;
+        going.end().await.ends(code, &[]);
+        assert_eq!(team.modes(0, "a b").await, modes);
+    }
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn object_that_changes_while_the_question_is_open_is_not_overwritten() {
+    let team = Team::new("project-stale").await;
+    team.write("a.yaml", &config_map("a", "1"));
+    team.project(&["name: ID-a, manifests: a.yaml, forceConflicts: true"], "");
+    team.run("deploy -y").await.ends(0, &[]);
+    team.write("a.yaml", &config_map("a", "2"));
+
+    let mut going = team.on_terminal("deploy").await;
+    going.until(ASKS).await;
+    team.given(r#"kubectl patch configmap a -p '{"data": {"mode": "hotfix"}}'"#).await;
+    going.types("y\n").await;
+
+    going.end().await.ends(3, &["1 refused"]);
+    assert_eq!(team.modes(0, "a").await, "hotfix");
+}

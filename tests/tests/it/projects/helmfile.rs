@@ -1,0 +1,115 @@
+//! helmfile judges the values and the order of random projects.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use switchyard_tests::{
+    prerequisites::Prerequisite,
+    sandbox::{Tool, helmfile},
+};
+
+use crate::{command::User, dice::Dice};
+
+const SEEDS: u64 = 24;
+/// Stands for a variable of the environment until the files are written.
+const VARIABLE: &str = "VARIABLE";
+const TEMPLATE: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: {{ .Release.Name }} }\ndata:\n  values: {{ .Values | toJson | b64enc }}\n";
+
+fn value(dice: &mut Dice, depth: usize) -> Value {
+    match dice.below(if depth < 2 { 9 } else { 6 }) {
+        0 => json!(dice.below(100)),
+        1 => json!(dice.percent(50)),
+        2 => json!(dice.one_of(&["1.10", "yes", "a: b", "", "é"])),
+        3 => json!(format!("at-{VARIABLE}")),
+        4 => (0..dice.below(3)).collect(),
+        5 => Value::Null,
+        _ => map(dice, depth + 1),
+    }
+}
+
+fn map(dice: &mut Dice, depth: usize) -> Value {
+    Value::from_iter(
+        (0..1 + dice.below(3)).map(|_| (*dice.one_of(&["a", "b", "c"]), value(dice, depth))).collect::<Vec<_>>(),
+    )
+}
+
+/// Writes the same releases as a project and as a helmfile, and returns their number.
+fn write(user: &User, dice: &mut Dice) -> usize {
+    let for_us = |value: &Value| value.to_string().replace(VARIABLE, "${{ vars.domain }}");
+    let for_helmfile = |value: &Value| value.to_string().replace(VARIABLE, "{{ .Values.domain }}");
+    let count = 3 + dice.below(3);
+    let mut releases = Vec::new();
+    for number in 0..count {
+        let mut values = Vec::new();
+        for position in 0..dice.below(4) {
+            let own = map(dice, 0);
+            let file = format!("values-{number}-{position}.EXTENSION");
+            user.write(&file.replace("EXTENSION", "yaml"), &for_us(&own));
+            user.write(&file.replace("EXTENSION", "gotmpl"), &for_helmfile(&own));
+            values.push(if dice.percent(50) { own } else { file.into() });
+        }
+        let needs: Vec<_> = (0..number).filter(|_| dice.percent(40)).map(|need| format!("r{need}")).collect();
+        let release = json!({"name": format!("r{number}"), "chart": "./chart", "needs": needs, "values": values});
+        releases.insert(dice.below(number + 1), release);
+    }
+    user.chart(&[("templates/values.yaml", TEMPLATE), ("values.yaml", "{a: {a: 1, b: [1, 2]}, c: default}")]);
+    let environment = json!({"clusters": [{"name": "east"}], "vars": {"domain": "prod.example"}});
+    let project = json!({"name": "p", "vars": {"domain": "other"}, "environments": {"prod": environment}, "deployments": releases});
+    user.write("switchyard.yaml", &for_us(&project).replace("EXTENSION", "yaml"));
+    let environments = "environments: {prod: {values: [{domain: other}, {domain: prod.example}]}}";
+    let releases = for_helmfile(&releases.into()).replace("EXTENSION", "gotmpl");
+    user.write("helmfile.yaml.gotmpl", &format!("{environments}\n---\nreleases: {releases}\n"));
+    count
+}
+
+/// Returns the values of each release in some manifests.
+fn values_in(manifests: &str) -> BTreeMap<String, String> {
+    let after = |document: &str, key: &str| {
+        let (_, rest) = document.split_once(key)?;
+        Some(rest.split_whitespace().next()?.trim_matches('"').to_owned())
+    };
+    manifests
+        .split("kind: ConfigMap")
+        .filter_map(|document| after(document, "name: ").zip(after(document, " values: ")))
+        .collect()
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn values_order_and_needs_of_a_part_are_those_of_helmfile() {
+    if !Prerequisite::Helmfile.is_met() {
+        return Prerequisite::Helmfile.skip();
+    }
+    for seed in 0..SEEDS {
+        let user = User::new("");
+        user.install(Tool::Helm, "helm").await;
+        let mut dice = Dice(seed);
+        let count = write(&user, &mut dice);
+        let judge = async |line: &str| {
+            let ran = user.run(&format!("{} -e prod {line}", helmfile::program().unwrap().display())).await;
+            ran.ends(0, &[]).out.clone()
+        };
+        let ours = async |line: &str| user.run(&format!("switchyard {line}")).await;
+
+        let wanted = values_in(&judge("template --skip-deps").await);
+        let rendered = ours("render --offline --show-secrets").await;
+        assert_eq!((values_in(&rendered.ends(0, &[]).out), count), (wanted.clone(), wanted.len()), "seed {seed}");
+
+        let groups = judge("show-dag").await;
+        let rows =
+            groups.lines().skip(1).map(|line| line.split_whitespace().collect::<Vec<_>>()).filter(|row| row.len() > 1);
+        let wanted: BTreeMap<_, usize> = rows.map(|row| (row[1].to_owned(), row[0].parse().unwrap())).collect();
+        let mut layers = BTreeMap::new();
+        for line in ours("plan -o json").await.json().iter().filter(|line| line.get("needs").is_some()) {
+            // This fails if a deployment comes before one of its needs.
+            let before = line["needs"].as_array().unwrap().iter().map(|need| layers[need.as_str().unwrap()]).max();
+            layers.insert(line["deployment"].as_str().unwrap().to_owned(), before.unwrap_or(0) + 1);
+        }
+        assert_eq!(layers, wanted, "seed {seed}");
+
+        let last = count - 1;
+        let wanted = judge(&format!("-l name=r{last} template --skip-deps --include-transitive-needs")).await;
+        let part = ours(&format!("render --offline --show-secrets --only r{last} --with-dependencies")).await;
+        assert_eq!(values_in(&part.out), values_in(&wanted), "seed {seed}");
+    }
+}
