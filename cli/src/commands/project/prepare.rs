@@ -116,17 +116,21 @@ impl<'a> Preparer<'a> {
         let provided: Vec<_> = tasks.iter().map(|_| SetOnce::new()).collect();
         let one = async |(position, task): (usize, &'a Task)| {
             let earlier = all_needs(&needs, &[position]).into_iter().map(|need| (&tasks[need], &provided[need]));
+            task.screen.show_activity("planning");
             let preparation = match refusal(task) {
                 Some(error) => Ok(Preparation::Refused(error)),
                 None => self.first(task, earlier.collect()).await,
             };
+            task.screen.end_activity();
             let plan = preparation.as_ref().ok().and_then(Preparation::ready).map(|prepared| &prepared.plan);
             provided[position].set(plan.map(Provided::of).unwrap_or_default()).ok();
             (position, preparation)
         };
+        self.screen.begin_progress(tasks.len() as u64);
         // They start in their order, so a task that waits for a need never keeps it from starting.
         let results: BTreeMap<_, _> =
             stream::iter(tasks.iter().enumerate()).map(one).buffer_unordered(AT_ONCE).collect().await;
+        self.screen.end_progress();
         let mut each = Vec::new();
         let mut problems = 0;
         for (task, result) in tasks.iter().zip(results.into_values()) {

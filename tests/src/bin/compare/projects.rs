@@ -88,7 +88,7 @@ async fn round(contestant: Contestant, count: usize, helm: &Path) -> anyhow::Res
             (programs::command().await?, &["deploy", "--yes"][..])
         }
         Contestant::Helmfile => {
-            home.write("helmfile.yaml", &json!({"releases": releases(count)}).to_string())?;
+            home.write("helmfile.yaml", &format!("releases: {}", releases(count)))?;
             (helmfile::program()?.to_owned(), &["sync"][..])
         }
     };

@@ -26,7 +26,7 @@ summary: {pass: 1}
 
 #[tokio::test]
 #[ignore = "needs the corpus: SWITCHYARD_CORPUS names its folder"]
-async fn published_applications_live_as_one_project() {
+async fn corpus_applications_live_as_one_project() {
     let _turn = heavy().await;
     let folder =
         PathBuf::from(std::env::var_os("SWITCHYARD_CORPUS").expect("SWITCHYARD_CORPUS is set")).join("upgrades");

@@ -1,14 +1,16 @@
 //! Projects from their first diff to their undeploy.
 
 use switchyard_tests::{
+    adapter::Adapter,
     fault::{Fault, Gate, Proxy, Rule, Seen},
     programs::Program,
+    sandbox::{Sandbox, Trace},
 };
 
 use super::{INVALID, Team, crd, issuer};
 use crate::{
     command::{NEVER_READY, User, config_map},
-    world::World,
+    world::{LIMIT, World},
 };
 
 const CHAIN: [&str; 3] = [
@@ -281,4 +283,41 @@ async fn all_deployments_share_one_connection_and_a_cluster_that_is_down_stops_o
     team.project(&[&format!("{}, select: up", CHAIN[0]), CHAIN[1], &format!("{}, select: up", CHAIN[2])], "");
     team.run("deploy -y").await.ends(4, &["cluster down cannot be read", "1 upgraded, 1 refused, 1 withheld"]);
     assert_eq!(team.modes(0, "a b c").await, "2 1 1");
+}
+
+#[tokio::test]
+async fn runs_and_calls_of_an_adapter_are_one_trace_and_the_undeploy_calls_the_adapter() {
+    let team = Team::with_two_clusters("project-adapter").await;
+    let collector = Sandbox::shared().await.unwrap().collector();
+    let adapter = Adapter::prepare().start().await.unwrap();
+    let registrants =
+        format!("[{{name: cluster}}, {{name: mesh, host: 127.0.0.1, port: {}}}]", adapter.address().port());
+    let models = "[{name: kubernetes, registrant: cluster}, {name: mesh, registrant: mesh}]";
+    team.write("registry.yaml", &format!("registrants: {registrants}\nmodels: {models}\n"));
+    let component =
+        "{id: one, displayName: one, model: {name: mesh}, component: {kind: Install, version: mesh.example/v1}}";
+    team.write(
+        "a.yaml",
+        &format!("schemaVersion: designs.meshery.io/v1beta1\nname: mesh\ncomponents: [{component}]\n"),
+    );
+    write_all(&team, "b", "1");
+    team.project(&CHAIN[..2], "");
+    let flags = format!("--registry registry.yaml --adapter-allow {}", adapter.address());
+    let removals = || adapter.calls().iter().map(|call| call.delete_op).collect::<Vec<_>>();
+
+    team.run(&format!("deploy {flags} --dry-run")).await.ends(5, &["1 to install, 1 unknown"]);
+    assert_eq!(removals(), [false; 0]);
+
+    let traced =
+        format!("OTEL_EXPORTER_OTLP_ENDPOINT={} OTEL_EXPORTER_OTLP_PROTOCOL=http/protobuf", collector.otlp_http_url());
+    let ran = team.user.run(&format!("{traced} switchyard deploy {flags} -y -o json")).await;
+    let events = ran.ends(0, &[]).json();
+    let ids: Vec<_> = events.iter().filter_map(|event| event["runStarted"]["traceId"].as_str()).collect();
+    assert_eq!(ids, [ids[0]; 2]);
+    assert!(adapter.calls()[0].traceparent.contains(ids[0]));
+    let has_both = |trace: &Trace| ["step one", "step b"].iter().all(|name| trace.named(name).next().is_some());
+    collector.wait_for(ids[0], LIMIT, has_both).await.unwrap();
+
+    team.run(&format!("undeploy {flags} -y")).await.ends(0, &["2 undeployed"]);
+    assert_eq!(removals(), [false, true]);
 }
