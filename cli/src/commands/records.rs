@@ -103,6 +103,34 @@ async fn history(
     Ok(exit)
 }
 
+/// Prints a status, and again whenever it has changed.
+pub(super) struct StatusView<'a> {
+    screen: &'a Screen,
+    is_json: bool,
+    watches: bool,
+    shown: Option<String>,
+}
+
+impl<'a> StatusView<'a> {
+    pub(super) fn new(screen: &'a Screen, flags: &Clusters, watches: bool) -> Self {
+        Self { screen, is_json: flags.output.is_json(), watches, shown: None }
+    }
+
+    pub(super) fn show(&mut self, text: String, json_lines: impl Iterator<Item = String>) {
+        if self.shown.as_ref() == Some(&text) {
+            return;
+        }
+        if self.is_json {
+            json_lines.for_each(|line| self.screen.result(&line));
+        } else if self.watches {
+            self.screen.result(&format!("{}\n{text}\n\n", humantime::format_rfc3339_seconds(SystemTime::now())));
+        } else {
+            self.screen.result(&text);
+        }
+        self.shown = Some(text);
+    }
+}
+
 async fn status(
     executor: &Executor,
     filter: DeploymentFilter,
@@ -110,7 +138,7 @@ async fn status(
     watches: bool,
     screen: &Screen,
 ) -> Result<Exit, Error> {
-    let mut shown = None;
+    let mut view = StatusView::new(screen, flags, watches);
     loop {
         let began = std::time::Instant::now();
         let responses =
@@ -130,18 +158,7 @@ async fn status(
             responses.retain(|response| !is_absent(response));
         }
         let text = render::status(&filter.name, &responses);
-        if shown.as_ref() != Some(&text) {
-            if flags.output.is_json() {
-                for response in &responses {
-                    screen.result(&json::object(response));
-                }
-            } else if watches {
-                screen.result(&format!("{}\n{text}\n\n", humantime::format_rfc3339_seconds(SystemTime::now())));
-            } else {
-                screen.result(&text);
-            }
-            shown = Some(text);
-        }
+        view.show(text, responses.iter().map(json::object));
         if !watches {
             return Ok(exit(&responses));
         }

@@ -1,6 +1,6 @@
 //! `status` of a project.
 
-use std::time::{Instant, SystemTime};
+use std::time::Instant;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use switchyard_proto::v1::{DeploymentFilter, GetStatusRequest};
@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::task;
 use crate::{
     args::{self, Named, Selection},
-    commands::records::{PAUSE, exit},
+    commands::records::{PAUSE, StatusView, exit},
     connect::Executor,
     error::{Error, Exit},
     interrupt::interruptible,
@@ -55,7 +55,7 @@ async fn show(
     let clusters = task::clusters(project, &named.clusters.contexts, executor).await?;
     let only = Vec::from_iter(Some(named.name().to_owned()).filter(|name| !name.is_empty()));
     let selection = Selection { only, ..Selection::default() };
-    let mut shown = None;
+    let mut view = StatusView::new(screen, &named.clusters, watches);
     loop {
         let began = Instant::now();
         let all = read(project, &selection, &clusters, executor).await?;
@@ -63,16 +63,7 @@ async fn show(
             [only] if !selection.is_whole() => render::status(&only.name, &only.responses),
             _ => render::project::status(&all),
         };
-        if shown.as_ref() != Some(&text) {
-            if named.clusters.output.is_json() {
-                all.iter().for_each(|status| screen.result(&render::project::status_as_json(status)));
-            } else if watches {
-                screen.result(&format!("{}\n{text}\n\n", humantime::format_rfc3339_seconds(SystemTime::now())));
-            } else {
-                screen.result(&text);
-            }
-            shown = Some(text);
-        }
+        view.show(text, all.iter().map(render::project::status_as_json));
         if !watches {
             return Ok(exit(&all.into_iter().flat_map(|status| status.responses).collect::<Vec<_>>()));
         }
