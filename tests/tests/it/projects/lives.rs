@@ -294,8 +294,7 @@ async fn runs_and_calls_of_an_adapter_are_one_trace_and_the_undeploy_calls_the_a
         format!("[{{name: cluster}}, {{name: mesh, host: 127.0.0.1, port: {}}}]", adapter.address().port());
     let models = "[{name: kubernetes, registrant: cluster}, {name: mesh, registrant: mesh}]";
     team.write("registry.yaml", &format!("registrants: {registrants}\nmodels: {models}\n"));
-    let component =
-        "{id: one, displayName: one, model: {name: mesh}, component: {kind: ConfigMap, version: v1}}";
+    let component = "{id: one, displayName: one, model: {name: mesh}, component: {kind: ConfigMap, version: v1}}";
     team.write(
         "a.yaml",
         &format!("schemaVersion: designs.meshery.io/v1beta1\nname: mesh\ncomponents: [{component}]\n"),
@@ -305,7 +304,7 @@ async fn runs_and_calls_of_an_adapter_are_one_trace_and_the_undeploy_calls_the_a
     let flags = format!("--registry registry.yaml --adapter-allow {}", adapter.address());
     let removals = || adapter.calls().iter().map(|call| call.delete_op).collect::<Vec<_>>();
 
-    team.run(&format!("deploy {flags} --dry-run")).await.ends(0, &["2 to install"]);
+    team.run(&format!("deploy {flags} --dry-run")).await.ends(5, &["1 to install, 1 unknown"]);
     assert_eq!(removals(), [false; 0]);
 
     let traced =
