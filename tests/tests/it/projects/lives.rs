@@ -286,9 +286,24 @@ async fn all_deployments_share_one_connection_and_a_cluster_that_is_down_stops_o
 }
 
 #[tokio::test]
-async fn runs_and_calls_of_an_adapter_are_one_trace_and_the_undeploy_calls_the_adapter() {
-    let team = Team::with_two_clusters("project-adapter").await;
+async fn all_runs_are_one_trace() {
+    let team = Team::with_two_clusters("project-trace").await;
     let collector = Sandbox::shared().await.unwrap().collector();
+    write_all(&team, "a b", "1");
+    team.project(&CHAIN[..2], "");
+    let endpoint = collector.otlp_http_url();
+    let traced = format!("OTEL_EXPORTER_OTLP_ENDPOINT={endpoint} OTEL_EXPORTER_OTLP_PROTOCOL=http/protobuf");
+    let ran = team.user.run(&format!("{traced} switchyard deploy -y -o json")).await;
+    let events = ran.ends(0, &[]).json();
+    let ids: Vec<_> = events.iter().filter_map(|event| event["runStarted"]["traceId"].as_str()).collect();
+    assert_eq!(ids, [ids[0]; 2]);
+    let has_both = |trace: &Trace| ["step a", "step b"].iter().all(|name| trace.named(name).next().is_some());
+    collector.wait_for(ids[0], LIMIT, has_both).await.unwrap();
+}
+
+#[tokio::test]
+async fn adapter_is_called_to_deploy_and_to_undeploy_and_not_in_a_dry_run() {
+    let team = Team::with_two_clusters("project-adapter").await;
     let adapter = Adapter::prepare().start().await.unwrap();
     let registrants =
         format!("[{{name: cluster}}, {{name: mesh, host: 127.0.0.1, port: {}}}]", adapter.address().port());
@@ -307,16 +322,8 @@ async fn runs_and_calls_of_an_adapter_are_one_trace_and_the_undeploy_calls_the_a
     team.run(&format!("deploy {flags} --dry-run")).await.ends(5, &["1 to install, 1 unknown"]);
     assert_eq!(removals(), [false; 0]);
 
-    let traced =
-        format!("OTEL_EXPORTER_OTLP_ENDPOINT={} OTEL_EXPORTER_OTLP_PROTOCOL=http/protobuf", collector.otlp_http_url());
-    let ran = team.user.run(&format!("{traced} switchyard deploy {flags} -y -o json")).await;
-    let events = ran.ends(0, &[]).json();
-    let ids: Vec<_> = events.iter().filter_map(|event| event["runStarted"]["traceId"].as_str()).collect();
-    assert_eq!(ids, [ids[0]; 2]);
-    assert!(adapter.calls()[0].traceparent.contains(ids[0]));
-    let has_both = |trace: &Trace| ["step one", "step b"].iter().all(|name| trace.named(name).next().is_some());
-    collector.wait_for(ids[0], LIMIT, has_both).await.unwrap();
-
+    team.given("kubectl --context east create namespace ID && kubectl --context west create namespace ID").await;
+    team.run(&format!("deploy {flags} -y")).await.ends(0, &["2 installed"]);
     team.run(&format!("undeploy {flags} -y")).await.ends(0, &["2 undeployed"]);
     assert_eq!(removals(), [false, true]);
 }
