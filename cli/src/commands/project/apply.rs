@@ -172,7 +172,7 @@ impl<'a> Work<'a> {
             // Expectations do not cover deletions, so a preview that has some is repeated.
             let deletes =
                 self.undeploys(position) || approved.iter().any(|seen| !approval::deletions(&seen.run()).is_empty());
-            preview = approved.filter(|_| is_as_previewed && !deletes);
+            preview = if is_as_previewed && !deletes { approved } else { None };
             // A rollout makes dry runs of its own, and tolerates clusters that are down.
             if preview.is_none() && (staged.is_none() || self.online.records.unread.is_empty()) {
                 let mut now = self.dry_run(&session, &plan).await?;
@@ -243,7 +243,7 @@ impl<'a> Work<'a> {
     async fn current_preparation(&self, position: usize) -> Result<(Prepared<'a>, bool), Error> {
         let mut assumed = Assumed::default();
         let mut has_changed_need = false;
-        for need in self.all_needs(position).filter(|_| !self.undeploys(position)) {
+        for need in self.deployed_before(position) {
             let task = &self.tasks[need];
             let row = self.row(need);
             // An operator that has only now become ready may have created objects too.

@@ -173,8 +173,9 @@ impl Command<'_> {
         }
         let has_no_former =
             |task: &&Task| task.inputs.request.options.as_ref().is_some_and(|options| options.history_max < 2);
-        if let Some(task) =
-            tasks.iter().find(has_no_former).filter(|_| self.subcommand.apply.is_atomic() && self.subcommand.deploys())
+        if self.subcommand.apply.is_atomic()
+            && self.subcommand.deploys()
+            && let Some(task) = tasks.iter().find(has_no_former)
         {
             let advice = "set `historyMax` and --history-max to at least 2, or leave them out";
             return Err(Error::Usage(format!(
@@ -205,8 +206,10 @@ impl Command<'_> {
     async fn conduct(&self, mut tasks: Vec<Task>, mode: Mode, has_report: bool) -> Result<Outcome, Error> {
         let &Self { subcommand, project, planner, executor, screen, stop, .. } = self;
         let input = &subcommand.flags.input;
-        let strategy = project.fleet().strategy(&self.clusters).filter(|_| self.rolls_out);
-        if let Some(strategy) = strategy.as_ref().filter(|_| !mode.only_shows()) {
+        let strategy = if self.rolls_out { project.fleet().strategy(&self.clusters) } else { None };
+        if !mode.only_shows()
+            && let Some(strategy) = &strategy
+        {
             interruptible(stop, Staged::check(strategy, &input.contexts, executor)).await?;
         }
         let records = interruptible(stop, self.read_records(&tasks, &mode)).await?;
@@ -266,7 +269,7 @@ impl Command<'_> {
             asks: matches!(mode, Mode::Ask(_)),
             at_once: self.at_once,
         };
-        if let Some(strategy) = strategy.filter(|_| dry_run) {
+        if dry_run && let Some(strategy) = strategy {
             screen.note(&render::rollout::strategy(&strategy));
         }
         self.work(&work, &provided, mode).await?;

@@ -196,7 +196,7 @@ impl<'a> Preparer<'a> {
             find_by_name(task, &mut inputs, online).await?;
             if let Source::Chart(chart) = &mut inputs.source {
                 let listed = online.records.listed(task.place(), &inputs.request.clusters);
-                chart.records = listed.filter(|_| assumed.has_current_records);
+                chart.records = if assumed.has_current_records { listed } else { None };
             }
         }
         if let Source::Chart(chart) = &mut inputs.source {

@@ -109,7 +109,7 @@ impl Work<'_> {
         let Some(mut plan) = self.plan_for_preview(position).await? else { return Ok(None) };
         let mut sources = by_cluster(&plan);
         let before = sources.clone();
-        for need in self.all_needs(position).filter(|_| !self.undeploys(position)) {
+        for need in self.deployed_before(position) {
             let own = &provided[need];
             let written = if own.defines_a_kind_of(&plan) { Some(written[need].wait().await) } else { None };
             for (cluster, source) in &mut sources {

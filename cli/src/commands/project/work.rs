@@ -80,6 +80,11 @@ impl<'a> Work<'a> {
         all_needs(&self.needs, &[position]).into_iter()
     }
 
+    /// Returns the needs that the command deploys before a task. An undeploy has none.
+    pub(super) fn deployed_before(&self, position: usize) -> Vec<usize> {
+        if self.undeploys(position) { Vec::new() } else { self.all_needs(position).collect() }
+    }
+
     pub(super) fn session(&self, position: usize, stop: &'a CancellationToken) -> Session<'a> {
         let task = &self.tasks[position];
         let mut session = self.subcommand.session(self.online.executor, &task.screen, stop);
