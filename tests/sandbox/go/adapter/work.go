@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"strings"
 
@@ -11,8 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/client-go/discovery"
 	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 )
 
@@ -64,7 +65,7 @@ func onCluster(ctx context.Context, k Knobs, deletes bool, o object, kubeconfig 
 	if err != nil {
 		return err
 	}
-	resource, namespaced, err := find(discovery.NewDiscoveryClientForConfigOrDie(config), o)
+	resource, namespaced, err := find(ctx, config, o)
 	if err != nil {
 		return err
 	}
@@ -121,12 +122,12 @@ func ensureNamespace(ctx context.Context, client dynamic.Interface, name string)
 	return err
 }
 
-func find(client *discovery.DiscoveryClient, o object) (schema.GroupVersionResource, bool, error) {
+func find(ctx context.Context, config *rest.Config, o object) (schema.GroupVersionResource, bool, error) {
 	version, err := schema.ParseGroupVersion(o.apiVersion())
 	if err != nil {
 		return schema.GroupVersionResource{}, false, err
 	}
-	list, err := client.ServerResourcesForGroupVersion(o.apiVersion())
+	list, err := discover(ctx, config, version)
 	if err != nil {
 		return schema.GroupVersionResource{}, false, err
 	}
@@ -136,4 +137,24 @@ func find(client *discovery.DiscoveryClient, o object) (schema.GroupVersionResou
 		}
 	}
 	return schema.GroupVersionResource{}, false, fmt.Errorf("kind %s is not served", o.kind())
+}
+
+// discover lists the resources of a group and version. The discovery client of client-go would do so too, but it imports the types of
+// all of Kubernetes, which take longer to compile than the rest of this program.
+func discover(ctx context.Context, config *rest.Config, version schema.GroupVersion) (metav1.APIResourceList, error) {
+	var list metav1.APIResourceList
+	client, err := rest.UnversionedRESTClientFor(dynamic.ConfigFor(config))
+	if err != nil {
+		return list, err
+	}
+	root := "/apis"
+	if version.Group == "" {
+		root = "/api"
+	}
+	body, err := client.Get().AbsPath(root, version.String()).DoRaw(ctx)
+	if err != nil {
+		return list, err
+	}
+	err = json.Unmarshal(body, &list)
+	return list, err
 }
