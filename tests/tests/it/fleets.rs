@@ -119,6 +119,7 @@ async fn patches_merge_as_with_kubectl() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn mistakes_have_their_line_and_no_cluster_is_contacted() {
     let proxy = Proxy::before(Sandbox::shared().await.unwrap().east()).await.unwrap();
     let user = User::new(&proxy.kubeconfig().to_string());

@@ -12,6 +12,7 @@ use super::stage::{DENIED, Stage, connect, get, refused, rollout_of, within};
 use crate::world::eventually;
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn author_cannot_approve_and_needs_the_right_to_deploy_at_each_stage() {
     let stage = Stage::set().await;
     let executor = stage.start(stage.storing(Program::Executor.prepare())).await;

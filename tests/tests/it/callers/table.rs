@@ -316,6 +316,7 @@ fn every_method_has_a_row() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn each_caller_gets_what_rbac_allows() {
     let stage = Stage::set().await;
     let planner = stage.start(Program::Planner.prepare().arg(WEB)).await;

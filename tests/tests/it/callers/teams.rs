@@ -34,6 +34,7 @@ async fn teams_are_apart_on_sqlite() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn teams_are_apart_across_executors_on_postgres() {
     let Some(postgres) = Postgres::shared().await.unwrap() else { return };
     let stage = Stage::set().await;

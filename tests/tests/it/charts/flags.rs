@@ -59,6 +59,7 @@ async fn downloads_keep_the_password_out_of_arguments(helm: Tool) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn downloads_keep_the_password_out_of_the_arguments_of_helm_4() {
     downloads_keep_the_password_out_of_arguments(Tool::Helm).await;
 }

@@ -77,6 +77,7 @@ async fn chart_sees_its_cluster(helm: Tool) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_sees_its_cluster_with_helm_4() {
     chart_sees_its_cluster(Tool::Helm).await;
 }
@@ -411,6 +412,7 @@ async fn release_of_helm_3_is_taken_over() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn clusters_with_other_output_share_one_run_and_one_question() {
     let _turn = heavy().await;
     let control_plane = ControlPlane::builder().cluster("east").cluster("west").start().await.unwrap();

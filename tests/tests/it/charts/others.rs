@@ -104,6 +104,7 @@ async fn takeover_keeps_the_release_as_a_revision(helm: Tool) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn takeover_keeps_the_release_of_helm_4_as_a_revision() {
     takeover_keeps_the_release_as_a_revision(Tool::Helm).await;
 }

@@ -10,6 +10,7 @@ const DEPLOY: &str = "deploy -y --chart chart";
 const LOGIN: &str = "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\nstringData: {pin: '{{ .Values.pin }}'}\n";
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn deployment_without_values_prunes_nothing_until_the_user_confirms_the_defaults() {
     let case = Case::new("chart-no-values", Tool::Helm).await;
     case.user.chart(&[
@@ -73,6 +74,7 @@ async fn revision_counts_the_changes(helm: Tool) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn revision_counts_the_changes_with_helm_4() {
     revision_counts_the_changes(Tool::Helm).await;
 }
@@ -84,6 +86,7 @@ async fn revision_counts_the_changes_with_helm_3() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn failed_install_is_repeated_with_its_hooks_and_a_lost_hook_comes_back() {
     let case = Case::new("chart-retry", Tool::Helm).await;
     case.user.chart(&[

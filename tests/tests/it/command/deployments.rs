@@ -98,6 +98,7 @@ async fn list_has_a_row_for_each_copy_and_for_a_cluster_that_is_down() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn clash_names_the_other_deployment_and_an_id_is_enough_to_undeploy() {
     let cluster = World::shared().await.cluster();
     let (user, ns) = User::of(cluster, "clash").await;
@@ -123,6 +124,7 @@ async fn clash_names_the_other_deployment_and_an_id_is_enough_to_undeploy() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_in_progress_is_shown_and_a_killed_one_is_not_shown_as_deployed() {
     let (user, ns) = User::of(World::shared().await.cluster(), "in-progress").await;
     user.write("a.yaml", NEVER_READY);

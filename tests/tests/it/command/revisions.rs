@@ -71,6 +71,7 @@ async fn another_machine_rolls_back_to_the_last_good_revision() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn large_revision_is_split_and_one_that_lacks_a_part_is_refused() {
     let cluster = World::shared().await.cluster();
     let (user, ns) = User::of(cluster, "large-revision").await;

@@ -14,6 +14,7 @@ async fn member(cluster: &Cluster, namespace: &str, name: &str, verbs: &[&str], 
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn developer_and_administrator_find_and_exclude_each_other() {
     let cluster = World::shared().await.cluster();
     let (admin, ns) = User::of(cluster, "two-users").await;

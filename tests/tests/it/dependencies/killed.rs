@@ -30,6 +30,7 @@ async fn wait_for_scratch(stand: &Stand, wanted: impl Fn(&[String]) -> bool) {
 
 /// Helm ends with a killed executor, the release is marked as failed, and the next executor removes the files that are left.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn executor_that_is_killed_leaves_no_helm_no_pending_release_and_no_kubeconfig() {
     let mut stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
     let hanging = Hanging::begin(&stand, "charts_killed").await;

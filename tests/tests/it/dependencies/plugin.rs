@@ -60,6 +60,7 @@ async fn chart_and_adapter_work(namespace: &str, user: &str, status: serde_json:
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn token_of_a_plugin_serves_helm_and_an_allowed_adapter() {
     let namespace = namespace("charts_token").await;
     let client = Pair::shared().await.world.east().client().await.unwrap();

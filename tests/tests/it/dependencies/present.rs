@@ -141,6 +141,7 @@ async fn release_of_another_chart_under_the_name_is_reported_and_left_as_it_is()
 
 /// Case 343: a release of the same chart by somebody else is not upgraded, and not replaced if it failed.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_of_somebody_else_is_neither_upgraded_nor_replaced() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_theirs").await;

@@ -143,6 +143,7 @@ async fn models_that_share_a_release_must_agree_on_its_values() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn values_reach_helm_in_a_private_file_and_are_never_shown() {
     let _cores = heavy().await;
     let folder = Folder::new("watched").unwrap();

@@ -109,6 +109,7 @@ async fn each_version_changes_and_removes_the_fields_that_the_other_wrote() {
 
 /// Helm 3 lists a pending release only on request, and words its errors in its own way.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn helm_3_reports_what_is_in_the_way() {
     let stand = Stand::with_tool(Tool::Helm3).await;
     let namespace = namespace("charts_three").await;
@@ -128,6 +129,7 @@ async fn helm_3_reports_what_is_in_the_way() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn helm_that_is_too_old_is_the_reason_and_its_replacement_is_asked_once() {
     let folder = Folder::new("old-helm").unwrap();
     let log = folder.path().join("commands");

@@ -318,6 +318,7 @@ async fn missing_rights_are_not_tried_again() {
 
 /// Case 44: each of the four size limits is reported in a sentence, and objects below them are applied.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn what_is_too_large_is_reported_and_what_is_not_is_applied() {
     let stage = Stage::set("large").await;
     let map = |name: &str, bytes: usize| {

@@ -249,6 +249,7 @@ async fn a_slow_cluster_does_not_hold_up_the_others() {
 
 /// Case 90: a dead cluster is dialled a few times and not once per component, and requests that were never sent have failed.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_dead_cluster_is_dialled_a_few_times_only() {
     let stage = Stage::set("dead").await;
     let gate = Gate::shut();

@@ -98,6 +98,7 @@ fn assert_kept(stage: &Stage, outcome: &Outcome, component: &str, texts: &[&str]
 
 /// Case 201: objects after the first page count, even if the list has to start again (410).
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_foreign_object_behind_the_first_page_keeps_a_namespace() {
     let stage = Stage::set("pages").await;
     hide_custom_kinds(&stage);

@@ -17,6 +17,7 @@ use crate::world::{LIMIT, heavy};
 
 /// Case 117: a client that does not read blocks nothing, costs little memory, and misses nothing when it reads again.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_slow_reader_holds_up_nothing_and_misses_nothing() {
     let _cores = heavy().await;
     const STEPS: usize = 1_500;

@@ -115,6 +115,7 @@ async fn plugin_that_hangs_is_in_nobodys_way() {
 
 /// Case 241: a plugin's credential is used until it expires, and replaced when an API server rejects it.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn credential_of_a_plugin_is_kept_until_it_expires_or_is_rejected() {
     let stage = Stage::set("plugin-kept").await;
     let folder = Folder::new("plugin-kept").unwrap();

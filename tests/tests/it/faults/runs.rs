@@ -70,6 +70,7 @@ async fn a_run_that_is_to_go_on_without_its_client_does() {
 
 /// Case 110: disconnected clients leave neither runs nor connections behind.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn clients_that_vanish_leave_nothing_behind() {
     let stage = Stage::set_with("leaves-nothing", &["--max-runs", "20"]).await;
     for _ in 0..30 {

@@ -296,6 +296,7 @@ async fn with_timeout(stage: &Stage, draft: &Draft) -> tonic::Streaming<v1::Exec
 
 /// Case 114: ten megabytes pass through the stream; a message above the limit is refused and the connection stays.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn large_plans_go_through_and_a_message_too_large_is_refused() {
     let stage = Stage::set("large-plan").await;
     let filled = |name: &str, bytes: usize| {

@@ -42,6 +42,7 @@ async fn follow(section: &str, file: &str, before: &str) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_of_helm_is_moved_as_the_page_says() {
     for apply in ["true", "false"] {
         follow("From Helm", "chart/templates/web.yaml", &format!("helm install $name ./chart --server-side={apply}"))

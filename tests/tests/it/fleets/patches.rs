@@ -111,6 +111,7 @@ fn random_patch(dice: &mut Dice, name: &str) -> Value {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn random_patches_merge_as_with_kubectl() {
     let user = User::new("");
     user.install(Tool::Kubectl, "kubectl").await;

@@ -27,6 +27,7 @@ fn write_all(team: &Team, names: &str, mode: &str) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn first_preview_knows_the_crds_and_namespaces_of_needs_and_the_undeploy_leaves_nothing() {
     let team = Team::new("project-life").await;
     team.write(
@@ -66,6 +67,7 @@ async fn first_preview_knows_the_crds_and_namespaces_of_needs_and_the_undeploy_l
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn failure_withholds_only_its_dependents_and_what_has_left_the_file_is_pruned_last() {
     let team = Team::with_two_clusters("project-prune").await;
     write_all(&team, "a b c d", "1");

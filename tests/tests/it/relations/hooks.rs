@@ -44,6 +44,7 @@ impl Case {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn hooks_run_only_where_there_is_a_reason() {
     let case = Case::new("hooks-due").await;
     let config = case.config("app", "1");

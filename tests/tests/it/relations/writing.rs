@@ -205,6 +205,7 @@ async fn run_is_refused_if_a_quota_refuses_its_lease() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn preview_and_run_agree_on_new_fields_nulls_and_emptied_values_of_a_custom_resource() {
     let case = Case::new("empty-values").await;
     let mut fields = json!({

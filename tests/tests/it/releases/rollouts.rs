@@ -107,6 +107,7 @@ impl Scene {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollouts_of_a_command_read_as_they_did_and_go_on() {
     for release in since(FIRST) {
         let scene = Scene::restore(release, "command").await;

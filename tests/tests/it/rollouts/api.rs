@@ -116,6 +116,7 @@ async fn bad_requests_contact_no_cluster_and_a_repeated_one_starts_nothing() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn runs_wait_for_a_place_and_are_counted_and_traced() {
     let site = Site::new("places").await;
     let collector = Collector::start().await.unwrap();
@@ -168,6 +169,7 @@ async fn abort_cancels_the_run_in_progress_and_starts_none_that_has_waited() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollout_from_a_backup_waits_for_a_person() {
     let site = Site::new("restored").await;
     let (client, _planner, executor) = serve(&site, Program::Executor.prepare()).await;

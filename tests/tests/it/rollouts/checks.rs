@@ -36,6 +36,7 @@ fn scalar(value: &str) -> Canned {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn query_that_prometheus_refuses_stops_the_rollout_before_any_write() {
     let Some(prometheus) = Prometheus::start().await.unwrap() else { return };
     let site = Site::new("bad-query").await;

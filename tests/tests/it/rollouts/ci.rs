@@ -90,6 +90,7 @@ fn digest_in(ran: &Ran) -> &str {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn jobs_pass_a_folder_on_and_start_anew_if_it_is_lost() {
     let pipeline = Pipeline::new("ci-folder", None).await;
     let deploy = pipeline.scripts().deploy;

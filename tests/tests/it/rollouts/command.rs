@@ -23,6 +23,7 @@ async fn version_that_crashes_after_ten_seconds_never_reaches_the_second_stage()
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn job_that_is_cancelled_in_the_soak_and_repeated_elsewhere_leaves_no_good_revision() {
     let site = Site::new("repeated").await;
     site.deploy(&config_map("one", "1"), "--context a").await.ends(0, &[]);
@@ -126,6 +127,7 @@ async fn crash_that_its_workload_shows_only_later_has_its_exit_code() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn failure_in_the_third_stage_puts_back_objects_records_and_hooks() {
     let site = Site::new("back").await;
     let first = version("1") + &hook("old-test", "test") + &hook("old-undo", "post-rollback");
@@ -176,6 +178,7 @@ async fn failure_in_the_third_stage_puts_back_objects_records_and_hooks() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn approval_is_void_after_a_change_by_hand_and_pruning_comes_last() {
     let site = Site::new("approval").await;
     site.deploy(&version("1"), "--context a,b,c").await.ends(0, &[]);
@@ -272,6 +275,7 @@ async fn run_from_another_store_is_overwritten_neither_by_a_later_stage_nor_by_g
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn paused_rollout_retries_and_skips_and_waits_for_a_cluster_that_cannot_go_back() {
     let site = Site::new("paused").await;
     let refuse =

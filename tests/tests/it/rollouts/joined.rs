@@ -9,6 +9,7 @@ const JOINS: &str = "this command joins it";
 const DIFFERS: &str = "was started with other input, options, stages or clusters";
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn only_the_same_deploy_joins_and_it_ends_no_pause_of_a_person() {
     let site = Site::new("joins").await;
     let stages = fleet(["", "approval: true", ""], "");

@@ -41,6 +41,7 @@ async fn canary_that_somebody_undoes_or_scales_to_zero_does_not_pass() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn earlier_stages_are_checked_again_before_a_stage_begins() {
     let site = Site::new("recheck").await;
     let with_variable = web("1").replace(r#""image""#, r#""env":[{"name":"OLD","value":"1"}],"image""#);
@@ -57,6 +58,7 @@ async fn earlier_stages_are_checked_again_before_a_stage_begins() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn outage_is_waited_for_and_a_missing_right_only_pauses() {
     let site = Site::new("outage").await;
     site.deploy(&config_map("one", "0"), "--context a").await.ends(0, &[]);

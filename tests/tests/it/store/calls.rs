@@ -24,6 +24,7 @@ async fn calls_with_sqlite() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn calls_with_postgres() {
     suite(Store::Postgres, 3).await;
 }

@@ -204,6 +204,7 @@ async fn cancel_of_a_run_without_an_owner_reaches_its_successor() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_goes_on_across_a_restart_of_the_database() {
     let Some(mut stage) = Stage::set(Store::OwnPostgres, 2, None).await else { return };
     let app = App::new().await;
