@@ -147,7 +147,7 @@ impl Tool {
         };
         match self {
             // Debian 12 has 3.4, which does not support tracing.
-            Self::Etcd => facts("etcd", &["--version"], Some((3, 5)), "etcd", "go.etcd.io/etcd/server/v3", "", 20),
+            Self::Etcd => facts("etcd", &["--version"], Some((3, 5)), "etcd", "go.etcd.io/etcd/server/v3", "", 90),
             Self::KubeApiserver => {
                 kubernetes("kube-apiserver", &["--version"], 33, "k8s.io/kubernetes/cmd/kube-apiserver", 245)
             }
@@ -188,7 +188,7 @@ impl Tool {
                 facts("grpcurl", &["--version"], None, "grpcurl", "github.com/fullstorydev/grpcurl/cmd/grpcurl", "", 25)
             }
             Self::Jq => facts("jq", &["--version"], None, "jq", "github.com/itchyny/gojq/cmd/gojq", "", 5),
-            Self::Kwok => facts("kwok", &["--version"], Some((0, 6)), "kwok", "sigs.k8s.io/kwok/cmd/kwok", "", 60),
+            Self::Kwok => facts("kwok", &["--version"], Some((0, 6)), "kwok", "sigs.k8s.io/kwok/cmd/kwok", "", 140),
             // Helm 3 may be named in its place, to run all tests of charts with it.
             Self::Helm => {
                 facts("helm", &["version", "--short"], Some((3, 16)), "helm", "helm.sh/helm/v4/cmd/helm", "", 95)
