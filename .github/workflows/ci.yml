@@ -4,6 +4,8 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 2 * * *"
   # A release begins with the gate.
   workflow_call:
 permissions:
@@ -11,7 +13,7 @@ permissions:
 jobs:
   gate:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-go@v7
@@ -26,4 +28,4 @@ jobs:
           path: ~/.cache/switchyard
           key: programs-${{ runner.os }}-${{ hashFiles('.ci/run', 'tests/sandbox/**', 'tests/src/sandbox/**', 'tests/clients/**', 'k8s/helm/**') }}
           restore-keys: programs-${{ runner.os }}-
-      - run: bash .ci/run
+      - run: bash .ci/run ${{ (github.event_name == 'schedule' || github.ref_type == 'tag') && '--all' || '' }}
