@@ -140,7 +140,7 @@ func find(ctx context.Context, config *rest.Config, o object) (schema.GroupVersi
 }
 
 // discover lists the resources of a group and version. The discovery client of client-go would do so too, but it imports the types of
-// all of Kubernetes, which take longer to compile than the rest of this program.
+// all of Kubernetes, which every first build of the tests would have to compile.
 func discover(ctx context.Context, config *rest.Config, version schema.GroupVersion) (metav1.APIResourceList, error) {
 	var list metav1.APIResourceList
 	client, err := rest.UnversionedRESTClientFor(dynamic.ConfigFor(config))
