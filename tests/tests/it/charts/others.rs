@@ -30,6 +30,27 @@ async fn object_of_another_release_is_refused_unless_it_is_taken_over() {
 }
 
 #[tokio::test]
+async fn objects_of_a_release_are_found_by_a_list_or_if_alone_by_a_read() {
+    let case = Case::new("release-requests", Tool::Helm).await;
+    let account = |name| format!("---\napiVersion: v1\nkind: ServiceAccount\nmetadata: {{name: {name}}}\n");
+    let of_release = config_map("one", "a") + &config_map("two", "a") + &account("theirs");
+    case.user.chart(&[("templates/all.yaml", &of_release)]);
+    case.given("helm install other chart").await;
+    case.user.write("all.yaml", &(of_release + &config_map("three", "a")));
+    case.user.write("alone.yaml", &account("ours"));
+    let proxy = case.proxy().await;
+    let lists = |plural: &str| proxy.count(|seen| seen.path.ends_with(&format!("/{}/{plural}", case.id)));
+
+    let refused = case.run("deploy -y -f all.yaml").await;
+
+    refused.ends(4, &["1 created", "3 failed"]);
+    assert_eq!(refused.out.matches("belongs to the Helm release").count(), 3, "{}", refused.out);
+    assert_eq!((lists("configmaps"), lists("serviceaccounts")), (1, 0));
+    case.run("deploy -y -f alone.yaml").await.ends(0, &["1 created"]);
+    assert_eq!(lists("serviceaccounts"), 0);
+}
+
+#[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn object_that_another_release_has_taken_since_is_not_deleted() {
     let case = Case::new("later-release", Tool::Helm).await;
