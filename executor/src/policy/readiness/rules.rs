@@ -136,6 +136,9 @@ fn check_kind(group: &str, kind: &str) -> Result<(), String> {
     if !kind.starts_with(char::is_uppercase) {
         return Err("`kind` must be written as in a manifest, with a capital letter, such as Deployment".into());
     }
+    if !kind.chars().all(|character| character.is_ascii_alphanumeric() || character == '-') {
+        return Err("`kind` must be the name of one kind, such as Deployment; its group belongs in `apiVersion`".into());
+    }
     let right_group = ["apps", "batch"].into_iter().find(|known| references::is_workload(known, kind));
     match right_group.filter(|right| *right != group && !group.contains(['.', '*'])) {
         Some(right) => Err(format!("the apiVersion of {kind} is {right}/v1")),
@@ -311,6 +314,8 @@ mod tests {
             ("- apiVersion: a.example/v1\n  current: true\n  inProgress: !has(status.a)".into(), "in quotes"),
             (rule("current: !status.busy && status.up"), "in quotes"),
             (rule("current: true").replace("kind: A", "kind: deployment"), "with a capital letter"),
+            (rule("current: true").replace("kind: A", "kind: A.a.example"), "its group belongs in `apiVersion`"),
+            (rule("current: true").replace("kind: A", "kind: 'A, B'"), "the name of one kind"),
             ("- {apiVersion: v1, kind: Deployment, current: true}".into(), "the apiVersion of Deployment is apps/v1"),
         ] {
             let error = Rules::parse(&text).err().unwrap_or_else(|| panic!("{text} was accepted"));
