@@ -3,15 +3,18 @@
 
 PROGRAMS is a folder with the release's `switchyard`, `switchyard-planner` and `switchyard-executor`. OUT is named after the
 release. POSTGRES is the URL of an empty database. kubectl must have the contexts `east` and `west`, two empty clusters on
-loopback as `sandbox-up east west` starts them.
+loopback as `sandbox-up east west` starts them. README.md lists the other programs that it needs.
 """
 
 import json
 import re
 from collections.abc import Iterator
 
+import project
+import records
 import registry
 import rollouts
+import webhooks
 from setting import HERE, OUT, PROGRAMS, RELEASE, User, new_objects, object_ids, output, save
 
 # In these lines, $FILES names the manifests and their deployment, and $RUN is the run with the label team=web.
@@ -56,6 +59,18 @@ SESSION = [
     "switchyard rollout approve session --yes -o json",
     "switchyard rollout report session -o rollout.html >&2 && test -s rollout.html",
     "switchyard undeploy --name session --yes >&2",
+    "echo '{apiVersion: v1, kind: Service, metadata: {name: session-web}, spec: {clusterIP: None}}'"
+    " > app.yaml; echo '{target: Service, merge: {spec: {ports: [{port: 80}]}}}' > patch.yaml;"
+    " switchyard render $FILES --patch patch.yaml -o json",
+    "switchyard deploy session -f app.yaml --patch patch.yaml --labels drift=session --yes -o json",
+    "switchyard get manifests session -o json",
+    "switchyard diff --all -l drift=session -o json",
+    "kubectl delete service session-web >&2; switchyard diff session -o json",
+    "switchyard deploy session --yes -o json",
+    "sed 's/80/81/' patch.yaml > other.yaml; switchyard deploy $FILES --patch other.yaml --yes >&2",
+    "switchyard rollback session 1 --yes -o json",
+    "switchyard undeploy session --keep-objects --yes -o json",
+    "switchyard deploy $FILES --yes >&2 && switchyard undeploy session --yes >&2",
 ]
 STORE = [
     "switchyard deploy $FILES --yes --labels team=web",
@@ -146,5 +161,9 @@ store()
 objects()
 revisions()
 registry.record()
+records.record()
+project.record()
 rollouts.record_command()
 rollouts.record_server()
+webhooks.record_command()
+webhooks.record_server()

@@ -9,12 +9,14 @@ import subprocess
 import time
 from dataclasses import dataclass, field
 
-from setting import OUT, POSTGRES, RELEASE, STORE, Json, User, new_objects, object_ids, output, save
+from setting import OUT, RELEASE, Json, User, dump_database, new_objects, object_ids, output, save, wait_until
+from stubs import PROMETHEUS, Stubs
 
 CLUSTERS = ["east", "west"]
 # Conditions in CEL on a request for a ConfigMap.
 IS_NEW = "object != null && object.data.version == '2'"
 IS_WRITE = f"!request.dryRun && {IS_NEW}"
+IS_DELETE = "!request.dryRun && object == null"
 
 
 @dataclass
@@ -30,22 +32,29 @@ class Case:
     refused: str = "false"
     # A cluster, and the request at which the rollout stands still there until its executor is killed.
     held: tuple[str, str] | None = None
+    # What Prometheus returns for the check of `east`, which allows 0. Without it there is no check.
+    errors: int | None = None
 
 
 CASES = [
     Case("succeeded", "SUCCEEDED"),
-    Case("partial", "PARTIAL", stages=({}, {"maxFailures": 1}), refused=IS_WRITE),
+    Case("partial", "PARTIAL", refused=IS_DELETE),
     Case("refused", "REFUSED", refused=IS_NEW),
     Case("rolled-back", "ROLLED_BACK", "rollBackAll", refused=IS_WRITE),
     Case("failed", "FAILED", "rollBackStage", refused=IS_WRITE),
     Case("aborted", "ABORTED", stages=({}, {"approval": True})),
     Case("paused", "PAUSED", refused=IS_WRITE),
     Case("awaiting", "AWAITING_APPROVAL", stages=({}, {"approval": True})),
+    Case("check-passed", "SUCCEEDED", stages=({"soak": "1s"}, {}), errors=0),
+    Case("check-failed", "ROLLED_BACK", "rollBackAll", stages=({"soak": "1s"}, {}), errors=1),
+    # Prometheus goes down for these two: in the soak, and before the look that precedes `west`.
+    Case("check-soaking", "RUNNING", "rollBackAll", stages=({"soak": "3s"}, {}), errors=0),
+    Case("check-repeated", "RUNNING", stages=({"soak": "1s"}, {"approval": True}), errors=0),
     Case("checking", "CHECKING", held=("west", IS_NEW)),
     Case("deploying", "RUNNING", held=("west", f"{IS_WRITE} && request.name.endsWith('only-2')")),
     Case("testing", "RUNNING", stages=({"runTests": True}, {}), held=("east", "!request.dryRun && request.name.endsWith('test')")),
-    Case("pruning", "PRUNING", held=("west", "!request.dryRun && object == null")),
-    Case("going-back", "ROLLING_BACK", "rollBackAll", refused=IS_WRITE, held=("east", "!request.dryRun && object == null")),
+    Case("pruning", "PRUNING", held=("west", IS_DELETE)),
+    Case("going-back", "ROLLING_BACK", "rollBackAll", refused=IS_WRITE, held=("east", IS_DELETE)),
     # Nothing holds a soak, so this one comes last.
     Case("soaking", "RUNNING", stages=({"soak": "3s"}, {})),
 ]
@@ -90,8 +99,26 @@ def disturb(case: Case, name: str) -> socket.socket:
     return listener
 
 
-def record(user: User, executor: str, processes: list[subprocess.Popen[str]]) -> None:
-    """Brings each case into its state, kills `processes` and its own, and saves the objects. `executor` is a flag or empty."""
+def query_of(case: Case) -> str:
+    return f'errors{{case="{case.name}"}}'
+
+
+def fleet_of(case: Case) -> Json:
+    clusters = [{"name": context, "labels": {"is": context}} for context in CLUSTERS]
+    stages = [{"name": context, "select": f"is={context}", **more} for context, more in zip(CLUSTERS, case.stages)]
+    fleet = {"clusters": clusters, "stages": stages, "onFailure": case.on_failure}
+
+    if case.errors is not None:
+        stages[0]["checks"] = [{"name": "errors", "query": query_of(case), "max": 0}]
+        return {**fleet, "prometheus": {"url": PROMETHEUS}}
+    return fleet
+
+
+def record(user: User, stubs: Stubs, executor: str, processes: list[subprocess.Popen[str]]) -> None:
+    """Brings each case into its state, kills `processes` and its own, and saves the objects.
+
+    `executor` has the flags with which the command finds a server, or else Prometheus.
+    """
     namespace = f"{user.name}-{RELEASE}"
     before = {context: object_ids(context) for context in CLUSTERS}
     listeners = {}
@@ -107,9 +134,10 @@ def record(user: User, executor: str, processes: list[subprocess.Popen[str]]) ->
 
         for case in CASES:
             name = f"{case.name}-{namespace}"
-            clusters = [{"name": context, "labels": {"is": context}} for context in CLUSTERS]
-            stages = [{"name": context, "select": f"is={context}", **more} for context, more in zip(CLUSTERS, case.stages)]
-            user.write("fleet.yaml", json.dumps({"clusters": clusters, "stages": stages, "onFailure": case.on_failure}))
+            query = query_of(case)
+            if case.errors is not None:
+                stubs.values[query] = case.errors
+            user.write("fleet.yaml", json.dumps(fleet_of(case)))
             user.write("app.yaml", manifests(name, "2"))
             flags = f"--name {name} -n {namespace} --fleet fleet.yaml --prune --app-version 2 --yes -o json {executor}"
             deploying = user.start(f"exec switchyard deploy -f app.yaml {flags}")
@@ -119,10 +147,18 @@ def record(user: User, executor: str, processes: list[subprocess.Popen[str]]) ->
                 listeners[case.name], _ = listeners[case.name].accept()
             elif case.name == "soaking":
                 next(line for line in deploying.stdout if '"soaked"' in line)
+            elif case.name == "check-soaking":
+                next(line for line in deploying.stdout if '"soaked"' in line and '"checks"' in line)
             else:
                 deploying.communicate()
+
             if case.name == "aborted":
                 user.expect(0, f"switchyard rollout abort {name} {executor}")
+            if case.name in ["check-soaking", "check-repeated"]:
+                del stubs.values[query]
+                if case.name == "check-repeated":
+                    processes.append(user.start(f"exec switchyard rollout approve {name} --yes {executor}"))
+                wait_until("a query in the outage", lambda: query in stubs.failed_queries)
     finally:
         for process in processes:
             process.kill()
@@ -142,27 +178,25 @@ def read(user: User) -> None:
         lines.append(status)
         if not rollout.get("busy"):
             lines.append(user.run(f"switchyard rollout watch {name} -o json"))
+
+    # The record of this cluster says that its revision has not passed the soak.
+    namespace = f"{user.name}-{RELEASE}"
+    lines.append(user.expect(0, f"switchyard history soaking-{namespace} -n {namespace} --context east -o json"))
     save(f"rollouts/{user.name}.jsonl", lines)
 
 
 def record_command() -> None:
     (OUT / "rollouts").mkdir(exist_ok=True)
     user = User("command")
-    record(user, "", [])
+    record(user, Stubs(user), "--prometheus-config prometheus.yaml", [])
     user.copy_store(OUT / "rollouts/command.db")
     read(user)
 
 
 def record_server() -> None:
     user = User("server")
-    user.variables.update(SWITCHYARD_STORE=POSTGRES, SWITCHYARD_STORE_KEY_FILE=f"{STORE}.key")
-    server = user.start("exec switchyard-executor --listen 127.0.0.1:0 --port-file address --kubeconfig .kube/config 2> log")
-    address = user.home / "address"
-    while not address.exists():
-        assert server.poll() is None, (user.home / "log").read_text()
-        time.sleep(0.1)
-    record(user, f"--executor {address.read_text().strip()}", [server])
-    # Comments, psql's commands and settings differ between versions of PostgreSQL.
-    dump = output("pg_dump", "--no-owner", "--inserts", "--dbname", POSTGRES)
-    save("rollouts/server.sql", [line for line in dump.splitlines() if line and not line.startswith(("--", "\\", "SET "))])
+    stubs = Stubs(user)
+    server, address = user.start_executor("--prometheus-config prometheus.yaml")
+    record(user, stubs, f"--executor {address}", [server])
+    dump_database("rollouts/server.sql")
     read(user)

@@ -2,6 +2,7 @@
 
 import base64
 import json
+import os
 import re
 import socket
 import socketserver
@@ -10,7 +11,8 @@ import subprocess
 import sys
 import tempfile
 import threading
-from collections.abc import Iterable
+import time
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
@@ -38,6 +40,13 @@ def save(name: str, lines: Iterable[str | Json]) -> None:
             print(line if isinstance(line, str) else json.dumps(line, separators=(",", ":"), ensure_ascii=False), file=file)
 
 
+def wait_until(what: str, holds: Callable[[], object]) -> None:
+    deadline = time.monotonic() + 120
+    while not holds():
+        assert time.monotonic() < deadline, f"waited in vain for {what}"
+        time.sleep(0.1)
+
+
 def objects_on(context: str) -> list[Json]:
     kinds = "namespaces,configmaps,secrets,services,leases"
     return json.loads(output("kubectl", "--context", context, "get", kinds, "-A", "--show-managed-fields", "-o", "json"))["items"]
@@ -50,6 +59,14 @@ def object_ids(context: str) -> set[str]:
 def new_objects(context: str, before: set[str]) -> list[Json]:
     """Returns the objects that were created since `object_ids` returned `before`, Namespaces first."""
     return [found for found in objects_on(context) if found["metadata"]["uid"] not in before]
+
+
+def dump_database(name: str) -> None:
+    """Saves the PostgreSQL database."""
+    dump = output("pg_dump", "--no-owner", "--inserts", "--dbname", POSTGRES)
+    # Comments, psql's commands and settings differ between versions of PostgreSQL.
+    left_out = ("--", "\\", "SET ")
+    save(name, [line for line in dump.splitlines() if line and not line.startswith(left_out)])
 
 
 def tunnel(port: int) -> str:
@@ -104,7 +121,7 @@ class User:
         self.name = name
         self.folder = tempfile.TemporaryDirectory()
         self.home = Path(self.folder.name)
-        self.variables = {"HOME": str(self.home), "PATH": f"{PROGRAMS}:/usr/bin:/bin"}
+        self.variables = {"HOME": str(self.home), "SHELL": "/bin/sh", "PATH": f"{PROGRAMS}:{os.environ['PATH']}"}
         self.write(".kube/config", KUBECONFIG)
         self.write("app.yaml", (HERE / "manifests.yaml").read_text().replace("fixture-", f"{name}-"))
         self.write(f"{STORE}.key", base64.b64encode(bytes([7] * 32)).decode() + "\n")
@@ -121,7 +138,8 @@ class User:
 
     def run(self, line: str) -> Json:
         """Runs a line of the shell, and returns it with its exit code and its JSON output."""
-        line = line.replace("$FILES", f"-f app.yaml --name {self.name}").replace("$RUN", RUN)
+        line = line.replace("$FILES", "-f app.yaml --name $NAME").replace("$NAME", self.name)
+        line = line.replace("$RUN", RUN)
         process = self.start(line)
         text, _ = process.communicate()
         events = [json.loads(printed) for printed in text.splitlines()] if line.endswith("-o json") else []
@@ -132,6 +150,18 @@ class User:
         ran = self.run(line)
         assert ran["exit"] == code, ran
         return ran
+
+    def start_executor(self, flags: str) -> tuple[subprocess.Popen[str], str]:
+        """Starts a server on PostgreSQL, and returns it with its address."""
+        self.variables.update(SWITCHYARD_STORE=POSTGRES, SWITCHYARD_STORE_KEY_FILE=f"{STORE}.key")
+        address = self.home / "address"
+        address.unlink(missing_ok=True)
+
+        common = "--listen 127.0.0.1:0 --port-file address --kubeconfig .kube/config"
+        server = self.start(f"exec switchyard-executor {common} {flags} 2> log")
+        wait_until("the executor", lambda: address.exists() or server.poll() is not None)
+        assert server.poll() is None, (self.home / "log").read_text()
+        return server, address.read_text().strip()
 
     def copy_store(self, target: Path) -> None:
         target.unlink(missing_ok=True)

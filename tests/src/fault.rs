@@ -17,3 +17,4 @@ pub use gate::Gate;
 pub use log::Seen;
 pub use proxy::Proxy;
 pub use rule::{Canned, Fault, Loss, Rule};
+pub use server::acceptor;

@@ -1,10 +1,14 @@
 //! Programs written against a release keep working. `tests/releases` has what each release was.
 
 mod command;
+mod project;
 pub(crate) mod recorded;
+mod records;
 mod registry;
 mod rollouts;
 mod stored;
+mod stubs;
+mod webhooks;
 
 use std::process::Command;
 
@@ -21,7 +25,7 @@ use crate::{
     world::World,
 };
 
-const RELEASES: [&str; 4] = ["9fe7bad", "1489aae", "b525fc5", "a56267d"];
+const RELEASES: [&str; 5] = ["9fe7bad", "1489aae", "b525fc5", "a56267d", "406ff50"];
 
 /// Returns the releases from this one on.
 fn since(release: &str) -> impl Iterator<Item = &'static str> {
@@ -48,6 +52,7 @@ release!(first, "9fe7bad");
 release!(second, "1489aae");
 release!(third, "b525fc5");
 release!(fourth, "a56267d");
+release!(fifth, "406ff50");
 
 mod second_with_todays_crate {
     use ::switchyard_proto;
@@ -64,6 +69,11 @@ mod fourth_with_todays_crate {
     include!(concat!(env!("OUT_DIR"), "/releases/a56267d/example.rs"));
 }
 
+mod fifth_with_todays_crate {
+    use ::switchyard_proto;
+    include!(concat!(env!("OUT_DIR"), "/releases/406ff50/example.rs"));
+}
+
 /// Compiles only while the crates have every public item of the release, with the same types and traits.
 #[allow(warnings, clippy::all, reason = "generated code that is compiled and never run")]
 mod public_items_of_b525fc5 {
@@ -73,6 +83,11 @@ mod public_items_of_b525fc5 {
 #[allow(warnings, clippy::all, reason = "generated code that is compiled and never run")]
 mod public_items_of_a56267d {
     include!("../../releases/a56267d/items.rs");
+}
+
+#[allow(warnings, clippy::all, reason = "generated code that is compiled and never run")]
+mod public_items_of_406ff50 {
+    include!("../../releases/406ff50/items.rs");
 }
 
 /// Returns a plan after a client that has these types for header and step has passed it on.
@@ -88,8 +103,8 @@ fn passed_on<H: Message + Default, S: Message + Default>(plan: &PlanParts) -> Pl
 async fn examples_of_the_readmes_deploy() {
     let pair = Pair::shared().await;
     let folder = Folder::new("examples").unwrap();
-    let roles = [(); 7].map(|()| uuid::Uuid::new_v4().to_string()).map(|id| (object("ClusterRole", &id, ""), id));
-    let [a, b, c, d, e, f, g] = roles.each_ref().map(|(role, id)| {
+    let roles = [(); 9].map(|()| uuid::Uuid::new_v4().to_string()).map(|id| (object("ClusterRole", &id, ""), id));
+    let [a, b, c, d, e, f, g, h, i] = roles.each_ref().map(|(role, id)| {
         let file = folder.write(id, &design(id, &[role]).to_string()).unwrap();
         [pair.planner.url(), pair.executor.url(), file.display().to_string()]
     });
@@ -100,6 +115,8 @@ async fn examples_of_the_readmes_deploy() {
     third_with_todays_crate::main(e).await.unwrap();
     fourth::main(f).await.unwrap();
     fourth_with_todays_crate::main(g).await.unwrap();
+    fifth::main(h).await.unwrap();
+    fifth_with_todays_crate::main(i).await.unwrap();
     for (role, _) in &roles {
         assert!(Api::of(pair.world.west()).await.has(role).await);
     }

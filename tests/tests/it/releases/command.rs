@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 
 use super::{
-    recorded::{self, replay},
+    recorded::{self, VARYING, replay},
     since,
 };
 use crate::{
@@ -18,37 +18,10 @@ use crate::{
 /// The first release that has the command.
 const FIRST: &str = "b525fc5";
 
-/// Keys whose values are texts for people, or differ between runs or servers. Only their type is promised.
-const VARYING: &[&str] = &[
-    "message",
-    "hint",
-    "because",
-    "warnings",
-    "time",
-    "elapsed",
-    "started",
-    "finished",
-    "runId",
-    "planId",
-    "switchyard.dev/rollback-to",
-    "uid",
-    "resourceVersion",
-    "version",
-    "observed",
-    "sequence",
-    "lastSequence",
-    "attempts",
-    "evidence",
-    "criticalPath",
-    "rolloutId",
-    "traceId",
-    "digest",
-    "diffId",
-    "approved",
-];
-
 async fn user(name: &str) -> User {
-    recorded::user(name, &[("main", World::shared().await.cluster())]).await
+    let user = recorded::user(name, &[("main", World::shared().await.cluster())]).await;
+    recorded::install_programs(&user).await;
+    user
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use std::fs;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::Deserialize;
 use serde_json::Value;
-use switchyard_tests::sandbox::Cluster;
+use switchyard_tests::sandbox::{Cluster, Tool};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, copy_bidirectional},
     net::{TcpListener, TcpStream},
@@ -18,6 +18,36 @@ use crate::{
 
 /// The command's own store, below the user's home folder.
 pub(super) const STORE: &str = "state/switchyard/runs.db";
+
+/// Keys whose values are texts for people, or differ between runs or servers. Only their type is promised.
+pub(super) const VARYING: &[&str] = &[
+    "message",
+    "hint",
+    "because",
+    "warnings",
+    "time",
+    "elapsed",
+    "started",
+    "finished",
+    "runId",
+    "runIds",
+    "planId",
+    "switchyard.dev/rollback-to",
+    "uid",
+    "resourceVersion",
+    "version",
+    "observed",
+    "sequence",
+    "lastSequence",
+    "attempts",
+    "evidence",
+    "criticalPath",
+    "rolloutId",
+    "traceId",
+    "digest",
+    "diffId",
+    "approved",
+];
 
 /// A line of the shell, and what it gave with the command of a release.
 #[derive(Deserialize)]
@@ -89,7 +119,7 @@ pub(crate) async fn user(name: &str, contexts: &[(&str, &Cluster)]) -> User {
 }
 
 /// Starts an HTTP proxy that leads every connection to a port on loopback, and returns the proxy's URL.
-async fn tunnel(port: u16) -> String {
+pub(super) async fn tunnel(port: u16) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
@@ -108,6 +138,12 @@ async fn tunnel(port: u16) -> String {
 /// Makes a copy of a file the user's store.
 pub(crate) fn copy_store(user: &User, file: &str) {
     fs::copy(root().join(file), user.folder.path().join(STORE)).unwrap();
+}
+
+/// Gives the user the other programs that the recorded lines call.
+pub(super) async fn install_programs(user: &User) {
+    user.install(Tool::Helm, "helm").await;
+    user.install(Tool::Kubectl, "kubectl").await;
 }
 
 /// Restores the objects of a file, and returns them.

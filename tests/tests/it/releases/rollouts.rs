@@ -13,6 +13,7 @@ use switchyard_tests::{
 use super::{
     recorded::{self, STORE, replay},
     since,
+    stubs::Stubs,
 };
 use crate::{
     command::User,
@@ -49,12 +50,26 @@ const OPEN: [Open; 8] = [
     Open { case: "going-back", order: None, ends: RolloutState::RolledBack },
 ];
 
+/// The first release that has checks, and its open rollouts with one. They have waited for
+/// Prometheus, which now reports errors for the first and none for the second.
+const FIRST_WITH_CHECKS: &str = "406ff50";
+const OPEN_WITH_CHECKS: [Open; 2] = [
+    Open { case: "check-soaking", order: None, ends: RolloutState::RolledBack },
+    Open { case: "check-repeated", order: None, ends: RolloutState::Succeeded },
+];
+
+fn query_of(open: &Open) -> String {
+    format!(r#"errors{{case="{}"}}"#, open.case)
+}
+
 /// The clusters as the rollouts of a command or of a server have left them, and a user who reaches them.
 struct Scene {
     user: User,
     namespace: String,
     /// Path of the fixtures, without an extension.
     files: String,
+    with_checks: &'static [Open],
+    stubs: Stubs,
 }
 
 impl Scene {
@@ -65,7 +80,16 @@ impl Scene {
         for (context, cluster) in contexts {
             recorded::restore(cluster, &format!("{files}.{context}.jsonl")).await;
         }
-        Self { user: recorded::user(owner, &contexts).await, namespace: format!("{owner}-{release}"), files }
+
+        let has_checks = since(FIRST_WITH_CHECKS).any(|later| later == release);
+        let with_checks = if has_checks { &OPEN_WITH_CHECKS[..] } else { &[] };
+        let mut user = recorded::user(owner, &contexts).await;
+        let stubs = Stubs::start(&mut user).await;
+        for open in with_checks {
+            stubs.set_result(query_of(open), u32::from(open.ends == RolloutState::RolledBack));
+        }
+
+        Self { user, namespace: format!("{owner}-{release}"), files, with_checks, stubs }
     }
 
     async fn assert_reads_as_recorded(&self) {
@@ -88,7 +112,9 @@ impl Scene {
                 assert_eq!(self.versions(&Api::of(cluster).await, &name).await, wanted, "{name} on {}", cluster.name());
             }
         };
-        join_all(OPEN.iter().map(finish)).await;
+        join_all(OPEN.iter().chain(self.with_checks).map(finish)).await;
+
+        assert_eq!(self.stubs.queries(), self.with_checks.iter().map(query_of).collect());
     }
 
     /// Returns the ConfigMaps of a deployment with their versions, without its hook.
@@ -116,7 +142,7 @@ async fn rollouts_of_a_command_read_as_they_did_and_go_on() {
         rusqlite::Connection::open(store).unwrap().execute_batch(EXPIRE).unwrap();
 
         scene.assert_reads_as_recorded().await;
-        scene.assert_goes_on("resume").await;
+        scene.assert_goes_on("resume --prometheus-config prometheus.yaml").await;
     }
 }
 
@@ -140,7 +166,8 @@ async fn rollouts_of_a_server_read_as_they_did_and_go_on() {
 
         let executor = Program::Executor.prepare().env("SWITCHYARD_STORE", to_serve).arg("--retention=100years");
         let executor = executor.arg("--store-key-file").arg(key).arg("--kubeconfig").arg(home.join(".kube/config"));
-        let executor = executor.start_serving().await.unwrap();
+        let executor = executor.arg("--prometheus-config").arg(home.join("prometheus.yaml"));
+        let executor = scene.stubs.lead_here(executor).start_serving().await.unwrap();
         // Dropping the first user would remove the kubeconfig and the key while the executor needs them.
         let _owner_of_the_files = std::mem::replace(&mut scene.user, User::new(""));
         scene.user.set("SWITCHYARD_EXECUTOR", &executor.url());

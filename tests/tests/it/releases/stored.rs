@@ -211,7 +211,7 @@ async fn objects_with_the_id_derived_from_the_name_move_to_the_outer_id() {
 }
 
 /// Keys of a deployment's record whose values differ between runs.
-const VARYING_IN_A_RECORD: &[&str] = &["run", "time", "caller", "plan", "digest", "objects"];
+const VARYING_IN_A_RECORD: &[&str] = &["run", "time", "caller", "plan", "digest", "unordered_digest", "objects"];
 
 /// Executors of that release may still work on the same cluster, and read these.
 #[tokio::test]

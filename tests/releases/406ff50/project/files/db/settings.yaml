@@ -1,0 +1,9 @@
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: db}
+data:
+  url: "${{ vars.url }}/db"
+  pool: "size ${{ vars.pool.size }}"
+  place: "${{ cluster.name }} in ${{ cluster.labels.region }}"
+  shell: "${{ env.SHELL }}"
+  literal: "$${{ vars.url }}"

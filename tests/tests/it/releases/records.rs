@@ -1,0 +1,23 @@
+//! What a release has recorded in format 5 reads as it did, and has the same effects: the values of
+//! charts, fleets, installs and rollbacks that did not succeed, and what adapters have acknowledged.
+
+use switchyard_tests::sandbox::Sandbox;
+
+use super::{
+    recorded::{self, VARYING, replay},
+    since,
+};
+
+#[tokio::test]
+async fn deployments_read_as_they_did_and_go_on_as_they_would_have() {
+    let cluster = Sandbox::shared().await.unwrap().east();
+    for release in since("406ff50") {
+        let folder = format!("tests/releases/{release}/records");
+        recorded::restore(cluster, &format!("{folder}/objects.jsonl")).await;
+        let user = recorded::user(&format!("records-{release}"), &[("main", cluster)]).await;
+        recorded::install_programs(&user).await;
+
+        replay(&user, &format!("{folder}/read.jsonl"), &[]).await;
+        replay(&user, &format!("{folder}/continued.jsonl"), VARYING).await;
+    }
+}
