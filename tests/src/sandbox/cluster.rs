@@ -13,7 +13,7 @@ use super::{
     audit,
     certs::{Authority, Identity, SigningKey},
     folder::Folder,
-    ports::{self, ATTEMPTS, is_clash},
+    ports::{self, ATTEMPTS, closed_address, is_clash},
     process::{POLL, Process, START},
     tools::are_pinned,
 };
@@ -154,6 +154,7 @@ impl Cluster {
     pub async fn start_api_server(&self) -> anyhow::Result<()> {
         let mut command = Command::new(&self.program);
         command.args(&self.command);
+        keep_on_loopback(&mut command);
         if !are_pinned() {
             // Fewer garbage collections leave more of the processor to the tests. Measurements use Go's default.
             command.env("GOGC", "200");
@@ -256,6 +257,18 @@ impl Drop for Cluster {
         // Companions end first, since they would only log errors without the API server.
         lock(&self.companions).clear();
     }
+}
+
+/// Gives an API server a proxy that refuses every connection. Go sends all requests there, except
+/// those for loopback. The server would otherwise look up and dial the addresses of the webhooks,
+/// APIServices and nodes that a test deploys, and reach whatever has them in this machine's network.
+fn keep_on_loopback(api_server: &mut Command) {
+    let proxy = format!("http://{}", closed_address());
+
+    // Go prefers these names to their forms in lower case.
+    api_server.env("HTTPS_PROXY", &proxy).env("HTTP_PROXY", &proxy);
+    // The exceptions of this machine often include the private range that Services use.
+    api_server.env_remove("NO_PROXY").env_remove("no_proxy");
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

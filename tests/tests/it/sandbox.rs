@@ -1,5 +1,7 @@
 //! Tests of the sandbox itself.
 
+mod loopback;
+
 use std::{
     io::{BufRead as _, BufReader},
     path::{Path, PathBuf},
