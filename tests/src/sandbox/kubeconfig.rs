@@ -3,8 +3,17 @@
 use std::fmt;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
+use kube::{Config, config::KubeConfigOptions};
 
 use super::certs::Identity;
+
+/// Returns the settings for a client of a cluster on loopback. kube takes `HTTPS_PROXY` even for
+/// loopback, so no client could be made on a machine that has a proxy.
+pub async fn client_config(kubeconfig: kube::config::Kubeconfig) -> anyhow::Result<Config> {
+    let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
+    config.proxy_url = None;
+    Ok(config)
+}
 
 /// Credentials of a user in a kubeconfig.
 #[derive(Debug, Clone)]

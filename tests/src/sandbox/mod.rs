@@ -40,7 +40,7 @@ pub use etcd::Etcd;
 pub use folder::Folder;
 pub use gobuild::target_folder;
 pub use jaeger::Jaeger;
-pub use kubeconfig::{Credential, Kubeconfig};
+pub use kubeconfig::{Credential, Kubeconfig, client_config};
 pub use metrics::Metrics;
 pub use node::{Image, Node};
 pub use ports::closed_address;

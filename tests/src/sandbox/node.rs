@@ -18,9 +18,8 @@ use std::{
 use anyhow::{Context as _, anyhow, bail, ensure};
 use k8s_openapi::api::core::v1::{self as core, ConfigMap, Namespace, ServiceAccount};
 use kube::{
-    Api, Client, Config,
+    Api, Client,
     api::{ObjectMeta, PostParams},
-    config::KubeConfigOptions,
 };
 use tokio::sync::OnceCell;
 
@@ -29,7 +28,7 @@ use self::network::Network;
 use super::{
     Credential, Folder, Kubeconfig, POLL, START, Tool, Toolbox,
     certs::{Authority, SigningKey},
-    conda,
+    client_config, conda,
 };
 use crate::prerequisites::Prerequisite;
 
@@ -132,7 +131,7 @@ impl Node {
     /// Returns a client with an administrator's rights, which is tied to the runtime of the calling test.
     pub async fn client(&self) -> anyhow::Result<Client> {
         let kubeconfig = kube::config::Kubeconfig::from_yaml(&self.kubeconfig_admin()?.to_string())?;
-        Ok(Client::try_from(Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?)?)
+        Ok(Client::try_from(client_config(kubeconfig).await?)?)
     }
 
     /// Creates a namespace, and waits until it has what every pod needs.

@@ -21,7 +21,7 @@ use kube::{
     api::{DeleteParams, PostParams},
 };
 use serde_json::json;
-use switchyard_tests::sandbox::{ControlPlane, Folder, Sandbox, is_alive, suite};
+use switchyard_tests::sandbox::{ControlPlane, Folder, Sandbox, Tool, Toolbox, closed_address, is_alive, suite};
 
 use crate::world::World;
 
@@ -198,8 +198,12 @@ async fn nothing_is_left_of_a_control_plane_that_was_dropped() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn nothing_is_left_of_a_process_that_was_killed() {
     suite::wait();
+    // A proxy of the machine must not keep the sandbox from starting. No program can be downloaded
+    // through this one.
+    Toolbox::get(&[Tool::Etcd, Tool::KubeApiserver]).await.unwrap();
     let mut victim = Command::new(env!("CARGO_BIN_EXE_sandbox-up"))
         .arg("doomed")
+        .env("HTTPS_PROXY", format!("http://{}", closed_address()))
         .stdout(Stdio::piped())
         .stdin(Stdio::null())
         .spawn()

@@ -11,9 +11,9 @@ use std::{
 
 use anyhow::{Context as _, anyhow};
 use kube::{
-    Api, Client, Config,
+    Api, Client,
     api::{DeleteParams, DynamicObject, Patch, PatchParams},
-    config::{KubeConfigOptions, Kubeconfig},
+    config::Kubeconfig,
     core::GroupVersion,
     discovery::{Scope, pinned_kind},
 };
@@ -120,8 +120,7 @@ async fn provision(request: &ProvisionRequest) -> anyhow::Result<()> {
             user.client_key = None;
             user.client_certificate = None;
         }
-        let client =
-            Client::try_from(Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?)?;
+        let client = Client::try_from(switchyard_tests::sandbox::client_config(kubeconfig).await?)?;
         for declaration in &request.declarations {
             write(&client, &serde_json::from_str(declaration)?, request.delete_op).await?;
         }

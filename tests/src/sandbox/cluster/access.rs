@@ -10,15 +10,12 @@ use k8s_openapi::{
     },
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
-use kube::{
-    Api, Client, Config,
-    api::PostParams,
-    config::{KubeConfigOptions, Kubeconfig as KubeKubeconfig},
-};
+use kube::{Api, Client, api::PostParams, config::Kubeconfig as KubeKubeconfig};
 
 use super::Cluster;
 use crate::sandbox::{
     certs::Authority,
+    client_config,
     kubeconfig::{Credential, Kubeconfig},
 };
 
@@ -64,7 +61,7 @@ impl Cluster {
     /// Returns a client that uses the given kubeconfig. It does not retry, so that tests see the first failure.
     pub async fn client_as(&self, kubeconfig: &Kubeconfig) -> anyhow::Result<Client> {
         let parsed = KubeKubeconfig::from_yaml(&kubeconfig.to_string())?;
-        let mut config = Config::from_custom_kubeconfig(parsed, &KubeConfigOptions::default()).await?;
+        let mut config = client_config(parsed).await?;
         config.default_retry = false;
         Ok(Client::try_from(config)?)
     }
