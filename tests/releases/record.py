@@ -15,7 +15,7 @@ import records
 import registry
 import rollouts
 import webhooks
-from setting import HERE, OUT, PROGRAMS, RELEASE, User, new_objects, object_ids, output, save
+from setting import HERE, OUT, POSTGRES, PROGRAMS, RELEASE, User, new_objects, object_ids, output, save
 
 # In these lines, $FILES names the manifests and their deployment, and $RUN is the run with the label team=web.
 SESSION = [
@@ -153,6 +153,14 @@ def revisions() -> None:
     save("revisions.jsonl", [user.expect(0, line) for line in lines])
 
 
+def require_empty_database() -> None:
+    """The recording drops all tables between its parts, so none of them may be somebody else's."""
+    query = "SELECT relname FROM pg_class WHERE relnamespace = 'public'::regnamespace"
+    if output("psql", POSTGRES, "--tuples-only", "--command", query).strip():
+        raise SystemExit("the database has tables, which the recording would drop; name an empty one")
+
+
+require_empty_database()
 OUT.mkdir(exist_ok=True)
 flags()
 session = User("session")
