@@ -1,9 +1,8 @@
 //! The API servers of the sandbox connect to nothing but loopback.
 
-use std::net::TcpListener;
-
 use serde_json::{Value, json};
 use switchyard_tests::sandbox::{Sandbox, closed_address};
+use tokio::{net::TcpListener, sync::oneshot};
 
 use crate::{
     deletion::{Api, object, with},
@@ -28,13 +27,20 @@ struct Call {
     has_connected: bool,
 }
 
-/// Makes an API server call a webhook whose backend never responds.
+/// Makes an API server call a webhook whose backend hangs up at once.
 async fn call_webhook(backend: Backend) -> Call {
     let cluster = Sandbox::shared().await.unwrap().west();
     let api = Api::of(cluster).await;
     let namespace = cluster.namespace_for("loopback").await.unwrap();
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
+
+    // The connection is reported before it is closed, and so before the call fails.
+    let (report, mut connected) = oneshot::channel();
+    tokio::spawn(async move {
+        let _connection = listener.accept().await.unwrap();
+        report.send(()).ok();
+    });
 
     let client_config = match backend {
         Backend::Url(host) => json!({"url": format!("https://{host}:{port}")}),
@@ -63,8 +69,7 @@ async fn call_webhook(backend: Backend) -> Call {
     .await;
     api.delete(&webhook).await;
 
-    listener.set_nonblocking(true).unwrap();
-    Call { error, has_connected: listener.accept().is_ok() }
+    Call { error, has_connected: connected.try_recv().is_ok() }
 }
 
 fn webhook_for_config_maps(namespace: &str, client_config: &Value) -> Value {
@@ -79,25 +84,20 @@ fn webhook_for_config_maps(namespace: &str, client_config: &Value) -> Value {
             "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"]}],
             "sideEffects": "None",
             "admissionReviewVersions": ["v1"],
-            "timeoutSeconds": 5,
+            "timeoutSeconds": 30,
         }],
     })
 }
 
 #[tokio::test]
-async fn webhook_outside_of_loopback_is_not_dialled() {
+async fn webhook_is_dialled_only_on_loopback() {
     let refused_by_proxy = format!("proxyconnect tcp: dial tcp {}", closed_address());
 
     for backend in [Backend::Service, Backend::Url(ELSEWHERE)] {
         let call = call_webhook(backend).await;
-
         assert!(!call.has_connected && call.error.contains(&refused_by_proxy), "{backend:?}: {call:?}");
     }
-}
 
-#[tokio::test]
-async fn webhook_on_loopback_is_reached() {
     let call = call_webhook(Backend::Url("127.0.0.1")).await;
-
     assert!(call.has_connected, "{call:?}");
 }
