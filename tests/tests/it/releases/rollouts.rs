@@ -50,16 +50,17 @@ const OPEN: [Open; 8] = [
     Open { case: "going-back", order: None, ends: RolloutState::RolledBack },
 ];
 
-/// The first release that has checks, and its open rollouts with one. They have waited for
-/// Prometheus, which now reports errors for the first and none for the second.
+/// The first release that has checks.
 const FIRST_WITH_CHECKS: &str = "406ff50";
+
+/// The rollouts that have waited for Prometheus. Their check allows no errors.
 const OPEN_WITH_CHECKS: [Open; 2] = [
     Open { case: "check-soaking", order: None, ends: RolloutState::RolledBack },
     Open { case: "check-repeated", order: None, ends: RolloutState::Succeeded },
 ];
 
-fn query_of(open: &Open) -> String {
-    format!(r#"errors{{case="{}"}}"#, open.case)
+fn query_of(case: &str) -> String {
+    format!(r#"errors{{case="{case}"}}"#)
 }
 
 /// The clusters as the rollouts of a command or of a server have left them, and a user who reaches them.
@@ -85,9 +86,8 @@ impl Scene {
         let with_checks = if has_checks { &OPEN_WITH_CHECKS[..] } else { &[] };
         let mut user = recorded::user(owner, &contexts).await;
         let stubs = Stubs::start(&mut user).await;
-        for open in with_checks {
-            stubs.set_result(query_of(open), u32::from(open.ends == RolloutState::RolledBack));
-        }
+        stubs.set_result(query_of("check-soaking"), 1);
+        stubs.set_result(query_of("check-repeated"), 0);
 
         Self { user, namespace: format!("{owner}-{release}"), files, with_checks, stubs }
     }
@@ -114,7 +114,7 @@ impl Scene {
         };
         join_all(OPEN.iter().chain(self.with_checks).map(finish)).await;
 
-        assert_eq!(self.stubs.queries(), self.with_checks.iter().map(query_of).collect());
+        assert_eq!(self.stubs.queries(), self.with_checks.iter().map(|open| query_of(open.case)).collect());
     }
 
     /// Returns the ConfigMaps of a deployment with their versions, without its hook.
